@@ -32,7 +32,7 @@ mod tls;
 mod uri;
 
 pub use access::AccessOptions;
-pub use cluster::with_progress;
+pub use cluster::{with_progress, with_terminal};
 pub use text::command_of;
 
 use crate::console::out;

@@ -1,25 +1,40 @@
 //! The command `--cluster backup`. It saves a snapshot of every primary and a file that describes the cluster.
 
 use crate::check::{self, Findings};
-use crate::client;
-use crate::error::{Step, abort};
+use crate::client::{self, Cluster};
+use crate::error::{OrFail, Step, abort};
 use crate::node::{Node, ranges};
 use crate::operator::{self, Unit, log};
 use crate::options::Options;
 use crate::progress::Progress;
 use crate::snapshot;
 use serde_json::{Value as Json, json};
-use shoal_client::io_error_text;
+use shoal_client::{Address, io_error_text};
+use std::any::Any;
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The file that describes the cluster.
-pub(crate) const NODES_FILE: &str = "nodes.json";
+pub const NODES_FILE: &str = "nodes.json";
 pub(crate) const SNAPSHOT: &str = "rdb";
 
-/// Writes the backup of the cluster of the first argument into the directory of the second.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
+/// Snapshots of one moment.
+pub struct Moment {
+    /// The file for the address of each primary.
+    pub files: BTreeMap<String, PathBuf>,
+    /// It removes the files that were not taken.
+    pub _directory: Box<dyn Any>,
+}
+
+/// Writes the backup of the cluster of the first argument into the directory of the second. `save_moment` gets the address of a
+/// node and that directory. It serves clusters whose primaries can mark their streams. Others save each shard at its own moment.
+pub fn run(
+    arguments: &[Vec<u8>],
+    options: &Options,
+    save_moment: impl FnOnce(Address, &Path) -> Result<Moment, String>,
+) -> Step<i32> {
     let directory = Path::new(OsStr::from_bytes(arguments.get(1).map_or(b".", |word| word)));
     if let Err(error) = std::fs::create_dir_all(directory) {
         abort!(File: "[ERR] Cannot use directory '{}': {}", directory.display(), io_error_text(&error));
@@ -27,11 +42,28 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut cluster = client::load(&arguments[..1], options)?;
     let findings = check::check(&mut cluster, false)?;
     let nodes = cluster.nodes();
+    let first = Address::Tcp { host: nodes[0].host.clone(), port: nodes[0].port };
+    let moment =
+        has_marks(&mut cluster).then(|| save_moment(first, directory)).transpose().unwrap_or_else(|reason| {
+            log!(Warning, "*** Each shard is saved at its own moment. {reason}\n");
+            None
+        });
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         let address = member.node.address();
         log!(Information, ">>> Node {address} -> Saving RDB...\n");
+        let path = directory.join(file_name(&member.node));
+        let announced = format!("{}:{}", member.announced_host, member.node.port);
+        if let Some(saved) =
+            moment.as_ref().and_then(|moment| moment.files.get(&address).or(moment.files.get(&announced)))
+        {
+            std::fs::File::open(saved)
+                .and_then(|file| file.sync_all())
+                .and_then(|()| std::fs::rename(saved, &path))
+                .or_fail(format_args!("Error writing '{}'", path.display()))?;
+            continue;
+        }
         let mut progress = None;
-        snapshot::fetch(&mut member.connection, &directory.join(file_name(&member.node)), |piece, all| {
+        snapshot::fetch(&mut member.connection, &path, |piece, all| {
             progress
                 .get_or_insert_with(|| Progress::new("Saving", Unit::Bytes, all, options))
                 .advance(piece.len() as u64);
@@ -56,6 +88,13 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     }
     log!(Success, "[OK] Backup created into: {}\n", directory.display());
     Ok(0)
+}
+
+/// Whether all primaries can be reached, and can mark their streams.
+fn has_marks(cluster: &mut Cluster) -> bool {
+    let mut primaries = cluster.members.iter_mut().filter(|member| !member.node.is_replica());
+    cluster.unreachable_primaries == 0
+        && primaries.all(|member| member.call(&["REPLCONF", "backup", "0"]).is_ok())
 }
 
 /// The file name of a primary's snapshot. The colons of an IPv6 address are replaced.

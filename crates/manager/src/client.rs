@@ -10,6 +10,7 @@ use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
 use shoal_planner::layout::is_login_error;
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::number::leading_integer;
+use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -390,17 +391,31 @@ impl Cluster {
         })?;
         first.require_cluster_mode()?;
         let others = first.load()?;
-        let mut cluster = Self {
+        let mut cluster = Self::of(first, options);
+        others.into_iter().for_each(|other| cluster.add(other, options));
+        cluster.count_replicas();
+        Ok(cluster)
+    }
+
+    /// As [`Cluster::load`]. A server outside a cluster becomes the only member, and has all slots.
+    pub(crate) fn load_any(host: &str, port: i64, options: &Options) -> Step<Self> {
+        let mut first = Member::connect(Node::at(host, port), options)?;
+        if info_number(&first.text(&["INFO", "cluster"])?, "cluster_enabled") == 1 {
+            return Self::load(host, port, options);
+        }
+        first.node.slots = (0..SLOT_COUNT).collect();
+        Ok(Self::of(first, options))
+    }
+
+    fn of(first: Member, options: &Options) -> Self {
+        Self {
             members: vec![first],
             style: options.style,
             unreachable_primaries: 0,
             unreachable: Vec::new(),
             failed_members: Vec::new(),
             login_errors: BTreeMap::new(),
-        };
-        others.into_iter().for_each(|other| cluster.add(other, options));
-        cluster.count_replicas();
-        Ok(cluster)
+        }
     }
 
     /// Adds a node that the first member knows.

@@ -91,6 +91,18 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+impl From<String> for Error {
+    fn from(text: String) -> Self {
+        Self::new(ErrorKind::Refused, text)
+    }
+}
+
+impl From<Error> for String {
+    fn from(error: Error) -> Self {
+        error.to_string()
+    }
+}
+
 pub(crate) trait OrFail<T> {
     /// Turns the error of a file into one with the text `what: error`.
     fn or_fail(self, what: impl fmt::Display) -> Step<T>;

@@ -46,7 +46,7 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
                 out!("Migrating {} to {}: ", String::from_utf8_lossy(key), owner.address());
                 migrate(source, owner, key, options)?;
                 log!(Success, "OK\n");
-                Ok(())
+                Step::Ok(())
             })?;
             progress.advance(1);
         }

@@ -132,7 +132,8 @@ pub(crate) fn current() -> Option<Rc<dyn Operator>> {
     OPERATOR.with_borrow(Clone::clone)
 }
 
-pub(crate) fn say(level: Level, text: Arguments<'_>) {
+/// Passes a text to the operator of this thread.
+pub fn say(level: Level, text: Arguments<'_>) {
     current().inspect(|operator| operator.say(level, text));
 }
 

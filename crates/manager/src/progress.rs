@@ -4,7 +4,8 @@ use crate::control::Control;
 use crate::operator::{self, Bar, Unit};
 use crate::options::Options;
 
-pub(crate) struct Progress {
+/// A bar, until it is dropped.
+pub struct Progress {
     bar: Option<Box<dyn Bar>>,
     control: Control,
 }
@@ -16,6 +17,11 @@ impl Progress {
         Self { bar, control: options.control.clone() }
     }
 
+    /// A bar that only the operator sees.
+    pub fn alone(what: &str, unit: Unit, total: Option<u64>) -> Self {
+        Self::new(what, unit, total, &Options::default())
+    }
+
     /// Sets the completed amount. `remark` is the text at the end of the bar.
     pub(crate) fn reach(&self, done: u64, remark: impl FnOnce() -> String) {
         self.control.report(done);
@@ -25,7 +31,7 @@ impl Progress {
     }
 
     /// Adds to the completed amount.
-    pub(crate) fn advance(&self, count: u64) {
+    pub fn advance(&self, count: u64) {
         self.reach(self.control.done() + count, String::new);
     }
 

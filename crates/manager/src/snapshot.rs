@@ -1,4 +1,4 @@
-//! Receives a snapshot with SYNC, for `backup` and for the client's `--rdb` and `--replica`.
+//! Receives a snapshot with SYNC, for backups and for the client's `--rdb` and `--replica`.
 
 use crate::error::{OrFail, Step, fail};
 use crate::operator::err;
@@ -55,6 +55,20 @@ pub fn start(connection: &mut Client) -> Step<Payload> {
     if connection.send_raw(b"SYNC\r\n").is_err() {
         fail!(Node: "Error writing to master");
     }
+    announcement(connection)
+}
+
+/// Reads the line that announces the payload.
+pub fn announcement(connection: &mut Client) -> Step<Payload> {
+    let line = read_line(connection)?;
+    if line.starts_with(b"-") {
+        fail!(Node: "SYNC with master failed: {}", String::from_utf8_lossy(&line));
+    }
+    Ok(parse_announcement(&line))
+}
+
+/// Reads the next line that is not empty, and no byte after it.
+pub fn read_line(connection: &mut Client) -> Step<Vec<u8>> {
     let mut line = Vec::new();
     loop {
         let mut byte = [0];
@@ -70,10 +84,7 @@ pub fn start(connection: &mut Client) -> Step<Payload> {
         }
     }
     line.pop_if(|last| *last == b'\r');
-    if line.starts_with(b"-") {
-        fail!(Node: "SYNC with master failed: {}", String::from_utf8_lossy(&line));
-    }
-    Ok(parse_announcement(&line))
+    Ok(line)
 }
 
 fn parse_announcement(line: &[u8]) -> Payload {

@@ -1,5 +1,6 @@
 //! The names and command lines that start the programs of the `shoal` binary, and the server process.
 
+mod backup;
 pub mod links;
 mod sentinel;
 pub mod server;

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use crate::backup::{backup_main, restore_main};
 use crate::sentinel::sentinel_main;
 use crate::server::startup::server_main;
 use shoal_check::aof::check_aof_main;
@@ -29,6 +30,8 @@ enum Program {
     Down,
     Status,
     Console,
+    Backup,
+    Restore,
     InstallLinks,
 }
 
@@ -80,6 +83,8 @@ const NAMES: &[Name] = &[
     name(Program::Down, None, Some("down"), "stops it"),
     name(Program::Status, None, Some("status"), "shows it, or the cluster, group or server at an address"),
     name(Program::Console, None, Some("console"), "serves a web page that shows a cluster, group or server"),
+    name(Program::Backup, None, Some("backup"), "saves a cluster, group or server, once or continuously"),
+    name(Program::Restore, None, Some("restore"), "restores a backup, also to an earlier time"),
     name(
         Program::InstallLinks,
         None,
@@ -153,6 +158,8 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
         Program::Status if has_address(&arguments) => shoal_console::status_main(arguments),
         Program::Status => shoal_launcher::status_main(arguments),
         Program::Console => shoal_console::console_main(arguments),
+        Program::Backup => backup_main(arguments),
+        Program::Restore => restore_main(arguments),
         Program::CreateCluster => shoal_launcher::create_cluster_main(arguments),
         Program::InstallLinks => install_links(&arguments),
         Program::Cli => shoal_cli::cli_main(arguments),

@@ -38,7 +38,7 @@ enum Work {
 pub const STEPS: &[Step] = &[
     step(
         "peers",
-        "tests with Redis, Valkey, twemproxy, Chromium and client libraries",
+        "tests with Redis, Valkey, twemproxy, S3, Chromium and client libraries",
         Work::Ignored(&["--skip", AS_ROOT]),
     ),
     step(

@@ -52,7 +52,8 @@ const LAYERS: &[Layer] = &[
     shell("sentinel-shell", &["sentinel", "metrics", "client", "planner"]),
     shell("proxy-shell", &["proxy", "metrics", "transport"]),
     shell("manager", &["planner", "client", "formats"]),
-    shell("cli", &["manager"]),
+    shell("backup", &["manager", "store", "spanning", "replication"]),
+    shell("cli", &["backup"]),
     shell("console", &["cli"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
     shell("launcher", &["cli", "cluster", "system"]),
@@ -62,7 +63,7 @@ const LAYERS: &[Layer] = &[
     shell("bank", &["state-machine", "protocol", "linearizability"]),
     shell("model", &["cluster", "spanning"]),
     shell("simulator", &["node", "sentinel", "proxy", "bank"]),
-    shell("fuzz", &["simulator", "tls"]),
+    shell("fuzz", &["simulator", "backup"]),
     shell("bench", TOOLS),
     shell("chaos", TOOLS),
     shell("conformance", TOOLS),

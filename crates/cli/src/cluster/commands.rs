@@ -1,8 +1,9 @@
 //! The commands of `shoal cli --cluster`, and their help.
 
 use crate::exit::{Step, fail};
+use shoal_backup::for_manager;
 use shoal_manager::{
-    Options, backup, create, drain, fix, goal, import, inspect, membership, plan, rebalance, reshard, restore,
+    Options, create, drain, fix, goal, import, inspect, membership, plan, rebalance, reshard,
 };
 
 /// How many arguments a command takes.
@@ -191,7 +192,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &[],
-        body: Body::Manager(backup::run),
+        body: Body::Manager(for_manager::backup),
     },
     Row {
         name: "restore",
@@ -199,7 +200,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &["replace"],
-        body: Body::Manager(restore::run),
+        body: Body::Manager(for_manager::restore),
     },
     Row {
         name: "help",

@@ -6,4 +6,4 @@ pub(crate) mod terminal;
 pub(crate) mod trib;
 
 pub(crate) use run::run;
-pub use terminal::with_progress;
+pub use terminal::{with_progress, with_terminal};

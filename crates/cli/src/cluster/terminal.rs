@@ -25,6 +25,14 @@ pub(crate) fn attend<T>(body: impl FnOnce() -> Result<T, Error>) -> Step<T> {
     operator::attend(Rc::new(Terminal::default()), || body().inspect_err(Error::report).map_err(|_| Exit(1)))
 }
 
+/// Runs code of the manager for another program, and shows all its messages.
+///
+/// # Errors
+/// The exit code. The message has been printed.
+pub fn with_terminal<T>(body: impl FnOnce() -> Result<T, Error>) -> Result<T, i32> {
+    attend(body).map_err(|Exit(code)| code)
+}
+
 /// Runs code of the manager, and shows only its progress bars and hints. Also returns its other messages.
 pub fn with_progress<T>(body: impl FnOnce() -> Result<T, Error>) -> (Result<T, Error>, String) {
     let terminal = Rc::new(Terminal { kept: Some(RefCell::default()) });

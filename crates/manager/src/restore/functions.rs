@@ -32,7 +32,7 @@ pub(crate) fn restore_libraries(
             continue;
         };
         for code in libraries {
-            let name = name_of(code);
+            let name = library_name(code);
             match present.iter().find(|(other, _)| *other == name) {
                 Some((_, other)) if other == code => continue,
                 Some(_) if !options.replace => {
@@ -52,6 +52,26 @@ pub(crate) fn restore_libraries(
     Ok(loaded)
 }
 
+/// Fails if [`restore_libraries`] would meet another library of the same name.
+pub(super) fn refuse_other_libraries(
+    cluster: &mut Cluster,
+    libraries: &BTreeSet<Vec<u8>>,
+    options: &Options,
+) -> Step {
+    let is_needed = !options.replace && !libraries.is_empty();
+    for member in cluster.members.iter_mut().filter(|member| is_needed && !member.node.is_replica()) {
+        for (name, present) in libraries_of(member)?.unwrap_or_default() {
+            if libraries.iter().any(|code| library_name(code) == name && *code != present) {
+                fail!(
+                    "{} has another function library {name}. --replace overwrites it.",
+                    member.node.address()
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
 /// The names and code of a node's libraries. `None` if the node does not support functions.
 fn libraries_of(member: &mut Member) -> Step<Option<Vec<Library>>> {
     match libraries(member) {
@@ -62,7 +82,7 @@ fn libraries_of(member: &mut Member) -> Step<Option<Vec<Library>>> {
 }
 
 /// The name in the first line of a library, `#!lua name=NAME`.
-fn name_of(code: &[u8]) -> String {
+pub fn library_name(code: &[u8]) -> String {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let first = String::from_utf8_lossy(first);
     let name = first.split_whitespace().find_map(|word| word.strip_prefix("name="));
@@ -71,7 +91,7 @@ fn name_of(code: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::name_of;
+    use super::library_name;
 
     #[test]
     fn names_of_libraries() {
@@ -80,7 +100,7 @@ mod tests {
             (b"#!lua   name=other \r\n", "other"),
             (b"return 1", ""),
         ] {
-            assert_eq!(name_of(code), name);
+            assert_eq!(library_name(code), name);
         }
     }
 }

@@ -7,6 +7,7 @@
 #[macro_use]
 mod support;
 
+mod backup;
 mod clients;
 mod cluster;
 mod console;

@@ -1,0 +1,245 @@
+//! The heads of catalogs and batches.
+//!
+//! A *line* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of all lines. A *catalog*
+//! describes all lines, up to one batch. Offsets are those of replication, and name the last byte that is included.
+
+use crate::slots::{Holding, text};
+use crate::{Outcome, object, periods};
+use serde::{Deserialize, Serialize};
+use shoal_spanning::Slots;
+use std::collections::BTreeMap;
+
+/// The maximum number of flushes that a line lists. The newest stay.
+const FLUSHES_MAX: usize = 1000;
+
+pub(crate) type LineId = u64;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Catalog {
+    /// The first batch that this catalog does not describe.
+    pub next_batch: u64,
+    pub next_line: LineId,
+    pub lines: BTreeMap<LineId, Line>,
+    /// The slots that no node has owned, from these times on.
+    pub unserved: Vec<Dated>,
+    /// The shared settings, from these times on.
+    pub settings: Vec<(u64, Settings)>,
+    /// A process with `--follow` has written this catalog, and was not about to end.
+    pub is_followed: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Line {
+    /// The primary that has sent the snapshot.
+    pub address: String,
+    /// The earlier line of the same shard.
+    pub replaces: Option<LineId>,
+    /// `None` until it is stored.
+    pub snapshot: Option<Snapshot>,
+    /// The offset of the snapshot.
+    pub origin: u64,
+    /// The offset of the last point. Later bytes are not confirmed, and another batch can replace them.
+    pub end: u64,
+    /// The ID under which the stream can continue.
+    pub replication_id: String,
+    pub first_batch: u64,
+    pub last_batch: u64,
+    /// The difference between the clocks of the primaries. The line cannot restore this much time at each of its ends.
+    pub margin_ms: u64,
+    /// The times of the first and the last point.
+    pub times_ms: Option<(u64, u64)>,
+    /// The slots at the last point.
+    pub holding: Holding,
+    /// The own slots, from these times on.
+    pub owned: Vec<Dated>,
+    /// The changes between these times have no times of their own.
+    pub undated_ms: Vec<(u64, u64)>,
+    pub flushes: Vec<Flush>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    pub name: String,
+    pub bytes: u64,
+    /// The CRC-64 of the whole file.
+    pub checksum: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Dated {
+    pub time_ms: u64,
+    #[serde(with = "text")]
+    pub slots: Slots,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// Names and values.
+    pub directives: BTreeMap<String, String>,
+    /// The lines of ACL LIST.
+    pub users: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Flush {
+    /// The last time whose restore has the keys.
+    pub time_ms: u64,
+    /// FLUSHALL or FLUSHDB.
+    pub command: String,
+}
+
+/// The head of a batch. Its data are the bytes of the chunks, in their order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Batch {
+    pub chunks: Vec<Chunk>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Chunk {
+    pub line: LineId,
+    pub replication_id: String,
+    /// The offset before the first byte.
+    pub start: u64,
+    pub bytes: u64,
+    /// The points that have become confirmed. They can be in earlier chunks.
+    pub points: Vec<Point>,
+}
+
+/// A place between two transactions. The changes before it are older than its time, or than the next step of the marks. The later
+/// ones are not older.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Point {
+    pub offset: u64,
+    pub time_ms: u64,
+    /// The slots from here on, if they have changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holding: Option<Holding>,
+    /// The changes since the previous point have no times.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_undated: bool,
+    /// The flushes since the previous point.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub flushes: Vec<String>,
+}
+
+impl Catalog {
+    /// Adds a chunk of the batch with this number.
+    pub fn apply(&mut self, batch: u64, chunk: &Chunk) {
+        let Some(line) = self.lines.get_mut(&chunk.line) else { return };
+        line.last_batch = batch;
+        line.replication_id.clone_from(&chunk.replication_id);
+        chunk.points.iter().for_each(|point| line.apply(point));
+    }
+
+    pub fn unserved_at(&self, time_ms: u64) -> Slots {
+        slots_at(&self.unserved, time_ms).cloned().unwrap_or_default()
+    }
+
+    pub fn settings_at(&self, time_ms: u64) -> Option<&Settings> {
+        self.settings.iter().rfind(|(since_ms, _)| *since_ms <= time_ms).map(|(_, settings)| settings)
+    }
+
+    /// The first batch that a line needs.
+    pub fn first_batch(&self) -> u64 {
+        self.lines.values().map(|line| line.first_batch).min().unwrap_or(self.next_batch)
+    }
+
+    /// Drops all that only serves times before this one. Returns whether there was such a line.
+    pub fn drop_before(&mut self, time_ms: u64, is_in_use: impl Fn(LineId) -> bool) -> bool {
+        let count = self.lines.len();
+        self.lines
+            .retain(|&id, line| is_in_use(id) || line.usable_ms().is_some_and(|(_, last)| last >= time_ms));
+        let first_ms = self.lines.values().filter_map(|line| Some(line.times_ms?.0)).min().unwrap_or(0);
+        self.unserved.drain(..self.unserved.iter().rposition(|dated| dated.time_ms <= first_ms).unwrap_or(0));
+        self.settings
+            .drain(..self.settings.iter().rposition(|(since_ms, _)| *since_ms <= first_ms).unwrap_or(0));
+        self.lines.len() < count
+    }
+}
+
+impl Line {
+    /// The first and the last time that the line can restore.
+    pub fn usable_ms(&self) -> Option<(u64, u64)> {
+        let (first, last) = self.times_ms.filter(|_| self.snapshot.is_some())?;
+        let margin_ms = self.margin_ms;
+        Some((first.saturating_add(margin_ms), last.saturating_sub(margin_ms)))
+            .filter(|(first, last)| first <= last)
+    }
+
+    pub fn is_usable_at(&self, time_ms: u64) -> bool {
+        self.usable_ms().is_some_and(|(first, last)| (first..=last).contains(&time_ms))
+            && !self.undated_ms.iter().any(|&(after, before)| after < time_ms && time_ms < before)
+    }
+
+    fn apply(&mut self, point: &Point) {
+        let previous_ms = self.times_ms.map(|(_, last)| last);
+        let time_ms = point.time_ms.max(previous_ms.unwrap_or(0));
+        self.times_ms = Some((self.times_ms.map_or(time_ms, |(first, _)| first), time_ms));
+        self.end = point.offset;
+        if let Some(holding) = &point.holding {
+            if self.owned.last().is_none_or(|dated| dated.slots != holding.own) {
+                self.owned.push(Dated { time_ms, slots: holding.own.clone() });
+            }
+            self.holding = holding.clone();
+        }
+        let Some(previous_ms) = previous_ms else { return };
+        self.undated_ms.extend(point.ends_undated.then_some((previous_ms, time_ms)));
+        self.flushes
+            .extend(point.flushes.iter().map(|name| Flush { time_ms: previous_ms, command: name.clone() }));
+        self.flushes.drain(..self.flushes.len().saturating_sub(FLUSHES_MAX));
+    }
+}
+
+impl Chunk {
+    /// Checks that the chunk continues a stream. `ends` has the offsets of its last point and of its last byte, and gets the new
+    /// ones. The error continues a sentence that begins with the name of the batch.
+    pub fn follow(&self, ends: &mut (u64, u64)) -> Outcome {
+        let end = self.start.saturating_add(self.bytes);
+        let offsets = [ends.0].into_iter().chain(self.points.iter().map(|point| point.offset)).chain([end]);
+        if !(ends.0..=ends.1).contains(&self.start) || !offsets.is_sorted() {
+            return Err(format!("does not continue the stream of snapshot {}", self.line));
+        }
+        *ends = (self.points.last().map_or(ends.0, |point| point.offset), end);
+        Ok(())
+    }
+}
+
+impl Batch {
+    /// Each chunk with its bytes. The error continues a sentence that begins with the name of the batch.
+    pub fn with_data<'a>(&'a self, mut data: &'a [u8]) -> Outcome<Vec<(&'a Chunk, &'a [u8])>> {
+        let take = |chunk: &'a Chunk| Some((chunk, data.split_off(..usize::try_from(chunk.bytes).ok()?)?));
+        let chunks: Option<Vec<_>> = self.chunks.iter().map(take).collect();
+        chunks
+            .filter(|_| data.is_empty())
+            .ok_or_else(|| "is damaged: its chunks have another size".to_owned())
+    }
+}
+
+pub(crate) fn slots_at(history: &[Dated], time_ms: u64) -> Option<&Slots> {
+    let count = history.partition_point(|dated| dated.time_ms <= time_ms);
+    history[..count].last().map(|dated| &dated.slots)
+}
+
+/// Reads the bytes as an object, as its compressed part and as its head.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    let mut catalog = serde_json::from_slice(bytes).unwrap_or_else(|_| Catalog {
+        lines: [(
+            0,
+            Line {
+                snapshot: Some(Snapshot { name: String::new(), bytes: 0, checksum: 0 }),
+                ..Line::default()
+            },
+        )]
+        .into(),
+        ..Catalog::default()
+    });
+    let objects = [object::decode(0, bytes), object::decode(0, &object::seal(bytes))].into_iter().flatten();
+    for (batch, data) in
+        objects.chain(serde_json::from_slice::<Batch>(bytes).map(|batch| (batch, Vec::new())))
+    {
+        drop(batch.with_data(&data));
+        batch.chunks.iter().for_each(|chunk| catalog.apply(0, chunk));
+    }
+    let last_ms = periods::of(&catalog).last().map_or(0, |period| period.1);
+    catalog.drop_before(last_ms, |_| false);
+}

@@ -1,0 +1,170 @@
+//! `shoal backup list` and `shoal backup verify`.
+
+use crate::archive::{self, Archive, BATCHES};
+use crate::catalog::{Catalog, Flush, LineId, Snapshot};
+use crate::restore::directory_of_manager;
+use crate::{Outcome, Target, periods, say, size_text, time};
+use serde_json::json;
+use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_manager::Progress;
+use shoal_manager::operator::Unit;
+use shoal_manager::restore::{read_events, snapshots_in};
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+/// The flushes of several shards within this time count as one.
+const FLUSH_MS: u64 = 1000;
+/// The maximum number of faults that `verify` names.
+const FAULTS_MAX: usize = 100;
+
+/// Shows the times that can be restored.
+///
+/// # Errors
+/// The target has no backup, or its newest parts cannot be read. The times before them were shown.
+pub fn list(target: &Target, is_json: bool) -> Outcome {
+    if directory_of_manager(target).is_some() {
+        return Err(format!(
+            "{target} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it."
+        ));
+    }
+    let Archive { catalog, faults, .. } = Archive::open_existing(target)?;
+    let (periods, flushes) = (periods::of(&catalog), flushes(&catalog));
+    if is_json {
+        let span = |first, last| json!({"from": time::show(first), "to": time::show(last), "from_ms": first, "to_ms": last});
+        let flush = |flush: &Flush| json!({"command": flush.command, "at": time::show(flush.time_ms), "at_ms": flush.time_ms});
+        let answer = json!({
+            "periods": periods.iter().map(|&(first, last)| span(first, last)).collect::<Vec<_>>(),
+            "gaps": periods.windows(2).map(|pair| span(pair[0].1, pair[1].0)).collect::<Vec<_>>(),
+            "flushes": flushes.iter().map(flush).collect::<Vec<_>>(),
+            "snapshots": snapshots(&catalog).map(|snapshot| json!({"name": snapshot.name, "bytes": snapshot.bytes})).collect::<Vec<_>>(),
+            "faults": faults,
+        });
+        say(&format!("{answer:#}"));
+    } else {
+        show(&catalog, &periods, &flushes);
+    }
+    if faults.is_empty() { Ok(()) } else { Err(faults.join("\n")) }
+}
+
+/// Reads all parts that a restore can need.
+///
+/// # Errors
+/// The parts that are missing or damaged.
+pub fn verify(target: &Target) -> Outcome {
+    if let Some(directory) = directory_of_manager(target) {
+        let snapshots = snapshots_in(directory)?;
+        snapshots
+            .iter()
+            .try_for_each(|path| read_events(path, Some("Checking"), |_| Ok(ControlFlow::Continue(()))))?;
+        say(&format!("All {} snapshots are whole.", snapshots.len()));
+        return Ok(());
+    }
+    let Archive { catalog, mut faults, .. } = Archive::open_existing(target)?;
+    let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
+    let progress = Progress::alone("Checking", Unit::Bytes, Some(bytes));
+    faults.extend(
+        snapshots(&catalog).filter_map(|snapshot| verify_snapshot(target, snapshot, &progress).err()),
+    );
+    drop(progress);
+    let batches = verify_batches(target, &catalog, &mut faults);
+    faults.sort_unstable();
+    faults.dedup();
+    if !faults.is_empty() {
+        return Err(format!("{}\nA restore of a time that needs such a part fails.", faults.join("\n")));
+    }
+    let count = snapshots(&catalog).count();
+    say(&format!(
+        "All parts are whole: {count} snapshots with {}, and {batches} batches of changes.",
+        size_text(bytes)
+    ));
+    Ok(())
+}
+
+fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Flush]) {
+    let length = |time_ms: u64| humantime::format_duration(Duration::from_secs(time_ms.div_ceil(1000)));
+    say(if periods.is_empty() { "No time can be restored yet." } else { "Times that can be restored:" });
+    for (index, &(first, last)) in periods.iter().enumerate() {
+        index
+            .checked_sub(1)
+            .into_iter()
+            .for_each(|earlier| say(&format!("    a gap of {}", length(first - periods[earlier].1))));
+        say(&format!("  {}  to  {}", time::show(first), time::show(last)));
+    }
+    periods.last().into_iter().for_each(|period| {
+        say(&format!("The newest was {} ago.", length(time::now_ms().saturating_sub(period.1))))
+    });
+    if !flushes.is_empty() {
+        say("Flushes, each with the last time that has its keys:");
+        flushes.iter().for_each(|flush| say(&format!("  {}  {}", time::show(flush.time_ms), flush.command)));
+    }
+    let bytes = snapshots(catalog).map(|snapshot| snapshot.bytes).sum();
+    say(&format!("{} snapshots have {}.", snapshots(catalog).count(), size_text(bytes)));
+}
+
+fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {
+    catalog.lines.values().filter_map(|line| line.snapshot.as_ref())
+}
+
+/// The flushes of a cluster, each with the time of its first shard.
+fn flushes(catalog: &Catalog) -> Vec<Flush> {
+    let lines = catalog.lines.values().filter(|line| line.owned.iter().any(|dated| !dated.slots.is_empty()));
+    let mut flushes: Vec<Flush> = lines.flat_map(|line| line.flushes.clone()).collect();
+    flushes.sort_unstable();
+    flushes
+        .dedup_by(|later, first| later.command == first.command && later.time_ms - first.time_ms < FLUSH_MS);
+    flushes
+}
+
+fn verify_snapshot(target: &Target, snapshot: &Snapshot, progress: &Progress) -> Outcome {
+    let mut reader = RdbReader::new(true).skipping_modules();
+    let mut result = None;
+    archive::read_snapshot(target, snapshot, |piece| {
+        progress.advance(piece.len() as u64);
+        result.is_none().then(|| reader.feed(piece));
+        while result.is_none() {
+            match reader.next() {
+                Ok(None) => break,
+                Ok(Some(RdbEvent::End { .. })) => result = Some(Ok(())),
+                Ok(Some(_)) => {}
+                Err(error) => result = Some(Err(error.to_string())),
+            }
+        }
+        Ok(())
+    })?;
+    let result = result.unwrap_or_else(|| Err("it ends too early".to_owned()));
+    result.map_err(|reason| target.fault(&snapshot.name, &format!("is not a valid snapshot: {reason}")))
+}
+
+/// Returns the number of batches that were read.
+fn verify_batches(target: &Target, catalog: &Catalog, faults: &mut Vec<String>) -> u64 {
+    let progress = Progress::alone("Checking changes", Unit::Bytes, None);
+    let mut ends: BTreeMap<LineId, (u64, u64)> =
+        catalog.lines.iter().map(|(id, line)| (*id, (line.origin, line.origin))).collect();
+    let mut count = 0;
+    for (number, read) in archive::batches(target, catalog.first_batch()..catalog.next_batch) {
+        let needs = |id: &LineId| {
+            catalog.lines.get(id).is_some_and(|line| (line.first_batch..=line.last_batch).contains(&number))
+        };
+        let checked = read.map_err(String::from).and_then(|(batch, data)| {
+            progress.advance(data.len() as u64);
+            let mut chunks = batch.chunks.iter();
+            let follows = batch.with_data(&data).and_then(|_| {
+                chunks
+                    .try_for_each(|chunk| ends.get_mut(&chunk.line).map_or(Ok(()), |ends| chunk.follow(ends)))
+            });
+            follows.map_err(|fault| target.fault(&BATCHES.name(number), &fault))
+        });
+        count += 1;
+        if let Some(fault) = checked.err().filter(|_| catalog.lines.keys().any(needs)) {
+            faults.push(fault);
+            // The later chunks of these lines cannot follow either.
+            ends.retain(|id, _| !needs(id));
+        }
+        if faults.len() >= FAULTS_MAX {
+            faults.push(format!("{target} can have further faults after {}.", BATCHES.name(number)));
+            break;
+        }
+    }
+    count
+}

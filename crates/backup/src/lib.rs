@@ -1,0 +1,57 @@
+//! Backups with one moment for all shards, and their restore to a time. `docs/development/backup.md` has the format and the
+//! reasons.
+//!
+//! ```text
+//!  primaries ── PSYNC ─▶ save ─▶ snapshots, batches, catalogs ─▶ restore ─▶ RDB files ─▶ the manager ─▶ any cluster
+//!                                   (a directory or S3)
+//! ```
+//!
+//! | modules | concern |
+//! |---|---|
+//! | `save`, `restore`, `inspect`, `for_manager` | the commands |
+//! | `archive`, `periods` | the objects of a target, and the times that they can restore |
+//! | `catalog`, `object`, `slots` | the stored format |
+//! | `target`, `servers`, `time` | directories and S3; the primaries behind an address; times as users write them |
+//!
+//! Messages go to the operator of `shoal-manager`.
+
+mod archive;
+mod catalog;
+pub mod for_manager;
+pub mod inspect;
+mod object;
+mod periods;
+pub mod restore;
+pub mod save;
+mod servers;
+mod slots;
+mod target;
+pub mod time;
+
+pub use target::{Target, TargetOptions};
+
+use shoal_manager::operator::{self, Level};
+
+/// The error is a text for the user.
+pub type Outcome<T = ()> = Result<T, String>;
+
+/// Passes any bytes to the readers of stored objects and of streams. It must not panic.
+pub fn fuzz(bytes: &[u8]) {
+    catalog::fuzz(bytes);
+    save::fuzz(bytes);
+}
+
+fn say(text: &str) {
+    operator::say(Level::Plain, format_args!("{text}\n"));
+}
+
+fn warn(text: &str) {
+    operator::say(Level::Aside, format_args!("{text}\n"));
+}
+
+/// A size with a unit that suits it.
+fn size_text(bytes: u64) -> String {
+    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    let unit = units.into_iter().find(|&(_, size)| bytes >= size);
+    unit.map_or(format!("{bytes} bytes"), |(name, size)| format!("{:.1} {name}", bytes as f64 / size as f64))
+}

@@ -1,0 +1,125 @@
+//! The times that a catalog can restore.
+
+use crate::catalog::{Catalog, Line, LineId, slots_at};
+use shoal_formats::mark::STEP_MS;
+use shoal_spanning::Slots;
+use std::collections::BTreeSet;
+
+/// The maximum time between the marks of the old and the new owner of a slot. A restore looks this far ahead.
+pub(crate) const HANDOVER_MS: u64 = 5000;
+
+/// The first and the last time, both steps of the marks.
+pub(crate) type Period = (u64, u64);
+
+/// The oldest comes first.
+pub(crate) fn of(catalog: &Catalog) -> Vec<Period> {
+    // Between two of these times, nothing changes.
+    let mut times: BTreeSet<u64> = catalog.unserved.iter().map(|dated| dated.time_ms).collect();
+    for line in catalog.lines.values() {
+        let Some((first, last)) = line.usable_ms() else { continue };
+        times.extend([first, last.saturating_add(1)]);
+        times.extend(line.owned.iter().map(|dated| dated.time_ms));
+        times.extend(line.undated_ms.iter().flat_map(|&(after, before)| [after.saturating_add(1), before]));
+    }
+    let times: BTreeSet<u64> =
+        times.into_iter().filter_map(|time| time.checked_next_multiple_of(STEP_MS)).collect();
+    let mut periods: Vec<Period> = Vec::new();
+    for (&first, &next) in
+        times.iter().zip(times.iter().skip(1)).filter(|(first, _)| is_complete(catalog, **first))
+    {
+        match periods.last_mut().filter(|period| period.1 + STEP_MS == first) {
+            Some(period) => period.1 = next - STEP_MS,
+            None => periods.push((first, next - STEP_MS)),
+        }
+    }
+    periods
+}
+
+/// The lines that a restore of this time uses.
+pub(crate) fn lines_at(catalog: &Catalog, time_ms: u64) -> Vec<(LineId, &Line)> {
+    let usable = || catalog.lines.iter().filter(|(_, line)| line.is_usable_at(time_ms));
+    let replaced: BTreeSet<LineId> = usable().filter_map(|(_, line)| line.replaces).collect();
+    usable().filter(|(id, _)| !replaced.contains(id)).map(|(&id, line)| (id, line)).collect()
+}
+
+fn is_complete(catalog: &Catalog, time_ms: u64) -> bool {
+    let lines = lines_at(catalog, time_ms);
+    let mut covered = catalog.unserved_at(time_ms);
+    let (mut left, mut coming) = (Slots::default(), Slots::default());
+    for (_, line) in &lines {
+        slots_at(&line.owned, time_ms).into_iter().for_each(|slots| covered.add(slots));
+    }
+    if covered == Slots::all() {
+        return !lines.is_empty();
+    }
+    // A slot that one line has given up, and another one gets soon, is on its way.
+    for (_, line) in &lines {
+        let index_at = |time_ms| line.owned.partition_point(|dated| dated.time_ms <= time_ms);
+        let (first, now) =
+            (index_at(time_ms.saturating_sub(HANDOVER_MS)).saturating_sub(1), index_at(time_ms));
+        let end = index_at(time_ms.saturating_add(HANDOVER_MS));
+        line.owned.get(first..now).into_iter().flatten().for_each(|dated| left.add(&dated.slots));
+        line.owned.get(now..end).into_iter().flatten().for_each(|dated| coming.add(&dated.slots));
+    }
+    Slots::all().iter().all(|slot| covered.contains(slot) || left.contains(slot) && coming.contains(slot))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::{Dated, Snapshot};
+
+    /// The first of `owned` begins the line.
+    fn line(owned: &[(u64, &str)], last_ms: u64) -> Line {
+        let dated =
+            |&(time_ms, text): &(u64, &str)| Dated { time_ms, slots: Slots::parse(text.as_bytes()).unwrap() };
+        Line {
+            snapshot: Some(Snapshot { name: String::new(), bytes: 0, checksum: 0 }),
+            margin_ms: 100,
+            times_ms: Some((owned[0].0, last_ms)),
+            owned: owned.iter().map(dated).collect(),
+            ..Line::default()
+        }
+    }
+
+    fn catalog(lines: impl IntoIterator<Item = Line>) -> Catalog {
+        Catalog { lines: (0..).zip(lines).collect(), ..Catalog::default() }
+    }
+
+    #[test]
+    fn a_time_needs_all_slots() {
+        let mut catalog = catalog([
+            line(&[(1000, "0-99")], 9000),
+            line(&[(1500, "100-16383")], 4000),
+            line(&[(6000, "100-16383")], 9500),
+            line(&[(3000, "")], 3500),
+        ]);
+        assert_eq!(of(&catalog), [(1600, 3900), (6100, 8900)]);
+        catalog.lines.get_mut(&0).unwrap().undated_ms = vec![(2000, 3000)];
+        catalog.lines.get_mut(&2).unwrap().snapshot = None;
+        assert_eq!(of(&catalog), [(1600, 2000), (3000, 3900)]);
+    }
+
+    #[test]
+    fn a_slot_on_its_way_makes_no_gap() {
+        let source = || line(&[(1000, "0-16383"), (2000, "1-16383")], 20_000);
+        assert_eq!(of(&catalog([source(), line(&[(1000, ""), (2400, "0")], 20_000)])), [(1100, 19_900)]);
+        assert_eq!(of(&catalog([source(), line(&[(2400, "0")], 20_000)])), [(1100, 1900), (2500, 19_900)]);
+        let late = line(&[(1000, ""), (15_000, "0")], 20_000);
+        assert_eq!(of(&catalog([source(), late])), [(1100, 1900), (15_000, 19_900)]);
+    }
+
+    #[test]
+    fn a_new_snapshot_replaces_the_old_one_as_soon_as_it_is_usable() {
+        let new = Line { replaces: Some(0), ..line(&[(5000, "0-16383")], 9000) };
+        let mut catalog = catalog([line(&[(1000, "0-16383")], 6000), new]);
+        let used =
+            |catalog: &Catalog, time_ms| Vec::from_iter(lines_at(catalog, time_ms).iter().map(|line| line.0));
+        assert_eq!(
+            (of(&catalog), used(&catalog, 5000), used(&catalog, 5100)),
+            (vec![(1100, 8900)], vec![0], vec![1])
+        );
+        assert!(!catalog.drop_before(5900, |_| false) && catalog.drop_before(6000, |_| false));
+        assert_eq!(of(&catalog), [(5100, 8900)]);
+    }
+}

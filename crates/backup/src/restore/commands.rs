@@ -1,0 +1,42 @@
+//! Reads the commands of a local stream.
+
+use super::download::LocalLine;
+use crate::Outcome;
+use crate::target::spool_error;
+use shoal_protocol::request::Limits;
+use shoal_protocol::{Command, Request, RequestReader};
+use std::fs::File;
+use std::io::Read as _;
+
+const PIECE_BYTES: usize = 256 * 1024;
+const LIMITS: Limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
+
+/// Passes each command up to the offset `end` to `take`, with the offset after it.
+pub(super) fn for_each(
+    line: &LocalLine,
+    end: u64,
+    mut take: impl FnMut(u64, Request<'_>) -> Outcome,
+) -> Outcome {
+    let mut file =
+        File::open(&line.stream).map_err(|error| spool_error(&error))?.take(end.saturating_sub(line.origin));
+    let (mut reader, mut piece, mut offset) = (RequestReader::new(), vec![0; PIECE_BYTES], line.origin);
+    let invalid = |offset| format!("The stored stream has no valid command at the offset {offset}.");
+    loop {
+        match file.read(&mut piece).map_err(|error| spool_error(&error))? {
+            0 if offset == end => return Ok(()),
+            0 => return Err(invalid(offset)),
+            count => reader.feed(&piece[..count]),
+        }
+        while let Some(request) = reader.next(&LIMITS).map_err(|_| invalid(offset))? {
+            offset += request.encoded_bytes() as u64;
+            take(offset, request)?;
+        }
+    }
+}
+
+/// Returns `None` if the name is unknown, or the number of words is wrong.
+pub(super) fn command_of(request: &Request<'_>) -> Option<&'static Command> {
+    let command = Command::lookup(request.argument(0))?;
+    let command = command.subcommand(request.argument(1)).unwrap_or(command);
+    command.arity_fits(request.len()).then_some(command)
+}

@@ -1,0 +1,299 @@
+//! Runs the stream of a line with the handlers of the server. Only the keys that it uses are in memory.
+
+use super::commands::{self, command_of};
+use super::copy::{self, Head, Output};
+use super::download::LocalLine;
+use super::survey::UsedKeys;
+use crate::Outcome;
+use crate::target::spool_error;
+use shoal_formats::function_payload;
+use shoal_manager::restore::library_name;
+use shoal_protocol::command::{Flags, Properties};
+use shoal_protocol::number::parse_i64;
+use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use shoal_protocol::{Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, keys};
+use shoal_spanning::{Ledger, Record, Slots, SpanId};
+use shoal_state_machine::{Monotonic, Now, Rng};
+use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
+use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::Write as _;
+use std::path::Path;
+
+pub(super) struct Replay {
+    keys: Keyspace,
+    options: StoreOptions,
+    rng: Rng,
+    effects: Effects,
+    reply: OutputBuffer,
+    now: Now,
+    database: usize,
+    ledger: Ledger,
+    libraries: BTreeMap<String, Vec<u8>>,
+    pub rest: Rest,
+    /// The slots whose keys were deleted, but are still in `keys`.
+    dropped: Slots,
+}
+
+/// The effect of a stream on the keys that it does not name.
+pub(super) struct Rest {
+    /// For each database that the stream uses, the database of the snapshot whose keys it has.
+    origins: Vec<Option<u64>>,
+    has_higher_databases: bool,
+    dropped: Slots,
+}
+
+impl Rest {
+    /// The database that has such a key of the snapshot, unless it was deleted.
+    pub fn place(&self, database: u64, key: &[u8]) -> Option<u64> {
+        if !self.dropped.is_empty() && self.dropped.contains(key_slot(key)) {
+            None
+        } else if database >= self.origins.len() as u64 {
+            self.has_higher_databases.then_some(database)
+        } else {
+            self.origins.iter().position(|origin| *origin == Some(database)).map(|index| index as u64)
+        }
+    }
+}
+
+impl Replay {
+    /// Loads the used keys of the snapshot.
+    pub fn new(line: &LocalLine, head: Head, used: &UsedKeys, time_ms: u64) -> Outcome<Self> {
+        let random = |number: u8| RandomState::new().hash_one(number);
+        let (hasher, now) =
+            (Hasher::new(random(0), random(1)), Now::new(Monotonic(0), time_ms.saturating_mul(1000)));
+        let rdb_version = head.version.max(shoal_formats::rdb::VERSION);
+        let options =
+            StoreOptions { rdb_version, max_string_bytes: u32::MAX as usize, ..StoreOptions::default() };
+        let mut keys = Keyspace::new(used.databases, Layout::Single, hasher);
+        if !used.is_empty() {
+            let mut loader = Loader::new(LoadOptions {
+                drop_expired: false,
+                ..LoadOptions::new(now, BuildOptions::new(&options, hasher))
+            });
+            let load = |bytes: &[u8]| {
+                loader
+                    .feed(&mut keys, bytes)
+                    .map(drop)
+                    .map_err(|error| format!("Cannot load a snapshot: {error}"))
+            };
+            let mut outputs = [Output::to_sink(head.version, load)];
+            let is_used = |database, key: &[u8]| database < used.databases as u64 && used.contains(key);
+            copy::keys(&line.snapshot, &mut outputs, |database, key| {
+                is_used(database, key).then_some((0, database))
+            })?;
+            outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
+        }
+        let mut ledger = Ledger::default();
+        head.records.into_iter().for_each(|record| _ = ledger.apply(record));
+        Ok(Self {
+            keys,
+            options,
+            rng: Rng::new(random(2)),
+            effects: Effects::default(),
+            reply: OutputBuffer::new(),
+            now,
+            database: 0,
+            ledger,
+            libraries: head.libraries.into_iter().map(|code| (library_name(&code), code)).collect(),
+            rest: Rest {
+                origins: (0..used.databases as u64).map(Some).collect(),
+                has_higher_databases: true,
+                dropped: Slots::default(),
+            },
+            dropped: Slots::default(),
+        })
+    }
+
+    /// Runs the stream up to this offset, and then the branches that are committed but not applied there.
+    pub fn run(&mut self, line: &LocalLine, end: u64, committed: &BTreeSet<SpanId>) -> Outcome {
+        commands::for_each(line, end, |_, request| {
+            self.take(request).map_err(|reason| failure(&request, &reason))
+        })?;
+        for record in
+            std::mem::take(&mut self.ledger).iter().filter(|record| committed.contains(&record.id()))
+        {
+            let Record::Prepared { changes, .. } = record else { continue };
+            for step in &changes.steps {
+                self.database = step.database;
+                let request = step.words.request();
+                // A command of the client can fail here as it did there.
+                _ = command_of(&request).map(|command| self.execute(command, request, !changes.is_queued));
+            }
+        }
+        self.delete_dropped()
+    }
+
+    pub fn libraries(&self) -> Vec<Vec<u8>> {
+        self.libraries.values().cloned().collect()
+    }
+
+    /// Writes the used keys as a snapshot.
+    pub fn save(&self, path: &Path) -> Outcome {
+        let mut file = File::create(path).map_err(|error| spool_error(&error))?;
+        let options = SnapshotOptions::new(self.now, StoreOptions { compress: false, ..self.options });
+        let mut written = Ok(());
+        let saved = Snapshot::new(&self.keys, &options).write_to(&mut |chunk| {
+            written = file.write_all(chunk.bytes);
+            written.is_ok()
+        });
+        written.map_err(|error| spool_error(&error))?;
+        saved.map(drop).map_err(|_| "Cannot write the replayed keys.".to_owned())
+    }
+
+    fn take(&mut self, request: Request<'_>) -> Outcome {
+        let number =
+            |index: usize| parse_i64(request.argument(index)).and_then(|number| usize::try_from(number).ok());
+        let is = |index: usize, word: &str| request.argument(index).eq_ignore_ascii_case(word.as_bytes());
+        if is(0, "CLUSTER") || is(0, "TRIMSLOTS") || is(0, "SFLUSH") {
+            let ends: Vec<usize> = if is(0, "CLUSTER") {
+                number(2).filter(|_| is(1, "FLUSHSLOT")).into_iter().flat_map(|slot| [slot, slot]).collect()
+            } else {
+                (if is(1, "RANGES") { 3 } else { 1 }..request.len()).map_while(number).collect()
+            };
+            let slots = ends
+                .as_chunks()
+                .0
+                .iter()
+                .flat_map(|&[first, last]| first..=last.min(usize::from(SLOT_COUNT) - 1));
+            let slots: Slots = slots.map(|slot| slot as u16).collect();
+            [&mut self.dropped, &mut self.rest.dropped].into_iter().for_each(|dropped| dropped.add(&slots));
+            return Ok(());
+        }
+        let command = command_of(&request)
+            .ok_or("Shoal does not know it. A module or `rename-command` may have written it")?;
+        match command.id {
+            CommandId::Select => self.database = number(1).ok_or("its database is invalid")?,
+            CommandId::Echo => _ = Record::parse(request.argument(1)).map(|record| self.ledger.apply(record)),
+            _ if command.parent == Some(CommandId::Function) => self.change_libraries(command, request)?,
+            _ if command.has(Properties::SCRIPT) => {
+                return Err("the server has sent the script instead of its effects".into());
+            }
+            _ if command.flags.contains(Flags::WRITE)
+                || shoal_store::commands::handler(command.id).is_some() =>
+            {
+                let mut meets_dropped = false;
+                keys::for_each(command, &request, |key| {
+                    meets_dropped |= !self.dropped.is_empty() && self.dropped.contains(key_slot(key))
+                });
+                if meets_dropped {
+                    self.delete_dropped()?;
+                }
+                self.execute(command, request, true)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// An effect sees expired keys, because the stream has their deletion.
+    fn execute(&mut self, command: &Command, request: Request<'_>, is_effect: bool) -> Outcome {
+        let id = if command.id == CommandId::RestoreAsking { CommandId::Restore } else { command.id };
+        let handler = shoal_store::commands::handler(id).ok_or("a restore cannot run it")?;
+        if self.database >= self.keys.database_count() {
+            return Err("its database is invalid".into());
+        }
+        self.reply.clear();
+        self.effects.reset();
+        let mut context = KeyContext {
+            now: self.now,
+            keyspace: (&mut self.keys).into(),
+            database_index: self.database,
+            reply: &mut Reply::new(&mut self.reply, false),
+            effects: (&mut self.effects).into(),
+            access: Access { from_primary: is_effect, deny_blocking: true, ..Access::default() },
+            options: &self.options,
+            rng: &mut self.rng,
+        };
+        handler(&mut context, Arguments::new(request, if command.parent.is_some() { 2 } else { 1 }))
+            .map_err(|error| error.to_string())?;
+        if self.keys.has_garbage() {
+            drop(self.keys.take_garbage());
+        }
+        let database = |index: usize| parse_i64(request.argument(index)).unwrap_or(0) as usize;
+        match command.id {
+            CommandId::Flushall => {
+                self.rest.origins.fill(None);
+                self.rest.has_higher_databases = false;
+            }
+            CommandId::Flushdb => self.rest.origins[self.database] = None,
+            // The handler has checked both.
+            CommandId::Swapdb => self.rest.origins.swap(database(1), database(2)),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn change_libraries(&mut self, command: &Command, request: Request<'_>) -> Outcome {
+        let last = request.argument(request.len() - 1);
+        if command.id == CommandId::FunctionFlush
+            || command.id == CommandId::FunctionRestore && last.eq_ignore_ascii_case(b"FLUSH")
+        {
+            self.libraries.clear();
+        }
+        if command.id == CommandId::FunctionDelete {
+            self.libraries.remove(&*String::from_utf8_lossy(last));
+        }
+        let codes = match command.id {
+            CommandId::FunctionLoad => vec![last.to_vec()],
+            CommandId::FunctionRestore => {
+                function_payload::read(request.argument(2)).map_err(|_| "its payload is invalid")?
+            }
+            _ => Vec::new(),
+        };
+        self.libraries.extend(codes.into_iter().map(|code| (library_name(&code), code)));
+        Ok(())
+    }
+
+    /// Redis and Valkey delete whole slots. A search for their keys is slow, so it waits until a slot is used again.
+    fn delete_dropped(&mut self) -> Outcome {
+        let (dropped, selected) = (std::mem::take(&mut self.dropped), self.database);
+        for database in (0..self.keys.database_count()).filter(|_| !dropped.is_empty()) {
+            self.database = database;
+            self.execute(CommandId::Keys.row(), OwnedRequest::new(["KEYS", "*"]).as_request(), true)?;
+            let reply = self.reply.to_vec();
+            for key in elements(&reply)
+                .into_iter()
+                .flatten()
+                .filter_map(bulk)
+                .filter(|key| dropped.contains(key_slot(key)))
+            {
+                self.execute(CommandId::Del.row(), OwnedRequest::new([b"DEL", key]).as_request(), true)?;
+            }
+        }
+        self.database = selected;
+        Ok(())
+    }
+}
+
+fn failure(request: &Request<'_>, reason: &str) -> String {
+    let name = request.argument(0);
+    let name = name[..name.len().min(64)].escape_ascii();
+    format!(
+        "Cannot replay the command {name}: {reason}. A time before it, or after a later snapshot, does not need it."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_command_that_a_stream_can_have_is_replayed() {
+        let is_missing = |command: &&Command| {
+            command.flags.contains(Flags::WRITE)
+                && command.parent != Some(CommandId::Function)
+                && shoal_store::commands::handler(command.id).is_none()
+        };
+        let names: Vec<&str> = Command::top_level()
+            .flat_map(|command| [command].into_iter().chain(command.subcommands()))
+            .filter(is_missing)
+            .map(|command| command.name)
+            .collect();
+        // The stream has other commands instead of the first. The others have their own code.
+        assert_eq!(names, ["migrate", "restore-asking", "trimslots"]);
+    }
+}

@@ -1,0 +1,164 @@
+//! Turns the lines of one time into ordinary RDB files. Each key is in one of them.
+
+use super::copy::{self, Output};
+use super::cut::{self, Cut, History};
+use super::download::{self, LocalLine};
+use super::replay::Replay;
+use super::survey::{self, UsedKeys};
+use crate::catalog::Catalog;
+use crate::slots::Holding;
+use crate::target::spool_error;
+use crate::{Outcome, Target, periods};
+use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4};
+use shoal_manager::restore::library_name;
+use shoal_protocol::glob::{self, Case};
+use shoal_protocol::slot::key_slot;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// The keys of one shard.
+pub(crate) struct Staged {
+    /// The primary that has sent the snapshot.
+    pub address: String,
+    pub path: PathBuf,
+}
+
+/// The keys that a restore wants.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Selection<'a> {
+    /// Without patterns, it wants all keys and the libraries.
+    pub patterns: &'a [String],
+}
+
+impl Selection<'_> {
+    fn has(self, key: &[u8]) -> bool {
+        self.patterns.is_empty()
+            || self.patterns.iter().any(|pattern| glob::matches(pattern.as_bytes(), key, Case::Sensitive))
+    }
+}
+
+/// Writes the files into `scratch`. `time_ms` must be in one of the [`periods`].
+pub(crate) fn at(
+    target: &Target,
+    catalog: &Catalog,
+    time_ms: u64,
+    selection: Selection<'_>,
+    scratch: &Path,
+) -> Outcome<Vec<Staged>> {
+    let lines = periods::lines_at(catalog, time_ms);
+    let local = download::lines(target, &lines, time_ms, scratch)?;
+    let (mut histories, mut used) = (Vec::new(), Vec::new());
+    for line in &local {
+        let (events, keys) = survey::run(line, time_ms)?;
+        histories.push(History { points: &line.points, events });
+        used.push(keys);
+    }
+    let cut = cut::choose(&histories, time_ms, &catalog.unserved_at(time_ms))?;
+    // Any shard has all libraries, but not at the same moment. Two versions of one must not meet.
+    let mut libraries = Vec::new();
+    let (mut staged, mut arrivals) = (Vec::new(), Vec::new());
+    for (index, ((id, line), used)) in lines.iter().zip(used).enumerate() {
+        let path = scratch.join(format!("{id}.rdb"));
+        let shard = Shard { line: &local[index], used, cut: &cut, index, time_ms, selection };
+        arrivals.push(shard.write(&path, &mut libraries)?);
+        staged.push(Staged { address: line.address.clone(), path });
+    }
+    add_arrivals(&staged, &arrivals)?;
+    Ok(staged)
+}
+
+/// Copies the selected keys of a snapshot into a new file.
+pub(super) fn select(snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
+    let mut outputs = [Output::to_file(path, copy::head(snapshot)?.version, &[])?];
+    copy::keys(snapshot, &mut outputs, |database, key| selection.has(key).then_some((0, database)))?;
+    outputs.into_iter().try_for_each(|output| output.finish().map(drop))
+}
+
+struct Shard<'a> {
+    line: &'a LocalLine,
+    used: UsedKeys,
+    cut: &'a Cut,
+    index: usize,
+    time_ms: u64,
+    selection: Selection<'a>,
+}
+
+impl Shard<'_> {
+    /// Returns a second file if the shard has keys of importing slots. `known` has the libraries of the earlier shards.
+    fn write(&self, path: &Path, known: &mut Vec<Vec<u8>>) -> Outcome<Option<PathBuf>> {
+        let Self { line, used, cut, .. } = self;
+        let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
+        let head = copy::head(&line.snapshot)?;
+        let version = head.version;
+        let mut replay = Replay::new(line, head, used, self.time_ms)?;
+        replay.run(line, cut.offsets[self.index], &cut.committed)?;
+        replay.save(&changed)?;
+        let holding = &cut.holdings[self.index];
+        let mut libraries = replay.libraries();
+        libraries.retain(|_| self.selection.patterns.is_empty() && !holding.own.is_empty());
+        agree(&mut libraries, known);
+        let version = common_version(version, copy::head(&changed)?.version);
+        let mut outputs =
+            [Output::to_file(path, version, &libraries)?, Output::to_file(&arrived, version, &[])?];
+        let route = |database, key: &[u8]| {
+            Some((output_of(holding, key).filter(|_| self.selection.has(key))?, database))
+        };
+        copy::keys(&changed, &mut outputs, route)?;
+        copy::keys(&line.snapshot, &mut outputs, |database, key| {
+            let is_replayed = database < used.databases as u64 && used.contains(key);
+            route(replay.rest.place(database, key).filter(|_| !is_replayed)?, key)
+        })?;
+        let [own, others] = outputs;
+        own.finish()?;
+        let fetched = Some(&line.snapshot).filter(|snapshot| snapshot.parent() == path.parent());
+        for done in [&changed, &line.stream].into_iter().chain(fetched) {
+            std::fs::remove_file(done).map_err(|error| spool_error(&error))?;
+        }
+        Ok((others.finish()? > 0).then_some(arrived))
+    }
+}
+
+fn output_of(holding: &Holding, key: &[u8]) -> Option<usize> {
+    let slot = key_slot(key);
+    [&holding.own, &holding.importing].iter().position(|slots| slots.contains(slot))
+}
+
+/// Replaces each library with the known one of its name, or makes it known.
+fn agree(libraries: &mut [Vec<u8>], known: &mut Vec<Vec<u8>>) {
+    for code in libraries {
+        match known.iter().find(|other| library_name(other) == library_name(code)) {
+            Some(other) => code.clone_from(other),
+            None => known.push(code.clone()),
+        }
+    }
+}
+
+/// The version of a file with the values of two others. Only the newest formats of Redis have all types.
+fn common_version(one: u16, other: u16) -> u16 {
+    let is_newest = |version: &u16| (VERSION_OF_REDIS_7_4 + 1..VALKEY_VERSION_MIN).contains(version);
+    [one, other].into_iter().filter(is_newest).max().unwrap_or(one.max(other))
+}
+
+/// Adds the keys of importing slots to the file of their shard, unless another shard has them too.
+fn add_arrivals(staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
+    let mut wanted: BTreeSet<(u64, Vec<u8>)> = BTreeSet::new();
+    for path in arrivals.iter().flatten() {
+        copy::names(path, |database, key| _ = wanted.insert((database, key.to_vec())))?;
+    }
+    for shard in staged.iter().filter(|_| arrivals.iter().any(Option::is_some)) {
+        copy::names(&shard.path, |database, key| _ = wanted.remove(&(database, key.to_vec())))?;
+    }
+    for (shard, arrived) in
+        staged.iter().zip(arrivals).filter_map(|(shard, arrived)| Some((shard, arrived.as_ref()?)))
+    {
+        let (head, joined) = (copy::head(&shard.path)?, shard.path.with_extension("joined"));
+        let mut outputs = [Output::to_file(&joined, head.version, &head.libraries)?];
+        copy::keys(&shard.path, &mut outputs, |database, _| Some((0, database)))?;
+        copy::keys(arrived, &mut outputs, |database, key| {
+            wanted.remove(&(database, key.to_vec())).then_some((0, database))
+        })?;
+        outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
+        std::fs::rename(joined, &shard.path).map_err(|error| spool_error(&error))?;
+    }
+    Ok(())
+}

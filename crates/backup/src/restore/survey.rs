@@ -1,0 +1,117 @@
+//! The first pass over a line. It finds the events that tie it to other lines, and the keys that its stream uses.
+
+use super::commands::{self, command_of};
+use super::copy;
+use super::cut::{Event, Happening};
+use super::download::LocalLine;
+use crate::Outcome;
+use crate::periods::HANDOVER_MS;
+use crate::slots::Holding;
+use shoal_formats::crc64::crc64;
+use shoal_protocol::number::parse_i64;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, CommandId, Request, keys};
+use shoal_spanning::plans::reads_other_keys;
+use shoal_spanning::{Ledger, Record};
+use std::collections::HashSet;
+
+/// The maximum number of databases that a stream can use.
+const DATABASES_MAX: usize = 1 << 16;
+
+/// The keys that a stream uses, in any database. It can include others, which only costs memory.
+#[derive(Default)]
+pub(super) struct UsedKeys {
+    hashes: HashSet<u32>,
+    has_all: bool,
+    /// The stream uses no database from this one on.
+    pub databases: usize,
+}
+
+impl UsedKeys {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.has_all || self.hashes.contains(&(crc64(key) as u32))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.has_all && self.hashes.is_empty()
+    }
+
+    fn add(&mut self, command: &Command, request: &Request<'_>) {
+        self.has_all |= reads_other_keys(command, request);
+        keys::for_each(command, request, |key| _ = self.hashes.insert(crc64(key) as u32));
+        let places =
+            if matches!(command.id, CommandId::Select | CommandId::Swapdb) { 1..request.len() } else { 0..0 };
+        for place in places.chain(keys::target_databases(command, request)) {
+            self.add_database(
+                parse_i64(request.argument(place)).and_then(|index| usize::try_from(index).ok()).unwrap_or(0),
+            );
+        }
+    }
+
+    fn add_record(&mut self, record: &Record) {
+        let Record::Prepared { changes, .. } = record else { return };
+        for step in &changes.steps {
+            self.add_database(step.database);
+            command_of(&step.words.request())
+                .into_iter()
+                .for_each(|command| self.add(command, &step.words.request()));
+        }
+    }
+
+    fn add_database(&mut self, index: usize) {
+        self.databases = self.databases.max(index.min(DATABASES_MAX - 1) + 1);
+    }
+}
+
+/// Returns the events near this time, and the older records that are still open.
+pub(super) fn run(line: &LocalLine, time_ms: u64) -> Outcome<(Vec<Event>, UsedKeys)> {
+    let (mut events, mut used, mut old) = (Vec::<Event>::new(), UsedKeys::default(), Ledger::default());
+    used.add_database(0);
+    for record in copy::head(&line.snapshot)?.records {
+        used.add_record(&record);
+        old.apply(record);
+    }
+    let (mut points, no_slots) = (line.points.iter().peekable(), Holding::default());
+    let (mut holding, mut now_ms) = (&no_slots, 0);
+    // The first event of the open transaction.
+    let mut open = None;
+    commands::for_each(
+        line,
+        line.points.last().map_or(line.origin, |point| point.offset),
+        |offset, request| {
+            while let Some(point) = points.next_if(|point| point.offset < offset) {
+                (holding, now_ms) = (point.holding.as_ref().unwrap_or(holding), point.time_ms);
+            }
+            let Some(command) = command_of(&request) else { return Ok(()) };
+            used.add(command, &request);
+            let is_near = now_ms.saturating_add(HANDOVER_MS) >= time_ms;
+            let mut add = |happening| events.push(Event { offset, time_ms: now_ms, happening });
+            match command.id {
+                CommandId::Multi => open = Some(events.len()),
+                CommandId::Exec => {
+                    let first = open.take().unwrap_or(usize::MAX);
+                    events.iter_mut().skip(first).for_each(|event| event.offset = offset);
+                }
+                CommandId::Echo => {
+                    let Some(record) = Record::parse(request.argument(1)) else { return Ok(()) };
+                    used.add_record(&record);
+                    if is_near { add(Happening::of(&record)) } else { _ = old.apply(record) }
+                }
+                CommandId::Restore | CommandId::RestoreAsking
+                    if is_near && holding.importing.contains(key_slot(request.argument(1))) =>
+                {
+                    add(Happening::Arrived(crc64(request.argument(1))));
+                }
+                CommandId::Del | CommandId::Unlink if is_near => {
+                    let leaving =
+                        request.iter().skip(1).filter(|key| holding.migrating.contains(key_slot(key)));
+                    leaving.for_each(|key| add(Happening::Left(crc64(key))));
+                }
+                _ => {}
+            }
+            Ok(())
+        },
+    )?;
+    events.extend(old.iter().map(|record| Event { offset: 0, time_ms: 0, happening: Happening::of(record) }));
+    Ok((events, used))
+}

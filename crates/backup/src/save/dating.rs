@@ -1,0 +1,229 @@
+//! Gives a stream its points. Shoal puts marks into its stream. The stream of another server gets the times of its arrival.
+
+use super::scanner::Scanner;
+use crate::Outcome;
+use crate::catalog::Point;
+use crate::slots::{Holding, minus};
+use shoal_formats::mark::{Mark, STEP_MS};
+use shoal_spanning::Slots;
+use std::collections::VecDeque;
+
+/// The maximum number of points that wait for their confirmation. Further ones end the connection.
+const UNCONFIRMED_MAX: usize = 10_000;
+/// The maximum number of flushes that one point lists.
+const FLUSHES_MAX: usize = 4;
+/// The time between two points of a stream without marks and without changes.
+const IDLE_MS: u64 = 500;
+
+#[derive(Debug)]
+pub(super) struct Dating {
+    scanner: Scanner,
+    /// The offset of the last byte.
+    offset: u64,
+    /// The offset after the last command outside a transaction.
+    boundary: u64,
+    is_in_transaction: bool,
+    /// Without marks, the offset up to which the bytes were written before they could arrive.
+    late_until: Option<u64>,
+    /// The slots of the next point, if it must have them and the stream does not name them.
+    holding: Option<Holding>,
+    /// A point has had slots.
+    has_begun: bool,
+    /// The stream has had changes since the last point.
+    has_changes: bool,
+    /// The same since [`Dating::take_activity`].
+    is_active: bool,
+    flushes: Vec<String>,
+    /// Without marks, the time of the last point and the slots that it stands for.
+    last: Option<(u64, Option<Slots>)>,
+    unconfirmed: VecDeque<Point>,
+    confirmed: u64,
+}
+
+/// The state of a stream at its beginning.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Beginning {
+    pub offset: u64,
+    /// The stream continues after a point.
+    pub is_continued: bool,
+    pub is_cluster: bool,
+    /// The present offset of a server that writes no marks.
+    pub late_until: Option<u64>,
+}
+
+impl Dating {
+    pub fn new(Beginning { offset, is_continued, is_cluster, late_until }: Beginning) -> Self {
+        Self {
+            scanner: Scanner::default(),
+            offset,
+            boundary: offset,
+            is_in_transaction: false,
+            late_until,
+            holding: (!is_cluster).then(Holding::everything),
+            has_begun: is_continued,
+            has_changes: false,
+            is_active: false,
+            flushes: Vec::new(),
+            last: None,
+            unconfirmed: VecDeque::new(),
+            confirmed: 0,
+        }
+    }
+
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Tells the time before the next bytes, and the slots that the cluster names for the server. Marks make both needless.
+    pub fn see_clock(&mut self, now_ms: u64, slots: Option<&Slots>) {
+        let time_ms = now_ms / STEP_MS * STEP_MS;
+        let pause_ms = if self.has_changes { STEP_MS } else { IDLE_MS };
+        let has_new_slots = self.last.as_ref().is_none_or(|(_, last)| last.as_ref() != slots);
+        let is_due = has_new_slots
+            || self.last.as_ref().is_some_and(|(last_ms, _)| time_ms.abs_diff(*last_ms) >= pause_ms);
+        if is_due && self.late_until.is_some_and(|offset| self.boundary >= offset) {
+            if let Some(own) = slots.filter(|_| has_new_slots) {
+                // The slots can be older than the stream, so any key may have arrived.
+                self.holding = Some(Holding {
+                    own: own.clone(),
+                    importing: minus(&Slots::all(), own),
+                    ..Holding::default()
+                });
+            }
+            self.add_point(time_ms, self.last.is_none());
+            (self.last, self.confirmed) = (Some((time_ms, slots.cloned())), u64::MAX);
+        }
+    }
+
+    /// As [`Dating::see_clock`], before bytes that have just arrived. They must not get the time of an old point.
+    pub fn see_arrival(&mut self, now_ms: u64, slots: Option<&Slots>) {
+        let had_changes = std::mem::replace(&mut self.has_changes, true);
+        if self.last.is_some() {
+            self.see_clock(now_ms, slots);
+        }
+        self.has_changes &= had_changes;
+    }
+
+    /// # Errors
+    /// The bytes are not commands, or too many marks are not confirmed.
+    pub fn feed(&mut self, mut bytes: &[u8]) -> Outcome {
+        let end = self.offset.saturating_add(bytes.len() as u64);
+        while let Some(found) = self.scanner.next(&mut bytes)? {
+            let mark = found.mark.and_then(Mark::parse).filter(|_| self.late_until.is_none());
+            match found.name {
+                b"MULTI" => self.is_in_transaction = true,
+                b"EXEC" => self.is_in_transaction = false,
+                b"PING" | b"REPLCONF" | b"SELECT" | b"PUBLISH" | b"SPUBLISH" => {}
+                _ if mark.is_some() => {}
+                name => {
+                    (self.has_changes, self.is_active) = (true, true);
+                    let is_listed =
+                        matches!(name, b"FLUSHALL" | b"FLUSHDB") && self.flushes.len() < FLUSHES_MAX;
+                    self.flushes.extend(is_listed.then(|| String::from_utf8_lossy(name).into_owned()));
+                }
+            }
+            if self.is_in_transaction {
+                continue;
+            }
+            self.boundary = end - bytes.len() as u64;
+            if let Some(Mark { time_ms, confirmed, is_first, slots, .. }) = mark {
+                self.holding = slots.and_then(Holding::parse).or(self.holding.take());
+                self.confirmed = confirmed.unwrap_or(self.boundary);
+                self.add_point(time_ms, is_first);
+            }
+        }
+        self.offset = end;
+        if self.unconfirmed.len() > UNCONFIRMED_MAX {
+            Err("its replicas confirm nothing".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether the stream has had changes since the last call.
+    pub fn take_activity(&mut self) -> bool {
+        std::mem::take(&mut self.is_active)
+    }
+
+    /// The points that have become confirmed.
+    pub fn take_points(&mut self) -> Vec<Point> {
+        let count = self.unconfirmed.partition_point(|point| point.offset <= self.confirmed);
+        self.unconfirmed.drain(..count).collect()
+    }
+
+    /// With `is_first`, the changes since the last point have no times.
+    fn add_point(&mut self, time_ms: u64, is_first: bool) {
+        self.has_begun |= self.holding.is_some();
+        let point = Point {
+            offset: self.boundary,
+            time_ms,
+            holding: self.holding.take(),
+            ends_undated: std::mem::take(&mut self.has_changes) && is_first,
+            flushes: std::mem::take(&mut self.flushes),
+        };
+        self.unconfirmed.extend(self.has_begun.then_some(point));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_protocol::value::encode_request;
+
+    const CLUSTER: Beginning =
+        Beginning { offset: 1000, is_continued: false, is_cluster: true, late_until: None };
+
+    fn feed(dating: &mut Dating, words: &[&str]) -> Vec<Point> {
+        let mut bytes = Vec::new();
+        encode_request(words, &mut bytes);
+        dating.feed(&bytes).unwrap();
+        dating.take_points()
+    }
+
+    fn mark(dating: &mut Dating, text: &str) -> Vec<Point> {
+        feed(dating, &["ECHO", &format!("shoal-mark-1 {text}")])
+    }
+
+    #[test]
+    fn a_point_needs_slots_and_a_majority() {
+        let dating = &mut Dating::new(CLUSTER);
+        assert_eq!(mark(dating, "100 all 9 first"), []);
+        assert_eq!(mark(dating, "200 1000 9 next 0-5;;"), []);
+        let offset = dating.offset();
+        feed(dating, &["flushall"]);
+        assert_eq!(mark(dating, &format!("300 {} 9 next", offset - 1)), []);
+        let holding = Holding::parse(["0-5", "", ""]);
+        assert_eq!(
+            mark(dating, &format!("400 {offset} 9 next")),
+            [Point { offset, time_ms: 200, holding, ..Point::default() }]
+        );
+        assert_eq!(mark(dating, "500 all 9 next")[0].flushes, ["FLUSHALL"]);
+    }
+
+    #[test]
+    fn changes_without_marks_have_no_time() {
+        let dating = &mut Dating::new(Beginning { is_continued: true, ..CLUSTER });
+        feed(dating, &["PING"]);
+        assert!(!mark(dating, "100 all 9 first")[0].ends_undated);
+        feed(dating, &["DEL", "a"]);
+        assert!(mark(dating, "900 all 9 first")[0].ends_undated);
+    }
+
+    #[test]
+    fn another_server_gets_points_only_between_transactions_and_after_its_backlog() {
+        let dating = &mut Dating::new(Beginning {
+            is_continued: true,
+            is_cluster: false,
+            late_until: Some(1001),
+            ..CLUSTER
+        });
+        dating.see_clock(110, None);
+        assert_eq!(feed(dating, &["DEL", "a"]), []);
+        let offset = dating.offset();
+        dating.see_clock(210, None);
+        assert!(feed(dating, &["MULTI"])[0].ends_undated);
+        feed(dating, &["DEL", "b"]);
+        dating.see_arrival(399, None);
+        assert_eq!(feed(dating, &["EXEC"]), [Point { offset, time_ms: 300, ..Point::default() }]);
+    }
+}

@@ -1,0 +1,290 @@
+//! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one.
+
+use super::journal::Journal;
+use super::reader::{Continuation, Leash, Reader, ReaderId, Report};
+use super::{Notices, SaveOptions};
+use crate::archive::snapshot_name;
+use crate::catalog::{Line, LineId, Snapshot};
+use crate::periods::HANDOVER_MS;
+use crate::servers::{Primary, Servers};
+use crate::{Outcome, Target, say, size_text, time};
+use shoal_client::Address;
+use shoal_formats::mark::STEP_MS;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// The number of reports that can wait for the recorder.
+const REPORTS_MAX: usize = 32;
+/// The time between two readers of a primary. It doubles with each snapshot that fails, so that a primary is not kept busy.
+const RETRY_TIME: Duration = Duration::from_millis(200);
+const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
+/// The leases of the marks. A follower gets the time for a restart.
+const FOLLOWING_LEASE_S: u64 = 3600;
+const ONCE_LEASE_S: u64 = 5;
+/// A greater difference between clocks gets a warning.
+const CLOCKS_APART_MS: u64 = 1000;
+
+struct Stream {
+    address: Address,
+    leash: Arc<Leash>,
+    /// The line that a new snapshot would replace.
+    earlier: Option<LineId>,
+    /// It takes a snapshot in any case, beside the reader of the earlier line.
+    is_renewal: bool,
+    line: Option<LineId>,
+    replication_id: String,
+}
+
+pub(super) struct Streams {
+    servers: Servers,
+    target: Arc<Target>,
+    follows: bool,
+    streams: BTreeMap<ReaderId, Stream>,
+    next_id: ReaderId,
+    sender: SyncSender<(ReaderId, Report)>,
+    reports: Receiver<(ReaderId, Report)>,
+    /// The time of the next reader of each address, and the pause before it.
+    retries: BTreeMap<String, (Instant, Duration)>,
+    /// The time by which the clock of each primary is ahead.
+    clock_leads_ms: BTreeMap<String, i64>,
+    /// The lines whose snapshot is on its way to the target.
+    uploading: BTreeSet<LineId>,
+    /// The first line of this process.
+    first_line: LineId,
+}
+
+impl Streams {
+    pub fn new(options: &SaveOptions, target: &Arc<Target>, first_line: LineId) -> Self {
+        let (sender, reports) = mpsc::sync_channel(REPORTS_MAX);
+        Self {
+            servers: options.servers.clone(),
+            target: Arc::clone(target),
+            follows: options.follows,
+            streams: BTreeMap::new(),
+            next_id: 0,
+            sender,
+            reports,
+            retries: BTreeMap::new(),
+            clock_leads_ms: BTreeMap::new(),
+            uploading: BTreeSet::new(),
+            first_line,
+        }
+    }
+
+    /// The number of readers that have their line.
+    pub fn count(&self) -> usize {
+        self.streams.values().filter(|stream| stream.line.is_some()).count()
+    }
+
+    pub fn is_in_use(&self, line: LineId) -> bool {
+        self.uploading.contains(&line) || self.streams.values().any(|stream| stream.line == Some(line))
+    }
+
+    /// Whether a snapshot is arriving, or is on its way to the target.
+    pub fn has_snapshots(&self, journal: &Journal) -> bool {
+        journal.catalog().lines.values().any(|line| line.snapshot.is_none())
+    }
+
+    /// Ends the readers of other servers, and starts the missing ones.
+    pub fn follow(&mut self, primaries: &[Primary], journal: &mut Journal) -> Outcome {
+        self.end_where(journal, |_, stream| {
+            primaries.iter().all(|primary| primary.address != stream.address)
+        });
+        let is_known =
+            |address: &String| primaries.iter().any(|primary| primary.address.to_string() == *address);
+        self.retries.retain(|address, _| is_known(address));
+        self.clock_leads_ms.retain(|address, _| is_known(address));
+        for primary in primaries {
+            let own = self.streams.values().filter(|stream| stream.address == primary.address);
+            let count = own
+                .map(|stream| {
+                    stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&primary.slots)
+                })
+                .count();
+            if count == 0 {
+                self.start(primary.clone(), None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins a new snapshot of one shard if its last one is older than `age`. Ends the readers that a new one has replaced.
+    pub fn renew(&mut self, age: Duration, journal: &mut Journal) -> Outcome {
+        let lines = &journal.catalog().lines;
+        let line_of = |stream: &Stream| lines.get(&stream.line?);
+        let is_done = |new: &&Line| {
+            let old = new.replaces.and_then(|old| lines.get(&old)?.usable_ms());
+            new.usable_ms().zip(old).is_some_and(|(new, old)| old.1 >= new.0 + HANDOVER_MS / 2)
+        };
+        let replaced: Vec<_> =
+            self.streams.values().filter_map(line_of).filter(is_done).map(|new| new.replaces).collect();
+        let oldest_ms = time::now_ms().saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        let is_alone = |stream: &Stream| {
+            self.streams.values().filter(|other| other.address == stream.address).count() == 1
+        };
+        let is_busy = self.has_snapshots(journal)
+            || self.streams.values().any(|stream| stream.is_renewal && stream.line.is_none());
+        let candidates = self.streams.values().filter(|stream| !is_busy && is_alone(stream));
+        let due = candidates
+            .filter_map(|stream| Some((line_of(stream)?.usable_ms()?.0, stream)))
+            .filter(|(first_ms, _)| *first_ms < oldest_ms);
+        if let Some((_, stream)) = due.min_by_key(|(first_ms, _)| *first_ms) {
+            let slots = stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            self.start(Primary { address: stream.address.clone(), slots }, stream.line)?;
+        }
+        self.end_where(journal, |_, stream| stream.line.is_some() && replaced.contains(&stream.line));
+        Ok(())
+    }
+
+    pub fn end_all(&mut self, journal: &mut Journal) {
+        self.end_where(journal, |_, _| true);
+    }
+
+    pub fn snapshot_stored(&mut self, id: LineId, snapshot: Snapshot, journal: &mut Journal) {
+        self.uploading.remove(&id);
+        if let Some(line) = journal.catalog().lines.get(&id) {
+            say(&format!(
+                "{} Stored a snapshot of {}: {}.",
+                time::show(time::now_ms()),
+                line.address,
+                size_text(snapshot.bytes)
+            ));
+        }
+        journal.set_snapshot(id, snapshot, self.clocks_apart_ms() + STEP_MS);
+    }
+
+    /// Takes one report, or waits for it this long.
+    pub fn receive(&mut self, limit: Duration, journal: &mut Journal, notices: &mut Notices) -> Outcome {
+        let Ok((id, report)) = self.reports.recv_timeout(limit) else { return Ok(()) };
+        let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
+        let address = stream.address.to_string();
+        match report {
+            Report::Greeted { ids, clock_lead_ms, is_marked, answer } => {
+                self.clock_leads_ms.insert(address.clone(), clock_lead_ms);
+                self.check_server(&address, is_marked, notices);
+                // The reader may have ended.
+                _ = answer.send(self.claim(id, &ids, journal));
+            }
+            Report::Continued { line, replication_id } => {
+                (stream.line, stream.replication_id) = (Some(line), replication_id);
+                notices.end(&address);
+                say(&format!("{} Continuing with the changes of {address}.", time::show(time::now_ms())));
+            }
+            Report::Began { replication_id, origin } => {
+                let line = Line { address, replaces: stream.earlier, origin, end: origin, ..Line::default() };
+                (stream.line, stream.replication_id) = (Some(journal.add_line(line)?), replication_id);
+            }
+            Report::Snapshot { file, bytes, checksum } => {
+                let Some(line) = stream.line else { return Ok(()) };
+                notices.end(&address);
+                self.retries.remove(&address);
+                self.uploading.insert(line);
+                journal.uploads.add_snapshot(
+                    line,
+                    Snapshot { name: snapshot_name(line, time::now_ms()), bytes, checksum },
+                    file,
+                );
+            }
+            Report::Stream { start, bytes, points, has_changes } => {
+                let Some(line) = stream.line else { return Ok(()) };
+                has_changes.then(|| journal.see_change());
+                journal.add_stream(line, &stream.replication_id, start, &bytes, points)?;
+            }
+            Report::Ended { reason, is_final } => {
+                let text = format!("Cannot read from {address}: {}.", reason.trim_end_matches('.'));
+                if is_final
+                    && (!self.follows || journal.catalog().next_line == self.first_line && self.count() == 0)
+                {
+                    return Err(text);
+                }
+                notices.begin(&address, &text);
+                self.end_where(journal, |other, _| other == id);
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, primary: Primary, renewed: Option<LineId>) -> Outcome {
+        if self.retries.get(&primary.address.to_string()).is_some_and(|(at, _)| Instant::now() < *at) {
+            return Ok(());
+        }
+        let Primary { address, slots } = primary;
+        let leash = Arc::new(Mutex::new(slots));
+        self.next_id += 1;
+        let reader = Reader {
+            id: self.next_id,
+            address: address.clone(),
+            access: Arc::clone(&self.servers.access),
+            target: Arc::clone(&self.target),
+            lease_s: if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S },
+            leash: Arc::downgrade(&leash),
+            reports: self.sender.clone(),
+        };
+        let is_renewal = renewed.is_some();
+        let stream = Stream {
+            address,
+            leash,
+            earlier: renewed,
+            is_renewal,
+            line: None,
+            replication_id: String::new(),
+        };
+        self.streams.insert(self.next_id, stream);
+        super::spawn("reader", move || reader.run())
+    }
+
+    /// Finds the line that a primary with these IDs can continue, and takes it from the reader of the previous primary.
+    fn claim(&mut self, id: ReaderId, ids: &[String], journal: &mut Journal) -> Option<Continuation> {
+        let stream = self.streams.get_mut(&id).filter(|stream| !stream.is_renewal)?;
+        let address = stream.address.to_string();
+        let lines = || journal.catalog().lines.iter().rev().filter(|(_, line)| line.times_ms.is_some());
+        let same = lines().find(|(_, line)| ids.contains(&line.replication_id));
+        stream.earlier =
+            same.or_else(|| lines().find(|(_, line)| line.address == address)).map(|(id, _)| *id);
+        let (&line, found) = same.filter(|(line, _)| self.follows || **line >= self.first_line)?;
+        let continuation =
+            Continuation { line, replication_id: found.replication_id.clone(), offset: found.end };
+        self.end_where(journal, |other, stream| other != id && stream.line.or(stream.earlier) == Some(line));
+        Some(continuation)
+    }
+
+    fn end_where(&mut self, journal: &mut Journal, is_meant: impl Fn(ReaderId, &Stream) -> bool) {
+        for (_, stream) in self.streams.extract_if(.., |id, stream| is_meant(*id, stream)) {
+            let is_useless = |id: &LineId| {
+                let line = journal.catalog().lines.get(id);
+                line.is_some_and(|line| {
+                    line.times_ms.is_none() || line.snapshot.is_none() && !self.uploading.contains(id)
+                })
+            };
+            let useless = stream.line.filter(is_useless);
+            useless.into_iter().for_each(|id| journal.drop_line(id));
+            let (at, pause) =
+                self.retries.entry(stream.address.to_string()).or_insert((Instant::now(), RETRY_TIME));
+            *pause = if useless.is_some() { (*pause * 2).min(RETRY_TIME_MAX) } else { RETRY_TIME };
+            *at = Instant::now() + *pause;
+        }
+    }
+
+    fn check_server(&self, address: &str, is_marked: bool, notices: &mut Notices) {
+        if !is_marked {
+            let text = format!(
+                "{address} runs Redis, Valkey or an older Shoal. Its changes get the times at which they arrive here."
+            );
+            notices.remark("marks", &text);
+        }
+        let apart_ms = self.clocks_apart_ms();
+        if apart_ms > CLOCKS_APART_MS {
+            let text = format!(
+                "The clocks of the primaries differ by {apart_ms} ms, and so will their moments. Synchronise them."
+            );
+            notices.remark("clocks", &text);
+        }
+    }
+
+    fn clocks_apart_ms(&self) -> u64 {
+        let leads = || self.clock_leads_ms.values();
+        leads().max().zip(leads().min()).map_or(0, |(most, least)| most.abs_diff(*least))
+    }
+}

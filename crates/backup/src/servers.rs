@@ -1,0 +1,206 @@
+//! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one server.
+
+use crate::Outcome;
+use crate::catalog::Settings;
+use crate::slots::minus;
+use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_manager::Access;
+use shoal_protocol::cluster_nodes::{Node, parse_nodes};
+use shoal_protocol::info::{info_field, info_number, numbered_fields, property};
+use shoal_protocol::value::Value;
+use shoal_spanning::Slots;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time for a connection, and for each reply. Another server is asked after it.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// The number of surveys after which a view with an older epoch counts. The cluster may be a new one.
+const OLDER_VIEWS_MAX: u32 = 40;
+
+/// The servers to save, or to restore to.
+#[derive(Clone)]
+pub struct Servers {
+    /// Any node, Sentinel or server.
+    pub address: Address,
+    /// The name of the group, if a Sentinel watches several.
+    pub group: Option<String>,
+    pub access: Arc<Access>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Primary {
+    pub address: Address,
+    /// `None` outside a cluster.
+    pub slots: Option<Slots>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Survey {
+    pub primaries: Vec<Primary>,
+    /// The slots without an owner.
+    pub unserved: Slots,
+    /// The addresses of failed primaries with slots.
+    pub failed: Vec<String>,
+    pub settings: Option<Settings>,
+    epoch: u64,
+}
+
+/// Asks one server after another, because each can fail or be cut off.
+pub(crate) struct Surveyor {
+    servers: Servers,
+    /// The servers that can answer, the next one first.
+    known: Vec<Address>,
+    /// The digest of the last shared settings, and these.
+    settings: Option<(String, Settings)>,
+    epoch: u64,
+    older_views: u32,
+}
+
+impl Surveyor {
+    pub fn new(servers: Servers) -> Self {
+        Self { known: vec![servers.address.clone()], servers, settings: None, epoch: 0, older_views: 0 }
+    }
+
+    /// # Errors
+    /// No server has answered. The text is about the first one.
+    pub fn survey(&mut self) -> Outcome<Survey> {
+        let mut first_error = None;
+        for _ in 0..self.known.len() {
+            let address = self.known[0].clone();
+            self.known.rotate_left(1);
+            match self.ask(&address) {
+                Ok(survey) if survey.epoch < self.epoch && self.older_views < OLDER_VIEWS_MAX => {
+                    self.older_views += 1
+                }
+                Ok(survey) => {
+                    (self.epoch, self.older_views) = (survey.epoch, 0);
+                    return Ok(survey);
+                }
+                Err(error) => _ = first_error.get_or_insert(format!("Cannot ask {address}: {error}")),
+            }
+        }
+        Err(first_error
+            .unwrap_or_else(|| "All nodes that answer have an old view of the cluster.".to_owned()))
+    }
+
+    fn ask(&mut self, address: &Address) -> Outcome<Survey> {
+        let client = &mut self.servers.access.connect(address, Timeouts::all(ANSWER_LIMIT))?;
+        let info = client.text(&["INFO"])?;
+        if numbered_fields(&info, "master").next().is_some()
+            || info_field(&info, "sentinel_masters").is_some()
+        {
+            self.ask_sentinel(client, &info)
+        } else if info_number(&info, "cluster_enabled") == 1 {
+            self.ask_node(client, address, &info)
+        } else if client.run(&["CLUSTER", "MYID"]).is_ok() {
+            Err("it is a forwarding port. Use the ordinary port of a node.".to_owned())
+        } else {
+            self.ask_server(address, &info)
+        }
+    }
+
+    fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<Survey> {
+        let nodes =
+            parse_nodes(&client.text(&["CLUSTER", "NODES"])?).ok_or("its list of nodes is invalid")?;
+        // A node learns its own address from the others.
+        let address_of = |node: &Node| match address {
+            _ if !node.host.is_empty() => Address::Tcp { host: node.host.clone(), port: node.port },
+            own => own.clone(),
+        };
+        let has_address =
+            |node: &&Node| node.has_flag("myself") || !node.host.is_empty() && !node.has_flag("handshake");
+        let is_alive = |node: &&Node| has_address(node) && !node.has_flag("fail");
+        let primaries = || nodes.iter().filter(|node| !node.is_replica());
+        let slots_of = |node: &Node| Slots::from_iter(node.slots.iter().copied());
+        let primary = |node| Primary { address: address_of(node), slots: Some(slots_of(node)) };
+        let mut served = Slots::default();
+        primaries().for_each(|node| served.add(&slots_of(node)));
+        if served.is_empty() {
+            return Err("its cluster has no slots yet.".to_owned());
+        }
+        self.learn(nodes.iter().filter(is_alive).map(address_of));
+        Ok(Survey {
+            primaries: primaries().filter(is_alive).map(primary).collect(),
+            unserved: minus(&Slots::all(), &served),
+            failed: primaries()
+                .filter(|node| !is_alive(node) && !node.slots.is_empty())
+                .map(Node::address)
+                .collect(),
+            settings: self.shared_settings(client, info)?,
+            epoch: nodes.iter().map(|node| node.epoch).max().unwrap_or(0),
+        })
+    }
+
+    fn ask_sentinel(&mut self, client: &mut Client, info: &str) -> Outcome<Survey> {
+        let names: Vec<&str> =
+            numbered_fields(info, "master").filter_map(|(_, list)| property(list, ',', "name")).collect();
+        let name = match (self.servers.group.as_deref(), names.as_slice()) {
+            (Some(name), _) if names.contains(&name) => name.to_owned(),
+            (None, [name]) => (*name).to_owned(),
+            (_, []) => return Err("this Sentinel watches no group.".to_owned()),
+            _ => return Err(format!("--group must name one of its groups: {}.", names.join(", "))),
+        };
+        let text = |server: &Value, field| Some(server.field(field)?.as_text()?.into_owned());
+        let address_of = |server: &Value| address(&text(server, "ip")?, &text(server, "port")?);
+        let (primary, others) =
+            (client.run(&["SENTINEL", "MASTER", &name])?, client.run(&["SENTINEL", "SENTINELS", &name])?);
+        self.learn(others.as_elements().into_iter().flatten().filter_map(address_of));
+        self.servers.group = Some(name);
+        Ok(Survey {
+            primaries: Vec::from_iter(address_of(&primary).map(|address| Primary { address, slots: None })),
+            epoch: text(&primary, "config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0),
+            ..Survey::default()
+        })
+    }
+
+    /// A replica stands for its primary.
+    fn ask_server(&self, own: &Address, info: &str) -> Outcome<Survey> {
+        if self.servers.group.is_some() {
+            return Err("it is not a Sentinel, so it has no --group.".to_owned());
+        }
+        let primary = info_field(info, "master_host").zip(info_field(info, "master_port"));
+        let address =
+            primary.and_then(|(host, port)| address(host.trim(), port.trim())).unwrap_or_else(|| own.clone());
+        Ok(Survey { primaries: vec![Primary { address, slots: None }], ..Survey::default() })
+    }
+
+    /// The address of the user always stays, because its name can lead to new servers.
+    fn learn(&mut self, addresses: impl Iterator<Item = Address>) {
+        let addresses: Vec<Address> = addresses.collect();
+        self.known.retain(|known| *known == self.servers.address || addresses.contains(known));
+        for address in addresses {
+            if !self.known.contains(&address) {
+                self.known.push(address);
+            }
+        }
+    }
+
+    fn shared_settings(&mut self, client: &mut Client, info: &str) -> Result<Option<Settings>, ClientError> {
+        let Some(digest) = info_field(info, SETTINGS_DIGEST) else { return Ok(None) };
+        if self.settings.as_ref().is_none_or(|(known, _)| known != digest) {
+            let texts = |reply: Value| -> Vec<String> {
+                reply
+                    .as_elements()
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|text| Some(text.as_text()?.into_owned()))
+                    .collect()
+            };
+            let pairs = texts(client.run(&["CLUSTER", "CONFIG", "GET", "*"])?);
+            let directives =
+                pairs.as_chunks().0.iter().map(|[name, value]| (name.clone(), value.clone())).collect();
+            self.settings = Some((
+                digest.to_owned(),
+                Settings { directives, users: texts(client.run(&["ACL", "LIST"])?) },
+            ));
+        }
+        Ok(self.settings.as_ref().map(|(_, settings)| settings.clone()))
+    }
+}
+
+/// The field of INFO that a node with shared settings has.
+const SETTINGS_DIGEST: &str = "shared_settings_digest";
+
+fn address(host: &str, port: &str) -> Option<Address> {
+    Some(Address::Tcp { host: host.to_owned(), port: port.parse().ok()? })
+}

@@ -1,0 +1,80 @@
+//! Finds and reads the snapshots of a backup.
+
+use crate::backup::{NODES_FILE, SNAPSHOT};
+use crate::error::{OrFail, Step, fail};
+use crate::operator::Unit;
+use crate::progress::Progress;
+use serde_json::Value as Json;
+use shoal_formats::rdb::{RdbEvent, RdbReader};
+use std::fs::File;
+use std::io::Read;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+/// Bytes read at a time.
+const PIECE_BYTES: usize = 256 * 1024;
+
+pub(super) fn read_all(path: &Path, title: &str, mut take: impl FnMut(RdbEvent<'_>) -> Step) -> Step {
+    read_events(path, Some(title), |event| take(event).map(ControlFlow::Continue))
+}
+
+/// Passes the events of a snapshot to `take`, until that breaks. `title` is that of a progress bar.
+///
+/// # Errors
+/// The file cannot be read or is damaged, or `take` has failed.
+pub fn read_events(
+    path: &Path,
+    title: Option<&str>,
+    mut take: impl FnMut(RdbEvent<'_>) -> Step<ControlFlow<()>>,
+) -> Step {
+    let unreadable = format!("[ERR] Cannot read {}", path.display());
+    let mut file = File::open(path).or_fail(&unreadable)?;
+    let length = file.metadata().ok().map(|metadata| metadata.len());
+    let progress = title.map(|title| Progress::alone(title, Unit::Bytes, length));
+    let mut reader = RdbReader::new(true).skipping_modules();
+    let mut piece = vec![0; PIECE_BYTES];
+    loop {
+        match reader.next() {
+            Ok(Some(RdbEvent::End { .. })) => return Ok(()),
+            Ok(Some(event)) => match take(event)? {
+                ControlFlow::Continue(()) => continue,
+                ControlFlow::Break(()) => return Ok(()),
+            },
+            Ok(None) => {}
+            Err(error) => fail!("[ERR] {}: {error}", path.display()),
+        }
+        let count = file.read(&mut piece).or_fail(&unreadable)?;
+        if count == 0 {
+            fail!("[ERR] {} ends too early.", path.display());
+        }
+        reader.feed(piece.get(..count).unwrap_or_default());
+        progress.iter().for_each(|progress| progress.advance(count as u64));
+    }
+}
+
+/// The snapshots that the file `nodes.json` of a backup names.
+///
+/// # Errors
+/// That file or a snapshot is missing.
+pub fn snapshots_in(directory: &Path) -> Step<Vec<PathBuf>> {
+    let file = directory.join(NODES_FILE);
+    let text =
+        std::fs::read_to_string(&file).or_fail(format_args!("[ERR] Cannot read {}", file.display()))?;
+    let nodes: Vec<Json> = serde_json::from_str(&text)
+        .or_else(|error| fail!("[ERR] {} is not a list of nodes: {error}", file.display()))?;
+    let mut names = Vec::new();
+    for node in nodes.iter().filter(|node| node["replicate"].as_str().unwrap_or_default().is_empty()) {
+        let id = node["name"].as_str().unwrap_or_default();
+        let end = format!("-{id}.{SNAPSHOT}");
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        let mut found = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        match found.find(|name| !id.is_empty() && name.ends_with(&end)) {
+            Some(name) => names.push(directory.join(name)),
+            None => fail!("[ERR] The snapshot of node {id} is missing in {}.", directory.display()),
+        }
+    }
+    if names.is_empty() {
+        fail!("[ERR] {} names no primary.", file.display());
+    }
+    Ok(names)
+}

@@ -1,0 +1,64 @@
+//! The metrics and the health of `shoal backup --follow`.
+
+use shoal_backup::save::Status;
+use shoal_backup::{Outcome, time};
+use shoal_event_loop::Listeners;
+use shoal_metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The age of the newest stored time from which the backup is not healthy.
+const HEALTHY_AGE_S: f64 = 60.0;
+const BACKLOG: u32 = 128;
+
+pub(super) fn start(address: &str, port: u16, status: &Arc<Status>) -> Outcome {
+    let mut listeners = Listeners::default();
+    listeners
+        .bind_tcp(&[address.to_owned()], port, BACKLOG)
+        .map_err(|error| format!("Cannot open --metrics-port: {error}"))?;
+    http::serve(listeners.tcp, BackupPages { status: Arc::clone(status), started_ms: time::now_ms() })
+}
+
+struct BackupPages {
+    status: Arc<Status>,
+    started_ms: u64,
+}
+
+impl BackupPages {
+    /// Before the first snapshots are stored, it counts from the start.
+    fn age_s(&self) -> f64 {
+        let newest_ms =
+            Some(self.status.newest_ms.load(Ordering::Relaxed)).filter(|newest_ms| *newest_ms > 0);
+        time::now_ms().saturating_sub(newest_ms.unwrap_or(self.started_ms)) as f64 / 1000.0
+    }
+}
+
+impl Pages for BackupPages {
+    fn metrics(&mut self, _: IpAddr) -> Answer {
+        let (status, read) = (&self.status, |number: &AtomicU64| number.load(Ordering::Relaxed) as f64);
+        let gauges = [
+            ("age_seconds", "The age of the newest time that the target can restore.", self.age_s()),
+            ("newest_timestamp_seconds", "That time, or 0.", read(&status.newest_ms) / 1000.0),
+            ("streams", "The streams that are being read.", read(&status.streams)),
+            ("waiting_batches", "The batches that wait for the target.", read(&status.waiting_batches)),
+            ("faults", "The primaries and other parts that do not work now.", read(&status.faults)),
+        ];
+        let lines = gauges.map(|(name, help, value)| {
+            format!("# HELP shoal_backup_{name} {help}\n# TYPE shoal_backup_{name} gauge\nshoal_backup_{name} {value}\n")
+        });
+        (OK, lines.concat())
+    }
+
+    fn health(&mut self, _: IpAddr) -> Answer {
+        match self.age_s() {
+            _ if self.status.newest_ms.load(Ordering::Relaxed) == 0 => {
+                (UNAVAILABLE, "The target can restore nothing yet.\n".to_owned())
+            }
+            age_s => (
+                if age_s < HEALTHY_AGE_S { OK } else { UNAVAILABLE },
+                format!("The newest stored time is {age_s:.0} seconds old.\n"),
+            ),
+        }
+    }
+}

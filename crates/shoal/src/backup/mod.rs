@@ -1,0 +1,211 @@
+//! The command lines of `shoal backup` and `shoal restore`.
+
+mod metrics;
+
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use shoal_backup::restore::{Existing, RestoreOptions};
+use shoal_backup::save::{SaveOptions, Servers, Status};
+use shoal_backup::{Outcome, Target, TargetOptions, inspect, restore, save, time};
+use shoal_cli::{AccessOptions, with_terminal};
+use shoal_client::Address;
+use shoal_protocol::cluster_nodes::parse_address;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+const ADDRESS: &str = "Any node, Sentinel or server, as host:port or as a redis:// or rediss:// URL";
+const TARGET: &str = "A directory, or s3://BUCKET/PREFIX with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL";
+
+/// Runs `shoal backup`. Returns the exit code.
+pub fn backup_main(arguments: Vec<OsString>) -> i32 {
+    let (connection, others) = AccessOptions::split(arguments);
+    let run = || match parse(backup_command(), others)? {
+        matches if matches.subcommand().is_none() => {
+            let servers = servers(&matches, connection)?;
+            finish(|| save(&matches, servers))
+        }
+        matches => finish(|| match matches.subcommand() {
+            Some(("list", matches)) => inspect::list(&target(matches)?, matches.get_flag("json")),
+            other => other.map_or(Ok(()), |(_, matches)| inspect::verify(&target(matches)?)),
+        }),
+    };
+    run().err().unwrap_or(0)
+}
+
+/// Runs `shoal restore`. Returns the exit code.
+pub fn restore_main(arguments: Vec<OsString>) -> i32 {
+    let (connection, others) = AccessOptions::split(arguments);
+    let run = || {
+        let matches = parse(restore_command(), others)?;
+        let choices = [("replace", Existing::Replace), ("keep-existing", Existing::Keep)];
+        let options = RestoreOptions {
+            servers: servers(&matches, connection)?,
+            time_ms: matches.get_one("at").copied(),
+            patterns: matches.get_many("match").into_iter().flatten().cloned().collect(),
+            existing: choices
+                .into_iter()
+                .find(|(name, _)| matches.get_flag(name))
+                .map_or(Existing::Refuse, |choice| choice.1),
+            has_settings: matches.get_flag("settings"),
+            is_dry_run: matches.get_flag("dry-run"),
+        };
+        finish(|| restore::run(&options, &target(&matches)?))
+    };
+    run().err().unwrap_or(0)
+}
+
+fn backup_command() -> Command {
+    let duration = |name| option(name, "TIME").value_parser(time::parse_duration);
+    let list = Command::new("list").about("Shows the times that can be restored, with gaps and flushes");
+    let verify = Command::new("verify").about("Reads all parts, and names those that are missing or damaged");
+    let command = Command::new("shoal backup")
+        .about("Saves a cluster, a Sentinel group or one server, with one moment for all shards")
+        .arg(flag("follow").help("Also stores all later changes, until SIGTERM or Ctrl-C"))
+        .arg(
+            duration("store-every")
+                .requires("follow")
+                .help("The time between two batches of changes [default: 1s]"),
+        )
+        .arg(
+            duration("snapshot-every")
+                .requires("follow")
+                .help("The age at which a snapshot is replaced [default: 6h]"),
+        )
+        .arg(
+            duration("keep")
+                .help("Removes what only older times need, such as 7d [default: removes nothing]"),
+        )
+        .arg(
+            option("metrics-port", "N")
+                .value_parser(value_parser!(u16).range(1..))
+                .requires("follow")
+                .help("Serves /metrics and /health"),
+        )
+        .arg(
+            option("metrics-bind", "IP")
+                .requires("metrics-port")
+                .help("The address of that port [default: 127.0.0.1]"),
+        )
+        .subcommands([with_target(list).arg(flag("json").help("Answers in JSON")), with_target(verify)])
+        .args_conflicts_with_subcommands(true)
+        .subcommand_negates_reqs(true)
+        .disable_help_subcommand(true);
+    with_spool(with_target(with_servers(command)))
+}
+
+fn restore_command() -> Command {
+    let at = option("at", "TIME").value_parser(|text: &str| time::parse(text, time::now_ms()));
+    let command = Command::new("shoal restore")
+        .about("Restores a backup into a cluster of any size, a Sentinel group or one server")
+        .arg(at.help("Such as 2026-12-29T14:05:00Z, \"2026-12-29 14:05\" in local time, or \"10m ago\" [default: the newest]"))
+        .arg(option("match", "PATTERN").action(ArgAction::Append).help("Restores only the keys that match; can be repeated"))
+        .arg(flag("replace").help("Overwrites existing keys and libraries"))
+        .arg(flag("keep-existing").conflicts_with("replace").help("Leaves existing keys as they are"))
+        .arg(flag("settings").help("Also sets the shared directives and the users of the backup"))
+        .arg(flag("dry-run").help("Checks the backup and shows the plan, but changes nothing"));
+    with_spool(with_servers(with_target(command)))
+}
+
+fn with_servers(command: Command) -> Command {
+    command
+        .arg(Arg::new("ADDRESS").required(true).value_parser(check_address).help(ADDRESS))
+        .arg(option("group", "NAME").help("The group, if a Sentinel watches several"))
+        .after_help(AccessOptions::HELP)
+}
+
+fn with_target(command: Command) -> Command {
+    command
+        .arg(Arg::new("TARGET").required(true).help(TARGET))
+        .arg(flag("instance-role").help("Takes the credentials for S3 from the EC2 instance"))
+}
+
+fn with_spool(command: Command) -> Command {
+    let spool = option("spool", "DIR").value_parser(value_parser!(PathBuf));
+    command.arg(spool.help("The directory for temporary files, with room for the snapshots"))
+}
+
+fn flag(name: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue)
+}
+
+fn option(name: &'static str, value: &'static str) -> Arg {
+    Arg::new(name).long(name).value_name(value)
+}
+
+/// An error is the exit code, and its message is already printed.
+fn parse(command: Command, words: Vec<String>) -> Result<ArgMatches, i32> {
+    command.no_binary_name(true).try_get_matches_from(words).map_err(|error| {
+        // The output may be closed.
+        _ = error.print();
+        error.exit_code()
+    })
+}
+
+/// Returns `None` for a URL.
+fn tcp_address(text: &str) -> Option<Address> {
+    let (host, port, _) = parse_address(text).filter(|_| !text.contains("://"))?;
+    (!host.is_empty() && (1..=65_535).contains(&port)).then_some(Address::Tcp { host, port })
+}
+
+fn check_address(text: &str) -> Result<String, &'static str> {
+    let is_url =
+        ["redis://", "rediss://", "valkey://", "valkeys://"].iter().any(|scheme| text.starts_with(scheme));
+    if is_url || tcp_address(text).is_some() {
+        Ok(text.to_owned())
+    } else {
+        Err("write it as host:port, such as 127.0.0.1:6379")
+    }
+}
+
+fn servers(matches: &ArgMatches, connection: Vec<Vec<u8>>) -> Result<Servers, i32> {
+    let text = matches.get_one::<String>("ADDRESS").map_or("", String::as_str);
+    let address = tcp_address(text);
+    let (access, of_url) = AccessOptions::apply(connection, address.is_none().then_some(text))?;
+    Ok(Servers {
+        address: address.unwrap_or(of_url),
+        group: matches.get_one("group").cloned(),
+        access: Arc::new(access),
+    })
+}
+
+fn target(matches: &ArgMatches) -> Outcome<Target> {
+    let spool = matches.try_get_one::<PathBuf>("spool").ok().flatten().cloned();
+    let options = TargetOptions { spool, uses_instance_role: matches.get_flag("instance-role") };
+    Target::open(matches.get_one::<String>("TARGET").map_or("", String::as_str), &options)
+}
+
+fn finish(work: impl FnOnce() -> Outcome) -> Result<(), i32> {
+    with_terminal(|| Ok(work()?))
+}
+
+fn save(matches: &ArgMatches, servers: Servers) -> Outcome {
+    let usual = SaveOptions::new(servers);
+    let options = SaveOptions {
+        batch_time: matches.get_one("store-every").copied().unwrap_or(usual.batch_time),
+        follows: matches.get_flag("follow"),
+        snapshot_age: matches.get_one("snapshot-every").copied().unwrap_or(usual.snapshot_age),
+        keep: matches.get_one("keep").copied(),
+        ..usual
+    };
+    let (target, status) = (target(matches)?, Arc::new(Status::default()));
+    for signal in [SIGINT, SIGTERM] {
+        // The second signal ends the process at once.
+        signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&status.must_stop))
+            .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&status.must_stop)))
+            .map_err(|error| format!("Cannot handle signals: {error}"))?;
+    }
+    if let Some(&port) = matches.get_one::<u16>("metrics-port") {
+        metrics::start(
+            matches.get_one::<String>("metrics-bind").map_or("127.0.0.1", String::as_str),
+            port,
+            &status,
+        )?;
+    }
+    let shown = target.to_string();
+    let newest_ms = save::run(&options, target, &status)?;
+    // The backup is whole, also if the output is closed.
+    _ = writeln!(std::io::stdout(), "{shown} can restore {}.", time::show(newest_ms));
+    Ok(())
+}

@@ -1,0 +1,152 @@
+//! The servers that a backup can read.
+
+use super::{LIBRARY, Target, call, now_ms, stop};
+use crate::support::cluster::key_of;
+use crate::support::fleet::SECRET;
+use crate::support::{Certificates, Cluster, Kind, LATER, Server, Setup, Watched, wait_for};
+use shoal_protocol::slot::key_slot;
+
+#[test]
+fn a_backup_follows_the_failover_of_a_sentinel_group() {
+    let (mut group, target) = (Watched::start(Kind::Shoal, &[Kind::Shoal; 3]), Target::directory());
+    let follower = target.follow(&group.sentinels[0].address());
+    assert_eq!(call(&group.servers[0], "SET a 1; WAIT 2 0"), "2");
+    let before_ms = target.wait_for_present();
+    group.servers[0].kill();
+    let primary = &group.servers[group.wait_for_failover(0)];
+    call(primary, "SET a 2; SET b 2");
+    target.wait_for_present();
+    stop(follower);
+    let restore = format!("restore TARGET {} --replace", group.sentinels[1].address());
+    target.run(&format!("{restore} --at {before_ms}"));
+    assert_eq!(call(primary, "GET a"), "1");
+    target.run(&restore);
+    assert_eq!(call(primary, "GET a"), "2");
+}
+
+#[test]
+fn a_write_without_a_majority_is_not_restored() {
+    let primary = Server::shoal("durability replicated");
+    let replicas = [(); 2]
+        .map(|()| Server::shoal(&format!("durability replicated\nreplicaof 127.0.0.1 {}", primary.port())));
+    primary.wait_for_info("replication", "durability_members", "3");
+    let (target, other) = (Target::directory(), Server::shoal(""));
+    wait_for("a write is confirmed", LATER, || call(&primary, "SET a confirmed") == "OK");
+    let follower = target.follow(&primary.address());
+    let mut client = primary.connect();
+    replicas.iter().for_each(|replica| replica.signal("STOP"));
+    client.try_call(&["SET", "a", "unconfirmed"]);
+    stop(follower);
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, "GET a"), "confirmed");
+}
+
+#[test]
+fn tls_and_a_user_with_few_rights_are_enough() {
+    let (certificates, target) = (Certificates::new("backup"), Target::directory());
+    let server = Setup::shoal()
+        .tls(&certificates)
+        .conf("user saver on >word +info +time +psync +replconf\nuser weak on >word +info")
+        .start();
+    let login = |user: &str| {
+        format!("127.0.0.1:{} {} --user {user} -a word", server.tls_port(), certificates.options().join(" "))
+    };
+    call(&server, "SET a 1");
+    target.refuse(&format!("backup {} TARGET --follow", login("weak")), "NOPERM");
+    target.refuse(&format!("backup {} TARGET", login("stranger")), "WRONGPASS");
+    target.run(&format!("backup {} TARGET", login("saver")));
+    call(&server, "DEL a");
+    target.run(&format!(
+        "restore TARGET 127.0.0.1:{} {}",
+        server.tls_port(),
+        certificates.options().join(" ")
+    ));
+    assert_eq!(call(&server, "GET a"), "1");
+}
+
+#[test]
+fn shared_settings_are_restored_on_request() {
+    let setup =
+        Cluster::setup(Kind::Shoal).conf(&format!("cluster-shared-settings yes\ncluster-secret {SECRET}"));
+    let [source, other] = [3, 2].map(|count| Cluster::start(vec![setup.clone(); count]));
+    [&source, &other].into_iter().for_each(|cluster| cluster.join(cluster.nodes.len()));
+    let target = Target::directory();
+    let follower = target.follow(&source.nodes[0].address());
+    call(&source.nodes[0], "CLUSTER CONFIG SET maxmemory 1gb");
+    source.nodes[0].call(&["ACL", "SETUSER", "app", "on", ">word", "~app:*", "+get", "(~other:* +set)"]);
+    call(&source.nodes[0], LIBRARY);
+    target.wait_for_present();
+    target.wait_for_present();
+    stop(follower);
+    let restore = format!("restore TARGET {}", other.nodes[0].address());
+    assert!(target.run(&restore).contains("--settings restores them"));
+    assert_eq!([call(&other.nodes[1], "FCALL f 0"), call(&other.nodes[1], "ACL USERS")], ["7", "default"]);
+    target.run(&format!("{restore} --settings"));
+    for line in ["ACL GETUSER app", "CONFIG GET maxmemory"] {
+        wait_for(line, LATER, || call(&other.nodes[1], line) == call(&source.nodes[0], line));
+    }
+}
+
+#[test]
+fn the_keys_of_an_open_slot_are_restored_once() {
+    let (cluster, target, other) =
+        (Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]), Target::directory(), Server::shoal(""));
+    cluster.join(2);
+    let (source, importing, tag) = (&cluster.nodes[0], &cluster.nodes[1], key_of(0, 2, 0));
+    let [moved, copied, stayed] = ["moved", "copied", "stayed"]
+        .map(|name| format!("{{{}}}{name}", shoal_protocol::slot::hash_tag(tag.as_bytes()).escape_ascii()));
+    let (slot, migrate) = (key_slot(moved.as_bytes()), format!("MIGRATE 127.0.0.1 {}", importing.port()));
+    call(source, &format!("MSET {moved} 1 {copied} 2 {stayed} 3"));
+    assert_eq!(call(importing, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", cluster.id(0))), "OK");
+    call(source, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", cluster.id(1)));
+    assert_eq!(
+        call(
+            source,
+            &format!("{migrate} {moved} 0 9000; {migrate} {copied} 0 9000 COPY; INCRBY {copied} 10")
+        ),
+        "12"
+    );
+    target.run(&format!("backup {} TARGET", source.address()));
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, &format!("MGET {moved} {copied} {stayed}")), "1\n12\n3");
+}
+
+#[test]
+#[ignore = "needs Redis and Valkey"]
+fn clusters_of_redis_and_valkey_are_restored_to_a_time() {
+    for kind in [Kind::Redis, Kind::Valkey] {
+        let (cluster, target, other) =
+            (Cluster::start(vec![Cluster::setup(kind); 3]), Target::directory(), Server::shoal(""));
+        cluster.join(3);
+        let keys = [0, 1, 2].map(|index| key_of(index, 3, 0));
+        let push = |value: &str| {
+            cluster
+                .nodes
+                .iter()
+                .zip(&keys)
+                .for_each(|(node, key)| drop(call(node, &format!("RPUSH {key} {value}"))))
+        };
+        push("saved");
+        drop(target.follow(&cluster.nodes[0].address()));
+        push("missed");
+        let missed_ms = now_ms();
+        let follower = target.follow(&cluster.nodes[0].address());
+        assert_eq!(call(&cluster.nodes[0], &format!("{LIBRARY}; WAIT 1 700")), "0");
+        push("followed");
+        target.wait_for_present();
+        let time_ms = target.wait_for_present();
+        push("later");
+        stop(follower);
+        assert!(
+            target.log().contains("times at which they arrive") && target.files("snapshots").len() == 3,
+            "{}",
+            target.log()
+        );
+        target.refuse(&format!("restore TARGET {} --at {missed_ms}", other.address()), "cannot restore");
+        target.run(&format!("restore TARGET {} --at {time_ms}", other.address()));
+        keys.iter().for_each(|key| {
+            assert_eq!(call(&other, &format!("LRANGE {key} 0 -1")), "saved\nmissed\nfollowed")
+        });
+        assert_eq!(call(&other, "FCALL f 0"), "7");
+    }
+}
