@@ -42,6 +42,8 @@ tests:
       - {series: 'redis_instance_info{instance="full",maxmemory_policy="noeviction"}', values: 1+0x20}
       - {series: 'redis_rejected_connections_total{instance="crowded"}', values: 0+1x20}
       - {series: 'redis_uptime_in_seconds{instance="crashing"}', values: 9 0 9 0 9 0+60x15}
+      - {series: 'shoal_backup_age_seconds{instance="well"}', values: 2+0x20}
+      - {series: 'shoal_backup_age_seconds{instance="unsaved"}', values: 2+60x20}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 18m
@@ -58,3 +60,4 @@ tests:
           - {value: 1, labels: '{alertname="ShoalMemoryNearlyFull",instance="full"}'}
           - {value: 1, labels: '{alertname="ShoalConnectionsRejected",instance="crowded"}'}
           - {value: 1, labels: '{alertname="ShoalNodeRestarts",instance="crashing"}'}
+          - {value: 1, labels: '{alertname="ShoalBackupBehind",instance="unsaved"}'}

@@ -40,6 +40,23 @@ metrics:
   # The labels by which Prometheus selects them.
   labels: {}
 
+# A pod that stores all changes, so that `shoal restore` can undo a mistake.
+backup:
+  # s3://BUCKET/PREFIX, or /backup with `existingClaim`. Empty means no backup.
+  target: ""
+  # A Secret with the variables for S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+  existingSecret: ""
+  # An account with a role for S3, instead of keys.
+  serviceAccountName: ""
+  # A PersistentVolumeClaim, which the pod has at /backup.
+  existingClaim: ""
+  keep: 7d
+  snapshotEvery: 6h
+  resources:
+    requests:
+      cpu: 50m
+      memory: 256Mi
+
 persistence:
   size: 8Gi
   # The default is the default class of the cluster.

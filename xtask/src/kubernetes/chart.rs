@@ -28,6 +28,7 @@ const RENDERED: &[(&str, &[&str])] = &[
             "name: a-shoal-forwarding",
             "helm.sh/hook: post-upgrade,post-rollback",
             "!tls",
+            "!backup",
             "!monitoring.coreos.com",
         ],
     ),
@@ -46,6 +47,17 @@ const RENDERED: &[(&str, &[&str])] = &[
         &["kind: PodMonitor", "kind: PrometheusRule", "- alert: ShoalNodeDown", "team: x"],
     ),
     ("maxmemory=2000000000,resources.limits=null,config=hz 20", &["maxmemory 2000000000", "hz 20"]),
+    (
+        "backup.target=s3://b/p,backup.existingSecret=keys,tls.existingSecret=own",
+        &[
+            "name: a-shoal-backup",
+            "- \"s3://b/p\"",
+            "- --keep=7d",
+            "- secretRef: {name: \"keys\"}",
+            "!claimName",
+        ],
+    ),
+    ("backup.target=/backup,backup.existingClaim=c", &["persistentVolumeClaim: {claimName: \"c\"}"]),
     ("podSecurityContext.runAsUser=null", &["runAsNonRoot: true", "!runAsUser"]),
     (
         "nodeSelector.disk=ssd,tolerations[0].key=k,image.pullSecrets[0]=p,podLabels.own=x,spread.zones=DoNotSchedule",
@@ -61,6 +73,8 @@ const REFUSED: &[(&str, &str)] = &[
     ("durability=always", "durability"),
     ("maxmemory=101%", "maxmemory"),
     ("persistence.size=8GB", "size"),
+    ("backup.target=/backup", "needs backup.existingClaim"),
+    ("backup.keep=week", "keep"),
     ("resources.limits=null", "needs resources.limits.memory"),
     ("tls.requireClientCertificates=true", "needs tls.existingSecret"),
 ];

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-pub const SERVICES: [&str; 4] = ["shoal-server", "shoal-sentinel", "shoal-proxy", "shoal-cluster"];
-const CONFIGURATIONS: [&str; 4] = ["server.conf", "sentinel.conf", "proxy.toml", "cluster.env"];
+pub const SERVICES: [&str; 5] =
+    ["shoal-server", "shoal-sentinel", "shoal-proxy", "shoal-cluster", "shoal-backup"];
+const CONFIGURATIONS: [&str; 5] = ["server.conf", "sentinel.conf", "proxy.toml", "cluster.env", "backup.env"];
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 const LIMIT: Duration = Duration::from_secs(60);
 /// The text in a unit that the common lines replace.
@@ -128,7 +129,7 @@ mod tests {
         };
         assert_eq!(
             SERVICES.map(|service| directory(service).unwrap()),
-            ["shoal", "shoal-sentinel", "shoal-proxy", "shoal-cluster"]
+            ["shoal", "shoal-sentinel", "shoal-proxy", "shoal-cluster", "shoal-backup"]
         );
     }
 }

@@ -1,4 +1,4 @@
-//! A container image with nothing but the program and its licences. `docker load` and `podman load` read it.
+//! A container image with nothing but the program, its licences and the public authorities for S3. `docker load` and `podman load` read it.
 
 use super::{Contents, Tree, licences, tar};
 use serde_json::json;
@@ -26,6 +26,15 @@ pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<P
         std::os::unix::fs::symlink("shoal", layer.0.join("usr/bin").join(link))
             .map_err(|error| error.to_string())?;
     }
+    // The bundle in /etc can have private authorities of this machine.
+    let authorities =
+        process::output(Command::new("sh").args(["-c", "cat /usr/share/ca-certificates/mozilla/*.crt"]))?;
+    layer.write("etc/ssl/certs/ca-certificates.crt", authorities, 0o644)?;
+    layer.copy(
+        Path::new("/usr/share/doc/ca-certificates/copyright"),
+        "usr/share/doc/ca-certificates/copyright",
+        0o644,
+    )?;
     // The Sentinel needs a file for its state.
     layer.write("data/sentinel.conf", "", 0o644)?;
     let image = Tree(work.path().join("image"));
@@ -34,7 +43,7 @@ pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<P
     let mut pack = Command::new("tar");
     pack.args(["--create", "--sort=name", "--mtime=@0", "--numeric-owner", "--owner=999", "--group=999"]);
     let library_roots = libraries.iter().filter_map(|library| library.split('/').nth(1));
-    let roots: BTreeSet<&str> = library_roots.chain(["data", "usr"]).collect();
+    let roots: BTreeSet<&str> = library_roots.chain(["data", "etc", "usr"]).collect();
     process::run(pack.arg("--file").arg(&layer_tar).arg("--directory").arg(&layer.0).args(roots))?;
     let digest = digest_of(&layer_tar)?;
     let configuration = json!({

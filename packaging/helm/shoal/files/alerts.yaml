@@ -73,3 +73,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has restarted more than twice in 30 minutes."
+      - alert: ShoalBackupBehind
+        expr: >-
+          shoal_backup_age_seconds > 300
+          or (up == 0 and on (job, instance) max_over_time(shoal_backup_age_seconds[1h]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has stored no backup of the last minutes."

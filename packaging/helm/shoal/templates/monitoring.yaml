@@ -7,7 +7,9 @@ metadata:
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
   selector:
-    matchLabels: {{- include "shoal.selector" . | nindent 6 }}
+    matchLabels: {{- omit (include "shoal.selector" . | fromYaml) "app.kubernetes.io/component" | toYaml | nindent 6 }}
+    matchExpressions:
+      - {key: app.kubernetes.io/component, operator: In, values: [node, backup]}
   podMetricsEndpoints:
     - port: metrics
 {{- end }}
