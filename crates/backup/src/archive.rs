@@ -3,8 +3,8 @@
 use crate::catalog::{Batch, Catalog, LineId, Snapshot};
 use crate::target::Unread;
 use crate::{Outcome, Target, object, time};
-use shoal_formats::crc64::Crc64;
 use std::ops::Range;
+use xxhash_rust::xxh3::Xxh3;
 
 /// The number of batches that are read at a time. Most are small, so a request to S3 mostly waits.
 const READERS: u64 = 8;
@@ -148,7 +148,7 @@ pub(crate) fn read_snapshot(
     snapshot: &Snapshot,
     mut take: impl FnMut(&[u8]) -> Outcome,
 ) -> Outcome {
-    let (mut bytes, mut checksum) = (0, Crc64::default());
+    let (mut bytes, mut checksum) = (0, Xxh3::new());
     target.read_pieces(&snapshot.name, &mut |piece| {
         bytes += piece.len() as u64;
         checksum.update(piece);
@@ -159,7 +159,7 @@ pub(crate) fn read_snapshot(
             &snapshot.name,
             &format!("is damaged: it has {bytes} bytes instead of {}", snapshot.bytes),
         ))
-    } else if checksum.value() != snapshot.checksum {
+    } else if checksum.digest() != snapshot.checksum {
         Err(target.fault(&snapshot.name, "is damaged: its checksum is wrong"))
     } else {
         Ok(())

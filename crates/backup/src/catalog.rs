@@ -61,7 +61,7 @@ pub(crate) struct Line {
 pub(crate) struct Snapshot {
     pub name: String,
     pub bytes: u64,
-    /// The CRC-64 of the whole file.
+    /// The XXH3 of the whole file. Its CRC-64 would be 0 for each snapshot, because the file ends with it.
     pub checksum: u64,
 }
 
@@ -137,6 +137,22 @@ impl Catalog {
 
     pub fn settings_at(&self, time_ms: u64) -> Option<&Settings> {
         self.settings.iter().rfind(|(since_ms, _)| *since_ms <= time_ms).map(|(_, settings)| settings)
+    }
+
+    /// The newest line that a primary with these replication IDs can continue. A reader that has ended just after a new snapshot
+    /// can leave a gap before it. Then the earlier line is the better one.
+    pub fn line_to_continue(&self, ids: &[String]) -> Option<(LineId, &Line)> {
+        let fits = |line: &Line| line.times_ms.is_some() && ids.contains(&line.replication_id);
+        let (&id, newest) = self.lines.iter().rfind(|(_, line)| fits(line))?;
+        let earlier = newest.replaces.and_then(|id| Some((id, self.lines.get(&id)?)));
+        let is_better = |(_, earlier): &(LineId, &Line)| {
+            let (last_ms, newest_ms) =
+                (earlier.times_ms.map_or(0, |times| times.1), newest.times_ms.map_or(0, |times| times.1));
+            let has_gap =
+                earlier.usable_ms().is_some_and(|old| newest.usable_ms().is_none_or(|new| old.1 < new.0));
+            fits(earlier) && has_gap && newest_ms.saturating_sub(last_ms) <= periods::HANDOVER_MS
+        };
+        earlier.filter(is_better).or(Some((id, newest)))
     }
 
     /// The first batch that a line needs.

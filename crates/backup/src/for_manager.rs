@@ -4,7 +4,7 @@ use crate::archive::Archive;
 use crate::restore::Content;
 use crate::restore::stage::{self, Selection};
 use crate::save::{self, SaveOptions, Servers, Status};
-use crate::target::spool_error;
+use crate::scratch::Scratch;
 use crate::{Outcome, Target};
 use shoal_client::Address;
 use shoal_manager::backup::{Moment, NODES_FILE};
@@ -36,10 +36,7 @@ pub fn restore(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 fn save_moment(address: Address, directory: &Path, options: &Options) -> Outcome<Moment> {
-    let scratch = tempfile::Builder::new()
-        .prefix(".saving-")
-        .tempdir_in(directory)
-        .map_err(|error| spool_error(&error))?;
+    let scratch = Scratch::create(directory)?;
     let servers = Servers { address, group: None, access: Arc::new(Access::new(options.clone())) };
     let options = SaveOptions::new(servers);
     // Scripts read the output of the manager, so it gets no further lines.

@@ -11,7 +11,7 @@
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
 //! | `archive`, `periods` | the objects of a target, and the times that they can restore |
 //! | `catalog`, `object`, `slots` | the stored format |
-//! | `target`, `servers`, `time` | directories and S3; the primaries behind an address; times as users write them |
+//! | `target`, `scratch`, `servers`, `time` | directories and S3; temporary files; the primaries behind an address; times as users write them |
 //!
 //! Messages go to the operator of `shoal-manager`.
 
@@ -23,6 +23,7 @@ mod object;
 mod periods;
 pub mod restore;
 pub mod save;
+mod scratch;
 mod servers;
 mod slots;
 mod target;

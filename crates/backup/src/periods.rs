@@ -13,7 +13,23 @@ pub(crate) type Period = (u64, u64);
 
 /// The oldest comes first.
 pub(crate) fn of(catalog: &Catalog) -> Vec<Period> {
-    // Between two of these times, nothing changes.
+    let mut periods: Vec<Period> = Vec::new();
+    for (first, last) in pieces(catalog) {
+        match periods.last_mut().filter(|period| period.1 + STEP_MS == first) {
+            Some(period) => period.1 = last,
+            None => periods.push((first, last)),
+        }
+    }
+    periods
+}
+
+/// The end of the last period. It looks only at the newest times.
+pub(crate) fn newest_ms(catalog: &Catalog) -> Option<u64> {
+    pieces(catalog).next_back().map(|(_, last)| last)
+}
+
+/// The parts of the periods in which no line begins, ends or changes its slots.
+fn pieces(catalog: &Catalog) -> impl DoubleEndedIterator<Item = Period> {
     let mut times: BTreeSet<u64> = catalog.unserved.iter().map(|dated| dated.time_ms).collect();
     for line in catalog.lines.values() {
         let Some((first, last)) = line.usable_ms() else { continue };
@@ -23,16 +39,9 @@ pub(crate) fn of(catalog: &Catalog) -> Vec<Period> {
     }
     let times: BTreeSet<u64> =
         times.into_iter().filter_map(|time| time.checked_next_multiple_of(STEP_MS)).collect();
-    let mut periods: Vec<Period> = Vec::new();
-    for (&first, &next) in
-        times.iter().zip(times.iter().skip(1)).filter(|(first, _)| is_complete(catalog, **first))
-    {
-        match periods.last_mut().filter(|period| period.1 + STEP_MS == first) {
-            Some(period) => period.1 = next - STEP_MS,
-            None => periods.push((first, next - STEP_MS)),
-        }
-    }
-    periods
+    let pairs: Vec<Period> =
+        times.iter().zip(times.iter().skip(1)).map(|(first, next)| (*first, next - STEP_MS)).collect();
+    pairs.into_iter().filter(|(first, _)| is_complete(catalog, *first))
 }
 
 /// The lines that a restore of this time uses.
@@ -107,6 +116,15 @@ mod tests {
         assert_eq!(of(&catalog([source(), line(&[(2400, "0")], 20_000)])), [(1100, 1900), (2500, 19_900)]);
         let late = line(&[(1000, ""), (15_000, "0")], 20_000);
         assert_eq!(of(&catalog([source(), late])), [(1100, 1900), (15_000, 19_900)]);
+    }
+
+    #[test]
+    fn the_line_continues_that_leaves_no_gap() {
+        for (old_ms, new_ms, wanted) in [(5000, 5400, 0), (5200, 5400, 1), (5000, 60_000, 1)] {
+            let new = Line { replaces: Some(0), ..line(&[(5000, "0-16383")], new_ms) };
+            let catalog = catalog([line(&[(1000, "0-16383")], old_ms), new]);
+            assert_eq!(catalog.line_to_continue(&[String::new()]).map(|(id, _)| id), Some(wanted));
+        }
     }
 
     #[test]

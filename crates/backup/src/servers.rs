@@ -153,7 +153,7 @@ impl Surveyor {
         })
     }
 
-    /// A replica stands for its primary.
+    /// A replica leads to its primary.
     fn ask_server(&self, own: &Address, info: &str) -> Outcome<Survey> {
         if self.servers.group.is_some() {
             return Err("it is not a Sentinel, so it has no --group.".to_owned());

@@ -16,8 +16,8 @@ pub use shoal_manager::restore::Existing;
 
 use crate::archive::Archive;
 use crate::catalog::Settings;
+use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
-use crate::target::spool_error;
 use crate::{Outcome, Target, periods, say, size_text, time, warn};
 use shoal_client::{Client, Timeouts};
 use shoal_formats::mark::STEP_MS;
@@ -25,7 +25,6 @@ use shoal_manager::restore::{Destination, Restored, snapshots_in};
 use stage::Selection;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tempfile::TempDir;
 
 const SETTINGS_LIMIT: Duration = Duration::from_secs(30);
 
@@ -48,7 +47,7 @@ pub(crate) struct Content {
     time_ms: Option<u64>,
     pub files: Vec<PathBuf>,
     settings: Option<Settings>,
-    _scratch: TempDir,
+    _scratch: Scratch,
 }
 
 /// # Errors
@@ -134,10 +133,7 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
 
 impl Content {
     pub fn of(target: &Target, time_ms: Option<u64>, patterns: &[String]) -> Outcome<Self> {
-        let scratch = tempfile::Builder::new()
-            .prefix("shoal-restore-")
-            .tempdir_in(target.scratch())
-            .map_err(|error| spool_error(&error))?;
+        let scratch = Scratch::create(&target.scratch())?;
         let selection = Selection { patterns };
         if let Some(directory) = directory_of_manager(target) {
             if time_ms.is_some() {

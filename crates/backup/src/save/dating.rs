@@ -34,7 +34,7 @@ pub(super) struct Dating {
     /// The same since [`Dating::take_activity`].
     is_active: bool,
     flushes: Vec<String>,
-    /// Without marks, the time of the last point and the slots that it stands for.
+    /// Without marks, the time of the last point and the slots at that time.
     last: Option<(u64, Option<Slots>)>,
     unconfirmed: VecDeque<Point>,
     confirmed: u64,

@@ -61,7 +61,7 @@ impl Journal {
     }
 
     pub fn newest_ms(&self) -> Option<u64> {
-        periods::of(&self.catalog).last().map(|period| period.1)
+        periods::newest_ms(&self.catalog)
     }
 
     /// The catalog must name a line before a batch does.

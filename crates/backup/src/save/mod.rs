@@ -167,7 +167,9 @@ impl Recorder<'_> {
                 if self.has_own_moment(first_line) {
                     return Ok(());
                 }
-                if self.streams.has_snapshots(&self.journal) && self.notices.oldest().is_none() {
+                let is_busy =
+                    self.streams.has_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
+                if is_busy && !self.notices.has("target") {
                     progress_at = Instant::now();
                 }
                 if progress_at.elapsed() > FAULT_LIMIT {
@@ -269,7 +271,7 @@ impl Recorder<'_> {
     fn has_own_moment(&self, first_line: u64) -> bool {
         let mut own = self.journal.catalog().clone();
         own.lines.retain(|id, _| *id >= first_line);
-        !self.streams.has_snapshots(&self.journal) && !crate::periods::of(&own).is_empty()
+        !self.streams.has_snapshots(&self.journal) && crate::periods::newest_ms(&own).is_some()
     }
 
     fn drop_old(&mut self) {
@@ -295,6 +297,10 @@ impl Notices {
         if std::mem::replace(known, text.to_owned()) != text {
             warn(&format!("{} {text}", time::show(time::now_ms())));
         }
+    }
+
+    fn has(&self, subject: &str) -> bool {
+        self.open.contains_key(subject)
     }
 
     /// Returns whether the subject had a fault.

@@ -5,7 +5,6 @@ use crate::catalog::{LineId, Point};
 use crate::target::spool_error;
 use crate::{Outcome, Target, time};
 use shoal_client::{Address, Client, ClientError, Timeouts};
-use shoal_formats::crc64::Crc64;
 use shoal_manager::{Access, snapshot};
 use shoal_protocol::info::{info_count, info_field, info_number};
 use shoal_replication::ARRAYS_CAPABILITY;
@@ -15,6 +14,7 @@ use std::io::Write as _;
 use std::sync::mpsc::{self, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
+use xxhash_rust::xxh3::Xxh3;
 
 /// The time for a connection, and for each reply of the handshake.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -167,14 +167,14 @@ impl Reader {
     }
 
     fn take_snapshot(&self, client: &mut Client) -> Outcome {
-        let (mut file, mut checksum) = (self.target.spool_file()?, Crc64::default());
+        let (mut file, mut checksum) = (self.target.spool_file()?, Xxh3::new());
         let payload = snapshot::announcement(client)?;
         let bytes = snapshot::transfer(client, payload, |piece| {
             self.slots()?;
             checksum.update(piece);
             Ok(file.write_all(piece).map_err(|error| spool_error(&error))?)
         })?;
-        self.report(Report::Snapshot { file, bytes, checksum: checksum.value() })
+        self.report(Report::Snapshot { file, bytes, checksum: checksum.digest() })
     }
 
     fn follow(&self, client: &mut Client, mut dating: Dating) -> Outcome<std::convert::Infallible> {

@@ -87,6 +87,11 @@ impl Streams {
         journal.catalog().lines.values().any(|line| line.snapshot.is_none())
     }
 
+    /// Whether a reader without a fault waits for its snapshot to begin. The primary may be writing another one.
+    pub fn is_waiting(&self, notices: &Notices) -> bool {
+        self.streams.values().any(|stream| stream.line.is_none() && !notices.has(&stream.address.to_string()))
+    }
+
     /// Ends the readers of other servers, and starts the missing ones.
     pub fn follow(&mut self, primaries: &[Primary], journal: &mut Journal) -> Outcome {
         self.end_where(journal, |_, stream| {
@@ -239,11 +244,12 @@ impl Streams {
     fn claim(&mut self, id: ReaderId, ids: &[String], journal: &mut Journal) -> Option<Continuation> {
         let stream = self.streams.get_mut(&id).filter(|stream| !stream.is_renewal)?;
         let address = stream.address.to_string();
-        let lines = || journal.catalog().lines.iter().rev().filter(|(_, line)| line.times_ms.is_some());
-        let same = lines().find(|(_, line)| ids.contains(&line.replication_id));
-        stream.earlier =
-            same.or_else(|| lines().find(|(_, line)| line.address == address)).map(|(id, _)| *id);
-        let (&line, found) = same.filter(|(line, _)| self.follows || **line >= self.first_line)?;
+        let catalog = journal.catalog();
+        let same = catalog.line_to_continue(ids);
+        let of_address =
+            || catalog.lines.iter().rfind(|(_, line)| line.address == address && line.times_ms.is_some());
+        stream.earlier = same.map(|(id, _)| id).or_else(|| of_address().map(|(id, _)| *id));
+        let (line, found) = same.filter(|(line, _)| self.follows || *line >= self.first_line)?;
         let continuation =
             Continuation { line, replication_id: found.replication_id.clone(), offset: found.end };
         self.end_where(journal, |other, stream| other != id && stream.line.or(stream.earlier) == Some(line));

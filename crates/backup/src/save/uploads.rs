@@ -1,5 +1,5 @@
 //! Two threads that write to the target, and repeat what fails. One keeps the order of batches and catalogs. The other has the slow
-//! work: snapshots, and the removal of old parts.
+//! work: snapshots, and removing parts that are not needed.
 
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::catalog::{LineId, Snapshot};

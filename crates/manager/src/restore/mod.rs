@@ -23,6 +23,7 @@ use serde_json::json;
 use shoal_client::Address;
 use shoal_formats::rdb::RdbEvent;
 use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep, Risk};
+use shoal_protocol::info::info_count;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -99,6 +100,13 @@ impl Destination {
                     key.escape_ascii()
                 );
             }
+            let memory_bytes = info_count(&member.text(&["INFO", "memory"])?, "maxmemory");
+            if memory_bytes > 0 && arrival.bytes > memory_bytes {
+                fail!(
+                    "The values for {address} have {} bytes, but its maxmemory is {memory_bytes}.",
+                    arrival.bytes
+                );
+            }
             arrivals.push((address, arrival));
         }
         arrivals.sort_by(|one, other| one.0.cmp(&other.0));
@@ -106,9 +114,19 @@ impl Destination {
     }
 
     /// # Errors
-    /// A node has failed or has refused a key. The earlier keys stay.
+    /// A node has failed, has refused a key, or has evicted keys. The other keys stay.
     pub fn restore(&mut self, snapshots: &[PathBuf]) -> Step<Restored> {
-        self.send(snapshots, |_| {})
+        let evicted = self.evicted_keys()?;
+        let restored = self.send(snapshots, |_| {})?;
+        match self.evicted_keys()?.saturating_sub(evicted) {
+            0 => Ok(restored),
+            count => fail!("{count} keys were evicted during the restore. Raise maxmemory."),
+        }
+    }
+
+    fn evicted_keys(&mut self) -> Step<u64> {
+        let primaries = self.cluster.members.iter_mut().filter(|member| !member.node.slots.is_empty());
+        primaries.map(|member| Ok(info_count(&member.text(&["INFO", "stats"])?, "evicted_keys"))).sum()
     }
 
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Step<Restored> {

@@ -30,7 +30,7 @@ impl Target {
         Path::new(&self.name)
     }
 
-    /// The word `TARGET` in the line stands for the target.
+    /// The word `TARGET` in the line means the target.
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(SHOAL);
         command.args(line.split(' ').map(|word| if word == "TARGET" { &self.name } else { word }));

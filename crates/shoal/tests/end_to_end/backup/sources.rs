@@ -42,6 +42,27 @@ fn a_write_without_a_majority_is_not_restored() {
 }
 
 #[test]
+fn an_empty_primary_is_not_saved_while_its_replica_may_bring_the_keys_back() {
+    let mut cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("save \"\""); 2]);
+    cluster.join(1);
+    let target = Target::directory();
+    assert_eq!(call(&cluster.nodes[0], "SET a 1; WAIT 1 0"), "1");
+    let follower = target.follow(&cluster.nodes[0].address());
+    cluster.nodes[1].signal("STOP");
+    cluster.nodes[0].kill();
+    _ = std::fs::remove_file(cluster.nodes[0].path("dump.rdb"));
+    cluster.nodes[0].start();
+    wait_for("the backup is refused", LATER, || target.log().contains("a replica may have more data"));
+    cluster.nodes[1].signal("CONT");
+    cluster.wait_for_promotion(1);
+    target.wait_for_present();
+    stop(follower);
+    let other = Server::shoal("");
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, "GET a"), "1");
+}
+
+#[test]
 fn tls_and_a_user_with_few_rights_are_enough() {
     let (certificates, target) = (Certificates::new("backup"), Target::directory());
     let server = Setup::shoal()

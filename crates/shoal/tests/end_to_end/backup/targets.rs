@@ -44,6 +44,30 @@ fn a_damaged_part_is_named_before_anything_changes() {
     target.refuse(&format!("backup {} TARGET", server.address()), "no readable catalog");
 }
 
+#[test]
+fn another_valid_snapshot_counts_as_damage() {
+    let (server, target) = (Server::shoal(""), Target::directory());
+    for value in ["a", "b"] {
+        call(&server, &format!("SET key {value}"));
+        target.run(&format!("backup {} TARGET", server.address()));
+    }
+    let snapshots = target.files("snapshots");
+    std::fs::copy(&snapshots[0], &snapshots[1]).unwrap();
+    target.refuse("backup verify TARGET", snapshots[1].to_str().unwrap());
+}
+
+#[test]
+fn a_destination_without_enough_memory_is_reported() {
+    let (server, target) = (Server::shoal(""), Target::directory());
+    call(&server, "DEBUG POPULATE 200 key 100000");
+    target.run(&format!("backup {} TARGET", server.address()));
+    let small = Server::shoal("maxmemory 19mb\nmaxmemory-policy allkeys-lru");
+    let restore = format!("restore TARGET {}", small.address());
+    target.refuse(&restore, "its maxmemory is 19922944.\nNothing was changed");
+    call(&small, "CONFIG SET maxmemory 24mb; DEBUG POPULATE 100 other 100000");
+    target.refuse(&restore, "were evicted during the restore");
+}
+
 /// `rclone serve s3` with one bucket.
 struct S3 {
     root: PathBuf,
