@@ -43,6 +43,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "coordination", run: shoal_cluster::coordination::fuzz_coordination },
     Target { name: "shared_settings", run: shoal_cluster::sharing::fuzz_settings },
     Target { name: "span", run: span },
+    Target { name: "backup", run: shoal_backup::fuzz },
     Target { name: "redis_conf", run: redis_conf },
     Target { name: "replication", run: replication },
     Target { name: "replication_link", run: shoal_simulator::fuzz_link },
@@ -72,8 +73,9 @@ fn span(data: &[u8]) {
         Message::parse(&reader.next(&Limits::default()).ok()??)
     };
     if let Some(message) = read(data) {
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
+        let mut output = shoal_protocol::OutputBuffer::new();
+        message.encode(&mut output);
+        let bytes = output.to_vec();
         assert_eq!(read(&bytes), Some(message));
     }
 }

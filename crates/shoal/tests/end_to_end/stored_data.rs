@@ -262,6 +262,27 @@ fn records_of_transactions_across_shards_open() {
     }
 }
 
+#[test]
+fn a_backup_with_changes_is_restored_to_both_sides_of_its_flush() {
+    let (server, backup) = (Server::shoal(""), source("stored/format-13/backup").display().to_string());
+    let run = |words: &[&str]| {
+        let output = Command::new(SHOAL).args(words).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        output.stdout
+    };
+    run(&["backup", "verify", &backup]);
+    run(&["restore", &backup, &server.address()]);
+    assert_eq!(server.call(&["KEYS", "*"]), "after");
+    let list: serde_json::Value =
+        serde_json::from_slice(&run(&["backup", "list", &backup, "--json"])).unwrap();
+    run(&["restore", &backup, &server.address(), "--at", list["flushes"][0]["at"].as_str().unwrap()]);
+    assert_eq!(server.call(&["MGET", "a", "b", "c"]), "10\n20\n3");
+    assert_eq!(
+        [server.call(&["LRANGE", "list", "0", "-1"]), server.call(&["FCALL", "f", "0"])],
+        ["x\ny", "7"]
+    );
+}
+
 /// Nodes of `shoal up` in a copy of their directory, with reserved ports. Dropping the value stops them.
 struct Launched {
     directory: TempDir,
