@@ -164,6 +164,7 @@ impl Ratification {
         state.log(LogLevel::Warning, "All shards have ratified this primary.");
         set_config_epoch(state, epoch);
         state.me_mut().is_provisional = false;
+        state.set_vacated(SlotSet::empty());
         state.change_slots(|table, nodes| table.inherit_slots(nodes, &slots));
         state.health_changed();
         state.when_safe(Action::BroadcastPong);
@@ -218,6 +219,17 @@ pub(super) fn on_request(
     None
 }
 
+/// Must precede the demotion of another node. A predecessor that returns with old files does not know its last slots, and
+/// follows this deputy too early. These slots stay leftovers.
+pub(super) fn see_demotion(state: &mut State, key: NodeKey) {
+    let slots = predecessors(state)
+        .find(|(other, _)| *other == key)
+        .map(|(_, node)| node.slots().union(&state.vacated()));
+    if let Some(slots) = slots.filter(|_| state.me().is_provisional) {
+        state.set_vacated(slots);
+    }
+}
+
 /// The replaced primaries of this shard that still own slots.
 fn predecessors(state: &State) -> impl Iterator<Item = (NodeKey, &Node)> {
     let me = state.me();
@@ -228,7 +240,7 @@ fn predecessors(state: &State) -> impl Iterator<Item = (NodeKey, &Node)> {
 }
 
 fn leftovers(state: &State) -> SlotSet {
-    predecessors(state).fold(SlotSet::empty(), |slots, (_, node)| slots.union(node.slots()))
+    predecessors(state).fold(state.vacated(), |slots, (_, node)| slots.union(node.slots()))
 }
 
 /// Whether these nodes speak for all shards.

@@ -178,6 +178,7 @@ pub(super) fn follow(state: &mut State, primary: NodeKey) {
     let myself = state.myself();
     state.set_deputy(None);
     state.me_mut().is_provisional = false;
+    state.set_vacated(SlotSet::empty());
     if state.me().is_primary() {
         state.me_mut().flags.clear(NodeFlags::MIGRATE_TO);
         state.nodes_mut().set_role(myself, NodeFlags::REPLICA);
@@ -208,6 +209,7 @@ fn learn_role(state: &mut State, sender: NodeKey, header: &Header) {
     let Some(node) = state.node_mut(sender) else { return };
     if !node.is_replica() {
         node.flags.clear(NodeFlags::MIGRATE_TO);
+        super::ratification::see_demotion(state, sender);
         state.nodes_mut().set_role(sender, NodeFlags::REPLICA);
         state.change_slots(|slots, nodes| slots.demote(nodes, sender));
         state.slots_mut().end_outdated_claims(sender, &SlotSet::empty());

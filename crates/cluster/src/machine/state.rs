@@ -4,7 +4,7 @@ use super::effects::{Action, Check, Timer};
 use crate::nodes_conf::NodesConf;
 use crate::tables::{Node, NodeTable, SlotTable};
 use crate::view::NodeKey;
-use crate::{ClusterConfig, LinkId, LogLevel, MachineMessage, NodeOrder, Output, SafeSlotsStatus};
+use crate::{ClusterConfig, LinkId, LogLevel, MachineMessage, NodeOrder, Output, SafeSlotsStatus, SlotSet};
 use shoal_state_machine::{Monotonic, Now, Rng, Timers};
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ pub(super) struct State {
     /// The replica that the executor follows, or is, instead of the primary in the tables.
     deputy: Option<NodeKey>,
     safe_slots: Option<SafeSlotsStatus>,
+    /// The slots of replaced primaries of this shard that became replicas while this node was provisional.
+    vacated: SlotSet,
     outputs: Outputs,
 }
 
@@ -60,7 +62,17 @@ impl State {
         });
         let outputs =
             Outputs { progress_at: now.monotonic, changes: u64::from(saved.is_none()), ..Outputs::default() };
-        Self { now, config, epochs, nodes, slots, deputy: None, safe_slots: None, outputs }
+        Self {
+            now,
+            config,
+            epochs,
+            nodes,
+            slots,
+            deputy: None,
+            safe_slots: None,
+            vacated: SlotSet::empty(),
+            outputs,
+        }
     }
 
     pub fn set_time(&mut self, now: Now) {
@@ -154,6 +166,18 @@ impl State {
 
     pub fn deputy(&self) -> Option<NodeKey> {
         self.deputy
+    }
+
+    /// The slots without an owner that a replaced primary of this shard has had. See [`super::ratification`].
+    pub fn vacated(&self) -> SlotSet {
+        if !self.me().is_provisional {
+            return SlotSet::empty();
+        }
+        self.vacated.iter().filter(|&slot| self.slots.owner(slot).is_none()).collect()
+    }
+
+    pub fn set_vacated(&mut self, slots: SlotSet) {
+        self.vacated = slots;
     }
 
     pub fn set_deputy(&mut self, deputy: Option<NodeKey>) {

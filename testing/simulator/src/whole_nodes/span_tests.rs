@@ -71,3 +71,13 @@ fn a_primary_with_an_unconfirmed_slot_lets_deputies_be_ratified() {
 fn a_member_with_damaged_files_survives_bgrewriteaof() {
     Simulation::Spanning.passes(862..863, Options { promise: Promise::Linearizable, ..Options::default() });
 }
+
+#[test]
+fn a_deputy_gets_the_slot_that_its_predecessor_has_forgotten() {
+    Simulation::Spanning.passes(382..383, Options { promise: Promise::Linearizable, ..Options::default() });
+}
+
+#[test]
+fn a_slot_is_served_again_after_a_grant_that_waited_for_the_members() {
+    Simulation::Spanning.passes(530..531, Options { promise: Promise::Linearizable, ..Options::default() });
+}
