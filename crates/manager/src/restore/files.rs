@@ -5,7 +5,9 @@ use crate::error::{OrFail, Step, fail};
 use crate::operator::Unit;
 use crate::progress::Progress;
 use serde_json::Value as Json;
-use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_formats::listpack::{self, Listpack};
+use shoal_formats::rdb::{Element, RdbEntry, RdbEvent, RdbOpen, RdbReader, RdbValue, ValueLayout as L};
+use shoal_protocol::number::parse_i64;
 use std::fs::File;
 use std::io::Read;
 use std::ops::ControlFlow;
@@ -36,7 +38,7 @@ pub fn read_events(
     loop {
         match reader.next() {
             Ok(Some(RdbEvent::End { .. })) => return Ok(()),
-            Ok(Some(event)) => match take(event)? {
+            Ok(Some(event)) => match unpack(event, &mut take)? {
                 ControlFlow::Continue(()) => continue,
                 ControlFlow::Break(()) => return Ok(()),
             },
@@ -50,6 +52,40 @@ pub fn read_events(
         reader.feed(piece.get(..count).unwrap_or_default());
         progress.iter().for_each(|progress| progress.advance(count as u64));
     }
+}
+
+/// Passes a listpack with expiring fields as single fields. Only Redis reads that listpack, and the writers do not know it.
+fn unpack(
+    event: RdbEvent<'_>,
+    take: &mut impl FnMut(RdbEvent<'_>) -> Step<ControlFlow<()>>,
+) -> Step<ControlFlow<()>> {
+    let RdbEvent::Entry(RdbEntry {
+        key,
+        notes,
+        value: RdbValue::Packed { layout: L::TimedHashListpack | L::TimedHashListpackPreview, bytes },
+    }) = event
+    else {
+        return take(event);
+    };
+    let Some(listpack) = Listpack::from_bytes(bytes).ok().filter(|listpack| listpack.len().is_multiple_of(3))
+    else {
+        fail!("[ERR] The hash {} of a snapshot is damaged.", key.escape_ascii())
+    };
+    let texts: Vec<Vec<u8>> = listpack.iter().map(listpack::Element::to_vec).collect();
+    let fields = texts.as_chunks().0.iter().map(|[name, value, expiry]| {
+        // 0 means no expiry.
+        let expiry_ms = parse_i64(expiry)
+            .and_then(|expiry_ms| u64::try_from(expiry_ms).ok())
+            .filter(|expiry_ms| *expiry_ms > 0);
+        RdbEvent::Element(Element::TimedField { name: name.as_slice(), value, expiry_ms })
+    });
+    let open = RdbEvent::Open(RdbOpen { key, layout: L::TimedHash, count: fields.len() as u64, notes });
+    for event in [open].into_iter().chain(fields).chain([RdbEvent::Close]) {
+        if take(event)?.is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
+    }
+    Ok(ControlFlow::Continue(()))
 }
 
 /// The snapshots that the file `nodes.json` of a backup names.

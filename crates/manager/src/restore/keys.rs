@@ -1,7 +1,7 @@
 //! Sends the keys of snapshots to the primaries that own their slots, with RESTORE.
 
 use super::files::read_all;
-use crate::client::Cluster;
+use crate::client::{CallError, Cluster, Member};
 use crate::error::{Step, fail};
 use crate::options::Options;
 use shoal_formats::dump_payload::PayloadWriter;
@@ -9,7 +9,7 @@ use shoal_formats::rdb::{
     EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
 };
 use shoal_planner::plans::step::Arrival;
-use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use shoal_protocol::slot::{SLOT_COUNT, key_slot, tag_of_slot};
 use shoal_protocol::value::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -48,6 +48,10 @@ pub(super) struct Restoration {
     pub largest: (usize, Vec<u8>),
     /// The member that owns each slot.
     owners: Vec<usize>,
+    /// Valkey has its own form of hashes with expiring fields.
+    is_valkey: Vec<bool>,
+    /// The types of values that a look has tried at each member. `None` if it tries none.
+    pub tried: Option<BTreeSet<(usize, u8)>>,
     in_flight: Vec<InFlight>,
     /// The database of the next key in the snapshot.
     database: u64,
@@ -63,7 +67,7 @@ pub(super) struct Restoration {
 }
 
 impl Restoration {
-    pub fn new(cluster: &Cluster, options: &Options) -> Self {
+    pub fn new(cluster: &mut Cluster, options: &Options) -> Self {
         let mut owners = vec![0; usize::from(SLOT_COUNT)];
         for (index, member) in cluster.members.iter().enumerate() {
             member.node.slots.iter().for_each(|slot| owners[usize::from(*slot)] = index);
@@ -73,7 +77,12 @@ impl Restoration {
         let in_flight = vec![InFlight::default(); cluster.members.len()];
         let (replaces, keeps) = (options.replace, options.if_needed && !options.replace);
         let seen = vec![Arrival::default(); cluster.members.len()];
-        Self { seen, owners, in_flight, replaces, keeps, now_ms, ..Self::default() }
+        let is_valkey = |member: &mut Member| {
+            let info = member.call(&["INFO", "server"]).ok();
+            info.is_some_and(|info| info.as_text().is_some_and(|info| info.contains("server_name:valkey")))
+        };
+        let is_valkey = cluster.members.iter_mut().map(is_valkey).collect();
+        Self { seen, owners, is_valkey, in_flight, replaces, keeps, now_ms, ..Self::default() }
     }
 
     /// Returns after all replies.
@@ -103,13 +112,15 @@ impl Restoration {
                 self.send(cluster, entry.key, entry.notes, &payload.finish())?;
             }
             RdbEvent::Open(open) => {
-                let mut payload = PayloadWriter::new(version_for(open.layout), false);
-                match open.layout {
+                let is_timed = matches!(open.layout, ValueLayout::TimedHash | ValueLayout::ValkeyTimedHash);
+                let is_for_valkey = is_timed && self.is_valkey[self.owners[usize::from(key_slot(open.key))]];
+                let version = if is_for_valkey { VALKEY_VERSION_MIN } else { version_for(open.layout) };
+                let mut payload = PayloadWriter::new(version, false);
+                if is_timed {
                     // The fields have absolute expiries. With a base of 0, the payload keeps them as they are.
-                    ValueLayout::TimedHash | ValueLayout::ValkeyTimedHash => {
-                        payload.open_timed_hash(0, open.count);
-                    }
-                    layout => payload.open(layout, open.count),
+                    payload.open_timed_hash(0, open.count);
+                } else {
+                    payload.open(open.layout, open.count);
                 }
                 *opened = Some(Opened { key: open.key.to_vec(), notes: open.notes, payload });
             }
@@ -144,6 +155,14 @@ impl Restoration {
             self.seen[at].bytes += payload.len() as u64;
             if payload.len() > self.largest.0 {
                 self.largest = (payload.len(), key.to_vec());
+            }
+            if self
+                .tried
+                .as_mut()
+                .is_some_and(|tried| tried.insert((at, payload.first().copied().unwrap_or(0))))
+            {
+                self.settle(cluster, at)?;
+                try_value(&mut cluster.members[at], key, payload)?;
             }
             cluster.members[at].connection.queue(&[b"EXISTS".as_slice(), key]);
             return self.record_sent(cluster, at, key, payload);
@@ -201,10 +220,24 @@ impl Restoration {
     }
 }
 
+/// Checks that a node can read a value. It stores nothing, because the key has expired already.
+fn try_value(member: &mut Member, key: &[u8], payload: &[u8]) -> Step {
+    let name = [b"{", tag_of_slot(key_slot(key)).as_slice(), b"}shoal-restore-check"].concat();
+    match member.call(&[b"RESTORE".as_slice(), &name, b"1", payload, b"ABSTTL"]) {
+        Err(CallError::Refused(text)) if text.contains("payload") || text.contains("data format") => {
+            let (address, key) = (member.node.address(), key.escape_ascii());
+            fail!("{address} cannot read the value of {key}: {text}. It needs a newer version.")
+        }
+        Err(CallError::Refused(text)) if text.as_bytes().starts_with(KEY_EXISTS) => Ok(()),
+        reply => {
+            reply.map(drop).or_else(|error| fail!(Node: "{} refuses RESTORE: {error}", member.node.address()))
+        }
+    }
+}
+
 /// The lowest RDB version that supports a layout. So old servers accept as many payloads as possible.
 fn version_for(layout: ValueLayout) -> u16 {
     match layout {
-        ValueLayout::ValkeyTimedHash => VALKEY_VERSION_MIN,
         layout if layout.byte() < FIRST_NEWER_LAYOUT => VERSION_OF_REDIS_7_0,
         _ => VERSION,
     }

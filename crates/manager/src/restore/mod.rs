@@ -80,7 +80,7 @@ impl Destination {
     pub fn look(&mut self, snapshots: &[PathBuf]) -> Step<Vec<(String, Arrival)>> {
         let Self { cluster, options } = self;
         let mut look = Restoration::new(cluster, options);
-        look.only_looks = true;
+        (look.only_looks, look.tried) = (true, Some(BTreeSet::new()));
         for path in snapshots {
             require_restorable(cluster, path)?;
             look.read_snapshot(cluster, path)?;
