@@ -36,7 +36,7 @@ pub fn restore(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 fn save_moment(address: Address, directory: &Path, options: &Options) -> Outcome<Moment> {
-    let scratch = Scratch::create(directory)?;
+    let scratch = Scratch::create(directory, "The backup was interrupted.")?;
     let servers = Servers { address, group: None, access: Arc::new(Access::new(options.clone())) };
     let options = SaveOptions::new(servers);
     // Scripts read the output of the manager, so it gets no further lines.

@@ -3,8 +3,9 @@
 use crate::archive::{self, Archive, BATCHES};
 use crate::catalog::{Catalog, Flush, LineId, Snapshot};
 use crate::restore::directory_of_manager;
-use crate::{Outcome, Target, periods, say, size_text, time};
+use crate::{Outcome, Target, count_text, periods, say, size_text, time};
 use serde_json::json;
+use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_manager::Progress;
 use shoal_manager::operator::Unit;
@@ -68,28 +69,54 @@ pub fn verify(target: &Target) -> Outcome {
     );
     drop(progress);
     let batches = verify_batches(target, &catalog, &mut faults);
+    if !faults.is_empty() {
+        // A follower may have removed these parts meanwhile.
+        let now = Archive::open(target)?.catalog;
+        let removed = snapshots(&catalog)
+            .filter(|old| snapshots(&now).all(|kept| kept != *old))
+            .map(|old| old.name.clone());
+        let removed: Vec<String> = removed
+            .chain((catalog.first_batch()..now.first_batch()).map(|number| BATCHES.name(number)))
+            .collect();
+        faults.retain(|fault| !removed.iter().any(|name| *fault == target.fault(name, "is missing")));
+    }
+    if faults.is_empty() && periods::newest_ms(&catalog).is_none() {
+        return Err(format!("{target} can restore no time. No backup into it has finished."));
+    }
     faults.sort_unstable();
     faults.dedup();
     if !faults.is_empty() {
         return Err(format!("{}\nA restore of a time that needs such a part fails.", faults.join("\n")));
     }
-    let count = snapshots(&catalog).count();
+    let count = count_text(snapshots(&catalog).count() as u64, "snapshot");
     say(&format!(
-        "All parts are whole: {count} snapshots with {}, and {batches} batches of changes.",
-        size_text(bytes)
+        "All parts are whole: {count} with {}, and {} of changes.",
+        size_text(bytes),
+        count_text(batches, "file")
     ));
     Ok(())
 }
 
 fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Flush]) {
-    let length = |time_ms: u64| humantime::format_duration(Duration::from_secs(time_ms.div_ceil(1000)));
+    let length =
+        |time_ms: u64| humantime::format_duration(Duration::from_millis(time_ms / STEP_MS * STEP_MS));
     say(if periods.is_empty() { "No time can be restored yet." } else { "Times that can be restored:" });
     for (index, &(first, last)) in periods.iter().enumerate() {
         index
             .checked_sub(1)
             .into_iter()
             .for_each(|earlier| say(&format!("    a gap of {}", length(first - periods[earlier].1))));
-        say(&format!("  {}  to  {}", time::show(first), time::show(last)));
+        // A much smaller size shows a server that has returned without its data.
+        let lines = periods::lines_at(catalog, first);
+        let bytes =
+            lines.iter().filter_map(|(_, line)| line.snapshot.as_ref()).map(|snapshot| snapshot.bytes).sum();
+        let source = lines.first().map_or("", |(_, line)| &line.address);
+        say(&format!(
+            "  {}  to  {}  from {source}, at first {}",
+            time::show(first),
+            time::show(last),
+            size_text(bytes)
+        ));
     }
     periods.last().into_iter().for_each(|period| {
         say(&format!("The newest was {} ago.", length(time::now_ms().saturating_sub(period.1))))
@@ -99,7 +126,11 @@ fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Flush]) {
         flushes.iter().for_each(|flush| say(&format!("  {}  {}", time::show(flush.time_ms), flush.command)));
     }
     let bytes = snapshots(catalog).map(|snapshot| snapshot.bytes).sum();
-    say(&format!("{} snapshots have {}.", snapshots(catalog).count(), size_text(bytes)));
+    say(&format!(
+        "Stored: {}, with {}.",
+        count_text(snapshots(catalog).count() as u64, "snapshot"),
+        size_text(bytes)
+    ));
 }
 
 fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {

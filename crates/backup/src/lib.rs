@@ -50,6 +50,11 @@ fn warn(text: &str) {
     operator::say(Level::Aside, format_args!("{text}\n"));
 }
 
+/// Such as `1 key` or `2 keys`.
+fn count_text(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// A size with a unit that suits it.
 fn size_text(bytes: u64) -> String {
     let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];

@@ -4,7 +4,7 @@ use crate::Outcome;
 use crate::target::spool_error;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::fs::Permissions;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ const LOOK_TIME: Duration = Duration::from_millis(50);
 pub(crate) struct Scratch(TempDir);
 
 impl Scratch {
-    pub fn create(parent: &Path) -> Outcome<Self> {
+    /// `last_words` are printed after a signal.
+    pub fn create(parent: &Path, last_words: &'static str) -> Outcome<Self> {
         let create = || -> io::Result<Self> {
             let mut builder = tempfile::Builder::new();
             let directory =
@@ -33,6 +34,7 @@ impl Scratch {
                 }
                 // The process ends in any case.
                 _ = std::fs::remove_dir_all(path);
+                _ = writeln!(io::stderr(), "{last_words}");
                 _ = signal_hook::low_level::emulate_default_handler(signal.load(Ordering::Relaxed) as i32);
             })?;
             Ok(Self(directory))

@@ -84,16 +84,19 @@ impl Surveyor {
     }
 
     fn ask(&mut self, address: &Address) -> Outcome<Survey> {
-        let client = &mut self.servers.access.connect(address, Timeouts::all(ANSWER_LIMIT))?;
-        let info = client.text(&["INFO"])?;
+        let describe = |error: ClientError| match error.is_timeout() {
+            true => format!("it does not reply within {} seconds.", ANSWER_LIMIT.as_secs()),
+            false => error.to_string(),
+        };
+        let client =
+            &mut self.servers.access.connect(address, Timeouts::all(ANSWER_LIMIT)).map_err(describe)?;
+        let info = client.text(&["INFO"]).map_err(describe)?;
         if numbered_fields(&info, "master").next().is_some()
             || info_field(&info, "sentinel_masters").is_some()
         {
             self.ask_sentinel(client, &info)
         } else if info_number(&info, "cluster_enabled") == 1 {
             self.ask_node(client, address, &info)
-        } else if client.run(&["CLUSTER", "MYID"]).is_ok() {
-            Err("it is a forwarding port. Use the ordinary port of a node.".to_owned())
         } else {
             self.ask_server(address, &info)
         }

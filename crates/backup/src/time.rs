@@ -29,7 +29,7 @@ pub fn parse(text: &str, now_ms: u64) -> Outcome<u64> {
     if let Some(number) = text.parse::<f64>().ok().filter(|number| (1e9..1e14).contains(number)) {
         return Ok(if number >= FIRST_MS as f64 { number } else { number * 1000.0 }.round() as u64);
     }
-    let text = text.replacen(' ', "T", 1);
+    let text = if text.contains(['T', ' ']) { text.replacen(' ', "T", 1) } else { format!("{text}T00:00") };
     let time_ms = match DateTime::parse_from_rfc3339(&text) {
         Ok(time) => time.timestamp_millis(),
         Err(_) => {
@@ -68,6 +68,7 @@ mod tests {
             assert_eq!(parse(text, time_ms + 90_000), Ok(time_ms), "{text}");
         }
         assert_eq!(parse("2026-12-29 14:05", 0), parse("2026-12-29T14:05:00", 0));
+        assert_eq!(parse("2026-12-29", 0), parse("2026-12-29 00:00", 0));
         for text in ["", "14:05", "20261229", "yesterday", "5 ago", "1969-01-01T00:00:00Z", "NaN"] {
             assert!(parse(text, time_ms).is_err(), "{text}");
         }

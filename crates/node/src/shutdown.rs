@@ -82,6 +82,7 @@ impl Shutdown {
         }
         if self.pending.is_none() {
             below.notice("User requested shutdown...");
+            below.base.changes.add_last_mark(below.now);
         }
         let timeout_ms = u64::from(below.core.config.shutdown_timeout_seconds) * 1000;
         let may_hand_over = request.failover

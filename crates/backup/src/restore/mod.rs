@@ -18,7 +18,7 @@ use crate::archive::Archive;
 use crate::catalog::Settings;
 use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
-use crate::{Outcome, Target, periods, say, size_text, time, warn};
+use crate::{Outcome, Target, count_text, periods, say, size_text, time, warn};
 use shoal_client::{Client, Timeouts};
 use shoal_formats::mark::STEP_MS;
 use shoal_manager::restore::{Destination, Restored, snapshots_in};
@@ -26,6 +26,10 @@ use stage::Selection;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+const INTERRUPTED: &str =
+    "The restore was interrupted. After its plan, it may have restored a part of the keys.";
+/// A time this close to the beginning of a gap gets the state before the gap.
+const SHORT_GAP_MS: u64 = 900;
 const SETTINGS_LIMIT: Duration = Duration::from_secs(30);
 
 pub struct RestoreOptions {
@@ -60,7 +64,7 @@ pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
         return Ok(());
     }
     let Restored { keys, expired, kept, libraries } = destination.restore(&content.files).map_err(|error| {
-        format!("{error}\nA part of the keys is restored. The same command with --replace or --keep-existing completes it.")
+        format!("{error}\nA part of the keys is restored. Remove the cause, and repeat the command with --replace or --keep-existing.")
     })?;
     if let Some((mut client, settings)) = settings.zip(content.settings) {
         restore_settings(&mut client, &settings)
@@ -71,7 +75,8 @@ pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
         .filter(|(count, _)| *count > 0);
     let others: String = others.map(|(count, text)| format!(" {count} others {text}.")).collect();
     say(&format!(
-        "Restored {keys} keys{}.{others}",
+        "Restored {}{}.{others}",
+        count_text(keys, "key"),
         if libraries > 0 { " and the function libraries" } else { "" }
     ));
     Ok(())
@@ -104,7 +109,11 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
     for (address, arrival) in &arrivals {
         let present =
             if arrival.present > 0 { format!("; {} of them exist", arrival.present) } else { String::new() };
-        say(&format!("  {address}  gets {} keys, {}{present}", arrival.keys, size_text(arrival.bytes)));
+        say(&format!(
+            "  {address}  gets {}, {}{present}",
+            count_text(arrival.keys, "key"),
+            size_text(arrival.bytes)
+        ));
     }
     match &content.settings {
         Some(Settings { directives, users }) if options.has_settings => {
@@ -120,7 +129,7 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
         _ if present == 0 => {}
         Existing::Refuse => {
             return Err(format!(
-                "{present} keys exist already. --replace overwrites them, and --keep-existing leaves them."
+                "Existing keys are in the way: {present}. --replace overwrites them, and --keep-existing leaves them."
             ));
         }
         Existing::Replace => say("  These keys are replaced. Keys that the backup lacks stay."),
@@ -133,15 +142,14 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
 
 impl Content {
     pub fn of(target: &Target, time_ms: Option<u64>, patterns: &[String]) -> Outcome<Self> {
-        let scratch = Scratch::create(&target.scratch())?;
+        let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
         let selection = Selection { patterns };
-        if let Some(directory) = directory_of_manager(target) {
+        let file = target.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
+        if let Some(snapshots) = file.or_else(|| directory_of_manager(target).map(snapshots_in)) {
             if time_ms.is_some() {
-                return Err(format!(
-                    "{target} is a backup of `--cluster backup`. It has no times, so leave out --at."
-                ));
+                return Err(format!("{target} has only snapshots, and no times. Leave out --at."));
             }
-            let files = select_all(snapshots_in(directory)?, selection, scratch.path())?;
+            let files = select_all(snapshots?, selection, scratch.path())?;
             return Ok(Self { time_ms, files, settings: None, _scratch: scratch });
         }
         let Archive { catalog, faults, .. } = Archive::open_existing(target)?;
@@ -194,8 +202,9 @@ fn choose_time(periods: &[periods::Period], wanted_ms: Option<u64>) -> Outcome<u
     let newest_ms = periods.last().ok_or("The backup has no time with all shards yet.")?.1;
     let Some(time_ms) = wanted_ms.map(|time_ms| time_ms / STEP_MS * STEP_MS) else { return Ok(newest_ms) };
     let (before, after) = periods.split_at(periods.partition_point(|period| period.0 <= time_ms));
-    if before.last().is_some_and(|period| period.1 >= time_ms) {
-        return Ok(time_ms);
+    let reach_ms = if after.is_empty() { 0 } else { SHORT_GAP_MS };
+    if let Some(period) = before.last().filter(|period| period.1 + reach_ms >= time_ms) {
+        return Ok(time_ms.min(period.1));
     }
     let nearest =
         before.last().map(|period| period.1).into_iter().chain(after.first().map(|period| period.0));
@@ -230,11 +239,11 @@ mod tests {
     fn a_time_outside_the_periods_gets_the_nearest_ones() {
         let periods = [(1000, 2000), (5000, 5000)];
         assert_eq!(
-            [None, Some(2099), Some(1000)].map(|time_ms| choose_time(&periods, time_ms)),
+            [None, Some(2999), Some(1000)].map(|time_ms| choose_time(&periods, time_ms)),
             [Ok(5000), Ok(2000), Ok(1000)]
         );
         assert!(
-            choose_time(&periods, Some(2100))
+            choose_time(&periods, Some(3000))
                 .unwrap_err()
                 .contains("00:00:02.000Z and 1970-01-01T00:00:05.000Z.")
         );

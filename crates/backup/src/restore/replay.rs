@@ -7,6 +7,7 @@ use super::survey::UsedKeys;
 use crate::Outcome;
 use crate::target::spool_error;
 use shoal_formats::function_payload;
+use shoal_formats::rdb::{FormatNeed, VERSION, VERSION_OF_REDIS_7_0};
 use shoal_manager::restore::library_name;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
@@ -24,6 +25,8 @@ use std::io::Write as _;
 use std::path::Path;
 
 pub(super) struct Replay {
+    /// That of the snapshot.
+    version: u16,
     keys: Keyspace,
     options: StoreOptions,
     rng: Rng,
@@ -65,7 +68,7 @@ impl Replay {
         let random = |number: u8| RandomState::new().hash_one(number);
         let (hasher, now) =
             (Hasher::new(random(0), random(1)), Now::new(Monotonic(0), time_ms.saturating_mul(1000)));
-        let rdb_version = head.version.max(shoal_formats::rdb::VERSION);
+        let rdb_version = head.version.max(VERSION);
         let options =
             StoreOptions { rdb_version, max_string_bytes: u32::MAX as usize, ..StoreOptions::default() };
         let mut keys = Keyspace::new(used.databases, Layout::Single, hasher);
@@ -90,6 +93,7 @@ impl Replay {
         let mut ledger = Ledger::default();
         head.records.into_iter().for_each(|record| _ = ledger.apply(record));
         Ok(Self {
+            version: head.version,
             keys,
             options,
             rng: Rng::new(random(2)),
@@ -134,7 +138,11 @@ impl Replay {
     /// Writes the used keys as a snapshot.
     pub fn save(&self, path: &Path) -> Outcome {
         let mut file = File::create(path).map_err(|error| spool_error(&error))?;
-        let options = SnapshotOptions::new(self.now, StoreOptions { compress: false, ..self.options });
+        // The keys of Redis 7.0 must be able to return there.
+        let is_plain = self.version == VERSION_OF_REDIS_7_0 && self.keys.format_need() == FormatNeed::Nothing;
+        let rdb_version = if is_plain { self.version } else { self.options.rdb_version };
+        let options =
+            SnapshotOptions::new(self.now, StoreOptions { compress: false, rdb_version, ..self.options });
         let mut written = Ok(());
         let saved = Snapshot::new(&self.keys, &options).write_to(&mut |chunk| {
             written = file.write_all(chunk.bytes);

@@ -6,7 +6,7 @@ use crate::archive::{Archive, BATCHES, CATALOGS};
 use crate::catalog::{Batch, Catalog, Chunk, Dated, Line, LineId, Point, Settings, Snapshot};
 use crate::{Outcome, object, periods, time};
 use shoal_spanning::Slots;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The size at which a batch is complete.
@@ -79,6 +79,15 @@ impl Journal {
         self.catalog.lines.remove(&id);
         self.chunks.remove(&id);
         self.is_changed = true;
+    }
+
+    /// Drops the lines whose stored snapshot is not among the `found` ones. Returns them.
+    pub fn see_target(&mut self, found: &BTreeSet<LineId>, has_catalog: bool) -> Vec<LineId> {
+        let is_lost = |(id, line): &(&LineId, &Line)| line.snapshot.is_some() && !found.contains(id);
+        let lost: Vec<LineId> = self.catalog.lines.iter().filter(is_lost).map(|(id, _)| *id).collect();
+        lost.iter().for_each(|id| self.drop_line(*id));
+        self.is_changed |= !has_catalog;
+        lost
     }
 
     pub fn set_snapshot(&mut self, id: LineId, snapshot: Snapshot, margin_ms: u64) {

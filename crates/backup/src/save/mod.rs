@@ -86,6 +86,14 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     let archive = Archive::open(&target)?;
     refuse_unsuitable(options, &target, &archive)?;
     archive.faults.iter().for_each(|fault| warn(&format!("{fault} New snapshots follow.")));
+    let is_known =
+        |address: &String| survey.primaries.iter().any(|primary| primary.address.to_string() == *address);
+    let mut saved = archive.catalog.lines.values().map(|line| &line.address);
+    if let Some(address) = saved.clone().next_back().filter(|_| !saved.any(is_known)) {
+        warn(&format!(
+            "{target} has backups of other servers, such as {address}. They stay, unless --keep removes them."
+        ));
+    }
     let target = Arc::new(target);
     let (sender, surveys) = mpsc::sync_channel(0);
     spawn("survey", move || {
@@ -191,6 +199,9 @@ impl Recorder<'_> {
         self.streams.end_all(&mut self.journal);
         self.drop_old();
         self.journal.close()?;
+        if self.notices.has("target") {
+            warn("Waiting for the target to take the last batches. Another signal ends the wait.");
+        }
         let mut progress_at = Instant::now();
         while !self.journal.uploads.is_idle() {
             std::thread::sleep(TICK_TIME / 5);
@@ -260,6 +271,17 @@ impl Recorder<'_> {
                     self.streams.snapshot_stored(line, snapshot, &mut self.journal)
                 }
                 News::Cleaned => {}
+                News::Found(lines, has_catalog) => {
+                    let lost = self.journal.see_target(&lines, has_catalog);
+                    if !lost.is_empty() {
+                        warn(&format!(
+                            "{} The target has lost snapshots. New ones follow.",
+                            time::show(time::now_ms())
+                        ));
+                        self.streams.end_lines(&lost, &mut self.journal);
+                        self.status.newest_ms.store(0, Ordering::Relaxed);
+                    }
+                }
                 News::Failed(text) if self.has_written => self.notices.begin("target", &text),
                 News::Failed(text) | News::Ended(text) => return Err(text),
             }

@@ -88,7 +88,8 @@ pub(super) struct Reader {
 impl Reader {
     pub fn run(self) {
         let Err(reason) = self.read();
-        let is_final = ["NOPERM", "NOAUTH", "WRONGPASS", "ERR unknown", "Cannot use a temporary"];
+        let is_final =
+            ["NOPERM", "NOAUTH", "WRONGPASS", "ERR unknown", "ERR unsupported", "Cannot use a temporary"];
         let is_final = is_final.iter().any(|start| reason.contains(start));
         // The recorder may have ended.
         _ = self.report(Report::Ended { reason, is_final });

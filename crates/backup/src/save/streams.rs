@@ -147,6 +147,10 @@ impl Streams {
         self.end_where(journal, |_, _| true);
     }
 
+    pub fn end_lines(&mut self, lines: &[LineId], journal: &mut Journal) {
+        self.end_where(journal, |_, stream| stream.line.is_some_and(|line| lines.contains(&line)));
+    }
+
     pub fn snapshot_stored(&mut self, id: LineId, snapshot: Snapshot, journal: &mut Journal) {
         self.uploading.remove(&id);
         if let Some(line) = journal.catalog().lines.get(&id) {
@@ -198,7 +202,7 @@ impl Streams {
                 journal.add_stream(line, &stream.replication_id, start, &bytes, points)?;
             }
             Report::Ended { reason, is_final } => {
-                let text = format!("Cannot read from {address}: {}.", reason.trim_end_matches('.'));
+                let text = format!("Cannot save {address}: {}.", reason.trim_end_matches('.'));
                 if is_final
                     && (!self.follows || journal.catalog().next_line == self.first_line && self.count() == 0)
                 {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 /// The size of the waiting batches from which the streams must pause.
@@ -17,6 +17,8 @@ const SPOOL_MAX_BYTES: u64 = 1024 * 1024 * 1024;
 /// The same for their number. It is that of about a day.
 const WAITING_MAX: usize = 100_000;
 const RETRY_TIME: Duration = Duration::from_secs(1);
+/// The time between two looks at the snapshots of the target.
+const LOOK_TIME: Duration = Duration::from_secs(20);
 /// The number of catalogs that stay. An older one serves if the newest is damaged.
 const CATALOGS_KEPT: u64 = 3;
 
@@ -34,6 +36,8 @@ pub(super) enum News {
     Stored(Option<u64>),
     Snapshot(LineId, Snapshot),
     Cleaned,
+    /// The lines whose snapshots the target has now, and whether it has a catalog.
+    Found(BTreeSet<LineId>, bool),
     /// The thread tries again.
     Failed(String),
     /// Another process writes to the target, or a temporary file is lost.
@@ -42,10 +46,16 @@ pub(super) enum News {
 
 struct Queued {
     name: String,
-    start: u64,
-    bytes: usize,
+    content: Content,
     newest_ms: Option<u64>,
     needed: Option<Needed>,
+}
+
+enum Content {
+    /// Its place in the spool, and its size.
+    Spooled(u64, usize),
+    /// The disk of the spool is full.
+    InMemory(Vec<u8>),
 }
 
 enum SlowWork {
@@ -57,6 +67,7 @@ pub(super) struct Uploads {
     /// The waiting batches and catalogs, one after another.
     spool: Arc<File>,
     spool_bytes: u64,
+    has_full_disk: bool,
     waiting: usize,
     /// The number of open tasks of the slow thread. Each has a line, or a catalog.
     slow_tasks: usize,
@@ -75,7 +86,16 @@ impl Uploads {
             (worker(), worker(), Arc::clone(&spool), slow_queue.clone());
         super::spawn("upload", move || _ = ordered.store_in_order(&queued, &own_spool, &cleaning))?;
         super::spawn("upload-slow", move || _ = slow.do_slow_work(&slow_queued))?;
-        Ok(Self { spool, spool_bytes: 0, waiting: 0, slow_tasks: 0, queue, slow_queue, news })
+        Ok(Self {
+            spool,
+            spool_bytes: 0,
+            has_full_disk: false,
+            waiting: 0,
+            slow_tasks: 0,
+            queue,
+            slow_queue,
+            news,
+        })
     }
 
     /// Queues a batch or a catalog. After a catalog with `needed`, all other parts are removed.
@@ -86,16 +106,24 @@ impl Uploads {
         newest_ms: Option<u64>,
         needed: Option<Needed>,
     ) -> Outcome {
-        if self.waiting == 0 && self.spool_bytes > 0 {
+        if self.waiting == 0 && (self.spool_bytes > 0 || self.has_full_disk) {
             self.spool.set_len(0).map_err(|error| spool_error(&error))?;
-            self.spool_bytes = 0;
+            (self.spool_bytes, self.has_full_disk) = (0, false);
         }
-        self.spool.write_all_at(bytes, self.spool_bytes).map_err(|error| spool_error(&error))?;
+        let content = match self.spool.write_all_at(bytes, self.spool_bytes) {
+            Ok(()) => Content::Spooled(self.spool_bytes, bytes.len()),
+            Err(_) => {
+                // A part of it may have taken the last room of the target.
+                self.spool.set_len(self.spool_bytes).map_err(|error| spool_error(&error))?;
+                self.has_full_disk = true;
+                Content::InMemory(bytes.to_vec())
+            }
+        };
+        self.spool_bytes += if let Content::Spooled(_, bytes) = content { bytes as u64 } else { 0 };
         self.slow_tasks += usize::from(needed.is_some());
-        // A thread that has ended has sent its reason.
-        _ = self.queue.send(Queued { name, start: self.spool_bytes, bytes: bytes.len(), newest_ms, needed });
-        self.spool_bytes += bytes.len() as u64;
         self.waiting += 1;
+        // A thread that has ended has sent its reason.
+        _ = self.queue.send(Queued { name, content, newest_ms, needed });
         Ok(())
     }
 
@@ -122,7 +150,8 @@ impl Uploads {
 
     /// The spool is emptied only as a whole, so this holds until all batches are stored.
     pub fn is_full(&self) -> bool {
-        self.waiting > 0 && self.spool_bytes >= SPOOL_MAX_BYTES || self.waiting >= WAITING_MAX
+        self.waiting > 0 && (self.spool_bytes >= SPOOL_MAX_BYTES || self.has_full_disk)
+            || self.waiting >= WAITING_MAX
     }
 }
 
@@ -139,11 +168,17 @@ impl Worker {
         spool: &File,
         cleaning: &Sender<SlowWork>,
     ) -> Option<()> {
-        for Queued { name, start, bytes, newest_ms, needed } in queue {
-            let mut object = vec![0; bytes];
-            if let Err(error) = spool.read_exact_at(&mut object, start) {
-                return self.tell(News::Ended(spool_error(&error)));
-            }
+        for Queued { name, content, newest_ms, needed } in queue {
+            let object = match content {
+                Content::InMemory(object) => object,
+                Content::Spooled(start, bytes) => {
+                    let mut object = vec![0; bytes];
+                    if let Err(error) = spool.read_exact_at(&mut object, start) {
+                        return self.tell(News::Ended(spool_error(&error)));
+                    }
+                    object
+                }
+            };
             self.insist(&name, || self.target.write(&name, &object))?;
             self.tell(News::Stored(newest_ms))?;
             needed.into_iter().try_for_each(|needed| cleaning.send(SlowWork::Clean(needed)).ok())?;
@@ -152,13 +187,18 @@ impl Worker {
     }
 
     fn do_slow_work(&self, queue: &Receiver<SlowWork>) -> Option<()> {
-        for work in queue {
-            match work {
-                SlowWork::Snapshot(line, snapshot, file) => {
+        loop {
+            match queue.recv_timeout(LOOK_TIME) {
+                Err(RecvTimeoutError::Disconnected) => return None,
+                // The writes report a target that does not answer.
+                Err(RecvTimeoutError::Timeout) => {
+                    self.look().into_iter().try_for_each(|news| self.tell(news))?
+                }
+                Ok(SlowWork::Snapshot(line, snapshot, file)) => {
                     self.insist(&snapshot.name, || self.target.write_file(&snapshot.name, &file))?;
                     self.tell(News::Snapshot(line, snapshot))?;
                 }
-                SlowWork::Clean(needed) => {
+                Ok(SlowWork::Clean(needed)) => {
                     // The next cleaning tries again. A key without the right to delete must not stop the snapshots.
                     self.clean(&needed)
                         .err()
@@ -168,7 +208,12 @@ impl Worker {
                 }
             }
         }
-        Some(())
+    }
+
+    /// A person, or a lifecycle rule of the bucket, may have deleted what the new batches build on.
+    fn look(&self) -> Outcome<News> {
+        let lines = SNAPSHOTS.list(&self.target, 0)?.into_iter().map(|(line, _)| line).collect();
+        Ok(News::Found(lines, !CATALOGS.list(&self.target, 0)?.is_empty()))
     }
 
     fn clean(&self, needed: &Needed) -> Outcome {

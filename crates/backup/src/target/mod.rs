@@ -70,8 +70,10 @@ impl Target {
         let store: Box<dyn Store> = match text.split_once("://") {
             Some(("s3", place)) => Box::new(s3::Bucket::open(place, options.uses_instance_role)?),
             Some(("file", path)) => Box::new(directory::Directory::new(path.into())),
-            Some(_) => return Err(format!("{text} is neither a directory nor s3://BUCKET/PREFIX.")),
-            None => Box::new(directory::Directory::new(text.into())),
+            None if !text.starts_with("s3:") && !text.is_empty() => {
+                Box::new(directory::Directory::new(text.into()))
+            }
+            _ => return Err(format!("{text} is neither a directory nor s3://BUCKET/PREFIX.")),
         };
         Ok(Self { shown: text.trim_end_matches('/').to_owned(), store, spool: options.spool.clone() })
     }

@@ -81,6 +81,11 @@ impl Marks {
         self.are_on() && self.now_us >= self.due_us + (IDLE_MS - STEP_MS) * 1000
     }
 
+    /// Lets the next mark end the present step and the one after it, so that a backup can restore all changes up to now.
+    pub(super) fn end_step(&mut self, now: Now) {
+        self.now_us = self.now_us.max(now.unix_us) + 2 * STEP_MS * 1000;
+    }
+
     #[inline]
     pub(super) fn is_due(&self) -> bool {
         self.are_on() && self.now_us >= self.due_us

@@ -221,6 +221,15 @@ impl ChangeLog {
         }
     }
 
+    /// Gives a backup the mark that it needs for the last changes before a shutdown.
+    pub fn add_last_mark(&mut self, now: Now) {
+        if self.stream.marks.are_on() && self.stream.takes_effects() && !self.is_collecting {
+            self.stream.marks.end_step(now);
+            self.stream.append_mark();
+            self.note_place();
+        }
+    }
+
     /// Notes the position of the stream in the append-only file. Call it only between commands.
     pub fn note_place(&mut self) {
         self.aof.note_place(self.stream.place());

@@ -144,7 +144,7 @@ fn a_server_is_restored_to_the_moment_before_a_mistake() {
     let flushes = &target.list()["flushes"];
     assert_eq!([&flushes[0]["command"], &flushes[1]["command"]], ["FLUSHDB", "FLUSHALL"]);
     let restore = format!("restore TARGET {address} --at {}", flushes[1]["at"].as_str().unwrap());
-    target.refuse(&restore, "1 keys exist already");
+    target.refuse(&restore, "Existing keys are in the way: 1.");
     assert!(target.run(&format!("{restore} --replace --dry-run")).contains("1 of them exist"));
     assert_eq!(call(&server, "DBSIZE"), "1");
     target.run(&format!("{restore} --match user:* --keep-existing"));
@@ -163,6 +163,17 @@ fn a_server_is_restored_to_the_moment_before_a_mistake() {
 }
 
 #[test]
+fn the_last_write_before_a_shutdown_is_restored() {
+    let (mut server, other, target) = (Server::shoal("save \"\""), Server::shoal(""), Target::directory());
+    let follower = target.follow(&server.address());
+    server.connect().send_raw(b"SET last 1\r\nSHUTDOWN NOSAVE\r\n");
+    server.wait_for_end();
+    stop(follower);
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, "GET last"), "1");
+}
+
+#[test]
 fn a_snapshot_is_an_ordinary_file() {
     let (server, target) = (Server::shoal(""), Target::directory());
     call(&server, "SET a 1");
@@ -170,6 +181,8 @@ fn a_snapshot_is_an_ordinary_file() {
     let mut other = crate::support::Setup::shoal().prepare();
     std::fs::copy(&target.files("snapshots")[0], other.path("dump.rdb")).unwrap();
     other.start();
+    assert_eq!(call(&other, "GET a; DEL a"), "1");
+    target.run(&format!("restore {} {}", target.files("snapshots")[0].display(), other.address()));
     assert_eq!(call(&other, "GET a"), "1");
 }
 
@@ -205,10 +218,11 @@ fn a_lost_stream_leaves_a_gap_and_old_times_are_removed() {
     let first_ms = target.periods()[0].0;
     (0..30).for_each(|_| drop(call(&server, &format!("SET a {}", "x".repeat(10_000)))));
     let lost_ms = now_ms();
+    wait_for("the gap is not a short one", LATER, || now_ms() > lost_ms + 1200);
     stop(target.follow(&address));
     assert_eq!(target.list()["gaps"].as_array().unwrap().len(), 1);
     target
-        .refuse(&format!("restore TARGET {address} --at {}", target.periods()[0].1 + 100), "cannot restore");
+        .refuse(&format!("restore TARGET {address} --at {}", target.periods()[0].1 + 1000), "cannot restore");
     target.run(&format!("restore TARGET {address} --at {first_ms} --replace"));
     assert_eq!(call(&server, "GET a"), "1");
 

@@ -150,7 +150,8 @@ fn clusters_of_redis_and_valkey_are_restored_to_a_time() {
         push("saved");
         drop(target.follow(&cluster.nodes[0].address()));
         push("missed");
-        let missed_ms = now_ms();
+        let missed_ms = now_ms() + 1000;
+        wait_for("the gap is not a short one", LATER, || now_ms() > missed_ms + 200);
         let follower = target.follow(&cluster.nodes[0].address());
         assert_eq!(call(&cluster.nodes[0], &format!("{LIBRARY}; WAIT 1 700")), "0");
         push("followed");
@@ -170,4 +171,32 @@ fn clusters_of_redis_and_valkey_are_restored_to_a_time() {
         });
         assert_eq!(call(&other, "FCALL f 0"), "7");
     }
+}
+
+#[test]
+#[ignore = "needs Redis and Valkey"]
+fn values_return_in_a_form_that_the_destination_reads() {
+    let servers = [Kind::Shoal, Kind::Redis8, Kind::Valkey].map(|kind| Setup::new(kind).start());
+    let old = Server::redis("");
+    for source in &servers {
+        let target = Target::directory();
+        call(source, "FLUSHALL; SET first 1; HSET hash a x b y; HEXPIREAT hash 4000000000 FIELDS 1 a");
+        target.run(&format!("backup {} TARGET", source.address()));
+        for destination in &servers {
+            call(destination, "FLUSHALL");
+            target.run(&format!("restore TARGET {}", destination.address()));
+            assert_eq!(call(destination, "HEXPIRETIME hash FIELDS 2 a b"), "4000000000\n-1");
+        }
+        target.refuse(&format!("restore TARGET {}", old.address()), "cannot read the value of hash");
+        assert_eq!(call(&old, "DBSIZE"), "0");
+    }
+    let target = Target::directory();
+    let follower = target.follow(&old.address());
+    call(&old, "XADD stream 1-1 a b; SADD set x");
+    target.wait_for_present();
+    target.wait_for_present();
+    stop(follower);
+    call(&old, "FLUSHALL");
+    target.run(&format!("restore TARGET {}", old.address()));
+    assert_eq!([call(&old, "XLEN stream"), call(&old, "SMEMBERS set")], ["1", "x"]);
 }

@@ -45,6 +45,23 @@ fn a_damaged_part_is_named_before_anything_changes() {
 }
 
 #[test]
+fn a_follower_fills_a_target_again_that_was_emptied() {
+    let (server, other, target) = (Server::shoal(""), Server::shoal(""), Target::directory());
+    call(&server, "SET a 1");
+    let follower = target.follow(&server.address());
+    for folder in ["snapshots", "catalogs", "changes"] {
+        // The follower can create a file meanwhile.
+        std::fs::rename(target.path().join(folder), target.scratch.path().join(folder)).unwrap();
+    }
+    wait_for("the loss is noticed", LATER, || target.log().contains("has lost snapshots"));
+    target.wait_for_present();
+    stop(follower);
+    target.run("backup verify TARGET");
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, "GET a"), "1");
+}
+
+#[test]
 fn another_valid_snapshot_counts_as_damage() {
     let (server, target) = (Server::shoal(""), Target::directory());
     for value in ["a", "b"] {
