@@ -119,7 +119,7 @@ fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Flush]) {
         ));
     }
     periods.last().into_iter().for_each(|period| {
-        say(&format!("The newest was {} ago.", length(time::now_ms().saturating_sub(period.1))))
+        say(&format!("The newest was {} ago.", length(time::now_ms().saturating_sub(period.1))));
     });
     if !flushes.is_empty() {
         say("Flushes, each with the last time that has its keys:");

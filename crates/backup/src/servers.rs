@@ -70,7 +70,7 @@ impl Surveyor {
             self.known.rotate_left(1);
             match self.ask(&address) {
                 Ok(survey) if survey.epoch < self.epoch && self.older_views < OLDER_VIEWS_MAX => {
-                    self.older_views += 1
+                    self.older_views += 1;
                 }
                 Ok(survey) => {
                     (self.epoch, self.older_views) = (survey.epoch, 0);

@@ -120,7 +120,7 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
             say(&format!("  All nodes get {} directives and {} users.", directives.len(), users.len()));
         }
         Some(_) if options.patterns.is_empty() => {
-            say("  The backup also has shared settings. --settings restores them.")
+            say("  The backup also has shared settings. --settings restores them.");
         }
         _ => {}
     }

@@ -185,7 +185,7 @@ impl Replay {
             {
                 let mut meets_dropped = false;
                 keys::for_each(command, &request, |key| {
-                    meets_dropped |= !self.dropped.is_empty() && self.dropped.contains(key_slot(key))
+                    meets_dropped |= !self.dropped.is_empty() && self.dropped.contains(key_slot(key));
                 });
                 if meets_dropped {
                     self.delete_dropped()?;

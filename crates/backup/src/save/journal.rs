@@ -16,6 +16,9 @@ const IDLE_TIME: Duration = Duration::from_secs(5);
 /// A reader of the target needs the batches after the last catalog, so their number has this bound.
 const BATCHES_PER_CATALOG: u64 = 300;
 
+/// The maximum number of versions of the settings. The first one and the newest ones stay.
+const SETTINGS_MAX: usize = 256;
+
 pub(super) struct Journal {
     pub uploads: Uploads,
     catalog: Catalog,
@@ -109,6 +112,9 @@ impl Journal {
             // The clocks of the primaries may be behind this one.
             let since_ms =
                 if self.catalog.settings.is_empty() && self.catalog.lines.is_empty() { 0 } else { time_ms };
+            if self.catalog.settings.len() >= SETTINGS_MAX {
+                self.catalog.settings.remove(1);
+            }
             self.catalog.settings.push((since_ms, settings.clone()));
             self.is_changed = true;
         }

@@ -6,6 +6,7 @@
 
 mod dating;
 mod journal;
+mod notices;
 mod reader;
 mod scanner;
 mod streams;
@@ -17,7 +18,7 @@ use crate::archive::{Archive, SNAPSHOTS};
 use crate::servers::{Survey, Surveyor};
 use crate::{Outcome, Target, say, time, warn};
 use journal::Journal;
-use std::collections::{BTreeMap, BTreeSet};
+use notices::Notices;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver};
@@ -77,8 +78,7 @@ pub struct Status {
 /// Saves until the target has one moment of all shards, or follows until [`Status::must_stop`]. Returns the newest time.
 ///
 /// # Errors
-/// The servers or the target cannot be used at the start. Later, a follower ends only if another process writes to its target, or
-/// if it cannot write its temporary files.
+/// The servers or the target cannot be used at the start. Later, a follower ends only if another process writes to its target.
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.survey()?;
@@ -232,7 +232,7 @@ impl Recorder<'_> {
         self.take_news()?;
         self.status.streams.store(self.streams.count() as u64, Ordering::Relaxed);
         self.status.waiting_batches.store(self.journal.uploads.waiting() as u64, Ordering::Relaxed);
-        self.status.faults.store(self.notices.open.len() as u64, Ordering::Relaxed);
+        self.status.faults.store(self.notices.count() as u64, Ordering::Relaxed);
         self.journal.tick()
     }
 
@@ -248,7 +248,7 @@ impl Recorder<'_> {
             self.notices.set("failed", failed.as_deref());
             let is_primary =
                 |subject: &str| survey.primaries.iter().any(|primary| primary.address.to_string() == subject);
-            self.notices.open.retain(|subject, _| !subject.contains([':', '/']) || is_primary(subject));
+            self.notices.keep_servers(is_primary);
             self.journal.see_cluster(&survey.unserved, survey.settings.as_ref());
             self.streams.follow(&survey.primaries, &mut self.journal)?;
         }
@@ -268,7 +268,7 @@ impl Recorder<'_> {
                     }
                 }
                 News::Snapshot(line, snapshot) => {
-                    self.streams.snapshot_stored(line, snapshot, &mut self.journal)
+                    self.streams.snapshot_stored(line, snapshot, &mut self.journal);
                 }
                 News::Cleaned => {}
                 News::Found(lines, has_catalog) => {
@@ -301,51 +301,6 @@ impl Recorder<'_> {
             .keep
             .into_iter()
             .for_each(|keep| self.journal.drop_old(keep, |line| self.streams.is_in_use(line)));
-    }
-}
-
-/// Tells each fault once, and not at each retry.
-#[derive(Default)]
-struct Notices {
-    /// The last text of each subject that has a fault.
-    open: BTreeMap<String, (Instant, String)>,
-    remarked: BTreeSet<&'static str>,
-}
-
-impl Notices {
-    fn begin(&mut self, subject: &str, text: &str) {
-        let (_, known) =
-            self.open.entry(subject.to_owned()).or_insert_with(|| (Instant::now(), String::new()));
-        if std::mem::replace(known, text.to_owned()) != text {
-            warn(&format!("{} {text}", time::show(time::now_ms())));
-        }
-    }
-
-    fn has(&self, subject: &str) -> bool {
-        self.open.contains_key(subject)
-    }
-
-    /// Returns whether the subject had a fault.
-    fn end(&mut self, subject: &str) -> bool {
-        self.open.remove(subject).is_some()
-    }
-
-    fn set(&mut self, subject: &str, text: Option<&str>) {
-        match text {
-            Some(text) => self.begin(subject, text),
-            None => _ = self.end(subject),
-        }
-    }
-
-    /// Tells a fact that is not a fault.
-    fn remark(&mut self, subject: &'static str, text: &str) {
-        if self.remarked.insert(subject) {
-            warn(text);
-        }
-    }
-
-    fn oldest(&self) -> Option<&str> {
-        self.open.values().min_by_key(|(since, _)| *since).map(|(_, text)| text.as_str())
     }
 }
 

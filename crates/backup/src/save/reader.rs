@@ -146,7 +146,7 @@ impl Reader {
         client.set_reply_timeout(Some(SILENCE_LIMIT)).map_err(ClientError::from)?;
         match &wish {
             Some(wish) => {
-                client.send(&["PSYNC", &wish.replication_id, &wish.offset.saturating_add(1).to_string()])?
+                client.send(&["PSYNC", &wish.replication_id, &wish.offset.saturating_add(1).to_string()])?;
             }
             None => client.send(&["PSYNC", "?", "-1"])?,
         }

@@ -102,13 +102,12 @@ impl Streams {
         self.retries.retain(|address, _| is_known(address));
         self.clock_leads_ms.retain(|address, _| is_known(address));
         for primary in primaries {
-            let own = self.streams.values().filter(|stream| stream.address == primary.address);
-            let count = own
-                .map(|stream| {
-                    stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&primary.slots)
-                })
-                .count();
-            if count == 0 {
+            let mut has_reader = false;
+            for stream in self.streams.values().filter(|stream| stream.address == primary.address) {
+                stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&primary.slots);
+                has_reader = true;
+            }
+            if !has_reader && self.may_start(&primary.address) {
                 self.start(primary.clone(), None)?;
             }
         }
@@ -131,7 +130,10 @@ impl Streams {
         };
         let is_busy = self.has_snapshots(journal)
             || self.streams.values().any(|stream| stream.is_renewal && stream.line.is_none());
-        let candidates = self.streams.values().filter(|stream| !is_busy && is_alone(stream));
+        let candidates = self
+            .streams
+            .values()
+            .filter(|stream| !is_busy && is_alone(stream) && self.may_start(&stream.address));
         let due = candidates
             .filter_map(|stream| Some((line_of(stream)?.usable_ms()?.0, stream)))
             .filter(|(first_ms, _)| *first_ms < oldest_ms);
@@ -188,7 +190,6 @@ impl Streams {
             Report::Snapshot { file, bytes, checksum } => {
                 let Some(line) = stream.line else { return Ok(()) };
                 notices.end(&address);
-                self.retries.remove(&address);
                 self.uploading.insert(line);
                 journal.uploads.add_snapshot(
                     line,
@@ -198,7 +199,13 @@ impl Streams {
             }
             Report::Stream { start, bytes, points, has_changes } => {
                 let Some(line) = stream.line else { return Ok(()) };
-                has_changes.then(|| journal.see_change());
+                if has_changes {
+                    journal.see_change();
+                }
+                let is_new = journal.catalog().lines.get(&line).is_some_and(|line| line.times_ms.is_none());
+                if is_new && !points.is_empty() {
+                    self.retries.remove(&address);
+                }
                 journal.add_stream(line, &stream.replication_id, start, &bytes, points)?;
             }
             Report::Ended { reason, is_final } => {
@@ -215,10 +222,11 @@ impl Streams {
         Ok(())
     }
 
+    fn may_start(&self, address: &Address) -> bool {
+        self.retries.get(&address.to_string()).is_none_or(|(at, _)| *at <= Instant::now())
+    }
+
     fn start(&mut self, primary: Primary, renewed: Option<LineId>) -> Outcome {
-        if self.retries.get(&primary.address.to_string()).is_some_and(|(at, _)| Instant::now() < *at) {
-            return Ok(());
-        }
         let Primary { address, slots } = primary;
         let leash = Arc::new(Mutex::new(slots));
         self.next_id += 1;

@@ -192,7 +192,7 @@ impl Worker {
                 Err(RecvTimeoutError::Disconnected) => return None,
                 // The writes report a target that does not answer.
                 Err(RecvTimeoutError::Timeout) => {
-                    self.look().into_iter().try_for_each(|news| self.tell(news))?
+                    self.look().into_iter().try_for_each(|news| self.tell(news))?;
                 }
                 Ok(SlowWork::Snapshot(line, snapshot, file)) => {
                     self.insist(&snapshot.name, || self.target.write_file(&snapshot.name, &file))?;

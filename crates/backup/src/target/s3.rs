@@ -133,7 +133,7 @@ impl Store for Bucket {
                 }
                 // Some servers lack conditional writes.
                 Err(error) if error.to_string().contains("501 Not Implemented") => {
-                    _ = self.store.put(&place, payload).await?
+                    _ = self.store.put(&place, payload).await?;
                 }
                 written => _ = written?,
             }

@@ -241,12 +241,7 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 return Ok(());
             }
             b"getack" => return Ok(()),
-            b"backup" => {
-                let lease_s = parse_i64(value).and_then(|lease_s| u64::try_from(lease_s).ok());
-                let lease_s =
-                    *greeting(context).backup_lease_s.insert(lease_s.ok_or(errors::NOT_AN_INTEGER)?);
-                context.node.base.changes.stream.marks.extend(context.now.monotonic, lease_s);
-            }
+            b"backup" => begin_backup(context, value)?,
             b"forget-member" => forget_member(context, value)?,
             b"member" => return report(context, value),
             b"member-ack" => return member_ack(context, value),
@@ -258,16 +253,7 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 greeting(context).is_snapshot_channel = is_channel;
             }
             b"set-rdb-client-id" => link_channels(context, value)?,
-            b"rdb-filter-only" => {
-                greeting(context).without_keys = Some(match value {
-                    b"" => WithoutKeys::Nothing,
-                    value if value.eq_ignore_ascii_case(b"functions") => WithoutKeys::Functions,
-                    value => {
-                        let template = "ERR Unsupported rdb-filter-only option: {}";
-                        return Err(ErrorReply::with_words(template, &[value]));
-                    }
-                });
-            }
+            b"rdb-filter-only" => greeting(context).without_keys = Some(parse_filter(value)?),
             _ => {
                 return Err(ErrorReply::with_words("ERR Unrecognized REPLCONF option: {}", &[option]));
             }
@@ -299,6 +285,15 @@ fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
     Ok(())
 }
 
+/// Makes the client a backup. The stream gets marks, until the lease after the end of this connection is over.
+fn begin_backup(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
+    let lease_s =
+        parse_i64(value).and_then(|lease_s| u64::try_from(lease_s).ok()).ok_or(errors::NOT_AN_INTEGER)?;
+    greeting(context).backup_lease_s = Some(lease_s);
+    context.node.base.changes.stream.marks.extend(context.now.monotonic, lease_s);
+    Ok(())
+}
+
 fn member_ack(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
     let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok());
     context.node.replication.quorum.record_ack(context.handle, offset.ok_or(errors::NOT_AN_INTEGER)?);
@@ -311,6 +306,14 @@ fn forget_member(context: &mut NodeContext<'_>, name: &[u8]) -> Outcome {
 
 fn greeting<'a>(context: &'a mut NodeContext<'_>) -> &'a mut Replica {
     context.node.replication.primary.greeting(context.handle)
+}
+
+fn parse_filter(value: &[u8]) -> Result<WithoutKeys, ErrorReply> {
+    match value {
+        b"" => Ok(WithoutKeys::Nothing),
+        _ if value.eq_ignore_ascii_case(b"functions") => Ok(WithoutKeys::Functions),
+        _ => Err(ErrorReply::with_words("ERR Unsupported rdb-filter-only option: {}", &[value])),
+    }
 }
 
 fn parse_switch(value: &[u8]) -> Result<bool, ErrorReply> {

@@ -145,7 +145,7 @@ fn clusters_of_redis_and_valkey_are_restored_to_a_time() {
                 .nodes
                 .iter()
                 .zip(&keys)
-                .for_each(|(node, key)| drop(call(node, &format!("RPUSH {key} {value}"))))
+                .for_each(|(node, key)| drop(call(node, &format!("RPUSH {key} {value}"))));
         };
         push("saved");
         drop(target.follow(&cluster.nodes[0].address()));
@@ -167,7 +167,7 @@ fn clusters_of_redis_and_valkey_are_restored_to_a_time() {
         target.refuse(&format!("restore TARGET {} --at {missed_ms}", other.address()), "cannot restore");
         target.run(&format!("restore TARGET {} --at {time_ms}", other.address()));
         keys.iter().for_each(|key| {
-            assert_eq!(call(&other, &format!("LRANGE {key} 0 -1")), "saved\nmissed\nfollowed")
+            assert_eq!(call(&other, &format!("LRANGE {key} 0 -1")), "saved\nmissed\nfollowed");
         });
         assert_eq!(call(&other, "FCALL f 0"), "7");
     }
