@@ -145,8 +145,12 @@ pub(super) fn reserve_epoch(view: &ClusterView, leading: &mut Leading) {
     leading.set_safe_slots(safe);
 }
 
-/// Whether no later leader of this shard can take these slots for safe.
-pub(super) fn may_grant(quorum: &Quorum, slots: &SlotSet) -> bool {
+/// Whether no later leader of this shard can take these slots for safe, or lack a change up to this offset. The target has
+/// such changes, and each can be a part of a transaction with other slots.
+pub(super) fn may_grant(quorum: &Quorum, slots: &SlotSet, offset: u64) -> bool {
+    if quorum.has_confirmed(offset) == Some(false) {
+        return false;
+    }
     match quorum.leading().and_then(|leading| Some((leading, leading.safe_slots()?))) {
         Some((leading, safe)) => leading.has_saved_slots() && safe.allows_grant(slots),
         None => !quorum.is_candidate(),

@@ -214,7 +214,7 @@ impl ClusterState {
         if self.migrations.take_new_export() {
             self.review_claims(below, replication);
         }
-        let may_grant = |slots: &SlotSet| claims::may_grant(&replication.quorum, slots);
+        let may_grant = |slots: &SlotSet, offset| claims::may_grant(&replication.quorum, slots, offset);
         let Some((job, command)) = self.migrations.take_command(may_grant) else { return false };
         let safe = replication.quorum.leading().and_then(Leading::safe_slots).cloned().unwrap_or_default();
         let result = self.run_command(below, persistence, replication, command);

@@ -81,3 +81,11 @@ fn a_deputy_gets_the_slot_that_its_predecessor_has_forgotten() {
 fn a_slot_is_served_again_after_a_grant_that_waited_for_the_members() {
     Simulation::Spanning.passes(530..531, Options { promise: Promise::Linearizable, ..Options::default() });
 }
+
+#[test]
+fn a_moving_slot_takes_no_half_of_an_unconfirmed_span_with_it() {
+    for seed in [1330, 1398] {
+        Simulation::Spanning
+            .passes(seed..seed + 1, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+}

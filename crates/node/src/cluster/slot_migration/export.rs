@@ -66,8 +66,8 @@ pub(super) struct ExportJob {
     hold: Option<Hold>,
     /// The pause waits for transactions across shards: since when, and until the next look.
     draining: Option<(Monotonic, Monotonic)>,
-    /// The cluster state machine must give up the slots.
-    wants_grant: bool,
+    /// The cluster state machine must give up the slots, as soon as a majority has the stream up to this offset.
+    wants_grant: Option<u64>,
     /// The cluster state machine was told to claim the granted slots again.
     is_reclaiming: bool,
     has_ended: bool,
@@ -115,7 +115,7 @@ impl ExportJob {
             slowed_until: None,
             hold: None,
             draining: None,
-            wants_grant: false,
+            wants_grant: None,
             is_reclaiming: false,
             has_ended: false,
         };
@@ -166,9 +166,9 @@ impl ExportJob {
         self.draining.is_some() && self.facts.set.contains(slot)
     }
 
-    pub fn take_command(&mut self, may_grant: impl Fn(&SlotSet) -> bool) -> Option<ClusterCommand> {
-        (self.wants_grant && may_grant(&self.facts.set) && std::mem::take(&mut self.wants_grant))
-            .then(|| ClusterCommand::GrantSlots { slots: self.facts.slots.clone() })
+    pub fn take_command(&mut self, may_grant: impl Fn(&SlotSet, u64) -> bool) -> Option<ClusterCommand> {
+        let wish = self.wants_grant.take_if(|offset| may_grant(&self.facts.set, *offset));
+        wish.map(|_| ClusterCommand::GrantSlots { slots: self.facts.slots.clone() })
     }
 
     /// The slots that must not be served until the cluster state machine has claimed them again.
@@ -348,16 +348,19 @@ impl ExportJob {
                 ExportOutput::PauseWrites => {
                     (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()));
                 }
-                ExportOutput::PauseAll => (self.hold, self.wants_grant) = (Some(Hold::All), true),
+                ExportOutput::PauseAll => {
+                    (self.hold, self.wants_grant) =
+                        (Some(Hold::All), Some(below.changes.stream.changed_until()));
+                }
                 ExportOutput::Release => {
                     self.reclaim(below, None);
-                    (self.hold, self.wants_grant) = (None, false);
+                    (self.hold, self.wants_grant) = (None, None);
                     below.resume_deferred();
                 }
                 ExportOutput::Revoke { epoch_max } => {
                     below.warn("A granted slot migration is revoked.");
                     // A grant that still waits for the members has given nothing away, so it needs no votes.
-                    let was_made = !std::mem::take(&mut self.wants_grant);
+                    let was_made = self.wants_grant.take().is_none();
                     self.reclaim(below, was_made.then_some(epoch_max));
                 }
                 ExportOutput::Close => {

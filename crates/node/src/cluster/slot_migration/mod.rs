@@ -435,7 +435,7 @@ impl Migrations {
     #[inline]
     pub(super) fn take_command(
         &mut self,
-        may_grant: impl Fn(&SlotSet) -> bool,
+        may_grant: impl Fn(&SlotSet, u64) -> bool,
     ) -> Option<(JobKey, ClusterCommand)> {
         let of_export = self
             .exports
