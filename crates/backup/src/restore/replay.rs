@@ -301,7 +301,7 @@ mod tests {
             .filter(is_missing)
             .map(|command| command.name)
             .collect();
-        // The stream has other commands instead of the first. The others have their own code.
-        assert_eq!(names, ["migrate", "restore-asking", "trimslots"]);
+        // The stream has other commands instead of MIGRATE. The others have their own code.
+        assert_eq!(names, ["cluster|flushslot", "migrate", "restore-asking", "trimslots"]);
     }
 }
