@@ -197,13 +197,16 @@ mod tests {
 
     #[test]
     fn forbidden_edges_are_found_also_through_others() {
-        let cli = package("shoal-cli", &[("shoal-formats", None), ("shoal-store", Some("dev"))]);
+        let manager = package("shoal-manager", &[("shoal-formats", None), ("shoal-store", Some("dev"))]);
         let formats =
             package("shoal-formats", &[("shoal-store", None), ("mio", None), ("proptest", Some("dev"))]);
-        let metadata = json!({"packages": [cli, formats, package("mio", &[])]});
+        let metadata = json!({"packages": [manager, formats, package("mio", &[])]});
         let texts: Vec<String> = check(&metadata).into_iter().map(|finding| finding.text).collect();
-        let expected =
-            ["cli may not use store", "formats may not use store", "formats is pure and may not link mio"];
+        let expected = [
+            "formats may not use store",
+            "formats is pure and may not link mio",
+            "manager may not use store",
+        ];
         assert_eq!(texts, expected);
     }
 
