@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -22,6 +23,8 @@ scenarios! {
 }
 
 const PASSWORD: &str = "tyrival";
+/// On a busy machine, Spring Boot needs more than a minute to start.
+const START_LIMIT: Duration = Duration::from_secs(300);
 
 fn client_jedis_2_9(driver: &Driver) {
     let classes = java_program("clients/java", "jedis");
@@ -39,7 +42,7 @@ fn client_spring_boot(driver: &Driver) {
     let classes = java_program("clients/java", "service");
     let cluster = created(driver);
     let mut service = Service::start(&classes, &cluster);
-    wait_for("the service answers", LATER, || {
+    wait_for("the service answers", START_LIMIT, || {
         assert!(service.process.try_wait().unwrap().is_none(), "the service ended:\n{}", service.log());
         service.request("GET /").is_some()
     });
