@@ -18,10 +18,23 @@ use std::io::IoSlice;
 /// Bytes in one block. A block may be larger if a single write is.
 const BLOCK_BYTES: usize = 16 * 1024;
 
+#[derive(Debug)]
+struct Block {
+    /// The offset of the first byte.
+    start: u64,
+    bytes: Vec<u8>,
+}
+
+impl Block {
+    fn end(&self) -> u64 {
+        self.start + self.bytes.len() as u64
+    }
+}
+
 /// The recorded bytes of the stream, from `kept_from` to its end.
 #[derive(Debug)]
 pub struct Stream {
-    blocks: VecDeque<Vec<u8>>,
+    blocks: VecDeque<Block>,
     /// The offset of the first byte in `blocks`.
     kept_from: u64,
     /// The offset of the next byte.
@@ -57,31 +70,30 @@ impl Stream {
 
     /// The allocated memory in bytes.
     pub fn size_bytes(&self) -> usize {
-        self.size_bytes + block_bytes(self.blocks.capacity() * size_of::<Vec<u8>>())
+        self.size_bytes + block_bytes(self.blocks.capacity() * size_of::<Block>())
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
-        self.end += bytes.len() as u64;
-        match self.blocks.back_mut() {
+        match self.blocks.back_mut().map(|block| &mut block.bytes) {
             Some(block) if block.len() + bytes.len() <= block.capacity() => block.extend_from_slice(bytes),
             _ => {
                 let mut block = Vec::with_capacity(BLOCK_BYTES.max(bytes.len()));
                 block.extend_from_slice(bytes);
                 self.size_bytes += block_bytes(block.capacity());
-                self.blocks.push_back(block);
+                self.blocks.push_back(Block { start: self.end, bytes: block });
             }
         }
+        self.end += bytes.len() as u64;
     }
 
     /// Discards blocks that end before `offset`.
     pub fn trim(&mut self, offset: u64) {
         while let Some(block) = self.blocks.front() {
-            let end = self.kept_from + block.len() as u64;
-            if end > offset {
+            if block.end() > offset {
                 return;
             }
-            self.kept_from = end;
-            self.size_bytes -= block_bytes(block.capacity());
+            self.kept_from = block.end();
+            self.size_bytes -= block_bytes(block.bytes.capacity());
             self.blocks.pop_front();
             if self.blocks.len() < self.blocks.capacity() / 4 {
                 self.blocks.shrink_to(2 * self.blocks.len());
@@ -106,23 +118,15 @@ impl Stream {
 
     /// The bytes from `offset` on, as at most `limit` slices. Empty if some of them were discarded.
     pub fn slices(&self, offset: u64, limit: usize) -> Vec<IoSlice<'_>> {
-        let mut slices = Vec::new();
         if !self.reaches(offset) {
-            return slices;
+            return Vec::new();
         }
-        let mut skip = (offset - self.kept_from) as usize;
-        for block in &self.blocks {
-            if slices.len() == limit {
-                break;
-            }
-            if skip < block.len() {
-                slices.push(IoSlice::new(&block[skip..]));
-                skip = 0;
-            } else {
-                skip -= block.len();
-            }
-        }
-        slices
+        // This runs for each write to a replica, and a large backlog has many thousands of blocks.
+        let first = self.blocks.partition_point(|block| block.end() <= offset);
+        let blocks = self.blocks.range(first..).filter(|block| !block.bytes.is_empty()).take(limit);
+        blocks
+            .map(|block| IoSlice::new(&block.bytes[offset.saturating_sub(block.start) as usize..]))
+            .collect()
     }
 }
 
