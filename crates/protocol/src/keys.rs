@@ -3,6 +3,8 @@
 use crate::command::{BeginSearch, Command, CommandId, FindKeys, KeyFlags, KeySpec};
 use crate::number::parse_i64;
 use crate::request::Request;
+use std::iter::StepBy;
+use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyPosition {
@@ -62,6 +64,13 @@ pub fn for_each<'a>(command: &Command, request: &Request<'a>, mut visit: impl Fn
         }
         return;
     }
+    if let [spec @ KeySpec { find: FindKeys::Count { .. }, .. }] = command.key_specs {
+        // Scripts and similar commands count their keys, and need no list.
+        for index in positions_of(spec, request).into_iter().flatten() {
+            visit(request.argument(index));
+        }
+        return;
+    }
     if command.key_specs.is_empty() {
         return;
     }
@@ -86,20 +95,29 @@ pub fn target_databases(command: &Command, request: &Request<'_>) -> impl Iterat
 }
 
 fn find_by_spec(spec: &KeySpec, request: &Request<'_>, positions: &mut Vec<KeyPosition>) -> bool {
+    let Some(found) = positions_of(spec, request) else { return false };
+    positions.extend(found.map(|index| KeyPosition { index, flags: spec.flags }));
+    true
+}
+
+/// The positions that one specification names. `None` if some of them are outside of the request.
+#[inline]
+fn positions_of(spec: &KeySpec, request: &Request<'_>) -> Option<StepBy<Range<usize>>> {
+    let no_keys = Some((0..0).step_by(1));
     if spec.flags.contains(KeyFlags::NOT_KEY) {
-        return true;
+        return no_keys;
     }
     let count = request.len() as i64;
     let begin = match spec.begin {
         BeginSearch::Index(index) => i64::from(index),
         BeginSearch::Keyword { keyword, start_from } => match find_keyword(request, keyword, start_from) {
             Some(index) => index as i64 + 1,
-            None => return true,
+            None => return no_keys,
         },
-        BeginSearch::Unknown => return true,
+        BeginSearch::Unknown => return no_keys,
     };
     if begin >= count {
-        return true;
+        return no_keys;
     }
     let (first, last, step) = match spec.find {
         FindKeys::Range { last_key, key_step, limit } => {
@@ -114,24 +132,18 @@ fn find_by_spec(spec: &KeySpec, request: &Request<'_>, positions: &mut Vec<KeyPo
         }
         FindKeys::Count { count_index, first_key, key_step } => {
             let at = usize::try_from(begin + i64::from(count_index)).unwrap_or(usize::MAX);
-            let Some(keys) = parse_i64(request.argument(at)).filter(|&keys| keys >= 0 && keys <= count)
-            else {
-                return false;
-            };
+            let keys = parse_i64(request.argument(at)).filter(|&keys| keys >= 0 && keys <= count)?;
             let first = begin + i64::from(first_key);
             (first, first + (keys - 1) * i64::from(key_step), i64::from(key_step))
         }
-        FindKeys::Unknown => return true,
+        FindKeys::Unknown => return no_keys,
     };
-    let mut index = first;
-    while index <= last {
-        if index < 0 || index >= count {
-            return false;
-        }
-        positions.push(KeyPosition { index: index as usize, flags: spec.flags });
-        index += step.max(1);
+    if last < first {
+        return no_keys;
     }
-    true
+    let step = step.max(1);
+    let last_key = last - (last - first) % step;
+    (first >= 0 && last_key < count).then(|| (first as usize..last_key as usize + 1).step_by(step as usize))
 }
 
 /// Searches from `start_from` to the end. If `start_from` is negative, the search runs backwards from the end.
@@ -311,7 +323,13 @@ mod tests {
             ("DEL a b c", vec!["a", "b", "c"]),
             ("RENAME a b", vec!["a", "b"]),
             ("BLPOP a b 0", vec!["a", "b"]),
+            ("MSET a 1 b", vec!["a", "b"]),
             ("EVAL x 2 a b c", vec!["a", "b"]),
+            ("EVAL x 2 a", vec![]),
+            ("EVAL x 0 a", vec![]),
+            ("EVAL x two a b", vec![]),
+            ("MSETEX 2 a 1 b 2 EX 5", vec!["a", "b"]),
+            ("MSETEX 2 a 1", vec![]),
             ("ZUNIONSTORE d 2 a b WEIGHTS 1 2", vec!["d", "a", "b"]),
             ("XREAD COUNT 1 STREAMS a b 0 0", vec!["a", "b"]),
             ("XREADGROUP GROUP g c STREAMS a 0", vec!["a"]),

@@ -60,11 +60,20 @@ pub fn hash_tag(key: &[u8]) -> &[u8] {
     if !may_have_brace(key) {
         return key;
     }
-    let Some(open) = memchr::memchr(b'{', key) else { return key };
-    match memchr::memchr(b'}', &key[open + 1..]) {
+    let Some(open) = position_of(b'{', key) else { return key };
+    match position_of(b'}', &key[open + 1..]) {
         None | Some(0) => key,
         Some(length) => &key[open + 1..open + 1 + length],
     }
+}
+
+/// For less than a word, a loop is faster than the call of a vectorised search.
+#[inline]
+fn position_of(wanted: u8, bytes: &[u8]) -> Option<usize> {
+    if bytes.len() < size_of::<u64>() {
+        return bytes.iter().position(|&byte| byte == wanted);
+    }
+    memchr::memchr(wanted, bytes)
 }
 
 /// False if a key has no `{`. For short keys, this is faster than the search for its position.

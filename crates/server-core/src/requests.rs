@@ -123,6 +123,7 @@ impl ClientCore {
 ///
 /// # Errors
 /// The error for the client.
+#[inline]
 pub fn check_subscriber(session: &Session, command: &Command) -> Outcome {
     if session.is_subscriber_only() && !command.has(Properties::FOR_SUBSCRIBERS) {
         return Err(not_for_subscribers(command));

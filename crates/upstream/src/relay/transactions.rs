@@ -161,6 +161,7 @@ impl RelayContext<'_> {
     }
 
     /// The home of the keys that a client watches.
+    #[inline]
     pub fn watched_home(&self, client: Handle) -> Option<usize> {
         self.relay.clients[client.0 as usize].transaction.as_ref().filter(|own| !own.watched.is_empty())?.home
     }
@@ -170,6 +171,7 @@ impl RelayContext<'_> {
     }
 
     /// Whether a client is between MULTI and EXEC.
+    #[inline]
     pub fn is_collecting(&self, client: Handle) -> bool {
         self.relay.clients[client.0 as usize].transaction.as_ref().is_some_and(|own| own.is_collecting)
     }

@@ -4,6 +4,7 @@
 
 use super::Forwarding;
 use crate::base::{Base, Below};
+use crate::cluster::has_one_key;
 use crate::dataset::{ScriptFlags, names_all_keys, parse_digest};
 use shoal_protocol::command::Properties;
 use shoal_protocol::request::Limits;
@@ -150,16 +151,16 @@ impl Forwarding {
             return None;
         }
         let context = self.context(&mut base.core);
+        if context.is_collecting(client) || !is_watch && has_one_key(command, &request) {
+            return None;
+        }
         let mut slot = context.watched_home(client).filter(|_| is_watch);
         let mut is_split = reads_other_keys(command, &request);
         keys::for_each(command, &request, |key| {
             let own = usize::from(key_slot(key));
             is_split |= *slot.get_or_insert(own) != own;
         });
-        if !is_split
-            || context.is_collecting(client)
-            || matches!(route, Route::Split(_)) && self.splits(base, client)
-        {
+        if !is_split || matches!(route, Route::Split(_)) && self.splits(base, client) {
             return None;
         }
         if is_watch {
