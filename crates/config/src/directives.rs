@@ -37,6 +37,8 @@ pub struct Directive {
     pub name: &'static str,
     /// An older name, which works everywhere but is never written.
     pub alias: Option<&'static str>,
+    /// The title of the section in `docs/configuration.md`, if this row is its first.
+    pub(crate) begins_section: Option<&'static str>,
     /// The type of its value.
     pub kind: Kind,
     /// The properties of the directive.
@@ -54,7 +56,7 @@ pub struct Directive {
 }
 
 macro_rules! directives {
-    ($($(#[doc = $doc:literal])+ $field:ident: $type:ty = $default:expr,
+    ($($(section $section:literal;)? $(#[doc = $doc:literal])+ $field:ident: $type:ty = $default:expr,
         $name:literal $(/ $alias:literal)?, $kind:expr, [$($flag:ident)*] $(=> $($consequence:ident)+)?;)+) => {
         /// All settings of a server, one field per directive.
         #[derive(Debug, Clone, PartialEq)]
@@ -82,6 +84,7 @@ macro_rules! directives {
         pub(crate) static DIRECTIVES: &[Directive] = &[$(Directive {
             name: $name,
             alias: first_of(&[$($alias)?]),
+            begins_section: first_of(&[$($section)?]),
             kind: $kind,
             flags: Flags::NONE $(.with(Flags::$flag))*,
             consequences: &[$($(Consequence::$consequence),+)?],
@@ -98,9 +101,9 @@ macro_rules! directives {
     };
 }
 
-/// The alias of a row, if it has one.
-const fn first_of(aliases: &[&'static str]) -> Option<&'static str> {
-    match aliases {
+/// An optional text of a row, such as its alias.
+const fn first_of(texts: &[&'static str]) -> Option<&'static str> {
+    match texts {
         [first, ..] => Some(first),
         [] => None,
     }
@@ -122,14 +125,14 @@ const ADDRESS: Kind = Kind::OptionalText(checks::address);
 const TEXT: Kind = Kind::Text(any_text);
 
 directives! {
-    // Network
+    section "Network";
     /// The addresses to listen on.
     bind: BindAddresses = BindAddresses(vec!["*".into(), "-::*".into()]), "bind", Kind::Special("up to 16 addresses"), [MULTIPLE] => addresses shown_listeners;
     /// The address that outgoing connections leave from.
     bind_source_address: String = String::new(), "bind-source-addr", ADDRESS, [];
     /// The maximum number of connections that are accepted at a time (Redis 8, Valkey 8).
     max_new_connections_per_cycle: u32 = 10, "max-new-connections-per-cycle", integer(1, 1000), [NEWER];
-    /// The same for TLS connections.
+    /// The maximum number of TLS connections that are accepted at a time.
     max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", integer(1, 1000), [NEWER];
     /// The port for Prometheus (`/metrics`), load balancers (`/health`) and probes (`/live`, `/ready`). 0 disables it.
     metrics_port: u16 = 0, "metrics-port", integer(0, 65535), [IMMUTABLE NEWER];
@@ -161,23 +164,24 @@ directives! {
     unixsocketgroup: String = String::new(), "unixsocketgroup", OPTIONAL, [IMMUTABLE HIDDEN];
     /// The permissions of the Unix socket. 0 means that the umask decides.
     unixsocketperm: u32 = 0, "unixsocketperm", Kind::Octal { lower: 0, upper: 0o777 }, [IMMUTABLE];
-    // TLS
+    section "TLS";
     /// Whether clients must show a certificate.
     tls_auth_clients: AuthClients = AuthClients::Yes, "tls-auth-clients", Kind::Choice(AuthClients::WORDS), [] => certificates;
-    /// The part of a client's certificate that names the user as whom it is logged in (Valkey 9).
+    /// The field of a client's certificate that names its user. The client is then logged in as that user (Valkey 9).
     tls_auth_clients_user: TlsClientUser = TlsClientUser::Off, "tls-auth-clients-user", Kind::Choice(TlsClientUser::WORDS), [HIDDEN] => certificates;
     /// Seconds after which changed certificates are loaded (Valkey 9). 0 disables this.
     tls_auto_reload_interval_seconds: u32 = 0, "tls-auto-reload-interval", integer(0, INT), [HIDDEN] => certificates;
-    /// A directory of certificates of authorities. Only the names from `openssl rehash` count. In a directory without such names,
-    /// all files count except backups such as `ca.crt.bak`.
+    /// A directory with the certificates of trusted authorities. If `openssl rehash` has run there, only its links are read.
+    /// Otherwise all files are read, except backups such as `ca.crt.bak`.
     tls_ca_cert_dir: String = String::new(), "tls-ca-cert-dir", OPTIONAL, [VOLATILE] => certificates;
-    /// A file of certificates of authorities. An expired authority is not trusted. A self-signed certificate with `CA:FALSE` is
-    /// accepted itself, but cannot sign others. Intermediate certificates in this file complete the server's own chain.
+    /// A file with the certificates of trusted authorities. An expired authority is not trusted. A self-signed certificate
+    /// with `CA:FALSE` is trusted itself, but cannot sign others. The server also completes its own chain with the
+    /// intermediate certificates in this file.
     tls_ca_cert_file: String = String::new(), "tls-ca-cert-file", OPTIONAL, [VOLATILE] => certificates;
     /// The server's certificate.
     tls_cert_file: String = String::new(), "tls-cert-file", OPTIONAL, [VOLATILE] => certificates;
-    /// The ciphers of TLS 1.2, as a list of OpenSSL. That version ends a connection after 256 GiB with AES-GCM, so Shoal's links
-    /// prefer ChaCha20 there.
+    /// The ciphers for TLS 1.2, in the list syntax of OpenSSL. With TLS 1.2 and AES-GCM, a connection ends after 256 GiB. So
+    /// Shoal's own links prefer ChaCha20 in that version.
     tls_ciphers: String = String::new(), "tls-ciphers", OPTIONAL, [] => certificates;
     /// Cipher suites of TLS 1.3.
     tls_ciphersuites: String = String::new(), "tls-ciphersuites", OPTIONAL, [] => certificates;
@@ -185,7 +189,7 @@ directives! {
     tls_client_cert_file: String = String::new(), "tls-client-cert-file", OPTIONAL, [VOLATILE] => certificates;
     /// The key of the certificate shown on outgoing connections.
     tls_client_key_file: String = String::new(), "tls-client-key-file", OPTIONAL, [VOLATILE] => certificates;
-    /// The password of that key.
+    /// The password of `tls-client-key-file`.
     tls_client_key_file_pass: String = String::new(), "tls-client-key-file-pass", OPTIONAL, [SENSITIVE] => certificates;
     /// Whether the cluster bus and `MIGRATE` use TLS.
     tls_cluster: bool = false, "tls-cluster", Kind::Bool, [] => certificates exchanges bus;
@@ -193,7 +197,7 @@ directives! {
     tls_dh_params_file: String = String::new(), "tls-dh-params-file", OPTIONAL, [VOLATILE] => certificates;
     /// The key of the server's certificate.
     tls_key_file: String = String::new(), "tls-key-file", OPTIONAL, [VOLATILE] => certificates;
-    /// The password of that key.
+    /// The password of `tls-key-file`.
     tls_key_file_pass: String = String::new(), "tls-key-file-pass", OPTIONAL, [SENSITIVE] => certificates;
     /// The port for TLS connections. 0 disables it.
     tls_port: u16 = 0, "tls-port", integer(0, 65535), [] => certificates tls_port shown_listeners;
@@ -201,7 +205,7 @@ directives! {
     tls_prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", Kind::Bool, [] => certificates;
     /// The accepted versions of TLS.
     tls_protocols: String = String::new(), "tls-protocols", OPTIONAL, [] => certificates;
-    /// Whether the link to the primary uses TLS. Those of a Sentinel to other servers use it too.
+    /// Whether the link to the primary uses TLS. In a Sentinel, this applies to its links to other servers.
     tls_replication: bool = false, "tls-replication", Kind::Bool, [] => certificates;
     /// How many TLS sessions are kept for resumption.
     tls_session_cache_size: u32 = 20480, "tls-session-cache-size", integer(0, INT), [] => certificates;
@@ -209,11 +213,11 @@ directives! {
     tls_session_cache_timeout_seconds: u32 = 300, "tls-session-cache-timeout", integer(0, INT), [] => certificates;
     /// Whether TLS sessions can be resumed.
     tls_session_caching: bool = true, "tls-session-caching", Kind::Bool, [] => certificates;
-    // General
+    section "General";
     /// Whether the server prints the logo even if the log is not a terminal.
     always_show_logo: bool = false, "always-show-logo", Kind::Bool, [IMMUTABLE];
-    /// The availability zone of the server (Valkey 8). A cluster spreads its shards and primaries over the zones.
-    /// If it is empty at the start, the variable `SHOAL_DEFAULT_ZONE` counts.
+    /// The availability zone of the server (Valkey 8). A cluster spreads its shards and primaries over the zones. If the
+    /// directive is empty at the start, the server uses the variable `SHOAL_DEFAULT_ZONE`.
     availability_zone: String = String::new(), "availability-zone", TEXT, [NEWER] => cluster_addresses;
     /// Whether a crash is reported in the log.
     crash_log_enabled: bool = true, "crash-log-enabled", Kind::Bool, [] => crash_reports;
@@ -274,15 +278,15 @@ directives! {
     supervised: Supervised = Supervised::No, "supervised", Kind::Choice(Supervised::WORDS), [IMMUTABLE];
     /// Whether messages go to syslog too.
     syslog_enabled: bool = false, "syslog-enabled", Kind::Bool, [IMMUTABLE];
-    /// The facility of these messages.
+    /// The facility of the messages to syslog.
     syslog_facility: SyslogFacility = SyslogFacility::Local0, "syslog-facility", Kind::Choice(SyslogFacility::WORDS), [IMMUTABLE];
-    /// The name under which syslog shows them.
+    /// The name under which syslog shows the messages.
     syslog_ident: String = "redis".into(), "syslog-ident", TEXT, [IMMUTABLE];
     /// Whether a failed assertion ends the process with an exit code instead of a signal.
     use_exit_on_panic: bool = false, "use-exit-on-panic", Kind::Bool, [HIDDEN] => crash_reports;
     /// Milliseconds after which a blocked server is reported. 0 disables this.
     watchdog_period_ms: u32 = 0, "watchdog-period", integer(0, INT), [HIDDEN];
-    // Snapshots
+    section "Snapshots";
     /// The name of the snapshot file.
     dbfilename: String = "dump.rdb".into(), "dbfilename", Kind::Text(checks::snapshot_file_name), [PROTECTED] => data_locks snapshot_name;
     /// The directory of the data files. It is also the working directory.
@@ -297,16 +301,16 @@ directives! {
     rdb_key_save_delay_us: i32 = 0, "rdb-key-save-delay", integer(-INT - 1, INT), [HIDDEN];
     /// Whether a growing snapshot is flushed to disk in steps.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Kind::Bool, [];
-    /// A longer reply is written in slices of this size, between the commands of other clients. 0 writes each reply at once. Only
-    /// Shoal has this directive.
+    /// The size of the slices in which the server writes a long reply. Other clients run between the slices. 0 writes each
+    /// reply at once. Only Shoal has this directive.
     reply_slice_size_bytes: u64 = 131072, "reply-slice-size", memory(0, 1 << 30), [NEWER];
     /// How background snapshots are made. `fork` can need twice the memory.
     snapshot_method: SnapshotMethod = SnapshotMethod::Walk, "snapshot-method", Kind::Choice(SnapshotMethod::WORDS), [NEWER];
     /// Whether snapshots of later versions are loaded if possible (Valkey 8).
     rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Kind::Choice(RdbVersionCheck::WORDS), [HIDDEN];
-    /// The newest RDB version of data that the server writes or sends. Redis 7.0 can read 10. 12 and 80 select the format of expiring
-    /// hash fields, of Redis 7.4 or of Valkey 9. With 11, the fields keep the format of the server that they came from, and new data
-    /// get that of Valkey. Data that only Redis 8.8 can hold, such as arrays, always get 14. Only Shoal has this directive.
+    /// The RDB version of the data that the server writes or sends. Use 10 for Redis 7.0. The values 12 and 80 select the
+    /// format of expiring hash fields: 12 is that of Redis 7.4, and 80 that of Valkey 9. With 11, such fields keep the format
+    /// in which they arrived. See [Compatibility](compatibility.md#versions). Only Shoal has this directive.
     rdb_version_compat: u16 = 11, "rdb-version-compat", integer(10, 80), [NEWER];
     /// Whether snapshots end with a checksum. Without it, damage is found only where it breaks the structure.
     rdbchecksum: bool = true, "rdbchecksum", Kind::Bool, [IMMUTABLE];
@@ -318,7 +322,7 @@ directives! {
     save: SavePoints = SavePoints(vec![SavePoint { seconds: 3600, changes: 1 }, SavePoint { seconds: 300, changes: 100 }, SavePoint { seconds: 60, changes: 10000 }]), "save", Kind::Special("pairs of seconds and changes"), [MULTIPLE];
     /// Whether writes are refused after a snapshot failed.
     stop_writes_on_bgsave_error: bool = true, "stop-writes-on-bgsave-error", Kind::Bool, [];
-    // Replication
+    section "Replication";
     /// Whether a full synchronisation may use a separate connection for the snapshot. The primary and the replica must both
     /// enable it.
     dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Kind::Bool, [NEWER];
@@ -328,8 +332,9 @@ directives! {
     primary_auth: Vec<u8> = Vec::new(), "masterauth" / "primaryauth", OPTIONAL, [SENSITIVE];
     /// The user name with which a replica logs in to its primary.
     primary_user: Vec<u8> = Vec::new(), "masteruser" / "primaryuser", OPTIONAL, [SENSITIVE];
-    /// With `replicated`, a reply leaves when a majority of the shard's members has its changes in memory. With `disk`, they
-    /// must be synced to their append-only files; it turns `appendonly` on. Set it on all members.
+    /// When the server confirms a write. With `async`, it does so at once. With `replicated`, most members of the shard must
+    /// have the write in memory. With `disk`, they must have it on disk, which turns `appendonly` on. Set it on all members.
+    /// See [Consistency](consistency.md).
     durability: Durability = Durability::Async, "durability", Kind::Choice(Durability::WORDS), [NEWER DENIED_WHILE_LOADING] => data_locks append_only;
     /// Milliseconds after which a client is disconnected if no majority has confirmed its reply.
     durability_timeout_ms: u32 = 5000, "durability-timeout", integer(100, INT), [NEWER];
@@ -341,7 +346,8 @@ directives! {
     propagation_error_behavior: PropagationErrorBehavior = PropagationErrorBehavior::Ignore, "propagation-error-behavior", Kind::Choice(PropagationErrorBehavior::WORDS), [];
     /// The size of the replication backlog.
     repl_backlog_size_bytes: u64 = 1048576, "repl-backlog-size", memory(1, LONG), [];
-    /// The size of the backlog while a backup follows, and for an hour after that. The backup then continues without a gap after its restart. It is at most a tenth of `maxmemory`, and causes no eviction.
+    /// The size of the replication backlog while `shoal backup --follow` runs, and for an hour after that. A restarted backup
+    /// needs it to continue without a gap. It is at most a tenth of `maxmemory`, and causes no eviction.
     backup_backlog_size_bytes: u64 = 67108864, "backup-backlog-size", memory(0, LONG), [NEWER];
     /// Seconds between the disconnection of the last replica and the release of the backlog. 0 means that the backlog stays.
     repl_backlog_ttl_seconds: u64 = 3600, "repl-backlog-ttl", integer(0, LONG), [];
@@ -379,9 +385,9 @@ directives! {
     /// The priority for promotion. Lower values come first. 0 prevents automatic promotion. Sentinel uses it. So do clusters in
     /// which all replicas run Shoal.
     replica_priority: u32 = 100, "replica-priority" / "slave-priority", integer(0, INT), [];
-    /// Whether a replica outside a cluster keeps its keys when its primary returns empty, with older data or as another server.
-    /// `REPLICAOF` lets it follow again. `auto` protects while Shoal's Sentinels watch the replica.
-    /// In a cluster, `no` limits the time that an empty primary waits for its replicas.
+    /// Whether a replica outside a cluster keeps its keys when its primary returns empty, with older data or as another
+    /// server. `auto` means yes while Shoal's Sentinels watch the replica. `REPLICAOF` makes the replica follow again. In a
+    /// cluster, `no` limits the time that an empty primary waits for its replicas.
     replica_protect_data: ProtectData = ProtectData::Auto, "replica-protect-data", Kind::Choice(ProtectData::WORDS), [NEWER];
     /// Whether a replica refuses writes.
     replica_read_only: bool = true, "replica-read-only" / "slave-read-only", Kind::Bool, [];
@@ -389,7 +395,7 @@ directives! {
     replica_serve_stale_data: bool = true, "replica-serve-stale-data" / "slave-serve-stale-data", Kind::Bool, [];
     /// The address of the primary of this replica.
     replica_of: ReplicaOf = ReplicaOf(None), "replicaof" / "slaveof", Kind::Special("host and port, or no one"), [IMMUTABLE MULTIPLE];
-    // Security
+    section "Security";
     /// The channels that a new user may use.
     acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Kind::Choice(AclPubsubDefault::WORDS), [];
     /// The file that contains the users. `ACL LOAD` reads it again, and `ACL SAVE` writes it. It can have comments, which `ACL
@@ -397,10 +403,10 @@ directives! {
     aclfile: String = String::new(), "aclfile", TEXT, [IMMUTABLE];
     /// The length of the log of refused commands.
     acllog_max_len: u64 = 128, "acllog-max-len", integer(0, LONG), [];
-    /// The password of the user `default`. A line `user default` replaces it, with a warning in the log. With an `aclfile`,
-    /// `CONFIG REWRITE` also writes that line if it would undo a new password.
+    /// The password of the user `default`. A line `user default …` overrides it, with a warning in the log. If an `aclfile`
+    /// has such a line, `CONFIG REWRITE` writes a new password there too.
     requirepass: Vec<u8> = Vec::new(), "requirepass", OPTIONAL, [SENSITIVE] => password;
-    // Clients
+    section "Clients";
     /// The maximum number of unprocessed bytes from one client.
     client_query_buffer_limit_bytes: u64 = 1073741824, "client-query-buffer-limit", memory(1048576, LONG), [];
     /// The limits for the pending output of a client.
@@ -411,32 +417,33 @@ directives! {
     }, "client-output-buffer-limit", Kind::Special("class, hard limit, soft limit and seconds, for each class"), [MULTIPLE];
     /// The maximum number of connected clients.
     maxclients: u32 = 10000, "maxclients", integer(1, UNSIGNED), [] => file_limit;
-    /// Further places for local clients when `maxclients` are connected. They can use commands like `CLIENT LIST`, `CLIENT KILL`
-    /// and `CONFIG SET`. Any other command ends the connection, and so does a second without a command.
+    /// The number of further local clients that can connect when `maxclients` is reached. They can use commands such as
+    /// `CLIENT LIST`, `CLIENT KILL` and `CONFIG SET`. The server disconnects them after any other command, or after a second
+    /// without a command.
     maxclients_admin_reserve: u32 = 8, "maxclients-admin-reserve", integer(0, UNSIGNED), [NEWER];
-    /// The maximum memory of all clients together, such as unread replies and incomplete requests. With 0, they can use as much
-    /// as `maxmemory` again.
+    /// The maximum memory of all clients together, such as unread replies and incomplete requests. With 0, the limit is the
+    /// value of `maxmemory`, in addition to the data.
     maxmemory_clients: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory-clients", Kind::MemoryOrPercent, [];
     /// The longest argument of a command.
     proto_max_bulk_len_bytes: u64 = 536870912, "proto-max-bulk-len", memory(1048576, LONG), [];
     /// The maximum number of keys that client-side caching tracks. 0 means no limit.
     tracking_table_max_keys: u64 = 1000000, "tracking-table-max-keys", integer(0, LONG), [];
-    // Memory
+    section "Memory";
     /// The least share of CPU time for defragmentation, in percent.
     active_defrag_cycle_min: u32 = 1, "active-defrag-cycle-min", integer(1, 99), [];
     /// The largest share of CPU time for defragmentation, in percent.
     active_defrag_cycle_max: u32 = 25, "active-defrag-cycle-max", integer(1, 99), [];
-    /// The largest share of CPU time for defragmentation while writers drive the pages beyond `maxmemory`, in percent.
+    /// The largest share of CPU time for defragmentation while writes keep the used pages above `maxmemory`, in percent.
     active_defrag_cycle_overflow: u32 = 90, "active-defrag-cycle-overflow", integer(0, 99), [NEWER];
     /// The duration of one step of defragmentation in microseconds (Valkey 8).
     active_defrag_cycle_us: u32 = 500, "active-defrag-cycle-us", integer(0, 100000), [HIDDEN];
     /// The minimum number of wasted bytes before defragmentation starts.
     active_defrag_ignore_bytes: u64 = 104857600, "active-defrag-ignore-bytes", memory(1, LONG), [];
-    /// Elements beyond which a value is defragmented in steps.
+    /// The number of elements above which a value is defragmented in steps.
     active_defrag_max_scan_fields: u64 = 1000, "active-defrag-max-scan-fields", integer(1, LONG), [];
     /// Fragmentation in percent at which defragmentation starts.
     active_defrag_threshold_lower: u32 = 10, "active-defrag-threshold-lower", integer(0, 1000), [];
-    /// Fragmentation in percent at which it runs at full speed.
+    /// Fragmentation in percent at which defragmentation runs at full speed.
     active_defrag_threshold_upper: u32 = 100, "active-defrag-threshold-upper", integer(0, 1000), [];
     /// Whether memory is defragmented.
     activedefrag: bool = true, "activedefrag", Kind::Bool, [];
@@ -465,21 +472,20 @@ directives! {
     lfu_decay_time_minutes: u32 = 1, "lfu-decay-time", integer(0, INT), [];
     /// How slowly the use counter of a key grows.
     lfu_log_factor: u32 = 10, "lfu-log-factor", integer(0, INT), [];
-    /// The memory limit. 0 means no limit. It does not include housekeeping, such as snapshots and the
-    /// backlog, data that waits for clients, and the memory of Lua. With `maxmemory-policy noeviction`, writes
-    /// that need memory fail at the limit. A percentage follows the limit of the container, or the memory of the
-    /// machine. `INFO memory` shows it in bytes.
+    /// The limit for the memory of the data. 0 means no limit. A percentage refers to the limit of the container, or to the
+    /// memory of the machine. At the limit, `maxmemory-policy` decides whether keys are evicted or writes fail. Snapshots,
+    /// the backlog, the buffers of clients and Lua [do not count](memory.md).
     maxmemory: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory", Kind::MemoryOrShare, [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
-    /// The keys to evict when the memory limit is reached. With `lrm`, only changes count as use. Only Shoal has `allkeys-adaptive`, which resists scans and follows
-    /// changing popularity. `OBJECT`, `RESTORE` and snapshots treat it as an LFU policy.
+    /// The keys to evict when the memory limit is reached. The `lrm` policies evict the least recently modified keys. Only
+    /// Shoal has [`allkeys-adaptive`](memory.md#eviction). `OBJECT`, `RESTORE` and snapshots treat it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
     maxmemory_samples: u32 = 5, "maxmemory-samples", integer(1, INT), [];
     /// The number of servers that divide a percentage of `maxmemory` among them. Only Shoal has this directive.
     maxmemory_servers: u16 = 1, "maxmemory-servers", integer(1, 1000), [IMMUTABLE NEWER];
-    // Threads and periodic work
+    section "Threads and periodic work";
     /// Whether tables are rehashed between commands.
     activerehashing: bool = true, "activerehashing", Kind::Bool, [];
     /// Processors for rewriting the append-only file.
@@ -492,11 +498,12 @@ directives! {
     dynamic_hz: bool = true, "dynamic-hz", Kind::Bool, [];
     /// How often per second periodic work runs. The value is limited to 1 to 500.
     hz: u32 = 10, "hz", integer(0, INT), [];
-    /// How many threads read and write sockets. The server uses at most as many as it has cores, by affinity and cgroup quota.
+    /// The number of threads that read and write sockets, including the thread that runs commands. The server starts at most
+    /// one for each core that it may use.
     io_threads: u32 = 1, "io-threads", integer(1, 256), [];
     /// Whether `io-threads` can exceed the number of cores, for tests.
     io_threads_beyond_cores: bool = false, "io-threads-beyond-cores", Kind::Bool, [IMMUTABLE HIDDEN];
-    /// Whether these threads read too.
+    /// Whether the I/O threads also read requests.
     io_threads_do_reads: bool = false, "io-threads-do-reads", Kind::Bool, [IMMUTABLE];
     /// Whether the threads also run without load (Valkey 9).
     io_threads_always_active: bool = false, "io-threads-always-active", Kind::Bool, [HIDDEN];
@@ -514,7 +521,7 @@ directives! {
     server_cpulist: String = String::new(), "server_cpulist" / "server-cpulist", OPTIONAL, [IMMUTABLE];
     /// Whether commands for vector sets use one thread (Redis 8).
     vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", Kind::Bool, [HIDDEN];
-    // Append-only file
+    section "Append-only file";
     /// Whether the files of earlier rewrites are kept, for tests.
     aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Kind::Bool, [HIDDEN] => aof_history;
     /// Whether the append-only file gets checksums, and whether a start checks them. With `durability`, it always gets them.
@@ -543,24 +550,25 @@ directives! {
     auto_aof_rewrite_percentage: u32 = 100, "auto-aof-rewrite-percentage", integer(0, INT), [];
     /// Whether flushing pauses while a background snapshot is written.
     no_appendfsync_on_rewrite: bool = false, "no-appendfsync-on-rewrite", Kind::Bool, [];
-    // Scripts
+    section "Scripts";
     /// Milliseconds after which other clients get BUSY errors while a script runs. 0 disables this.
     busy_reply_threshold_ms: u64 = 5000, "busy-reply-threshold" / "lua-time-limit", integer(0, LONG), [];
     /// Whether scripts may use functions that were removed from the sandbox.
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", Kind::Bool, [IMMUTABLE HIDDEN];
     /// Valkey's name for `lua-enable-deprecated-api`.
     lua_enable_insecure_api: bool = false, "lua-enable-insecure-api", Kind::Bool, [HIDDEN];
-    /// The memory limit of the values of a script, and that of loaded functions. 0 means `maxmemory`, but at least 64 MiB, and no
-    /// limit without `maxmemory`. Garbage, cached scripts, and the buffers for a script's commands and replies do not count. For
-    /// a moment, a script can use a multiple of the limit. With 0, one call of `redis.call`, `cjson`, `cmsgpack` or `struct` can
-    /// exceed it. Only Shoal has this directive.
+    /// The memory limit for the values of a script, and also for the loaded functions. With 0, the limit is `maxmemory`, but
+    /// at least 64 MiB. If both directives are 0, no limit applies. Garbage, cached scripts, and the buffers for a script's
+    /// commands and replies do not count. So a script can briefly use a multiple of the limit. With 0, a single call of
+    /// `redis.call`, `cjson`, `cmsgpack` or `struct` can also exceed it. Only Shoal has this directive.
     lua_memory_limit_bytes: u64 = 0, "lua-memory-limit", memory(0, UNSIGNED_LONG), [NEWER];
-    // Cluster
+    section "Cluster";
     /// Whether sharded channels work while the cluster is down.
     cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Kind::Bool, [];
     /// Whether reads work while the cluster is down.
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Kind::Bool, [];
-    /// Whether a node serves all keys on a port of its own, for clients that know no cluster. Only Shoal has this directive.
+    /// Whether a node opens a second port, on which it [serves all keys](forwarding.md) to clients without cluster support.
+    /// Only Shoal has this directive.
     cluster_forwarding: bool = false, "cluster-forwarding", Kind::Bool, [IMMUTABLE NEWER];
     /// The port for `cluster-forwarding`. It uses TLS if `tls-port` is set. 0 means `port` plus 1000, and `tls-port` plus 1000.
     cluster_forwarding_port: u16 = 0, "cluster-forwarding-port", integer(0, 65535), [IMMUTABLE NEWER];
@@ -657,15 +665,17 @@ directives! {
     /// A random text of at least 16 characters, equal on all nodes. It authenticates and encrypts their links and
     /// the shared settings, also outside a cluster. Only Shoal has this directive.
     cluster_secret: Vec<u8> = Vec::new(), "cluster-secret", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
-    /// A file whose text replaces `cluster-secret` at the start. Without both, the variable `SHOAL_CLUSTER_SECRET` counts.
+    /// A file that contains `cluster-secret`. It is read at the start, and overrides that directive. If neither is set, the
+    /// server uses the variable `SHOAL_CLUSTER_SECRET`.
     cluster_secret_file: String = String::new(), "cluster-secret-file", OPTIONAL, [IMMUTABLE NEWER];
     /// A second valid secret, while `cluster-secret` is being replaced.
     cluster_secret_previous: Vec<u8> = Vec::new(), "cluster-secret-previous", OPTIONAL, [SENSITIVE NEWER] => secrets exchanges;
     /// Whether nodes without the secret are refused. With `auto`, a cluster refuses them once all its nodes have the secret.
     cluster_secret_required: SecretRequired = SecretRequired::Auto, "cluster-secret-required", Kind::Choice(SecretRequired::WORDS), [NEWER] => secrets exchanges;
-    /// Like `cluster-slot-migration-handoff-max-lag-bytes`; the greater one counts. -1 means no limit.
+    /// Valkey's name for `cluster-slot-migration-handoff-max-lag-bytes`. The greater of the two values applies. -1 means no
+    /// limit.
     slot_migration_max_failover_repl_bytes: i64 = 0, "slot-migration-max-failover-repl-bytes", memory(-1, LONG), [NEWER];
-    // Monitoring
+    section "Monitoring";
     /// The maximum number of large replies in the command log (Valkey 8).
     commandlog_large_reply_max_len: u64 = 128, "commandlog-large-reply-max-len", integer(0, LONG), [NEWER];
     /// The maximum number of large requests in the command log.
@@ -692,7 +702,7 @@ directives! {
     slowlog_log_slower_than_us: i64 = 10000, "slowlog-log-slower-than" / "commandlog-execution-slower-than", integer(-1, LONG), [];
     /// The maximum length of the slow log.
     slowlog_max_len: u64 = 128, "slowlog-max-len" / "commandlog-slow-execution-max-len", integer(0, LONG), [];
-    // Encodings
+    section "Encodings";
     /// The number of elements in a slice of an array (Redis 8).
     array_slice_size: u64 = 4096, "array-slice-size", integer(256, 65536), [HIDDEN];
     /// The most elements of a sparse slice (Redis 8).
@@ -715,9 +725,10 @@ directives! {
     set_max_listpack_entries: u64 = 128, "set-max-listpack-entries", integer(0, LONG), [];
     /// The longest member of a set in a listpack.
     set_max_listpack_value_bytes: u64 = 64, "set-max-listpack-value", memory(0, LONG), [];
-    /// Seconds for which a stream recognises a message that `XADD IDMP` repeats. A stream keeps the value from its first such message.
+    /// Seconds for which a stream recognises a message that `XADD IDMP` repeats. A stream keeps the value that was set at its
+    /// first such message.
     stream_idmp_duration_seconds: u64 = 100, "stream-idmp-duration", integer(1, 86400), [NEWER];
-    /// The number of such messages that a stream recognises for each producer.
+    /// The number of messages of `XADD IDMP` that a stream remembers for each producer.
     stream_idmp_maxsize: u64 = 100, "stream-idmp-maxsize", integer(1, 10000), [NEWER];
     /// The maximum size of a stream node. 0 means no limit.
     stream_node_max_bytes: u64 = 4096, "stream-node-max-bytes", memory(0, LONG), [];

@@ -12,30 +12,40 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from crates/config/src/directives.rs by `SHOAL_UPDATE_DOCS=1 cargo test -p shoal-config documentation`. -->
 
-This page lists all directives of `redis.conf`.
+This page lists all directives of `redis.conf`. Your file from Redis or Valkey works with Shoal, unless it loads modules.
 
 - A line holds a directive and its arguments. Quote arguments that contain spaces.
 - `#` begins a comment, also behind the arguments. In `user` and `sentinel` lines, a space must follow it.
-- Shoal replaces a few values of newer servers, such as `repl-diskless-load flushdb`, with its nearest one. The log names both.
+- Shoal lacks a few values of newer servers, such as `repl-diskless-load flushdb`. It uses the most similar value, and logs that.
 - `1k` means 1000 bytes, and `1kb` means 1024 bytes. The same applies to `m`, `mb`, `g` and `gb`.
-- If a directive is set twice, the later line counts. Options of the command line, such as `--port 7000`, count after the file.
+- If a directive is set twice, the later line applies. Options on the command line, such as `--port 7000`, override the file.
 - `CONFIG SET` changes a running server. `CONFIG REWRITE` writes the changes to the file. It does not change included files.
 
+The last column of the tables has these remarks:
+
+| remark | meaning |
+|---|---|
+| at the start only | `CONFIG SET` cannot change the directive. |
+| protected | `CONFIG SET` can change it only if `enable-protected-configs` allows that. |
+| secret | The log, the slow log and `MONITOR` do not show its value. |
+| hidden | `CONFIG GET` shows it only for its full name, not for a pattern such as `*`. |
 ";
 
 impl Config {
     /// The page in Markdown.
     pub fn documentation() -> String {
         let mut page = String::from(INTRODUCTION);
-        let (without_effect, with_effect): (Vec<_>, Vec<_>) =
-            DIRECTIVES.iter().partition(|row| without_effect::reason(row.name).is_some());
-        page.push_str("## Directives\n\n");
-        table(&mut page, &with_effect);
+        let has_effect = |row: &&Directive| without_effect::reason(row.name).is_none();
+        for section in DIRECTIVES.chunk_by(|_, next| next.begins_section.is_none()) {
+            let title = section.first().and_then(|row| row.begins_section).unwrap_or_default();
+            let _ = write!(page, "\n## {title}\n\n");
+            table(&mut page, section.iter().filter(has_effect));
+        }
         page.push_str(
             "\n## Directives without effect\n\nThe server accepts and checks these directives, and shows them in `CONFIG GET`. \
              They change nothing in this version, and the log says so.\n\n",
         );
-        table(&mut page, &without_effect);
+        table(&mut page, DIRECTIVES.iter().filter(|row| !has_effect(row)));
         page.push_str(
             "\n## In files only\n\n\
              - `include PATH`: reads other files at this place. The name may contain the wildcards `*`, `?` and `[`.\n\
@@ -51,8 +61,8 @@ impl Config {
 }
 
 /// Writes a table of directives. The last column has remarks, or the reason why the directive has no effect.
-fn table(page: &mut String, rows: &[&Directive]) {
-    page.push_str("| Directive | What it does | Type | Default | |\n|---|---|---|---|---|\n");
+fn table<'a>(page: &mut String, rows: impl Iterator<Item = &'a Directive>) {
+    page.push_str("| Directive | What it does | Type | Default | Remarks |\n|---|---|---|---|---|\n");
     for row in rows {
         let alias = row.alias.map_or_else(String::new, |alias| format!(" (also `{alias}`)"));
         let default = String::from_utf8_lossy(&row.default_value()).into_owned();
