@@ -1,4 +1,4 @@
-//! Decides when two replies count as equal. Each rule has a name, and `docs/compatibility.md` lists the same names with the
+//! Decides when two replies count as equal. Each rule has a name, and `docs/differences.md` lists the same names with the
 //! reasons.
 
 use super::data_versions::{self, FIELD_COMMANDS, same_but};
@@ -664,7 +664,7 @@ mod tests {
 
     #[test]
     fn every_rule_is_documented() {
-        let text = workspace::text("docs/compatibility.md").unwrap().unwrap();
+        let text = workspace::text("docs/differences.md").unwrap().unwrap();
         for name in RULES.iter().map(|rule| rule.name).chain([users::RULES_OF_USERS]) {
             assert!(text.contains(&format!("| `{name}` |")), "{name}");
         }

@@ -1,11 +1,11 @@
-//! The table of commands in `docs/proxy.md`.
+//! The table of commands in `docs/proxy-commands.md`.
 
 use super::full::{route_of_survey, route_to_only_server};
 use super::{Route, predixy, twemproxy};
 use shoal_protocol::CommandId as Id;
 use shoal_protocol::command::{COMMANDS, Command};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/proxy.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/proxy-commands.md");
 const BEGIN: &str = "<!-- begin of the table -->\n";
 const END: &str = "<!-- end of the table -->\n";
 
@@ -72,6 +72,9 @@ fn the_page_has_the_table() {
     if std::env::var_os("SHOAL_UPDATE_DOCS").is_some() {
         std::fs::write(PAGE, expected).unwrap();
     } else {
-        assert!(page == expected, "docs/proxy.md is not what the rules say: run with SHOAL_UPDATE_DOCS=1");
+        assert!(
+            page == expected,
+            "docs/proxy-commands.md is not what the rules say: run with SHOAL_UPDATE_DOCS=1"
+        );
     }
 }
