@@ -157,10 +157,18 @@ impl Recorder<'_> {
     fn record(&mut self) -> Outcome {
         let first_line = self.journal.catalog().next_line;
         let (mut reviewed_at, mut progress_at) = (Instant::now(), Instant::now());
+        let mut unannounced_since_ms = self.options.follows.then(time::now_ms);
         // The time of the signal, by both clocks.
         let mut stop: Option<(Instant, u64)> = None;
         loop {
             self.turn()?;
+            let newest_ms = self.status.newest_ms.load(Ordering::Relaxed);
+            if unannounced_since_ms.take_if(|since_ms| newest_ms >= *since_ms).is_some() {
+                say(&format!(
+                    "{} Following all shards. The target can restore this time.",
+                    time::show(newest_ms)
+                ));
+            }
             if self.status.must_stop.load(Ordering::Relaxed) {
                 let (at, time_ms) = *stop.get_or_insert_with(|| (Instant::now(), time::now_ms()));
                 if !self.options.follows {
