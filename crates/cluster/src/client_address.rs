@@ -44,7 +44,7 @@ impl NodeFacts {
         announced.unwrap_or(&self.host)
     }
 
-    /// Returns the client port of this node for a client. In a cluster with TLS, a client without TLS gets the plain port.
+    /// Returns the client port of this node for a client. A client gets a port of its own kind, with or without TLS.
     pub fn port_for(&self, client_network: ClientNetwork, is_tls_cluster: bool) -> u16 {
         let announced = self
             .client

@@ -168,7 +168,7 @@ impl ClusterConfig {
     pub fn announced_ports(&self) -> AnnouncedPorts {
         let mut ports = AnnouncedPorts {
             port: self.client_port(),
-            other_port: if self.tls_cluster { self.port } else { 0 },
+            other_port: if self.tls_cluster { self.port } else { self.tls_port_beside_plain() },
             bus_port: self.bus_listen_port(),
         };
         if self.tls_cluster && self.announce_tls_port != 0 {
@@ -181,6 +181,16 @@ impl ClusterConfig {
             ports.bus_port = self.announce_bus_port;
         }
         ports
+    }
+
+    /// The port for clients with TLS in a cluster without `tls-cluster`.
+    fn tls_port_beside_plain(&self) -> u16 {
+        match (self.tls_port, self.announce_tls_port) {
+            (0, _) => 0,
+            // Clients cannot reach the real ports of a node that announces another one.
+            (_, 0) if self.announce_port != 0 => 0,
+            (port, 0) | (_, port) => port,
+        }
     }
 
     fn client_port(&self) -> u16 {
@@ -200,12 +210,14 @@ mod tests {
             (ports.port, ports.other_port, ports.bus_port)
         };
         assert_eq!(ports(&config), (7000, 0, 17000));
+        config.tls_port = 7001;
+        assert_eq!(ports(&config), (7000, 7001, 17000));
         config.announce_port = 1;
         config.announce_bus_port = 2;
         assert_eq!(ports(&config), (1, 0, 2));
-        config.tls_cluster = true;
-        config.tls_port = 7001;
         config.announce_tls_port = 3;
+        assert_eq!(ports(&config), (1, 3, 2));
+        config.tls_cluster = true;
         assert_eq!(ports(&config), (3, 1, 2));
     }
 }

@@ -87,8 +87,8 @@ impl NodeFacts {
         }
     }
 
-    /// Returns the client port, or with `use_other_port` the other one, if there is one. A client without TLS in a cluster with
-    /// TLS needs the other port.
+    /// Returns the client port, or with `use_other_port` the other one, if there is one. The other port has TLS if the cluster
+    /// has none, and the reverse.
     pub fn client_port(&self, use_other_port: bool) -> u16 {
         if use_other_port && self.other_port != 0 { self.other_port } else { self.port }
     }

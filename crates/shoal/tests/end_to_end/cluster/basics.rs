@@ -6,8 +6,9 @@ use std::process::{Command, Stdio};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 
+use crate::support::certificates::ask;
 use crate::support::cluster::key_of;
-use crate::support::{Cluster, Kind, LATER, SHOAL, Server, wait_for};
+use crate::support::{Certificates, Cluster, Kind, LATER, SHOAL, Server, wait_for};
 
 for_each_client! {
     clusterdown_before_slots,
@@ -230,4 +231,15 @@ fn addresses_announced_for_clients() {
     wait_for("it is as it was", LATER, || {
         [0, 2].into_iter().all(|index| told(&cluster, index).ends_with(&own))
     });
+}
+
+#[test]
+fn a_client_with_tls_is_redirected_to_a_port_with_tls() {
+    let own = Certificates::new("test");
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).tls(&own); 2]);
+    cluster.join(2);
+    let [first, second] = [&cluster.nodes[0], &cluster.nodes[1]];
+    assert_eq!(first.call(&["GET", "a"]), format!("MOVED 15495 {}", second.address()));
+    let reply = ask(&mut own.connect(first.tls_port()), "GET a");
+    assert_eq!(reply, format!("-MOVED 15495 {}:{}\r\n", second.host(), second.tls_port()));
 }
