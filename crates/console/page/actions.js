@@ -6,7 +6,13 @@ import { bytes, count, plural, sentence } from './format.js';
 import { badge, button, card, empty, failures, form, heading, input, select } from './parts.js';
 
 const RISKS = { low: 'ok', medium: 'warning', high: 'critical' };
-const JOB_LEVELS = { running: 'note', cancelling: 'warning', cancelled: 'warning', done: 'ok', failed: 'critical' };
+const JOB_LEVELS = {
+  running: 'note',
+  cancelling: 'warning',
+  cancelled: 'warning',
+  done: 'ok',
+  failed: 'critical',
+};
 
 const task = new Task();
 /** The choices in the forms. */
@@ -18,7 +24,9 @@ const isRunning = (job) => ['running', 'cancelling'].includes(job?.state);
 
 function makePlan(parameters) {
   plan = null;
-  task.run('plan', parameters, (result) => { plan = result; });
+  task.run('plan', parameters, (result) => {
+    plan = result;
+  });
   scrollTo(0, 0);
 }
 
@@ -32,13 +40,24 @@ export function render(overview) {
   const forms = { cluster: clusterForms, sentinel: groupForms }[overview.form]?.(overview.nodes);
   return [
     heading('Actions', 'Each action shows its plan first. Nothing changes until you run the plan.'),
-    !allowed && forms && h('div.notice.note', 'This console only reads. To change the nodes, start ',
-      h('code', `shoal console ${overview.address} --port 0 --allow-changes`), '.'),
+    !allowed &&
+      forms &&
+      h(
+        'div.notice.note',
+        'This console only reads. To change the nodes, start ',
+        h('code', `shoal console ${overview.address} --port 0 --allow-changes`),
+        '.',
+      ),
     failures(task),
     task.isBusy && h('div.notice.note', { role: 'status' }, 'Asking the nodes…'),
     plan ? planCard() : job && !task.isBusy && jobCard(job),
     forms
-      ? h('fieldset.actions', { disabled: !allowed || isRunning(job) }, overview.goal && goalForms(overview.goal), forms)
+      ? h(
+          'fieldset.actions',
+          { disabled: !allowed || isRunning(job) },
+          overview.goal && goalForms(overview.goal),
+          forms,
+        )
       : h('div.card', empty('Actions need a cluster, or the address of a Sentinel.')),
   ];
 }
@@ -51,7 +70,15 @@ export function runningJob({ actions: { job } }) {
 /** A form that leads to a plan. `parameters` is null while a choice is missing. */
 function action(title, text, parameters, ...fields) {
   const submit = h('button', { disabled: !parameters }, 'Show the plan');
-  return card(title, null, h('div.padded', h('p.muted', text), form(() => makePlan(parameters), fields, submit)));
+  return card(
+    title,
+    null,
+    h(
+      'div.padded',
+      h('p.muted', text),
+      form(() => makePlan(parameters), fields, submit),
+    ),
+  );
 }
 
 /** A form that acts on one of some nodes. `describe` gives the text of a node in the list. */
@@ -59,84 +86,187 @@ function nodeAction(name, title, text, nodes, describe, ...fields) {
   const node = nodes.find(({ id }) => id === chosen[name]) ?? nodes[0];
   const choices = node ? nodes.map((other) => [other.id, describe(other)]) : [['', 'No such node']];
   const parameters = node && { action: name, node: node.id, address: node.address, delete: chosen.delete };
-  return action(title, text, parameters, select('Node', choices, node?.id ?? '', (id) => { chosen[name] = id; }), fields);
+  return action(
+    title,
+    text,
+    parameters,
+    select('Node', choices, node?.id ?? '', (id) => {
+      chosen[name] = id;
+    }),
+    fields,
+  );
 }
 
 function goalForms(goal) {
   const numberOf = (name) => chosen[name] ?? String(goal[name]);
-  const field = (name, label, min) => h('label', label,
-    input(label, numberOf(name), (value) => { chosen[name] = value; }, { type: 'number', min, required: true }));
+  const field = (name, label, min) =>
+    h(
+      'label',
+      label,
+      input(
+        label,
+        numberOf(name),
+        (value) => {
+          chosen[name] = value;
+        },
+        { type: 'number', min, required: true },
+      ),
+    );
   return [
-    action('Change the goal', 'The nodes add or drain shards and replicas themselves. They undo other actions that conflict with the goal.',
+    action(
+      'Change the goal',
+      'The nodes add or drain shards and replicas themselves. They undo other actions that conflict with the goal.',
       { action: 'goal', shards: Number(numberOf('shards')), replicas: Number(numberOf('replicas')) },
-      field('shards', 'Shards', 1), field('replicas', 'Replicas', 0)),
+      field('shards', 'Shards', 1),
+      field('replicas', 'Replicas', 0),
+    ),
     goal.state === 'paused'
       ? action('Resume the steps', 'Lets the nodes continue towards the goal.', { action: 'resume' })
-      : action('Pause the steps', 'Stops the automatic steps, for example during maintenance. Failovers continue.', { action: 'pause' }),
+      : action(
+          'Pause the steps',
+          'Stops the automatic steps, for example during maintenance. Failovers continue.',
+          { action: 'pause' },
+        ),
   ];
 }
 
 function clusterForms(nodes) {
   const owners = nodes.filter((node) => node.slots.length > 0);
   const addressOf = (id) => nodes.find((node) => node.id === id)?.address;
-  const set = (name) => (value) => { chosen[name] = value; };
+  const set = (name) => (value) => {
+    chosen[name] = value;
+  };
   const measures = ['slots', 'keys', 'bytes', 'load'].map((measure) => [measure, `By ${measure}`]);
   const roles = [['', 'As a primary'], ...owners.map((node) => [node.id, `As a replica of ${node.address}`])];
   const primary = owners.some(({ id }) => id === chosen.primary) ? chosen.primary : '';
-  const box = { type: 'checkbox', checked: chosen.delete, onchange: (event) => set('delete')(event.target.checked) };
+  const box = {
+    type: 'checkbox',
+    checked: chosen.delete,
+    onchange: (event) => set('delete')(event.target.checked),
+  };
   return [
-    action('Rebalance', 'Gives each primary an equal share, also those that have no slots yet.',
-      { action: 'rebalance', by: chosen.by }, select('Measure', measures, chosen.by, set('by'))),
-    nodeAction('failover', 'Fail over', 'Lets a replica replace its primary, for example before maintenance.',
-      nodes.filter((node) => node.role === 'replica' && !node.problem), (node) => `${node.address}, replica of ${addressOf(node.shard)}`),
-    action('Add a node', 'Adds an empty server that runs with cluster-enabled yes. A new primary then needs a rebalance.',
+    action(
+      'Rebalance',
+      'Gives each primary an equal share, also those that have no slots yet.',
+      { action: 'rebalance', by: chosen.by },
+      select('Measure', measures, chosen.by, set('by')),
+    ),
+    nodeAction(
+      'failover',
+      'Fail over',
+      'Lets a replica replace its primary, for example before maintenance.',
+      nodes.filter((node) => node.role === 'replica' && !node.problem),
+      (node) => `${node.address}, replica of ${addressOf(node.shard)}`,
+    ),
+    action(
+      'Add a node',
+      'Adds an empty server that runs with cluster-enabled yes. A new primary then needs a rebalance.',
       { action: 'add', address: chosen.address.trim(), primary },
-      input('host:port', chosen.address, set('address'), { required: true }), select('Role', roles, primary, set('primary'))),
-    nodeAction('drain', 'Drain a primary', 'Moves all its slots to the other primaries.', owners, (node) => node.address,
-      h('label', h('input', box), 'Then remove it')),
-    nodeAction('remove', 'Remove a node', 'Takes a replica, an empty primary or a dead node without slots out of the cluster.',
-      nodes.filter((node) => node.slots.length === 0), (node) => `${node.address}, ${node.role}, ${node.state}`),
+      input('host:port', chosen.address, set('address'), { required: true }),
+      select('Role', roles, primary, set('primary')),
+    ),
+    nodeAction(
+      'drain',
+      'Drain a primary',
+      'Moves all its slots to the other primaries.',
+      owners,
+      (node) => node.address,
+      h('label', h('input', box), 'Then remove it'),
+    ),
+    nodeAction(
+      'remove',
+      'Remove a node',
+      'Takes a replica, an empty primary or a dead node without slots out of the cluster.',
+      nodes.filter((node) => node.slots.length === 0),
+      (node) => `${node.address}, ${node.role}, ${node.state}`,
+    ),
   ];
 }
 
 function groupForms(nodes) {
-  const groups = nodes.filter((node) => node.group).map((node) => ({ id: node.group, primary: node.address }));
-  return nodeAction('group-failover', 'Fail over', 'Lets the Sentinels replace the primary with its best replica.',
-    groups, (group) => `${group.id}, now at ${group.primary}`);
+  const groups = nodes
+    .filter((node) => node.group)
+    .map((node) => ({ id: node.group, primary: node.address }));
+  return nodeAction(
+    'group-failover',
+    'Fail over',
+    'Lets the Sentinels replace the primary with its best replica.',
+    groups,
+    (group) => `${group.id}, now at ${group.primary}`,
+  );
 }
 
 function costText({ slots, keys, bytes: size }) {
-  return [slots > 0 && plural(slots, 'slot'), keys > 0 && `${plural(keys, 'key')}, about ${bytes(size)}`].filter(Boolean).join(', ');
+  return [slots > 0 && plural(slots, 'slot'), keys > 0 && `${plural(keys, 'key')}, about ${bytes(size)}`]
+    .filter(Boolean)
+    .join(', ');
 }
 
 function steps(list) {
-  const step = ({ text, cost, risk, why }) => h('li',
-    h('div', h('strong', sentence(text)), ' ', costText(cost), h('div.muted', sentence(why))), badge(RISKS[risk], `${risk} risk`));
+  const step = ({ text, cost, risk, why }) =>
+    h(
+      'li',
+      h('div', h('strong', sentence(text)), ' ', costText(cost), h('div.muted', sentence(why))),
+      badge(RISKS[risk], `${risk} risk`),
+    );
   return list.length > 0 && h('ol.steps', list.map(step));
 }
 
 function planCard() {
   const hasSteps = plan.steps.length > 0;
-  const discard = () => { plan = null; };
-  const attributes = { key: plan.number, tabindex: -1, autofocus: true, 'aria-label': 'Plan', onkeydown: ({ key }) => key === 'Escape' && discard() };
-  return h('section.card.plan', attributes,
+  const discard = () => {
+    plan = null;
+  };
+  const attributes = {
+    key: plan.number,
+    tabindex: -1,
+    autofocus: true,
+    'aria-label': 'Plan',
+    onkeydown: ({ key }) => key === 'Escape' && discard(),
+  };
+  return h(
+    'section.card.plan',
+    attributes,
     h('header', h('h2', `Plan: ${plan.title}`), h('span.muted', costText(plan.cost))),
     steps(plan.steps) || empty('Nothing needs to be done.'),
-    h('footer.tools',
+    h(
+      'footer.tools',
       hasSteps && button('Run this plan', runPlan, { class: plan.risk === 'high' ? 'main danger' : 'main' }),
       button(hasSteps ? 'Discard' : 'Close', discard),
-      hasSteps && h('span.muted', 'If nodes, roles or slots change before you run it, the plan is refused.')));
+      hasSteps && h('span.muted', 'If nodes, roles or slots change before you run it, the plan is refused.'),
+    ),
+  );
 }
 
 function jobCard(job) {
   const done = job.state === 'done' ? job.slots : job.slots_done;
   const cancel = () => task.run('cancel', {}, () => {});
-  return h('section.card.job', { 'aria-label': 'Progress' },
-    h('header', h('h2', job.title),
-      h('div.tools', h('span', { role: 'status' }, badge(JOB_LEVELS[job.state], job.state)), job.state === 'running' && button('Cancel', cancel))),
-    (isRunning(job) || job.state === 'done') && job.slots > 0 && h('div.padded.progress',
-      h('div.bar', { role: 'progressbar', 'aria-label': 'Slots', 'aria-valuenow': done, 'aria-valuemax': job.slots, style: `--share: ${done / job.slots}` }),
-      h('span.muted', `${count(done)} of ${plural(job.slots, 'slot')}`)),
+  return h(
+    'section.card.job',
+    { 'aria-label': 'Progress' },
+    h(
+      'header',
+      h('h2', job.title),
+      h(
+        'div.tools',
+        h('span', { role: 'status' }, badge(JOB_LEVELS[job.state], job.state)),
+        job.state === 'running' && button('Cancel', cancel),
+      ),
+    ),
+    (isRunning(job) || job.state === 'done') &&
+      job.slots > 0 &&
+      h(
+        'div.padded.progress',
+        h('div.bar', {
+          role: 'progressbar',
+          'aria-label': 'Slots',
+          'aria-valuenow': done,
+          'aria-valuemax': job.slots,
+          style: `--share: ${done / job.slots}`,
+        }),
+        h('span.muted', `${count(done)} of ${plural(job.slots, 'slot')}`),
+      ),
     job.error && h('div.padded', h('div.notice', { class: JOB_LEVELS[job.state] }, job.error)),
-    steps(job.steps));
+    steps(job.steps),
+  );
 }

@@ -12,9 +12,17 @@ export function takeToken() {
 
 /** Returns the result of a request. An error has the console's text, and its `status` if the console has answered. */
 export async function call(name, parameters = {}) {
-  const headers = { Authorization: `Bearer ${localStorage.getItem('token')}`, 'Content-Type': 'application/json' };
-  const response = await fetch(`/api/${name}`, { method: 'POST', headers, body: JSON.stringify(parameters) })
-    .catch(() => { throw new Error('The console does not answer.'); });
+  const headers = {
+    Authorization: `Bearer ${localStorage.getItem('token')}`,
+    'Content-Type': 'application/json',
+  };
+  const response = await fetch(`/api/${name}`, {
+    method: 'POST',
+    headers,
+    body: JSON.stringify(parameters),
+  }).catch(() => {
+    throw new Error('The console does not answer.');
+  });
   const result = await response.json();
   if (!response.ok) throw Object.assign(new Error(result.error), { status: response.status });
   return result;
@@ -30,7 +38,10 @@ export class Task {
   async run(name, parameters, use) {
     const turn = ++this.#turn;
     this.isBusy = true;
-    const outcome = await call(name, parameters).then((result) => ({ result }), (error) => ({ error }));
+    const outcome = await call(name, parameters).then(
+      (result) => ({ result }),
+      (error) => ({ error }),
+    );
     if (turn !== this.#turn) return;
     this.isBusy = false;
     this.error = outcome.error?.message;

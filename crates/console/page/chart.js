@@ -14,8 +14,20 @@ const RARE = true;
 
 /** The first series of a chart gives its large figure. */
 const CHARTS = [
-  { title: 'Requests per second', format: count, axis: compact, series: [['requests_per_s'], ['spans_per_s', 'across shards', RARE]] },
-  { title: 'Latency in the server', format: micros, series: [['latency_p99_us', 'p99'], ['latency_mean_us', 'mean']] },
+  {
+    title: 'Requests per second',
+    format: count,
+    axis: compact,
+    series: [['requests_per_s'], ['spans_per_s', 'across shards', RARE]],
+  },
+  {
+    title: 'Latency in the server',
+    format: micros,
+    series: [
+      ['latency_p99_us', 'p99'],
+      ['latency_mean_us', 'mean'],
+    ],
+  },
   { title: 'Memory', format: bytes, base: 1024, series: [['memory_bytes']] },
   { title: 'Hit rate', format: percent, top: 100, series: [['hit_percent']] },
 ];
@@ -30,7 +42,10 @@ export function charts(history) {
   const end = history.at(-1)?.at_ms ?? 0;
   const samples = history.filter((sample) => end - sample.at_ms <= SPAN_MAX_MS);
   const span = Math.max(end - (samples[0]?.at_ms ?? end), SPAN_MIN_MS);
-  return h('div.charts', CHARTS.map((kind) => chart(kind, samples, end - span, span)));
+  return h(
+    'div.charts',
+    CHARTS.map((kind) => chart(kind, samples, end - span, span)),
+  );
 }
 
 /** The smallest round number that is not below a value. */
@@ -53,37 +68,67 @@ function runs(samples, field) {
 }
 
 function chart({ title, format, axis = format, base, top: fixedTop, series }, samples, start, span) {
-  const top = fixedTop ?? roundUp(1.05 * Math.max(0, ...series.flatMap(([field]) => samples.map((sample) => sample[field] ?? 0))), base);
-  const x = (sample) => ((sample.at_ms - start) / span * 100).toFixed(2);
-  const paths = series.map(([field], index) => runs(samples, field).map((run) => {
-    const points = run.map((sample) => `${x(sample)},${(100 - sample[field] / top * 100).toFixed(1)}`).join(' ');
-    return [
-      index === 0 && h('path.area', { d: `M${x(run[0])},100 ${points} V100Z` }),
-      h('path.line', { class: index > 0 && 'second', d: `M${points} h0` }),
-    ];
-  }));
+  const top =
+    fixedTop ??
+    roundUp(
+      1.05 * Math.max(0, ...series.flatMap(([field]) => samples.map((sample) => sample[field] ?? 0))),
+      base,
+    );
+  const x = (sample) => (((sample.at_ms - start) / span) * 100).toFixed(2);
+  const paths = series.map(([field], index) =>
+    runs(samples, field).map((run) => {
+      const points = run
+        .map((sample) => `${x(sample)},${(100 - (sample[field] / top) * 100).toFixed(1)}`)
+        .join(' ');
+      return [
+        index === 0 && h('path.area', { d: `M${x(run[0])},100 ${points} V100Z` }),
+        h('path.line', { class: index > 0 && 'second', d: `M${points} h0` }),
+      ];
+    }),
+  );
   const chosen = samples.find((sample) => sample.at_ms >= (chosenMs ?? Infinity));
   const shown = chosen ?? samples.at(-1) ?? {};
-  const value = ([field, name], index) => h(index === 0 ? 'span.large' : 'span.second', format(shown[field]), name && h('small', ` ${name}`));
-  const release = () => { chosenMs = null; };
+  const value = ([field, name], index) =>
+    h(index === 0 ? 'span.large' : 'span.second', format(shown[field]), name && h('small', ` ${name}`));
+  const release = () => {
+    chosenMs = null;
+  };
   const plot = {
-    tabindex: 0, role: 'img', 'aria-label': `Chart of ${title}. The arrow keys choose a moment.`,
-    onpointerleave: release, onblur: release,
+    tabindex: 0,
+    role: 'img',
+    'aria-label': `Chart of ${title}. The arrow keys choose a moment.`,
+    onpointerleave: release,
+    onblur: release,
     onpointermove: (event) => {
       const { left, width } = event.currentTarget.getBoundingClientRect();
-      chosenMs = start + (event.clientX - left) / width * span;
+      chosenMs = start + ((event.clientX - left) / width) * span;
     },
     onkeydown: ({ key }) => {
       const step = { ArrowLeft: -1, ArrowRight: 1 }[key];
       if (step) chosenMs = samples[Math.max(0, samples.indexOf(shown) + step)]?.at_ms;
     },
   };
-  return h('section.card.chart', { 'aria-label': title },
+  return h(
+    'section.card.chart',
+    { 'aria-label': title },
     h('h2', title),
     h('div.values', series.filter(([field, , isRare]) => !isRare || shown[field] != null).map(value)),
-    h('div.plot', plot,
+    h(
+      'div.plot',
+      plot,
       h('span.axis', axis(top)),
-      h('svg', { viewBox: '0 0 100 100', preserveAspectRatio: 'none' },
-        h('path.grid', { d: 'M0,0H100M0,50H100M0,100H100' }), paths, chosen && h('path.cursor', { d: `M${x(chosen)},0V100` }))),
-    h('div.times', h('span', samples.length > 0 && time(start)), h('span', chosen ? time(chosen.at_ms) : 'now')));
+      h(
+        'svg',
+        { viewBox: '0 0 100 100', preserveAspectRatio: 'none' },
+        h('path.grid', { d: 'M0,0H100M0,50H100M0,100H100' }),
+        paths,
+        chosen && h('path.cursor', { d: `M${x(chosen)},0V100` }),
+      ),
+    ),
+    h(
+      'div.times',
+      h('span', samples.length > 0 && time(start)),
+      h('span', chosen ? time(chosen.at_ms) : 'now'),
+    ),
+  );
 }

@@ -20,14 +20,24 @@ const table = new Table('Clients', 'bytes', [
 ]);
 
 export function enter() {
-  task.run('clients', {}, (found) => { result = found; });
+  task.run('clients', {}, (found) => {
+    result = found;
+  });
 }
 
 export function render() {
   const all = result ? plural(result.count, 'connection') : 'The connections';
-  const part = result?.count > result?.rows.length ? ` The table has the ${count(result.rows.length)} with the most memory.` : '';
+  const part =
+    result?.count > result?.rows.length
+      ? ` The table has the ${count(result.rows.length)} with the most memory.`
+      : '';
   return [
-    heading('Clients', `${all} to all nodes, without those of the console.${part}`, table.filterInput(), button('Refresh', enter)),
+    heading(
+      'Clients',
+      `${all} to all nodes, without those of the console.${part}`,
+      table.filterInput(),
+      button('Refresh', enter),
+    ),
     failures(task, result?.missing),
     table.render(result?.rows ?? [], result ? 'No client is connected.' : 'Asking the nodes…'),
   ];

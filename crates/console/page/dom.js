@@ -64,7 +64,8 @@ function patch(parent, node, child) {
   patchChildren(element, child.children);
   const before = isKept ? old.attributes : {};
   for (const name of Object.keys({ ...before, ...child.attributes })) {
-    if (before[name] !== child.attributes[name] || PROPERTIES.has(name)) set(element, name, child.attributes[name]);
+    if (before[name] !== child.attributes[name] || PROPERTIES.has(name))
+      set(element, name, child.attributes[name]);
   }
   drawn.set(element, child);
   if (!isKept && child.attributes.autofocus) element.focus();
@@ -78,7 +79,12 @@ function set(element, name, value) {
   if (name.startsWith('on')) {
     // A form can be submitted before the next frame, and its handler must then have the new values.
     const update = name === 'oninput' || name === 'onchange' ? draw : redraw;
-    element[name] = value && ((event) => { value(event); update(); });
+    element[name] =
+      value &&
+      ((event) => {
+        value(event);
+        update();
+      });
   } else if (PROPERTIES.has(name)) {
     if (element[name] !== value || element.tagName === 'OPTION') element[name] = value ?? '';
   } else if (name === 'style') {

@@ -4,11 +4,12 @@ const orDash = (format) => (value) => (value == null ? '–' : format(value));
 const rounded = (value) => String(Number(value.toFixed(value < 100 ? 1 : 0)));
 
 /** `steps` has the name of each unit and its size in the unit before it. */
-const scaled = (steps) => orDash((value) => {
-  let unit = 0;
-  while (unit + 1 < steps.length && value >= steps[unit + 1][1]) value /= steps[++unit][1];
-  return rounded(value) + steps[unit][0];
-});
+const scaled = (steps) =>
+  orDash((value) => {
+    let unit = 0;
+    while (unit + 1 < steps.length && value >= steps[unit + 1][1]) value /= steps[++unit][1];
+    return rounded(value) + steps[unit][0];
+  });
 
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
@@ -21,7 +22,8 @@ export const bytes = scaled([[' B'], [' KiB', 1024], [' MiB', 1024], [' GiB', 10
 export const micros = scaled([[' µs'], [' ms', 1000], [' s', 1000]]);
 export const seconds = scaled([[' s'], [' min', 60], [' h', 60], [' days', 24]]);
 export const plural = (number, word) => `${count(number)} ${word}${number === 1 ? '' : 's'}`;
-export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.');
+export const sentence = (text) =>
+  text.charAt(0).toUpperCase() + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.');
 
 /** A time of day, with its date unless that is today. */
 export function time(atMs) {

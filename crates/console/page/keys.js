@@ -3,7 +3,19 @@
 import { Task } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, plural, seconds } from './format.js';
-import { button, card, databaseSelect, empty, failures, form, heading, input, scroller, select, typeBadge } from './parts.js';
+import {
+  button,
+  card,
+  databaseSelect,
+  empty,
+  failures,
+  form,
+  heading,
+  input,
+  scroller,
+  select,
+  typeBadge,
+} from './parts.js';
 import * as value from './value.js';
 
 /** A search continues by itself until it has found this many further keys. */
@@ -27,7 +39,10 @@ export function leave() {
 
 /** A button that shows a key in this view. */
 export function keyLink(key, database) {
-  const open = () => { value.open(key, database); location.hash = '#keys'; };
+  const open = () => {
+    value.open(key, database);
+    location.hash = '#keys';
+  };
   return key.id == null ? key.name : button(key.name || '(empty name)', open, { class: 'link' });
 }
 
@@ -51,34 +66,72 @@ function more(wanted = list.found + PAGE_KEYS) {
 }
 
 export function render(overview) {
-  const change = (name) => (chosen) => { query[name] = chosen; search(); };
-  const tools = form(search,
-    input('Name or pattern, such as user:*', query.pattern, (text) => { query.pattern = text; }, { type: 'search', class: 'wide' }),
+  const change = (name) => (chosen) => {
+    query[name] = chosen;
+    search();
+  };
+  const tools = form(
+    search,
+    input(
+      'Name or pattern, such as user:*',
+      query.pattern,
+      (text) => {
+        query.pattern = text;
+      },
+      { type: 'search', class: 'wide' },
+    ),
     select('Type', [['', 'All types'], ...TYPES.map((type) => [type, type])], query.type, change('type')),
     databaseSelect(overview, query.database, change('database')),
-    h('button.main', 'Search'));
+    h('button.main', 'Search'),
+  );
   const isComplete = list.cursors === null;
   const progress = isComplete ? plural(list.found, 'key') : `${count(list.found)} found so far`;
-  const next = !isComplete && button(task.isBusy ? 'Stop searching' : 'Load more', () => (task.isBusy ? task.stop() : more()));
+  const next =
+    !isComplete &&
+    button(task.isBusy ? 'Stop searching' : 'Load more', () => (task.isBusy ? task.stop() : more()));
   return [
-    heading('Keys', `${plural(overview.totals.keys, 'key')} in all. Bytes that are not text appear as \\xff.`, tools),
+    heading(
+      'Keys',
+      `${plural(overview.totals.keys, 'key')} in all. Bytes that are not text appear as \\xff.`,
+      tools,
+    ),
     failures(task, list.missing),
-    h('div.browser',
-      card('Results', [h('span.muted', progress), next],
-        list.keys.length > 0 ? table() : empty(isComplete ? 'No key matches.' : task.isBusy ? 'Searching…' : 'No key has matched yet.')),
-      value.render()),
+    h(
+      'div.browser',
+      card(
+        'Results',
+        [h('span.muted', progress), next],
+        list.keys.length > 0
+          ? table()
+          : empty(isComplete ? 'No key matches.' : task.isBusy ? 'Searching…' : 'No key has matched yet.'),
+      ),
+      value.render(),
+    ),
   ];
 }
 
 function table() {
-  const row = (key) => h('tr', { class: value.isOpen(key) && 'chosen' },
-    h('td', typeBadge(key.type)),
-    h('td.data', keyLink(key, list.query.database)),
-    h('td.number.muted', seconds(key.ttl_ms && key.ttl_ms / 1000)),
-    h('td.number.muted', bytes(key.bytes)));
-  return scroller('List of keys', h('table', { onkeydown: moveFocus },
-    h('thead', h('tr', h('th', 'Type'), h('th.data', 'Key'), h('th.number', 'Expires in'), h('th.number', 'Memory'))),
-    h('tbody', list.keys.map(row))));
+  const row = (key) =>
+    h(
+      'tr',
+      { class: value.isOpen(key) && 'chosen' },
+      h('td', typeBadge(key.type)),
+      h('td.data', keyLink(key, list.query.database)),
+      h('td.number.muted', seconds(key.ttl_ms && key.ttl_ms / 1000)),
+      h('td.number.muted', bytes(key.bytes)),
+    );
+  return scroller(
+    'List of keys',
+    h(
+      'table',
+      { onkeydown: moveFocus },
+      h(
+        'thead',
+        h('tr', h('th', 'Type'), h('th.data', 'Key'), h('th.number', 'Expires in'), h('th.number', 'Memory')),
+      ),
+      h('tbody', list.keys.map(row)),
+    ),
+  );
 }
 
 /** The arrow keys move between the rows. */

@@ -12,7 +12,12 @@ let database = 0;
 /** The largest keys so far as `rows`, the `scanned` number, the `cursors` and the `missing` nodes. */
 let scan = null;
 const table = new Table('Large keys', 'bytes', [
-  { title: 'Memory', field: 'bytes', class: 'number', show: (size) => meter(bytes(size), size / scan.rows[0].bytes) },
+  {
+    title: 'Memory',
+    field: 'bytes',
+    class: 'number',
+    show: (size) => meter(bytes(size), size / scan.rows[0].bytes),
+  },
   { title: 'Type', field: 'type', show: typeBadge },
   { title: 'Key', field: 'name', class: 'data', show: (_, key) => keyLink(key, database) },
   { title: 'Expires in', field: 'ttl_ms', class: 'number', show: (ms) => seconds(ms && ms / 1000) },
@@ -27,7 +32,12 @@ function step() {
   task.run('large', { database, cursors: scan.cursors }, ({ rows, scanned, cursors, missing }) => {
     const distinct = new Map([...scan.rows, ...rows].map((key) => [key.node + (key.id ?? key.name), key]));
     const largest = [...distinct.values()].sort((one, other) => other.bytes - one.bytes).slice(0, ROWS_MAX);
-    scan = { rows: largest, scanned: scan.scanned + scanned, cursors, missing: [...scan.missing, ...missing] };
+    scan = {
+      rows: largest,
+      scanned: scan.scanned + scanned,
+      cursors,
+      missing: [...scan.missing, ...missing],
+    };
     if (cursors) step();
   });
 }
@@ -40,13 +50,22 @@ function start() {
 export function render(overview) {
   let text = 'The keys with the most memory, over all primaries.';
   if (scan?.cursors === null) text = `The largest of all ${plural(scan.scanned, 'key')}.`;
-  else if (scan) text = `The largest of the first ${count(scan.scanned)} of about ${plural(overview.totals.keys, 'key')}.`;
-  const note = scan ? 'No key has been found.' : 'A scan measures each key with MEMORY USAGE, in small steps. You can stop it at any time.';
+  else if (scan)
+    text = `The largest of the first ${count(scan.scanned)} of about ${plural(overview.totals.keys, 'key')}.`;
+  const note = scan
+    ? 'No key has been found.'
+    : 'A scan measures each key with MEMORY USAGE, in small steps. You can stop it at any time.';
   return [
-    heading('Large keys', text,
-      databaseSelect(overview, database, (chosen) => { [database, scan] = [chosen, null]; task.stop(); }),
+    heading(
+      'Large keys',
+      text,
+      databaseSelect(overview, database, (chosen) => {
+        [database, scan] = [chosen, null];
+        task.stop();
+      }),
       !task.isBusy && scan?.cursors && button('Continue', step),
-      button(task.isBusy ? 'Stop' : 'Scan the keys', task.isBusy ? leave : start, { class: 'main' })),
+      button(task.isBusy ? 'Stop' : 'Scan the keys', task.isBusy ? leave : start, { class: 'main' }),
+    ),
     failures(task, scan?.missing),
     table.render(scan?.rows ?? [], note),
   ];

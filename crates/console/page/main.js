@@ -58,9 +58,19 @@ function chooseTheme(name) {
 
 function content(view) {
   if (failure?.status === 401) {
-    return h('div.card.gate', h('h1', 'This page needs its token'),
-      h('p', 'Open the whole address that ', h('code', 'shoal console'), ' or ', h('code', 'shoal up'), ' has printed.'),
-      h('p.muted', 'The address ends with #token=… The token changes with each start of the console.'));
+    return h(
+      'div.card.gate',
+      h('h1', 'This page needs its token'),
+      h(
+        'p',
+        'Open the whole address that ',
+        h('code', 'shoal console'),
+        ' or ',
+        h('code', 'shoal up'),
+        ' has printed.',
+      ),
+      h('p.muted', 'The address ends with #token=… The token changes with each start of the console.'),
+    );
   }
   if (!overview) return empty('Loading…');
   if (current !== view && overview.nodes.length > 0) {
@@ -75,25 +85,49 @@ function page() {
   const [name, title, view] = VIEWS.find(([other]) => `#${other}` === location.hash) ?? VIEWS[0];
   const state = !failure && overview?.state;
   document.title = `${state && state !== 'ok' ? '(!) ' : ''}${title} · Shoal console`;
-  const link = ([other, text]) => h('a', { href: `#${other}`, 'aria-current': other === name && 'page' }, text);
-  const themes = [['system', 'System theme'], ['light', 'Light'], ['dark', 'Dark']];
+  const link = ([other, text]) =>
+    h('a', { href: `#${other}`, 'aria-current': other === name && 'page' }, text);
+  const themes = [
+    ['system', 'System theme'],
+    ['light', 'Light'],
+    ['dark', 'Dark'],
+  ];
   const isLost = failure && failure.status !== 401;
   return [
     button('Skip to the content', () => document.querySelector('main').focus(), { class: 'skip' }),
-    h('header.top',
+    h(
+      'header.top',
       h('span.brand', h('img', { src: '/icon.svg', alt: '', width: 26, height: 26 }), 'Shoal'),
       h('nav', { 'aria-label': 'Views' }, VIEWS.map(link)),
-      h('div.tools',
-        h('span', { role: 'status' }, state && h('a.badge', { class: state, href: '#overview' }, STATES[state])),
-        select('Theme', themes, theme, chooseTheme))),
-    isLost && h('div.notice.critical.lost', { role: 'alert' }, `${failure.message} The page shows old data, and tries again.`),
-    h('main', { key: name, tabindex: -1, class: isLost && 'stale' },
+      h(
+        'div.tools',
+        h(
+          'span',
+          { role: 'status' },
+          state && h('a.badge', { class: state, href: '#overview' }, STATES[state]),
+        ),
+        select('Theme', themes, theme, chooseTheme),
+      ),
+    ),
+    isLost &&
+      h(
+        'div.notice.critical.lost',
+        { role: 'alert' },
+        `${failure.message} The page shows old data, and tries again.`,
+      ),
+    h(
+      'main',
+      { key: name, tabindex: -1, class: isLost && 'stale' },
       name !== 'actions' && overview && actions.runningJob(overview),
-      content(view)),
+      content(view),
+    ),
   ];
 }
 
-addEventListener('hashchange', () => { takeToken(); redraw(); });
+addEventListener('hashchange', () => {
+  takeToken();
+  redraw();
+});
 takeToken();
 chooseTheme(theme);
 mount(document.getElementById('page'), page);

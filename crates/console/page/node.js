@@ -15,20 +15,29 @@ export const isChosen = (node) => chosen?.id === node.id;
 
 /** The figures of the charts, by the id of each node. */
 export function figuresOf(nodes) {
-  return new Map(nodes.map((node) => [node.id, Object.fromEntries(FIELDS.map((field) => [field, node[field]]))]));
+  return new Map(
+    nodes.map((node) => [node.id, Object.fromEntries(FIELDS.map((field) => [field, node[field]]))]),
+  );
 }
 
 /** A button that opens or closes the details of a node. */
 export function nodeLink(node) {
-  const toggle = ({ target }) => { chosen = isChosen(node) ? null : { id: node.id, opener: target }; };
+  const toggle = ({ target }) => {
+    chosen = isChosen(node) ? null : { id: node.id, opener: target };
+  };
   return button(node.address, toggle, { class: 'link', 'aria-expanded': String(isChosen(node)) });
 }
 
 export function nodeCard({ nodes, history }) {
   const node = nodes.find(isChosen);
   if (!node) return null;
-  const close = () => { chosen?.opener.focus(); chosen = null; };
-  const ranges = node.slots.slice(0, RANGES_MAX).map(([first, last]) => (first === last ? first : `${first}–${last}`));
+  const close = () => {
+    chosen?.opener.focus();
+    chosen = null;
+  };
+  const ranges = node.slots
+    .slice(0, RANGES_MAX)
+    .map(([first, last]) => (first === last ? first : `${first}–${last}`));
   const facts = [
     ['Role', node.role],
     ['Problem', node.problem],
@@ -40,9 +49,25 @@ export function nodeCard({ nodes, history }) {
     ['ID', node.id !== node.address && node.id],
     ['Slots', ranges.join(', ') + (node.slots.length > RANGES_MAX ? ', …' : '')],
   ];
-  const attributes = { key: node.id, tabindex: -1, autofocus: true, 'aria-label': 'Node', onkeydown: ({ key }) => key === 'Escape' && close() };
-  return h('section.card.node', attributes,
+  const attributes = {
+    key: node.id,
+    tabindex: -1,
+    autofocus: true,
+    'aria-label': 'Node',
+    onkeydown: ({ key }) => key === 'Escape' && close(),
+  };
+  return h(
+    'section.card.node',
+    attributes,
     h('header', h('h2', node.address), button('Close', close)),
-    h('dl.figures.small.padded', facts.filter(([, value]) => value).map(([name, value]) => figure(name, value))),
-    node.role !== 'sentinel' && h('div.padded', charts(history.map((sample) => ({ at_ms: sample.at_ms, ...sample.nodes?.get(node.id) })))));
+    h(
+      'dl.figures.small.padded',
+      facts.filter(([, value]) => value).map(([name, value]) => figure(name, value)),
+    ),
+    node.role !== 'sentinel' &&
+      h(
+        'div.padded',
+        charts(history.map((sample) => ({ at_ms: sample.at_ms, ...sample.nodes?.get(node.id) }))),
+      ),
+  );
 }

@@ -34,41 +34,101 @@ export function render(overview) {
 /** Says whether all is well, and if not, what to do. */
 export function health({ state, findings, nodes, totals, form, address }) {
   const problems = findings.filter(({ level }) => level !== 'note').length;
-  const headline = nodes.length === 0 ? `Waiting for ${address}` : state === 'ok' ? 'All is well' : plural(problems, 'problem');
+  const headline =
+    nodes.length === 0
+      ? `Waiting for ${address}`
+      : state === 'ok'
+        ? 'All is well'
+        : plural(problems, 'problem');
   const programs = [...new Set(nodes.map((node) => node.software).filter(Boolean))];
-  const finding = ({ level, text, advice }) => h('li', { class: level }, h('strong', text), ' ', h('span.muted', advice));
+  const finding = ({ level, text, advice }) =>
+    h('li', { class: level }, h('strong', text), ' ', h('span.muted', advice));
   const hidden = showsAllFindings ? 0 : findings.length - FINDINGS_SHOWN;
-  return h('section.card.health', { class: state, 'aria-label': 'Health' },
-    h('div.summary',
+  return h(
+    'section.card.health',
+    { class: state, 'aria-label': 'Health' },
+    h(
+      'div.summary',
       h('span.sign', { 'aria-hidden': 'true' }, SIGNS[state]),
-      h('div.headline', h('h1', headline), form && h('p.muted', [`${FORMS[form]} at ${address}`, ...programs].join(' · '))),
-      form && h('dl.figures',
-        figure('Nodes up', `${nodes.filter((node) => node.state === 'up').length} of ${nodes.length}`),
-        figure('Keys', count(totals.keys)),
-        figure('Connections', count(totals.clients)))),
-    findings.length > 0 && h('ul.findings.dotted',
-      findings.slice(0, showsAllFindings ? undefined : FINDINGS_SHOWN).map(finding),
-      hidden > 0 && h('li', button(`Show ${hidden} more`, () => { showsAllFindings = true; }, { class: 'link' }))));
+      h(
+        'div.headline',
+        h('h1', headline),
+        form && h('p.muted', [`${FORMS[form]} at ${address}`, ...programs].join(' · ')),
+      ),
+      form &&
+        h(
+          'dl.figures',
+          figure('Nodes up', `${nodes.filter((node) => node.state === 'up').length} of ${nodes.length}`),
+          figure('Keys', count(totals.keys)),
+          figure('Connections', count(totals.clients)),
+        ),
+    ),
+    findings.length > 0 &&
+      h(
+        'ul.findings.dotted',
+        findings.slice(0, showsAllFindings ? undefined : FINDINGS_SHOWN).map(finding),
+        hidden > 0 &&
+          h(
+            'li',
+            button(
+              `Show ${hidden} more`,
+              () => {
+                showsAllFindings = true;
+              },
+              { class: 'link' },
+            ),
+          ),
+      ),
+  );
 }
 
 function goalCard({ shards, replicas, state, detail }) {
-  return card('Goal', badge(GOAL_LEVELS[state], state),
-    h('div.padded', h('strong', `${plural(shards, 'shard')} with ${plural(replicas, 'replica')} each.`), ' ', h('span.muted', detail)));
+  return card(
+    'Goal',
+    badge(GOAL_LEVELS[state], state),
+    h(
+      'div.padded',
+      h('strong', `${plural(shards, 'shard')} with ${plural(replicas, 'replica')} each.`),
+      ' ',
+      h('span.muted', detail),
+    ),
+  );
 }
 
 /** Answers which machine or zone the cluster can lose. */
 function domainsCard({ domains, losses }) {
-  const domain = ({ kind, name, nodes, lost, reason }) => h('li', { class: lost ? 'critical' : reason ? 'warning' : 'ok' },
-    h('strong', `${kind} ${name}`), ' ',
-    h('span.muted', `with ${plural(nodes.length, 'node')} ${lost ? 'is lost' : reason ? `is needed: without it, ${reason}` : 'can be lost'}.`));
-  return card('Machines and zones', h('span.muted', losses.join(' ')),
-    scroller('List of machines and zones', h('ul.findings.dotted', domains.map(domain))));
+  const domain = ({ kind, name, nodes, lost, reason }) =>
+    h(
+      'li',
+      { class: lost ? 'critical' : reason ? 'warning' : 'ok' },
+      h('strong', `${kind} ${name}`),
+      ' ',
+      h(
+        'span.muted',
+        `with ${plural(nodes.length, 'node')} ${lost ? 'is lost' : reason ? `is needed: without it, ${reason}` : 'can be lost'}.`,
+      ),
+    );
+  return card(
+    'Machines and zones',
+    h('span.muted', losses.join(' ')),
+    scroller('List of machines and zones', h('ul.findings.dotted', domains.map(domain))),
+  );
 }
 
 function events(overview) {
-  const event = ({ at_ms: atMs, level, text, cause }) => h('li', { class: level },
-    h('time.muted', time(atMs)), h('strong', text), h('span.muted', sentence(cause)));
-  return card('Events', null, overview.events.length === 0
-    ? empty('Nothing has happened since the console started.')
-    : scroller('List of events', h('ol.events.dotted', overview.events.map(event))));
+  const event = ({ at_ms: atMs, level, text, cause }) =>
+    h(
+      'li',
+      { class: level },
+      h('time.muted', time(atMs)),
+      h('strong', text),
+      h('span.muted', sentence(cause)),
+    );
+  return card(
+    'Events',
+    null,
+    overview.events.length === 0
+      ? empty('Nothing has happened since the console started.')
+      : scroller('List of events', h('ol.events.dotted', overview.events.map(event))),
+  );
 }

@@ -17,7 +17,10 @@ let filter = '';
 
 /** Returns the shards. Each has its `nodes`, of which the `primary` is the first, its `slotCount` and its `colour`. */
 export function shardsOf(overview) {
-  const groups = Map.groupBy(overview.nodes.filter((node) => node.role !== 'sentinel'), (node) => node.shard);
+  const groups = Map.groupBy(
+    overview.nodes.filter((node) => node.role !== 'sentinel'),
+    (node) => node.shard,
+  );
   const shards = [...groups.values()].map((nodes) => {
     const slotCount = nodes[0].slots.reduce((sum, [first, last]) => sum + last - first + 1, 0);
     return { nodes, primary: nodes[0], slotCount };
@@ -30,7 +33,10 @@ export function shardsOf(overview) {
     const { id } = shard.primary;
     if (!colours.has(id)) {
       const used = new Set(colours.values());
-      colours.set(id, [...owners.keys()].find((number) => !used.has(number)));
+      colours.set(
+        id,
+        [...owners.keys()].find((number) => !used.has(number)),
+      );
     }
     shard.colour = `oklch(68% 0.125 ${HUES[colours.get(id)] ?? colours.get(id) * 137.5})`;
   }
@@ -41,34 +47,65 @@ export const swatch = (colour) => h('span.swatch', { style: colour && `backgroun
 
 export function shardsCard(overview, shards) {
   const isCluster = overview.form === 'cluster';
-  const matches = (node) => [node.address, node.id, node.state, node.group ?? ''].some((text) => text.includes(filter));
+  const matches = (node) =>
+    [node.address, node.id, node.state, node.group ?? ''].some((text) => text.includes(filter));
   const sentinels = { nodes: overview.nodes.filter((node) => node.role === 'sentinel') };
   const shown = [...shards, sentinels].filter((shard) => shard.nodes.some(matches));
   const numbers = [isCluster && 'Slots', 'Keys', 'Memory', 'Requests/s', 'Lag'].filter(Boolean);
   const header = (kind) => (title) => h('th', { scope: 'col', class: kind }, title);
-  const table = h('table.shards',
-    h('thead', h('tr', ['Node', 'Role', 'State'].map(header()), numbers.map(header('number')), header()('Durability'))),
-    shown.map((shard) => h('tbody', shard.nodes.map((node) => row(node, shard, isCluster)))));
+  const table = h(
+    'table.shards',
+    h(
+      'thead',
+      h('tr', ['Node', 'Role', 'State'].map(header()), numbers.map(header('number')), header()('Durability')),
+    ),
+    shown.map((shard) =>
+      h(
+        'tbody',
+        shard.nodes.map((node) => row(node, shard, isCluster)),
+      ),
+    ),
+  );
   const hasFilter = overview.nodes.length > UNFILTERED_NODES_MAX || filter !== '';
-  return card(isCluster ? 'Shards' : 'Nodes',
-    hasFilter && input('Address, id or state', filter, (text) => { filter = text; }, { type: 'search' }),
-    shown.length > 0 ? scroller('Table of nodes', table) : empty('No node matches.'));
+  return card(
+    isCluster ? 'Shards' : 'Nodes',
+    hasFilter &&
+      input(
+        'Address, id or state',
+        filter,
+        (text) => {
+          filter = text;
+        },
+        { type: 'search' },
+      ),
+    shown.length > 0 ? scroller('Table of nodes', table) : empty('No node matches.'),
+  );
 }
 
 function row(node, shard, isCluster) {
   const isHead = node === shard.primary;
   const limit = node.memory_max_bytes;
-  return h('tr', { class: isChosen(node) && 'chosen' },
-    h('th', { scope: 'row', class: node.role === 'replica' && 'follower' },
-      isHead && isCluster && swatch(shard.colour), nodeLink(node)),
+  return h(
+    'tr',
+    { class: isChosen(node) && 'chosen' },
+    h(
+      'th',
+      { scope: 'row', class: node.role === 'replica' && 'follower' },
+      isHead && isCluster && swatch(shard.colour),
+      nodeLink(node),
+    ),
     h('td', node.role, node.group && h('span.muted', ` of ${node.group}`)),
     h('td', badge(LEVELS[node.state] ?? 'warning', node.state)),
     isCluster && h('td.number', isHead && count(shard.slotCount)),
     h('td.number', count(node.keys)),
-    h('td.number', limit > 0 ? meter(bytes(node.memory_bytes), node.memory_bytes / limit) : bytes(node.memory_bytes)),
+    h(
+      'td.number',
+      limit > 0 ? meter(bytes(node.memory_bytes), node.memory_bytes / limit) : bytes(node.memory_bytes),
+    ),
     h('td.number', count(node.role === 'sentinel' ? null : node.requests_per_s)),
     h('td.number', node.role === 'replica' && bytes(node.lag_bytes)),
-    h('td', durability(node)));
+    h('td', durability(node)),
+  );
 }
 
 function durability({ durability: level, durability_holds: holds, append_only: hasFile, role }) {

@@ -33,12 +33,18 @@ export function leave() {
 function measure() {
   leave();
   if (mode === 'owner') return;
-  const ask = () => task.isBusy || document.hidden || task.run('slots', { by: mode }, (result) => {
-    const [before, atMs] = [last, performance.now()];
-    const rate = (figure, slot) => (figure == null ? null : Math.max(0, figure - (before.figures[slot] ?? figure)) * 1000 / (atMs - before.atMs));
-    figures = mode === 'keys' ? result.figures : before && result.figures.map(rate);
-    last = { ...result, atMs };
-  });
+  const ask = () =>
+    task.isBusy ||
+    document.hidden ||
+    task.run('slots', { by: mode }, (result) => {
+      const [before, atMs] = [last, performance.now()];
+      const rate = (figure, slot) =>
+        figure == null
+          ? null
+          : (Math.max(0, figure - (before.figures[slot] ?? figure)) * 1000) / (atMs - before.atMs);
+      figures = mode === 'keys' ? result.figures : before && result.figures.map(rate);
+      last = { ...result, atMs };
+    });
   ask();
   timer = setInterval(ask, REFRESH_MS);
 }
@@ -48,8 +54,20 @@ export function slotsCard(shards) {
   for (const shard of shards) {
     shard.primary.slots.forEach(([first, end]) => owners.fill(shard, first, end + 1));
   }
-  const choose = (value) => { mode = value; enter(); };
-  const tools = segments('Colour the slots by', [['owner', 'Owner'], ['keys', 'Keys'], ['load', 'Load']], mode, choose);
+  const choose = (value) => {
+    mode = value;
+    enter();
+  };
+  const tools = segments(
+    'Colour the slots by',
+    [
+      ['owner', 'Owner'],
+      ['keys', 'Keys'],
+      ['load', 'Load'],
+    ],
+    mode,
+    choose,
+  );
   return card('Slots', tools, h('div.padded', mode === 'owner' ? byOwner(shards, owners) : byFigure(owners)));
 }
 
@@ -71,32 +89,63 @@ function byOwner(shards, owners) {
     map(`The slots of ${plural(owning.length, 'shard')}`, (first) => {
       const present = [...new Set(owners.slice(first, first + CELL_SLOTS))];
       const text = present.map((shard) => shard?.primary.address ?? 'no owner').join(', ');
-      return present.every(isServed) ? { text, style: `background: ${present[0].colour}` } : { text, class: 'unserved' };
+      return present.every(isServed)
+        ? { text, style: `background: ${present[0].colour}` }
+        : { text, class: 'unserved' };
     }),
-    h('ul.legend',
+    h(
+      'ul.legend',
       owning.slice(0, LEGEND_MAX).map(entry),
       owning.length > LEGEND_MAX && h('li', `and ${owning.length - LEGEND_MAX} more`),
-      !owners.every(isServed) && h('li', h('span.swatch.unserved'), 'not served')),
+      !owners.every(isServed) && h('li', h('span.swatch.unserved'), 'not served'),
+    ),
   ];
 }
 
 function byFigure(owners) {
   // Without statistics per slot, the requests of each shard are spread evenly over its slots.
-  const isEstimate = mode === 'load' && last?.missing.some(({ problem }) => problem.includes('cluster-slot-stats-enabled'));
-  const values = isEstimate ? owners.map((shard) => shard && shard.primary.requests_per_s / shard.slotCount) : figures ?? [];
+  const isEstimate =
+    mode === 'load' && last?.missing.some(({ problem }) => problem.includes('cluster-slot-stats-enabled'));
+  const values = isEstimate
+    ? owners.map((shard) => shard && shard.primary.requests_per_s / shard.slotCount)
+    : (figures ?? []);
   const format = (value) => {
     if (mode === 'keys') return plural(value, 'key');
     return isEstimate ? `about ${count(value)} requests/s` : `${micros(value)} of CPU per second`;
   };
-  const sumFrom = (first) => values.slice(first, first + CELL_SLOTS).reduce((sum, value) => sum + (value || 0), 0);
-  const top = Math.max(...Array.from({ length: SLOTS / CELL_SLOTS }, (_, index) => sumFrom(index * CELL_SLOTS)));
-  const busiest = [...values.keys()].filter((slot) => values[slot] > 0).sort((one, other) => values[other] - values[one]);
-  const entry = (slot) => h('li', `Slot ${slot} at ${owners[slot]?.primary.address ?? 'no node'}: `, h('strong', format(values[slot])));
+  const sumFrom = (first) =>
+    values.slice(first, first + CELL_SLOTS).reduce((sum, value) => sum + (value || 0), 0);
+  const top = Math.max(
+    ...Array.from({ length: SLOTS / CELL_SLOTS }, (_, index) => sumFrom(index * CELL_SLOTS)),
+  );
+  const busiest = [...values.keys()]
+    .filter((slot) => values[slot] > 0)
+    .sort((one, other) => values[other] - values[one]);
+  const entry = (slot) =>
+    h(
+      'li',
+      `Slot ${slot} at ${owners[slot]?.primary.address ?? 'no node'}: `,
+      h('strong', format(values[slot])),
+    );
   return [
-    map(`The slots by ${mode}`, (first) => ({ text: format(sumFrom(first)), class: 'heat', style: `--share: ${Math.sqrt(sumFrom(first) / top) || 0}` })),
-    h('ul.legend', values.length === 0 ? h('li', 'Measuring…') : h('li', '0', h('span.scale'), `${format(top)} in ${CELL_SLOTS} slots`)),
+    map(`The slots by ${mode}`, (first) => ({
+      text: format(sumFrom(first)),
+      class: 'heat',
+      style: `--share: ${Math.sqrt(sumFrom(first) / top) || 0}`,
+    })),
+    h(
+      'ul.legend',
+      values.length === 0
+        ? h('li', 'Measuring…')
+        : h('li', '0', h('span.scale'), `${format(top)} in ${CELL_SLOTS} slots`),
+    ),
     isEstimate
-      ? h('p.muted.small', 'This is the load of whole shards. For single slots, set ', h('code', 'cluster-slot-stats-enabled yes'), '.')
+      ? h(
+          'p.muted.small',
+          'This is the load of whole shards. For single slots, set ',
+          h('code', 'cluster-slot-stats-enabled yes'),
+          '.',
+        )
       : [h('ul.busiest.small', busiest.slice(0, BUSIEST_MAX).map(entry)), failures(task, last?.missing)],
   ];
 }

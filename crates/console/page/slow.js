@@ -7,7 +7,12 @@ import { Table, button, failures, heading, meter } from './parts.js';
 const task = new Task();
 let result = null;
 const table = new Table('Slow commands', 'duration_us', [
-  { title: 'Duration', field: 'duration_us', class: 'number', show: (us) => meter(micros(us), us / result.rows[0].duration_us) },
+  {
+    title: 'Duration',
+    field: 'duration_us',
+    class: 'number',
+    show: (us) => meter(micros(us), us / result.rows[0].duration_us),
+  },
   { title: 'Command', field: 'command', class: 'data' },
   { title: 'Time', field: 'at_ms', show: time },
   { title: 'Node', field: 'node' },
@@ -16,13 +21,19 @@ const table = new Table('Slow commands', 'duration_us', [
 ]);
 
 export function enter() {
-  task.run('slow', {}, (found) => { result = found; });
+  task.run('slow', {}, (found) => {
+    result = found;
+  });
 }
 
 export function render() {
   return [
-    heading('Slow commands', 'The slow logs of all nodes. A node logs commands that exceed its slowlog-log-slower-than.',
-      table.filterInput(), button('Refresh', enter)),
+    heading(
+      'Slow commands',
+      'The slow logs of all nodes. A node logs commands that exceed its slowlog-log-slower-than.',
+      table.filterInput(),
+      button('Refresh', enter),
+    ),
     failures(task, result?.missing),
     table.render(result?.rows ?? [], result ? 'No node has logged a slow command.' : 'Asking the nodes…'),
   ];

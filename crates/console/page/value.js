@@ -22,34 +22,79 @@ export const isOpen = (other) => key?.id === other.id && key.node === other.node
 
 function load() {
   const { id, node, database, starts } = key;
-  task.run('value', { id, node, database, from: starts.at(-1) }, (found) => { result = found; });
+  task.run('value', { id, node, database, from: starts.at(-1) }, (found) => {
+    result = found;
+  });
 }
 
 export function render() {
   if (!key) return h('section.card.value', empty('Choose a key to see its value.'));
-  return h('section.card.value', { 'aria-label': 'Value' },
+  return h(
+    'section.card.value',
+    { 'aria-label': 'Value' },
     h('header', h('h2.data', key.name), button('Refresh', load)),
     h('div.inset', failures(task)),
-    result && !task.error && [facts(result), content(result), pager(result.page?.next)]);
+    result && !task.error && [facts(result), content(result), pager(result.page?.next)],
+  );
 }
 
 function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
-  return h('dl.figures.small.padded',
-    figure('Type', typeBadge(type)), figure('Length', count(length)), figure('Memory', bytes(size)),
-    figure('Expires', ttlMs == null ? 'never' : `in ${seconds(ttlMs / 1000)}`), figure('Node', node), slot != null && figure('Slot', slot));
+  return h(
+    'dl.figures.small.padded',
+    figure('Type', typeBadge(type)),
+    figure('Length', count(length)),
+    figure('Memory', bytes(size)),
+    figure('Expires', ttlMs == null ? 'never' : `in ${seconds(ttlMs / 1000)}`),
+    figure('Node', node),
+    slot != null && figure('Slot', slot),
+  );
 }
 
 function content({ page, type }) {
   if (!page) return empty(`The console cannot show values of the type ${type}.`);
   if (page.rows) {
-    const kind = (index) => (['Index', 'Rank', 'Score', 'ID'].includes(page.columns[index]) ? 'number' : 'data');
-    return scroller('Elements', h('table.elements',
-      h('thead', h('tr', page.columns.map((title, index) => h('th', { scope: 'col', class: kind(index) }, title)))),
-      h('tbody', page.rows.map((cells) => h('tr', cells.map((cell, index) => h('td', { class: kind(index) }, cell)))))));
+    const kind = (index) =>
+      ['Index', 'Rank', 'Score', 'ID'].includes(page.columns[index]) ? 'number' : 'data';
+    return scroller(
+      'Elements',
+      h(
+        'table.elements',
+        h(
+          'thead',
+          h(
+            'tr',
+            page.columns.map((title, index) => h('th', { scope: 'col', class: kind(index) }, title)),
+          ),
+        ),
+        h(
+          'tbody',
+          page.rows.map((cells) =>
+            h(
+              'tr',
+              cells.map((cell, index) => h('td', { class: kind(index) }, cell)),
+            ),
+          ),
+        ),
+      ),
+    );
   }
   const json = indented(page.text);
   return [
-    json && h('div.inset', segments('Format', [[true, 'JSON'], [false, 'Raw']], isIndented, (chosen) => { isIndented = chosen; })),
+    json &&
+      h(
+        'div.inset',
+        segments(
+          'Format',
+          [
+            [true, 'JSON'],
+            [false, 'Raw'],
+          ],
+          isIndented,
+          (chosen) => {
+            isIndented = chosen;
+          },
+        ),
+      ),
     scroller('Text', h('pre', (isIndented && json) || page.text)),
   ];
 }
@@ -64,7 +109,7 @@ function indented(escaped) {
   }
   const DEPTH_MAX = 20;
   let depth = 0;
-  const line = (step) => `\n${'  '.repeat(Math.min(depth += step, DEPTH_MAX))}`;
+  const line = (step) => `\n${'  '.repeat(Math.min((depth += step), DEPTH_MAX))}`;
   return text.replace(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
     if (token === '{' || token === '[') return token + line(1);
     if (token === '}' || token === ']') return line(-1) + token;
@@ -79,8 +124,13 @@ function pager(next) {
     key.starts = starts;
     load();
   };
-  return (next != null || key.starts.length > 1) && h('footer.tools',
-    button('Previous', turn(key.starts.slice(0, -1)), { disabled: key.starts.length === 1 }),
-    h('span.muted', `Page ${key.starts.length}`),
-    button('Next', turn([...key.starts, next]), { disabled: next == null }));
+  return (
+    (next != null || key.starts.length > 1) &&
+    h(
+      'footer.tools',
+      button('Previous', turn(key.starts.slice(0, -1)), { disabled: key.starts.length === 1 }),
+      h('span.muted', `Page ${key.starts.length}`),
+      button('Next', turn([...key.starts, next]), { disabled: next == null }),
+    )
+  );
 }
