@@ -15,13 +15,22 @@ const JOB_LEVELS = {
 };
 
 const task = new Task();
-/** The choices in the forms. */
-const chosen = { by: 'slots', address: '', primary: '', delete: false, shards: null, replicas: null };
-/** The plan that waits for the user's decision. */
+/**
+ * The choices in the forms.
+ * @type {Record<string, string>}
+ */
+const chosen = { by: 'slots', address: '', primary: '' };
+let removesDrained = false;
+/**
+ * The plan that waits for the user's decision.
+ * @type {Plan | null}
+ */
 let plan = null;
 
-const isRunning = (job) => ['running', 'cancelling'].includes(job?.state);
+/** @param {Job | null} job */
+const isRunning = (job) => ['running', 'cancelling'].includes(job?.state ?? '');
 
+/** @param {object} parameters */
 function makePlan(parameters) {
   plan = null;
   task.run('plan', parameters, (result) => {
@@ -31,13 +40,16 @@ function makePlan(parameters) {
 }
 
 function runPlan() {
-  task.run('run', { number: plan.number }, () => {});
+  task.run('run', { number: plan?.number }, () => {});
   plan = null;
 }
 
+/** @param {Overview} overview */
 export function render(overview) {
   const { allowed, job } = overview.actions;
-  const forms = { cluster: clusterForms, sentinel: groupForms }[overview.form]?.(overview.nodes);
+  const forms = { cluster: clusterForms, sentinel: groupForms, server: null }[overview.form ?? 'server']?.(
+    overview.nodes,
+  );
   return [
     heading('Actions', 'Each action shows its plan first. Nothing changes until you run the plan.'),
     !allowed &&
@@ -50,7 +62,7 @@ export function render(overview) {
       ),
     failures(task),
     task.isBusy && h('div.notice.note', { role: 'status' }, 'Asking the nodes…'),
-    plan ? planCard() : job && !task.isBusy && jobCard(job),
+    plan ? planCard(plan) : job && !task.isBusy && jobCard(job),
     forms
       ? h(
           'fieldset.actions',
@@ -62,12 +74,21 @@ export function render(overview) {
   ];
 }
 
-/** The progress of a running change, for the other views. */
+/**
+ * The progress of a running change, for the other views.
+ * @param {Overview} overview
+ */
 export function runningJob({ actions: { job } }) {
-  return isRunning(job) && jobCard({ ...job, steps: [] });
+  return job && isRunning(job) && jobCard({ ...job, steps: [] });
 }
 
-/** A form that leads to a plan. `parameters` is null while a choice is missing. */
+/**
+ * A form that leads to a plan. `parameters` is null while a choice is missing.
+ * @param {string} title
+ * @param {string} text
+ * @param {object | undefined} parameters
+ * @param {...Child} fields
+ */
 function action(title, text, parameters, ...fields) {
   const submit = h('button', { disabled: !parameters }, 'Show the plan');
   return card(
@@ -76,16 +97,25 @@ function action(title, text, parameters, ...fields) {
     h(
       'div.padded',
       h('p.muted', text),
-      form(() => makePlan(parameters), fields, submit),
+      form(() => parameters && makePlan(parameters), fields, submit),
     ),
   );
 }
 
-/** A form that acts on one of some nodes. `describe` gives the text of a node in the list. */
+/**
+ * A form that acts on one of some nodes. `describe` gives the text of a node in the list.
+ * @template {{ id: string, address?: string }} Entry
+ * @param {string} name
+ * @param {string} title
+ * @param {string} text
+ * @param {Entry[]} nodes
+ * @param {(node: Entry) => string} describe
+ * @param {...Child} fields
+ */
 function nodeAction(name, title, text, nodes, describe, ...fields) {
   const node = nodes.find(({ id }) => id === chosen[name]) ?? nodes[0];
   const choices = node ? nodes.map((other) => [other.id, describe(other)]) : [['', 'No such node']];
-  const parameters = node && { action: name, node: node.id, address: node.address, delete: chosen.delete };
+  const parameters = node && { action: name, node: node.id, address: node.address, delete: removesDrained };
   return action(
     title,
     text,
@@ -97,8 +127,15 @@ function nodeAction(name, title, text, nodes, describe, ...fields) {
   );
 }
 
+/** @param {Goal} goal */
 function goalForms(goal) {
+  /** @param {'shards' | 'replicas'} name */
   const numberOf = (name) => chosen[name] ?? String(goal[name]);
+  /**
+   * @param {'shards' | 'replicas'} name
+   * @param {string} label
+   * @param {number} min
+   */
   const field = (name, label, min) =>
     h(
       'label',
@@ -130,19 +167,28 @@ function goalForms(goal) {
   ];
 }
 
+/** @param {Member[]} nodes */
 function clusterForms(nodes) {
   const owners = nodes.filter((node) => node.slots.length > 0);
+  /** @param {string} id */
   const addressOf = (id) => nodes.find((node) => node.id === id)?.address;
+  /**
+   * @param {string} name
+   * @returns {(value: string) => void}
+   */
   const set = (name) => (value) => {
     chosen[name] = value;
   };
   const measures = ['slots', 'keys', 'bytes', 'load'].map((measure) => [measure, `By ${measure}`]);
   const roles = [['', 'As a primary'], ...owners.map((node) => [node.id, `As a replica of ${node.address}`])];
   const primary = owners.some(({ id }) => id === chosen.primary) ? chosen.primary : '';
+  /** @type {Attributes} */
   const box = {
     type: 'checkbox',
-    checked: chosen.delete,
-    onchange: (event) => set('delete')(event.target.checked),
+    checked: removesDrained,
+    onchange: (event) => {
+      removesDrained = event.target.checked;
+    },
   };
   return [
     action(
@@ -183,10 +229,11 @@ function clusterForms(nodes) {
   ];
 }
 
+/** @param {Member[]} nodes */
 function groupForms(nodes) {
   const groups = nodes
     .filter((node) => node.group)
-    .map((node) => ({ id: node.group, primary: node.address }));
+    .map((node) => ({ id: node.group ?? '', primary: node.address }));
   return nodeAction(
     'group-failover',
     'Fail over',
@@ -196,13 +243,16 @@ function groupForms(nodes) {
   );
 }
 
+/** @param {Cost} cost */
 function costText({ slots, keys, bytes: size }) {
   return [slots > 0 && plural(slots, 'slot'), keys > 0 && `${plural(keys, 'key')}, about ${bytes(size)}`]
     .filter(Boolean)
     .join(', ');
 }
 
+/** @param {Step[]} list */
 function steps(list) {
+  /** @param {Step} step */
   const step = ({ text, cost, risk, why }) =>
     h(
       'li',
@@ -212,11 +262,14 @@ function steps(list) {
   return list.length > 0 && h('ol.steps', list.map(step));
 }
 
-function planCard() {
+function discard() {
+  plan = null;
+}
+
+/** @param {Plan} plan */
+function planCard(plan) {
   const hasSteps = plan.steps.length > 0;
-  const discard = () => {
-    plan = null;
-  };
+  /** @type {Attributes} */
   const attributes = {
     key: plan.number,
     tabindex: -1,
@@ -238,6 +291,7 @@ function planCard() {
   );
 }
 
+/** @param {Job} job */
 function jobCard(job) {
   const done = job.state === 'done' ? job.slots : job.slots_done;
   const cancel = () => task.run('cancel', {}, () => {});

@@ -3,6 +3,11 @@
 import { h } from './dom.js';
 import { bytes, compact, count, micros, percent, time } from './format.js';
 
+/**
+ * @typedef {[field: Measure, name?: string, isRare?: boolean]} Series
+ * @typedef {{ title: string, format: Format, axis?: Format, base?: number, top?: number, series: Series[] }} Chart
+ */
+
 /** The charts cover the time that has samples, within these limits. */
 const SPAN_MIN_MS = 60_000;
 const SPAN_MAX_MS = 300_000;
@@ -12,7 +17,10 @@ const GAP_MS = 5000;
 /** Marks a series whose figure is shown only while it has values. */
 const RARE = true;
 
-/** The first series of a chart gives its large figure. */
+/**
+ * The first series of a chart gives its large figure.
+ * @type {Chart[]}
+ */
 const CHARTS = [
   {
     title: 'Requests per second',
@@ -32,12 +40,16 @@ const CHARTS = [
   { title: 'Hit rate', format: percent, top: 100, series: [['hit_percent']] },
 ];
 
-/** The time of the chosen sample, or null for the newest one. */
+/**
+ * The time of the chosen sample, or null for the newest one.
+ * @type {number | null}
+ */
 let chosenMs = null;
 
 /** The fields of a sample that the charts show. */
 export const FIELDS = CHARTS.flatMap(({ series }) => series.map(([field]) => field));
 
+/** @param {Sample[]} history */
 export function charts(history) {
   const end = history.at(-1)?.at_ms ?? 0;
   const samples = history.filter((sample) => end - sample.at_ms <= SPAN_MAX_MS);
@@ -48,25 +60,39 @@ export function charts(history) {
   );
 }
 
-/** The smallest round number that is not below a value. */
+/**
+ * The smallest round number that is not below a value.
+ * @param {number} value
+ */
 function roundUp(value, base = 1000) {
   const unit = base ** Math.max(0, Math.floor(Math.log(value || 1) / Math.log(base)));
   const power = 10 ** Math.floor(Math.log10(Math.max(value / unit, 1)));
-  return [1, 2, 3, 4, 6, 8, 10].find((step) => step * power * unit >= value) * power * unit;
+  return ([1, 2, 3, 4, 6, 8].find((step) => step * power * unit >= value) ?? 10) * power * unit;
 }
 
-/** Splits the samples that have a field into runs without gaps. */
+/**
+ * Splits the samples that have a field into runs without gaps.
+ * @param {Sample[]} samples
+ * @param {Measure} field
+ */
 function runs(samples, field) {
+  /** @type {Sample[][]} */
   const found = [];
   samples.forEach((sample, index) => {
     const before = samples[index - 1];
     if (sample[field] == null) return;
     if (before?.[field] == null || sample.at_ms - before.at_ms > GAP_MS) found.push([]);
-    found.at(-1).push(sample);
+    found.at(-1)?.push(sample);
   });
   return found;
 }
 
+/**
+ * @param {Chart} chart
+ * @param {Sample[]} samples
+ * @param {number} start
+ * @param {number} span
+ */
 function chart({ title, format, axis = format, base, top: fixedTop, series }, samples, start, span) {
   const top =
     fixedTop ??
@@ -74,11 +100,12 @@ function chart({ title, format, axis = format, base, top: fixedTop, series }, sa
       1.05 * Math.max(0, ...series.flatMap(([field]) => samples.map((sample) => sample[field] ?? 0))),
       base,
     );
+  /** @param {Sample} sample */
   const x = (sample) => (((sample.at_ms - start) / span) * 100).toFixed(2);
   const paths = series.map(([field], index) =>
     runs(samples, field).map((run) => {
       const points = run
-        .map((sample) => `${x(sample)},${(100 - (sample[field] / top) * 100).toFixed(1)}`)
+        .map((sample) => `${x(sample)},${(100 - ((sample[field] ?? 0) / top) * 100).toFixed(1)}`)
         .join(' ');
       return [
         index === 0 && h('path.area', { d: `M${x(run[0])},100 ${points} V100Z` }),
@@ -87,12 +114,17 @@ function chart({ title, format, axis = format, base, top: fixedTop, series }, sa
     }),
   );
   const chosen = samples.find((sample) => sample.at_ms >= (chosenMs ?? Infinity));
-  const shown = chosen ?? samples.at(-1) ?? {};
+  const shown = chosen ?? samples.at(-1) ?? { at_ms: 0 };
+  /**
+   * @param {Series} series
+   * @param {number} index
+   */
   const value = ([field, name], index) =>
     h(index === 0 ? 'span.large' : 'span.second', format(shown[field]), name && h('small', ` ${name}`));
   const release = () => {
     chosenMs = null;
   };
+  /** @type {Attributes} */
   const plot = {
     tabindex: 0,
     role: 'img',

@@ -5,7 +5,9 @@ import { bytes, count, plural, seconds } from './format.js';
 import { Table, button, failures, heading } from './parts.js';
 
 const task = new Task();
+/** @type {Replies['clients'] | null} */
 let result = null;
+/** @type {Table<Connection>} */
 const table = new Table('Clients', 'bytes', [
   { title: 'Client', field: 'address' },
   { title: 'Name', field: 'name' },
@@ -28,7 +30,7 @@ export function enter() {
 export function render() {
   const all = result ? plural(result.count, 'connection') : 'The connections';
   const part =
-    result?.count > result?.rows.length
+    result && result.count > result.rows.length
       ? ` The table has the ${count(result.rows.length)} with the most memory.`
       : '';
   return [

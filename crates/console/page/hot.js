@@ -5,14 +5,18 @@ import { count, percent, plural, time } from './format.js';
 import { keyLink } from './keys.js';
 import { Table, button, failures, heading, meter } from './parts.js';
 
+/** @typedef {HotKey & { write_percent: number }} Row */
+
 const task = new Task();
+/** @type {{ rows: Row[], commands: number, missing: Missing[], atMs: number } | null} */
 let result = null;
+/** @type {Table<Row>} */
 const table = new Table('Hot keys', 'requests_per_s', [
   {
     title: 'Requests/s',
     field: 'requests_per_s',
     class: 'number',
-    show: (rate) => meter(count(rate), rate / result.rows[0].requests_per_s),
+    show: (rate) => meter(count(rate), rate / (result?.rows[0].requests_per_s ?? rate)),
   },
   { title: 'Key', field: 'name', class: 'data', show: (_, key) => keyLink(key, key.database) },
   { title: 'Writes', field: 'write_percent', class: 'number', show: percent },

@@ -26,8 +26,11 @@ const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream', 'array'];
 
 const task = new Task();
 const query = { pattern: '', type: '', database: 0 };
-/** The search that the list shows: its `query`, `keys`, `found` number, `cursors` and `missing` nodes. */
-let list = null;
+/**
+ * The search that the list shows.
+ * @type {{ query: typeof query, keys: Key[], found: number, cursors?: Cursors | null, missing: Missing[] }}
+ */
+let list;
 
 export function enter() {
   if (!list) search();
@@ -37,7 +40,11 @@ export function leave() {
   task.stop();
 }
 
-/** A button that shows a key in this view. */
+/**
+ * A button that shows a key in this view.
+ * @param {KeyName} key
+ * @param {number} database
+ */
 export function keyLink(key, database) {
   const open = () => {
     value.open(key, database);
@@ -65,9 +72,11 @@ function more(wanted = list.found + PAGE_KEYS) {
   });
 }
 
+/** @param {Overview} overview */
 export function render(overview) {
+  /** @type {(name: string) => (chosen: string | number) => void} */
   const change = (name) => (chosen) => {
-    query[name] = chosen;
+    Object.assign(query, { [name]: chosen });
     search();
   };
   const tools = form(
@@ -111,6 +120,7 @@ export function render(overview) {
 }
 
 function table() {
+  /** @param {Key} key */
   const row = (key) =>
     h(
       'tr',
@@ -134,7 +144,10 @@ function table() {
   );
 }
 
-/** The arrow keys move between the rows. */
+/**
+ * The arrow keys move between the rows.
+ * @param {At<HTMLElement, KeyboardEvent>} event
+ */
 function moveFocus(event) {
   const row = event.target.closest('tr');
   const target = { ArrowUp: row?.previousElementSibling, ArrowDown: row?.nextElementSibling }[event.key];

@@ -5,18 +5,24 @@ import { bytes, count, plural, seconds } from './format.js';
 import { keyLink } from './keys.js';
 import { Table, button, databaseSelect, failures, heading, meter, typeBadge } from './parts.js';
 
+/** @typedef {{ rows: Key[], scanned: number, cursors?: Cursors | null, missing: Missing[] }} Scan */
+
 const ROWS_MAX = 50;
 
 const task = new Task();
 let database = 0;
-/** The largest keys so far as `rows`, the `scanned` number, the `cursors` and the `missing` nodes. */
+/**
+ * The largest keys so far.
+ * @type {Scan | null}
+ */
 let scan = null;
+/** @type {Table<Key>} */
 const table = new Table('Large keys', 'bytes', [
   {
     title: 'Memory',
     field: 'bytes',
     class: 'number',
-    show: (size) => meter(bytes(size), size / scan.rows[0].bytes),
+    show: (size) => meter(bytes(size), size / (scan?.rows[0].bytes ?? size)),
   },
   { title: 'Type', field: 'type', show: typeBadge },
   { title: 'Key', field: 'name', class: 'data', show: (_, key) => keyLink(key, database) },
@@ -29,14 +35,18 @@ export function leave() {
 }
 
 function step() {
-  task.run('large', { database, cursors: scan.cursors }, ({ rows, scanned, cursors, missing }) => {
-    const distinct = new Map([...scan.rows, ...rows].map((key) => [key.node + (key.id ?? key.name), key]));
-    const largest = [...distinct.values()].sort((one, other) => other.bytes - one.bytes).slice(0, ROWS_MAX);
+  const before = scan;
+  if (!before) return;
+  task.run('large', { database, cursors: before.cursors }, ({ rows, scanned, cursors, missing }) => {
+    const distinct = new Map([...before.rows, ...rows].map((key) => [key.node + (key.id ?? key.name), key]));
+    const largest = [...distinct.values()]
+      .sort((one, other) => (other.bytes ?? 0) - (one.bytes ?? 0))
+      .slice(0, ROWS_MAX);
     scan = {
       rows: largest,
-      scanned: scan.scanned + scanned,
+      scanned: before.scanned + scanned,
       cursors,
-      missing: [...scan.missing, ...missing],
+      missing: [...before.missing, ...missing],
     };
     if (cursors) step();
   });
@@ -47,6 +57,7 @@ function start() {
   step();
 }
 
+/** @param {Overview} overview */
 export function render(overview) {
   let text = 'The keys with the most memory, over all primaries.';
   if (scan?.cursors === null) text = `The largest of all ${plural(scan.scanned, 'key')}.`;

@@ -1,8 +1,7 @@
 // The frame of the page: navigation, theme, and the overview that all views receive.
-// A view has `render(overview)`. It may have `enter(overview)`, which runs when the user opens it, and `leave()`.
 
 import * as actions from './actions.js';
-import { call, takeToken } from './api.js';
+import { Failure, call, takeToken } from './api.js';
 import * as clients from './clients.js';
 import { h, mount, redraw } from './dom.js';
 import * as hot from './hot.js';
@@ -16,6 +15,7 @@ import * as slow from './slow.js';
 const POLL_MS = 500;
 /** The number of samples that the charts keep. */
 const SAMPLES_MAX = 300;
+/** @type {[string, string, View][]} */
 const VIEWS = [
   ['overview', 'Overview', overviewView],
   ['keys', 'Keys', keys],
@@ -27,35 +27,43 @@ const VIEWS = [
 ];
 const STATES = { ok: 'All is well', warning: 'Needs attention', critical: 'Requests fail' };
 
+/** @type {Overview | null} */
 let overview = null;
-/** The error of the last request for the overview. */
+/**
+ * The error of the last request for the overview.
+ * @type {Failure | null}
+ */
 let failure = null;
-/** The view that has been entered. */
+/**
+ * The view that has been entered.
+ * @type {View | null}
+ */
 let current = null;
 let theme = localStorage.getItem('theme') ?? 'system';
 
 async function poll() {
   if (!document.hidden || !overview) {
-    try {
-      const known = overview?.history ?? [];
-      overview = await call('overview', { since_ms: known.at(-1)?.at_ms });
-      if (overview.history.length > 0) overview.history.at(-1).nodes = figuresOf(overview.nodes);
-      overview.history = [...known, ...overview.history].slice(-SAMPLES_MAX);
-      failure = null;
-    } catch (error) {
-      failure = error;
+    const known = overview?.history ?? [];
+    const result = await call('overview', { since_ms: known.at(-1)?.at_ms });
+    failure = result instanceof Failure ? result : null;
+    if (!(result instanceof Failure)) {
+      const newest = result.history.at(-1);
+      if (newest) newest.nodes = figuresOf(result.nodes);
+      overview = { ...result, history: [...known, ...result.history].slice(-SAMPLES_MAX) };
     }
     redraw();
   }
   setTimeout(poll, POLL_MS);
 }
 
+/** @param {string} name */
 function chooseTheme(name) {
   theme = name;
   localStorage.setItem('theme', name);
   document.documentElement.dataset.theme = name;
 }
 
+/** @param {View} view */
 function content(view) {
   if (failure?.status === 401) {
     return h(
@@ -85,6 +93,7 @@ function page() {
   const [name, title, view] = VIEWS.find(([other]) => `#${other}` === location.hash) ?? VIEWS[0];
   const state = !failure && overview?.state;
   document.title = `${state && state !== 'ok' ? '(!) ' : ''}${title} · Shoal console`;
+  /** @param {[string, string, View]} entry */
   const link = ([other, text]) =>
     h('a', { href: `#${other}`, 'aria-current': other === name && 'page' }, text);
   const themes = [
@@ -92,9 +101,9 @@ function page() {
     ['light', 'Light'],
     ['dark', 'Dark'],
   ];
-  const isLost = failure && failure.status !== 401;
+  const lost = failure?.status === 401 ? null : failure;
   return [
-    button('Skip to the content', () => document.querySelector('main').focus(), { class: 'skip' }),
+    button('Skip to the content', () => document.querySelector('main')?.focus(), { class: 'skip' }),
     h(
       'header.top',
       h('span.brand', h('img', { src: '/icon.svg', alt: '', width: 26, height: 26 }), 'Shoal'),
@@ -109,15 +118,15 @@ function page() {
         select('Theme', themes, theme, chooseTheme),
       ),
     ),
-    isLost &&
+    lost &&
       h(
         'div.notice.critical.lost',
         { role: 'alert' },
-        `${failure.message} The page shows old data, and tries again.`,
+        `${lost.message} The page shows old data, and tries again.`,
       ),
     h(
       'main',
-      { key: name, tabindex: -1, class: isLost && 'stale' },
+      { key: name, tabindex: -1, class: lost && 'stale' },
       name !== 'actions' && overview && actions.runningJob(overview),
       content(view),
     ),
@@ -130,5 +139,5 @@ addEventListener('hashchange', () => {
 });
 takeToken();
 chooseTheme(theme);
-mount(document.getElementById('page'), page);
+mount(/** @type {HTMLElement} */ (document.getElementById('page')), page);
 poll();

@@ -8,26 +8,39 @@ import { button, figure } from './parts.js';
 /** The number of slot ranges that are listed. */
 const RANGES_MAX = 40;
 
-/** The id of the chosen node, and the button that gets the focus back. */
+/**
+ * The id of the chosen node, and the button that gets the focus back.
+ * @type {{ id: string, opener: HTMLElement } | null}
+ */
 let chosen = null;
 
+/** @param {Member} node */
 export const isChosen = (node) => chosen?.id === node.id;
 
-/** The figures of the charts, by the id of each node. */
+/**
+ * The figures of the charts, by the id of each node.
+ * @param {Member[]} nodes
+ * @returns {Map<string, Figures>}
+ */
 export function figuresOf(nodes) {
   return new Map(
     nodes.map((node) => [node.id, Object.fromEntries(FIELDS.map((field) => [field, node[field]]))]),
   );
 }
 
-/** A button that opens or closes the details of a node. */
+/**
+ * A button that opens or closes the details of a node.
+ * @param {Member} node
+ */
 export function nodeLink(node) {
+  /** @param {At<HTMLElement>} event */
   const toggle = ({ target }) => {
     chosen = isChosen(node) ? null : { id: node.id, opener: target };
   };
   return button(node.address, toggle, { class: 'link', 'aria-expanded': String(isChosen(node)) });
 }
 
+/** @param {Overview} overview */
 export function nodeCard({ nodes, history }) {
   const node = nodes.find(isChosen);
   if (!node) return null;
@@ -38,6 +51,7 @@ export function nodeCard({ nodes, history }) {
   const ranges = node.slots
     .slice(0, RANGES_MAX)
     .map(([first, last]) => (first === last ? first : `${first}–${last}`));
+  /** @type {[string, Child][]} */
   const facts = [
     ['Role', node.role],
     ['Problem', node.problem],
@@ -49,6 +63,7 @@ export function nodeCard({ nodes, history }) {
     ['ID', node.id !== node.address && node.id],
     ['Slots', ranges.join(', ') + (node.slots.length > RANGES_MAX ? ', …' : '')],
   ];
+  /** @type {Attributes} */
   const attributes = {
     key: node.id,
     tabindex: -1,

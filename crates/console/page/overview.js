@@ -18,6 +18,7 @@ let showsAllFindings = false;
 
 export const { enter, leave } = slots;
 
+/** @param {Overview} overview */
 export function render(overview) {
   const shards = shardsOf(overview);
   return [
@@ -31,7 +32,10 @@ export function render(overview) {
   ];
 }
 
-/** Says whether all is well, and if not, what to do. */
+/**
+ * Says whether all is well, and if not, what to do.
+ * @param {Overview} overview
+ */
 export function health({ state, findings, nodes, totals, form, address }) {
   const problems = findings.filter(({ level }) => level !== 'note').length;
   const headline =
@@ -41,6 +45,7 @@ export function health({ state, findings, nodes, totals, form, address }) {
         ? 'All is well'
         : plural(problems, 'problem');
   const programs = [...new Set(nodes.map((node) => node.software).filter(Boolean))];
+  /** @param {Finding} finding */
   const finding = ({ level, text, advice }) =>
     h('li', { class: level }, h('strong', text), ' ', h('span.muted', advice));
   const hidden = showsAllFindings ? 0 : findings.length - FINDINGS_SHOWN;
@@ -82,6 +87,7 @@ export function health({ state, findings, nodes, totals, form, address }) {
   );
 }
 
+/** @param {Goal} goal */
 function goalCard({ shards, replicas, state, detail }) {
   return card(
     'Goal',
@@ -95,8 +101,12 @@ function goalCard({ shards, replicas, state, detail }) {
   );
 }
 
-/** Answers which machine or zone the cluster can lose. */
+/**
+ * Answers which machine or zone the cluster can lose.
+ * @param {Overview} overview
+ */
 function domainsCard({ domains, losses }) {
+  /** @param {Domain} domain */
   const domain = ({ kind, name, nodes, lost, reason }) =>
     h(
       'li',
@@ -115,7 +125,9 @@ function domainsCard({ domains, losses }) {
   );
 }
 
+/** @param {Overview} overview */
 function events(overview) {
+  /** @param {Happening} event */
   const event = ({ at_ms: atMs, level, text, cause }) =>
     h(
       'li',

@@ -6,6 +6,11 @@ import { count, plural, sentence } from './format.js';
 /** The number of missing nodes that a result names. */
 const MISSING_MAX = 3;
 
+/**
+ * @param {string} title
+ * @param {Child} tools
+ * @param {...Child} content
+ */
 export function card(title, tools, ...content) {
   return h(
     'section.card',
@@ -15,23 +20,48 @@ export function card(title, tools, ...content) {
   );
 }
 
-/** The title of a view, with one sentence about it. */
+/**
+ * The title of a view, with one sentence about it.
+ * @param {string} title
+ * @param {string} text
+ * @param {...Child} tools
+ */
 export function heading(title, text, ...tools) {
   return h('div.heading', h('div', h('h1', title), h('p.muted', text)), h('div.tools', tools));
 }
 
+/**
+ * @param {string} text
+ * @param {Attributes['onclick']} onclick
+ * @param {Attributes} attributes
+ */
 export function button(text, onclick, attributes = {}) {
   return h('button', { type: 'button', onclick, ...attributes }, text);
 }
 
-/** A row of buttons, of which one is chosen. `choices` has pairs of a value and its text. */
+/**
+ * A row of buttons, of which one is chosen. `choices` has pairs of a value and its text.
+ * @template Choice
+ * @param {string} label
+ * @param {[Choice, string][]} choices
+ * @param {Choice} chosen
+ * @param {(choice: Choice) => void} choose
+ */
 export function segments(label, choices, chosen, choose) {
+  /** @param {[Choice, string]} choice */
   const one = ([value, text]) =>
     button(text, () => choose(value), { 'aria-pressed': String(value === chosen) });
   return h('div.segments', { role: 'group', 'aria-label': label }, choices.map(one));
 }
 
+/**
+ * @param {string} label
+ * @param {(string | number)[][]} choices
+ * @param {string | number} chosen
+ * @param {(choice: string) => void} choose
+ */
 export function select(label, choices, chosen, choose) {
+  /** @type {Attributes} */
   const attributes = {
     'aria-label': label,
     value: String(chosen),
@@ -44,7 +74,14 @@ export function select(label, choices, chosen, choose) {
   );
 }
 
+/**
+ * @param {string} label
+ * @param {string} value
+ * @param {(text: string) => void} change
+ * @param {Attributes} attributes
+ */
 export function input(label, value, change, attributes = {}) {
+  /** @param {At<HTMLInputElement>} event */
   const oninput = (event) => change(event.target.value);
   return h('input', {
     'aria-label': label,
@@ -56,6 +93,10 @@ export function input(label, value, change, attributes = {}) {
   });
 }
 
+/**
+ * @param {() => void} submit
+ * @param {...Child} content
+ */
 export function form(submit, ...content) {
   return h(
     'form.tools',
@@ -69,7 +110,12 @@ export function form(submit, ...content) {
   );
 }
 
-/** A choice of the databases with keys. It is absent if only database 0 has keys. */
+/**
+ * A choice of the databases with keys. It is absent if only database 0 has keys.
+ * @param {Overview} overview
+ * @param {number} chosen
+ * @param {(database: number) => void} choose
+ */
 export function databaseSelect(overview, chosen, choose) {
   const used = overview.nodes.flatMap((node) => node.databases ?? []).map(([number]) => number);
   const numbers = [...new Set([0, chosen, ...used])].sort((one, other) => one - other);
@@ -77,17 +123,35 @@ export function databaseSelect(overview, chosen, choose) {
   return numbers.length > 1 && select('Database', choices, chosen, (value) => choose(Number(value)));
 }
 
+/** @param {string} text */
 export const empty = (text) => h('p.empty', text);
+/**
+ * @param {string} name
+ * @param {Child} value
+ */
 export const figure = (name, value) => h('div', h('dt', name), h('dd', value));
+/**
+ * @param {string} level
+ * @param {string} text
+ */
 export const badge = (level, text) => h('span.badge', { class: level }, text);
+/** @param {string} type */
 export const typeBadge = (type) => h('span.type', { 'data-type': type }, type);
 
-/** A figure above a bar that shows its share, from 0 to 1. */
+/**
+ * A figure above a bar that shows its share, from 0 to 1.
+ * @param {string} text
+ * @param {number} share
+ */
 export function meter(text, share) {
   return h('span.meter', text, h('span', { style: `--share: ${Math.min(share, 1) || 0}` }));
 }
 
-/** The error of a task, and the nodes that are missing in its result. */
+/**
+ * The error of a task, and the nodes that are missing in its result.
+ * @param {{ error: string | null }} task
+ * @param {Missing[]} missing
+ */
 export function failures(task, missing = []) {
   const named = missing
     .slice(0, MISSING_MAX)
@@ -102,22 +166,33 @@ export function failures(task, missing = []) {
   );
 }
 
-/** A region that scrolls, also by keyboard. */
+/**
+ * A region that scrolls, also by keyboard.
+ * @param {string} label
+ * @param {...Child} content
+ */
 export function scroller(label, ...content) {
   return h('div.scroller', { tabindex: 0, role: 'region', 'aria-label': label }, content);
 }
 
 /**
- * A table that the user can sort and filter. A column has a `title`, the `field` of a row, and perhaps a `class` and a
- * function `show(value, row)`.
+ * A table that the user can sort and filter.
+ * @template Row
  */
 export class Table {
   filter = '';
   #isAscending = false;
 
-  /** `order` is the field by which the rows are sorted at first, the greatest value first. */
+  /**
+   * `order` is the field by which the rows are sorted at first, the greatest value first.
+   * @param {string} label
+   * @param {keyof Row} order
+   * @param {Column<Row>[]} columns
+   */
   constructor(label, order, columns) {
-    Object.assign(this, { label, order, columns });
+    this.label = label;
+    this.order = order;
+    this.columns = columns;
   }
 
   filterInput() {
@@ -131,21 +206,35 @@ export class Table {
     );
   }
 
-  /** `note` replaces a table without rows. */
+  /**
+   * `note` replaces a table without rows.
+   * @param {Row[]} rows
+   * @param {string} note
+   */
   render(rows, note) {
     const wanted = this.filter.toLowerCase();
+    /** @param {Row} row */
     const matches = (row) =>
       this.columns.some(({ field }) =>
         String(row[field] ?? '')
           .toLowerCase()
           .includes(wanted),
       );
-    const compare = ({ [this.order]: one }, { [this.order]: other }) => (one > other) - (one < other);
+    /**
+     * @param {Row} one
+     * @param {Row} other
+     */
+    const compare = ({ [this.order]: one }, { [this.order]: other }) =>
+      Number(one > other) - Number(one < other);
     const shown = rows
       .filter(matches)
       .sort((one, other) => (this.#isAscending ? compare(one, other) : compare(other, one)));
     if (shown.length === 0)
       return h('div.card', empty(rows.length ? `None of ${count(rows.length)} rows matches.` : note));
+    /**
+     * @param {Row} row
+     * @returns {(column: Column<Row>) => Child}
+     */
     const cell =
       (row) =>
       ({ field, show = (value) => value || '–', class: kind }) =>
@@ -172,6 +261,7 @@ export class Table {
     );
   }
 
+  /** @param {Column<Row>} column */
   #header({ title, field, class: kind }) {
     const sort = () => {
       this.#isAscending = this.order === field ? !this.#isAscending : kind !== 'number';

@@ -7,20 +7,28 @@ import { badge, card, empty, input, meter, scroller } from './parts.js';
 
 /** With more nodes, the table has a filter. */
 const UNFILTERED_NODES_MAX = 12;
+/** @type {Record<string, string>} */
 const LEVELS = { up: 'ok', failed: 'critical', down: 'critical', unknown: 'note' };
 /** The hues of the first shards. Further ones are spread over the colour circle. */
 const HUES = [215, 290, 75, 155, 350, 255, 40, 120];
 
-/** The number of the colour of each shard with slots. A promoted replica gets the colour that its primary has freed. */
+/**
+ * The number of the colour of each shard with slots. A promoted replica gets the colour that its primary has freed.
+ * @type {Map<string, number>}
+ */
 const colours = new Map();
 let filter = '';
 
-/** Returns the shards. Each has its `nodes`, of which the `primary` is the first, its `slotCount` and its `colour`. */
+/**
+ * @param {Overview} overview
+ * @returns {Shard[]}
+ */
 export function shardsOf(overview) {
   const groups = Map.groupBy(
     overview.nodes.filter((node) => node.role !== 'sentinel'),
     (node) => node.shard,
   );
+  /** @type {Shard[]} */
   const shards = [...groups.values()].map((nodes) => {
     const slotCount = nodes[0].slots.reduce((sum, [first, last]) => sum + last - first + 1, 0);
     return { nodes, primary: nodes[0], slotCount };
@@ -31,27 +39,33 @@ export function shardsOf(overview) {
   }
   for (const shard of owners) {
     const { id } = shard.primary;
-    if (!colours.has(id)) {
-      const used = new Set(colours.values());
-      colours.set(
-        id,
-        [...owners.keys()].find((number) => !used.has(number)),
-      );
-    }
-    shard.colour = `oklch(68% 0.125 ${HUES[colours.get(id)] ?? colours.get(id) * 137.5})`;
+    const used = new Set(colours.values());
+    const colour = colours.get(id) ?? owners.findIndex((_, number) => !used.has(number));
+    colours.set(id, colour);
+    shard.colour = `oklch(68% 0.125 ${HUES[colour] ?? colour * 137.5})`;
   }
   return shards;
 }
 
+/** @param {string | undefined} colour */
 export const swatch = (colour) => h('span.swatch', { style: colour && `background: ${colour}` });
 
+/**
+ * @param {Overview} overview
+ * @param {Shard[]} shards
+ */
 export function shardsCard(overview, shards) {
   const isCluster = overview.form === 'cluster';
+  /** @param {Member} node */
   const matches = (node) =>
     [node.address, node.id, node.state, node.group ?? ''].some((text) => text.includes(filter));
   const sentinels = { nodes: overview.nodes.filter((node) => node.role === 'sentinel') };
   const shown = [...shards, sentinels].filter((shard) => shard.nodes.some(matches));
-  const numbers = [isCluster && 'Slots', 'Keys', 'Memory', 'Requests/s', 'Lag'].filter(Boolean);
+  const numbers = [...(isCluster ? ['Slots'] : []), 'Keys', 'Memory', 'Requests/s', 'Lag'];
+  /**
+   * @param {string} [kind]
+   * @returns {(title: string) => Child}
+   */
   const header = (kind) => (title) => h('th', { scope: 'col', class: kind }, title);
   const table = h(
     'table.shards',
@@ -82,9 +96,14 @@ export function shardsCard(overview, shards) {
   );
 }
 
+/**
+ * @param {Member} node
+ * @param {Partial<Shard>} shard
+ * @param {boolean} isCluster
+ */
 function row(node, shard, isCluster) {
   const isHead = node === shard.primary;
-  const limit = node.memory_max_bytes;
+  const limit = node.memory_max_bytes ?? 0;
   return h(
     'tr',
     { class: isChosen(node) && 'chosen' },
@@ -100,7 +119,9 @@ function row(node, shard, isCluster) {
     h('td.number', count(node.keys)),
     h(
       'td.number',
-      limit > 0 ? meter(bytes(node.memory_bytes), node.memory_bytes / limit) : bytes(node.memory_bytes),
+      limit > 0
+        ? meter(bytes(node.memory_bytes), (node.memory_bytes ?? 0) / limit)
+        : bytes(node.memory_bytes),
     ),
     h('td.number', count(node.role === 'sentinel' ? null : node.requests_per_s)),
     h('td.number', node.role === 'replica' && bytes(node.lag_bytes)),
@@ -108,6 +129,7 @@ function row(node, shard, isCluster) {
   );
 }
 
+/** @param {Member} node */
 function durability({ durability: level, durability_holds: holds, append_only: hasFile, role }) {
   if (level === 'async') return h('span.muted', hasFile ? 'async, AOF' : 'async');
   if (level && role === 'primary') return badge(holds ? 'ok' : 'warning', holds ? level : `not ${level}`);

@@ -15,9 +15,14 @@ const BUSIEST_MAX = 3;
 
 const task = new Task();
 let mode = 'owner';
+/** @type {number | undefined} */
 let timer;
-/** The last result with its time, and the figure of each slot. The load is the difference of two results. */
+/**
+ * The last result with its time, and the figure of each slot. The load is the difference of two results.
+ * @type {(Replies['slots'] & { atMs: number }) | null}
+ */
 let last = null;
+/** @type {(number | null)[] | null} */
 let figures = null;
 
 export function enter() {
@@ -38,8 +43,9 @@ function measure() {
     document.hidden ||
     task.run('slots', { by: mode }, (result) => {
       const [before, atMs] = [last, performance.now()];
+      /** @type {(figure: number | null, slot: number) => number | null} */
       const rate = (figure, slot) =>
-        figure == null
+        figure == null || !before
           ? null
           : (Math.max(0, figure - (before.figures[slot] ?? figure)) * 1000) / (atMs - before.atMs);
       figures = mode === 'keys' ? result.figures : before && result.figures.map(rate);
@@ -49,11 +55,14 @@ function measure() {
   timer = setInterval(ask, REFRESH_MS);
 }
 
+/** @param {Shard[]} shards */
 export function slotsCard(shards) {
+  /** @type {(Shard | null)[]} */
   const owners = new Array(SLOTS).fill(null);
   for (const shard of shards) {
     shard.primary.slots.forEach(([first, end]) => owners.fill(shard, first, end + 1));
   }
+  /** @param {string} value */
   const choose = (value) => {
     mode = value;
     enter();
@@ -71,8 +80,16 @@ export function slotsCard(shards) {
   return card('Slots', tools, h('div.padded', mode === 'owner' ? byOwner(shards, owners) : byFigure(owners)));
 }
 
-/** `describe(first)` gives the attributes of the cell that begins at a slot. */
+/**
+ * `describe(first)` gives the attributes of the cell that begins at a slot.
+ * @param {string} label
+ * @param {(first: number) => Attributes & { text: string }} describe
+ */
 function map(label, describe) {
+  /**
+   * @param {unknown} _
+   * @param {number} index
+   */
   const cell = (_, index) => {
     const first = index * CELL_SLOTS;
     const { text, ...attributes } = describe(first);
@@ -81,16 +98,22 @@ function map(label, describe) {
   return h('div.map', { role: 'img', 'aria-label': label }, Array.from({ length: SLOTS / CELL_SLOTS }, cell));
 }
 
+/**
+ * @param {Shard[]} shards
+ * @param {(Shard | null)[]} owners
+ */
 function byOwner(shards, owners) {
+  /** @param {Shard | null} shard */
   const isServed = (shard) => shard && !shard.primary.problem;
   const owning = shards.filter((shard) => shard.slotCount > 0);
+  /** @param {Shard} shard */
   const entry = (shard) => h('li', swatch(shard.colour), shard.primary.address);
   return [
     map(`The slots of ${plural(owning.length, 'shard')}`, (first) => {
       const present = [...new Set(owners.slice(first, first + CELL_SLOTS))];
       const text = present.map((shard) => shard?.primary.address ?? 'no owner').join(', ');
       return present.every(isServed)
-        ? { text, style: `background: ${present[0].colour}` }
+        ? { text, style: `background: ${present[0]?.colour}` }
         : { text, class: 'unserved' };
     }),
     h(
@@ -102,25 +125,29 @@ function byOwner(shards, owners) {
   ];
 }
 
+/** @param {(Shard | null)[]} owners */
 function byFigure(owners) {
   // Without statistics per slot, the requests of each shard are spread evenly over its slots.
   const isEstimate =
     mode === 'load' && last?.missing.some(({ problem }) => problem.includes('cluster-slot-stats-enabled'));
-  const values = isEstimate
-    ? owners.map((shard) => shard && shard.primary.requests_per_s / shard.slotCount)
+  const known = isEstimate
+    ? owners.map((shard) => shard && (shard.primary.requests_per_s ?? 0) / shard.slotCount)
     : (figures ?? []);
+  const values = known.map((value) => value || 0);
+  /** @param {number} value */
   const format = (value) => {
     if (mode === 'keys') return plural(value, 'key');
     return isEstimate ? `about ${count(value)} requests/s` : `${micros(value)} of CPU per second`;
   };
-  const sumFrom = (first) =>
-    values.slice(first, first + CELL_SLOTS).reduce((sum, value) => sum + (value || 0), 0);
+  /** @param {number} first */
+  const sumFrom = (first) => values.slice(first, first + CELL_SLOTS).reduce((sum, value) => sum + value, 0);
   const top = Math.max(
     ...Array.from({ length: SLOTS / CELL_SLOTS }, (_, index) => sumFrom(index * CELL_SLOTS)),
   );
   const busiest = [...values.keys()]
     .filter((slot) => values[slot] > 0)
     .sort((one, other) => values[other] - values[one]);
+  /** @param {number} slot */
   const entry = (slot) =>
     h(
       'li',

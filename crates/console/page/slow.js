@@ -5,13 +5,15 @@ import { micros, time } from './format.js';
 import { Table, button, failures, heading, meter } from './parts.js';
 
 const task = new Task();
+/** @type {Replies['slow'] | null} */
 let result = null;
+/** @type {Table<SlowCommand>} */
 const table = new Table('Slow commands', 'duration_us', [
   {
     title: 'Duration',
     field: 'duration_us',
     class: 'number',
-    show: (us) => meter(micros(us), us / result.rows[0].duration_us),
+    show: (us) => meter(micros(us), us / (result?.rows[0].duration_us ?? us)),
   },
   { title: 'Command', field: 'command', class: 'data' },
   { title: 'Time', field: 'at_ms', show: time },

@@ -6,11 +6,19 @@ import { bytes, count, seconds } from './format.js';
 import { button, empty, failures, figure, scroller, segments, typeBadge } from './parts.js';
 
 const task = new Task();
-/** The open key: its `id`, `name`, `node` and `database`, and the `starts` of the pages up to the shown one. */
-let key = null;
+/**
+ * The open key: its `id`, `name`, `node` and `database`, and the `starts` of the pages up to the shown one.
+ * @type {KeyName & { database: number, starts: (string | null)[] }}
+ */
+let key;
+/** @type {Value | null} */
 let result = null;
 let isIndented = true;
 
+/**
+ * @param {KeyName} key
+ * @param {number} database
+ */
 export function open({ id, name, node }, database) {
   key = { id, name, node, database, starts: [null] };
   result = null;
@@ -18,6 +26,7 @@ export function open({ id, name, node }, database) {
   if (matchMedia('(max-width: 1000px)').matches) document.querySelector('.value')?.scrollIntoView();
 }
 
+/** @param {KeyName} other */
 export const isOpen = (other) => key?.id === other.id && key.node === other.node;
 
 function load() {
@@ -34,10 +43,11 @@ export function render() {
     { 'aria-label': 'Value' },
     h('header', h('h2.data', key.name), button('Refresh', load)),
     h('div.inset', failures(task)),
-    result && !task.error && [facts(result), content(result), pager(result.page?.next)],
+    result && !task.error && [facts(result), content(result), pager(result.page?.next ?? null)],
   );
 }
 
+/** @param {Value} value */
 function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
   return h(
     'dl.figures.small.padded',
@@ -50,9 +60,11 @@ function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
   );
 }
 
+/** @param {Value} value */
 function content({ page, type }) {
   if (!page) return empty(`The console cannot show values of the type ${type}.`);
-  if (page.rows) {
+  if ('rows' in page) {
+    /** @param {number} index */
     const kind = (index) =>
       ['Index', 'Rank', 'Score', 'ID'].includes(page.columns[index]) ? 'number' : 'data';
     return scroller(
@@ -99,7 +111,10 @@ function content({ page, type }) {
   ];
 }
 
-/** Indents a JSON object or array. Its tokens stay as they are, so large numbers keep their digits. */
+/**
+ * Indents a JSON object or array. Its tokens stay as they are, so large numbers keep their digits.
+ * @param {string} escaped
+ */
 function indented(escaped) {
   const text = escaped.replaceAll('\\\\', '\\');
   try {
@@ -109,6 +124,7 @@ function indented(escaped) {
   }
   const DEPTH_MAX = 20;
   let depth = 0;
+  /** @param {number} step */
   const line = (step) => `\n${'  '.repeat(Math.min((depth += step), DEPTH_MAX))}`;
   return text.replace(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
     if (token === '{' || token === '[') return token + line(1);
@@ -118,7 +134,9 @@ function indented(escaped) {
   });
 }
 
+/** @param {string | null} next */
 function pager(next) {
+  /** @param {(string | null)[]} starts */
   const turn = (starts) => () => {
     if (task.isBusy) return;
     key.starts = starts;

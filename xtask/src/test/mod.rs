@@ -8,6 +8,7 @@
 //! this machine cannot run is skipped. That is a failure if the environment variable `CI` is set.
 
 mod dependencies;
+mod page;
 mod programs;
 mod steps;
 

@@ -1,7 +1,7 @@
 //! The steps that run side by side.
 
-use super::dependencies;
 use super::programs::Programs;
+use super::{dependencies, page};
 use crate::{documents, kubernetes, manual, package};
 use shoal_harness::{Outcome, process, workspace};
 use std::path::Path;
@@ -116,6 +116,7 @@ pub const STEPS: &[Step] = &[
     },
     step("chart", "the rendered Helm chart, and the alert rules", Work::Tree(kubernetes::chart::check)),
     step("dependencies", "their licences, origins and known faults", Work::Tree(dependencies::check)),
+    step("page", "the format and the types of the console's JavaScript", Work::Tree(page::check)),
     step("tidy", "the rules of the source tree", Work::Tree(|| crate::tidy::run().map(|()| String::new()))),
     step("format", "cargo fmt", Work::Cargo(&["fmt", "--all", "--check"])),
 ];

@@ -1,0 +1,192 @@
+// The replies of the console, by the name of their request. The Rust code in `src` writes them.
+
+interface Replies {
+  overview: Overview;
+  slots: { figures: (number | null)[]; missing: Missing[] };
+  slow: { rows: SlowCommand[]; missing: Missing[] };
+  clients: { rows: Connection[]; count: number; missing: Missing[] };
+  hot: { rows: HotKey[]; commands: number; missing: Missing[] };
+  large: { rows: Key[]; scanned: number; cursors: Cursors | null; missing: Missing[] };
+  keys: { keys: Key[]; cursors: Cursors | null; missing: Missing[] };
+  value: Value;
+  plan: Plan;
+  run: {};
+  cancel: {};
+}
+
+/** A node whose part of a result is missing. */
+interface Missing {
+  address: string;
+  problem: string;
+}
+
+/** The cursor of each primary that has further keys. */
+type Cursors = Record<string, string>;
+
+interface Overview {
+  address: string;
+  form: 'cluster' | 'sentinel' | 'server' | null;
+  state: 'ok' | 'warning' | 'critical';
+  findings: Finding[];
+  domains: Domain[];
+  losses: string[];
+  goal: Goal | null;
+  totals: { keys: number; clients: number };
+  nodes: Member[];
+  history: Sample[];
+  events: Happening[];
+  actions: { allowed: boolean; job: Job | null };
+}
+
+interface Finding {
+  level: string;
+  text: string;
+  advice: string;
+}
+
+/** A machine or a zone. */
+interface Domain {
+  kind: string;
+  name: string;
+  nodes: string[];
+  lost: boolean;
+  reason: string | null;
+}
+
+interface Goal {
+  shards: number;
+  replicas: number;
+  state: 'reached' | 'working' | 'waiting' | 'paused';
+  detail: string;
+}
+
+interface Happening {
+  at_ms: number;
+  level: string;
+  text: string;
+  cause: string;
+}
+
+type Measure =
+  'requests_per_s' | 'spans_per_s' | 'latency_p99_us' | 'latency_mean_us' | 'memory_bytes' | 'hit_percent';
+type Figures = Partial<Record<Measure, number | null>>;
+
+interface Sample extends Figures {
+  at_ms: number;
+  /** The page adds the figures of each node, by its id. */
+  nodes?: Map<string, Figures>;
+}
+
+/** A node. The optional fields are absent while it does not answer. */
+interface Member extends Figures {
+  id: string;
+  address: string;
+  role: 'primary' | 'replica' | 'sentinel';
+  shard: string;
+  slots: [number, number][];
+  group: string | null;
+  state: string;
+  problem: string | null;
+  lag_bytes: number | null;
+  software?: string;
+  uptime_s?: number;
+  clients?: number;
+  keys?: number;
+  /** The number of each database, and the number of its keys. */
+  databases?: [number, number][];
+  memory_max_bytes?: number;
+  append_only?: boolean;
+  durability?: string;
+  durability_holds?: boolean | null;
+}
+
+type Risk = 'low' | 'medium' | 'high';
+
+interface Cost {
+  slots: number;
+  keys: number;
+  bytes: number;
+}
+
+interface Step {
+  text: string;
+  cost: Cost;
+  risk: Risk;
+  why: string;
+}
+
+interface Plan {
+  number: number;
+  title: string;
+  steps: Step[];
+  cost: Cost;
+  risk: Risk;
+}
+
+interface Job {
+  title: string;
+  state: 'running' | 'cancelling' | 'cancelled' | 'done' | 'failed';
+  error: string | null;
+  steps: Step[];
+  slots: number;
+  slots_done: number;
+}
+
+interface SlowCommand {
+  node: string;
+  at_ms: number;
+  duration_us: number;
+  command: string;
+  client: string | null;
+  name: string | null;
+}
+
+interface Connection {
+  node: string;
+  address: string;
+  name: string;
+  user: string;
+  library: string;
+  kind: string;
+  command: string;
+  age_s: number | null;
+  idle_s: number | null;
+  bytes: number | null;
+}
+
+interface KeyName {
+  name: string;
+  /** The bytes of the name in hexadecimal digits. Null if the name is too long for requests. */
+  id: string | null;
+  node: string;
+}
+
+interface HotKey extends KeyName {
+  database: number;
+  requests_per_s: number;
+  writes_per_s: number;
+}
+
+interface Key extends KeyName {
+  type: string;
+  ttl_ms: number | null;
+  bytes: number | null;
+}
+
+interface Value extends Key {
+  length: number | null;
+  slot: number | null;
+  /** Null for a type that the console cannot show. */
+  page: TextPage | RowsPage | null;
+}
+
+interface TextPage {
+  text: string;
+  next: string | null;
+}
+
+interface RowsPage {
+  columns: string[];
+  rows: string[][];
+  next: string | null;
+}

@@ -1,0 +1,49 @@
+// The types that the files of the page share.
+
+/** The description of an element, from `h`. */
+interface Described {
+  tag: string;
+  attributes: Attributes;
+  children: Leaf[];
+}
+
+type Leaf = Described | string | number | false | null | undefined;
+type Child = Leaf | Child[];
+
+/** An event at an element of a known kind. */
+type At<Target, Kind = Event> = Kind & { target: Target; currentTarget: Target };
+
+interface Attributes {
+  onclick?: (event: At<HTMLElement, MouseEvent>) => void;
+  onchange?: (event: At<HTMLInputElement>) => void;
+  oninput?: (event: At<HTMLInputElement>) => void;
+  onkeydown?: (event: At<HTMLElement, KeyboardEvent>) => void;
+  onpointermove?: (event: At<HTMLElement, PointerEvent>) => void;
+  onsubmit?: (event: SubmitEvent) => void;
+  [name: string]: unknown;
+}
+
+interface View {
+  render(overview: Overview): Child;
+  /** Runs when the user opens the view. */
+  enter?(overview: Overview): void;
+  leave?(): void;
+}
+
+type Format = (value: number | null | undefined) => string;
+
+/** A column of a table. `show` gets the field of a row, and the row. */
+interface Column<Row> {
+  title: string;
+  field: keyof Row;
+  class?: string;
+  show?: (value: any, row: Row) => Child;
+}
+
+/** A primary with its replicas. The primary is the first of the nodes. */
+interface Shard {
+  nodes: Member[];
+  primary: Member;
+  slotCount: number;
+  colour?: string;
+}
