@@ -275,3 +275,49 @@ export class Table {
     );
   }
 }
+
+/** Turns the pages of a result that names the start of its next page. */
+export class Pager {
+  /**
+   * The starts of the pages up to the shown one.
+   * @type {(string | null)[]}
+   */
+  #starts = [null];
+
+  /**
+   * @param {{ isBusy: boolean }} task
+   * @param {() => void} load Asks for the page at `from`.
+   */
+  constructor(task, load) {
+    this.task = task;
+    this.load = load;
+  }
+
+  get from() {
+    return this.#starts.at(-1);
+  }
+
+  /**
+   * @param {string | null} next
+   * @param {string | false} [text] Replaces the number of the page.
+   */
+  render(next, text) {
+    const starts = this.#starts;
+    return (
+      (next != null || starts.length > 1) &&
+      h(
+        'footer.tools',
+        button('Previous', () => this.#turn(starts.slice(0, -1)), { disabled: starts.length === 1 }),
+        h('span.muted', text || `Page ${starts.length}`),
+        button('Next', () => this.#turn([...starts, next]), { disabled: next == null }),
+      )
+    );
+  }
+
+  /** @param {(string | null)[]} starts */
+  #turn(starts) {
+    if (this.task.isBusy) return;
+    this.#starts = starts;
+    this.load();
+  }
+}

@@ -182,11 +182,16 @@ interface Value extends Key {
 
 interface TextPage {
   text: string;
+  /** The offset of the first byte, and of the byte after the last one. */
+  range: [number, number];
+  total_bytes: number;
   next: string | null;
 }
 
 interface RowsPage {
   columns: string[];
   rows: string[][];
+  /** The row and the column of each cell that shows only the start of its element. */
+  cut: [number, number][];
   next: string | null;
 }

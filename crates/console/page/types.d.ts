@@ -47,3 +47,11 @@ interface Shard {
   slotCount: number;
   colour?: string;
 }
+
+interface OpenKey {
+  name: string;
+  /** The parameters that name the key in requests. */
+  target: { id: string | null; node: string; database: number };
+}
+
+type ElementAddress = { field: string } | { index: number };

@@ -3,47 +3,68 @@
 import { Task } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, seconds } from './format.js';
-import { button, empty, failures, figure, scroller, segments, typeBadge } from './parts.js';
+import { Pager, button, empty, failures, figure, scroller, typeBadge } from './parts.js';
+import { isWhole, textView } from './text.js';
+
+/** @typedef {{ title: string, address: ElementAddress, pager: Pager }} OpenElement */
+
+const NUMBER_COLUMNS = ['Index', 'Rank', 'Score', 'ID'];
 
 const task = new Task();
-/**
- * The open key: its `id`, `name`, `node` and `database`, and the `starts` of the pages up to the shown one.
- * @type {KeyName & { database: number, starts: (string | null)[] }}
- */
-let key;
+/** @type {OpenKey | null} */
+let key = null;
 /** @type {Value | null} */
 let result = null;
-let isIndented = true;
+let keyPager = new Pager(task, load);
+/**
+ * The element whose text is shown instead of the rows.
+ * @type {OpenElement | null}
+ */
+let element = null;
 
 /**
  * @param {KeyName} key
  * @param {number} database
  */
 export function open({ id, name, node }, database) {
-  key = { id, name, node, database, starts: [null] };
-  result = null;
-  load();
+  key = { name, target: { id, node, database } };
+  keyPager = new Pager(task, load);
+  show(null);
   if (matchMedia('(max-width: 1000px)').matches) document.querySelector('.value')?.scrollIntoView();
 }
 
 /** @param {KeyName} other */
-export const isOpen = (other) => key?.id === other.id && key.node === other.node;
+export const isOpen = (other) => key?.target.id === other.id && key.target.node === other.node;
+
+/** @param {OpenElement | null} chosen */
+function show(chosen) {
+  [element, result] = [chosen, null];
+  load();
+}
 
 function load() {
-  const { id, node, database, starts } = key;
-  task.run('value', { id, node, database, from: starts.at(-1) }, (found) => {
+  const from = (element?.pager ?? keyPager).from;
+  task.run('value', { ...key?.target, from, element: element?.address }, (found) => {
     result = found;
   });
 }
 
 export function render() {
   if (!key) return h('section.card.value', empty('Choose a key to see its value.'));
+  const value = task.error ? null : result;
   return h(
     'section.card.value',
     { 'aria-label': 'Value' },
-    h('header', h('h2.data', key.name), button('Refresh', load)),
+    h('header', h('h2.data', key.name), h('div.tools', button('Refresh', load))),
     h('div.inset', failures(task)),
-    result && !task.error && [facts(result), content(result), pager(result.page?.next ?? null)],
+    value && facts(value),
+    element &&
+      h(
+        'div.tools.strip',
+        button('Back', () => show(null)),
+        h('code', element.title),
+      ),
+    value && content(value),
   );
 }
 
@@ -63,92 +84,52 @@ function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
 /** @param {Value} value */
 function content({ page, type }) {
   if (!page) return empty(`The console cannot show values of the type ${type}.`);
-  if ('rows' in page) {
-    /** @param {number} index */
-    const kind = (index) =>
-      ['Index', 'Rank', 'Score', 'ID'].includes(page.columns[index]) ? 'number' : 'data';
-    return scroller(
-      'Elements',
-      h(
-        'table.elements',
-        h(
-          'thead',
-          h(
-            'tr',
-            page.columns.map((title, index) => h('th', { scope: 'col', class: kind(index) }, title)),
-          ),
-        ),
-        h(
-          'tbody',
-          page.rows.map((cells) =>
-            h(
-              'tr',
-              cells.map((cell, index) => h('td', { class: kind(index) }, cell)),
-            ),
-          ),
-        ),
-      ),
-    );
-  }
-  const json = indented(page.text);
-  return [
-    json &&
-      h(
-        'div.inset',
-        segments(
-          'Format',
-          [
-            [true, 'JSON'],
-            [false, 'Raw'],
-          ],
-          isIndented,
-          (chosen) => {
-            isIndented = chosen;
-          },
-        ),
-      ),
-    scroller('Text', h('pre', (isIndented && json) || page.text)),
-  ];
+  if ('rows' in page) return [table(type, page), keyPager.render(page.next)];
+  const [first, end] = page.range;
+  const part = !isWhole(page) && `Bytes ${count(first + 1)}–${count(end)} of ${count(page.total_bytes)}`;
+  return [textView(page), (element?.pager ?? keyPager).render(page.next, part)];
 }
 
 /**
- * Indents a JSON object or array. Its tokens stay as they are, so large numbers keep their digits.
- * @param {string} escaped
+ * @param {string} type
+ * @param {RowsPage} page
  */
-function indented(escaped) {
-  const text = escaped.replaceAll('\\\\', '\\');
-  try {
-    if (!(JSON.parse(text) instanceof Object)) return null;
-  } catch {
-    return null;
-  }
-  const DEPTH_MAX = 20;
-  let depth = 0;
-  /** @param {number} step */
-  const line = (step) => `\n${'  '.repeat(Math.min((depth += step), DEPTH_MAX))}`;
-  return text.replace(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
-    if (token === '{' || token === '[') return token + line(1);
-    if (token === '}' || token === ']') return line(-1) + token;
-    if (token === ',') return token + line(0);
-    return token === ':' ? ': ' : token.trim();
-  });
+function table(type, { columns, rows, cut }) {
+  const kinds = columns.map((title) => (NUMBER_COLUMNS.includes(title) ? 'number' : 'data'));
+  /** @type {(cells: string[], position: number) => Child} */
+  const row = (cells, position) => {
+    const cutColumns = cut.filter(([other]) => other === position).map(([, column]) => column);
+    return h(
+      'tr',
+      cells.map((cell, column) => h('td', { class: kinds[column] }, h('div.clamp', cell))),
+      h('td.verbs', !cutColumns.includes(0) && cutColumns.length > 0 && opener(type, cells[0])),
+    );
+  };
+  return scroller(
+    'Elements',
+    h(
+      'table.elements',
+      h(
+        'thead',
+        h(
+          'tr',
+          columns.map((title, column) => h('th', { scope: 'col', class: kinds[column] }, title)),
+          h('td'),
+        ),
+      ),
+      h('tbody', rows.map(row)),
+    ),
+  );
 }
 
-/** @param {string | null} next */
-function pager(next) {
-  /** @param {(string | null)[]} starts */
-  const turn = (starts) => () => {
-    if (task.isBusy) return;
-    key.starts = starts;
-    load();
-  };
-  return (
-    (next != null || key.starts.length > 1) &&
-    h(
-      'footer.tools',
-      button('Previous', turn(key.starts.slice(0, -1)), { disabled: key.starts.length === 1 }),
-      h('span.muted', `Page ${key.starts.length}`),
-      button('Next', turn([...key.starts, next]), { disabled: next == null }),
-    )
-  );
+/**
+ * A button that shows the whole text of an element. Only the elements of hashes and lists have an address.
+ * @param {string} type
+ * @param {string} name The first cell of the row.
+ */
+function opener(type, name) {
+  if (type !== 'hash' && type !== 'list') return null;
+  const address = type === 'hash' ? { field: name } : { index: Number(name) };
+  const title = `${type === 'hash' ? 'Field' : 'Index'} ${name}`;
+  return button('Open', () => show({ title, address, pager: new Pager(task, load) }), { class: 'link' });
 }

@@ -2,10 +2,12 @@
 
 use crate::actions::Actions;
 use crate::http::Refusal;
+use crate::keys::Servers;
 use crate::nodes::Peer;
 use crate::survey::{Watch, now_ms};
 use crate::{diagnosis, keys};
 use hyper::StatusCode;
+use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use shoal_manager::Access;
 use std::sync::Arc;
@@ -34,18 +36,23 @@ impl Api {
 
     /// Answers a request that waits for nodes.
     pub fn ask_nodes(&self, name: &str, parameters: &Json) -> Result<Json, Refusal> {
-        let (access, servers) = (&*self.access, self.watch.survey().picture().peers());
-        let primaries: Vec<Peer> = servers.iter().filter(|peer| peer.is_primary).cloned().collect();
+        let (access, peers) = (&*self.access, self.watch.survey().picture().peers());
+        let primaries: Vec<Peer> = peers.iter().filter(|peer| peer.is_primary).cloned().collect();
+        let servers = Servers { access, peers: &peers };
         Ok(match name {
             "slots" => diagnosis::slots(access, &primaries, parameters["by"].as_str().unwrap_or("keys")),
-            "slow" => diagnosis::slow_commands(access, &servers),
-            "clients" => diagnosis::clients(access, &servers),
-            "hot" => diagnosis::hot_keys(access, &servers),
+            "slow" => diagnosis::slow_commands(access, &peers),
+            "clients" => diagnosis::clients(access, &peers),
+            "hot" => diagnosis::hot_keys(access, &peers),
             "large" => diagnosis::large_keys(access, &primaries, parameters),
             "keys" => keys::list(access, &primaries, parameters),
-            "value" => keys::value(access, &primaries, parameters)?,
+            "value" => json!(keys::value(servers, &read(parameters)?)?),
             "plan" => self.actions.plan(parameters)?,
             _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "This request is unknown.")),
         })
     }
+}
+
+fn read<'a, T: Deserialize<'a>>(parameters: &'a Json) -> Result<T, String> {
+    T::deserialize(parameters).map_err(|error| format!("The request is invalid: {error}."))
 }

@@ -20,6 +20,7 @@ const FILES: &[(&str, &str)] = files![
     "slots.js",
     "keys.js",
     "value.js",
+    "text.js",
     "slow.js",
     "hot.js",
     "large.js",

@@ -1,13 +1,65 @@
 //! Converts between the bytes of servers and the text of the page.
 
-use serde_json::{Value as Json, json};
+use serde::{Deserialize, Serialize};
 use shoal_protocol::value::Value;
 use std::fmt::Write;
 
 /// The maximum number of bytes of a name or an element that the page gets.
-const SHOWN_BYTES_MAX: usize = 1024;
+pub(crate) const SHOWN_BYTES_MAX: usize = 1024;
 /// The page can open keys whose names have at most this length.
-const KEY_BYTES_MAX: usize = 8192;
+pub(crate) const KEY_BYTES_MAX: usize = 8192;
+
+/// The name of a key, a prefix or a group.
+#[derive(Serialize)]
+pub(crate) struct Name {
+    /// The name for people.
+    name: String,
+    /// The name for requests. `None` if the name is very long.
+    id: Option<String>,
+}
+
+/// Bytes that a request gives as the `id` of a [`Name`].
+#[derive(Default, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Id(pub Vec<u8>);
+
+/// Bytes that a request gives in the form of [`escape`].
+#[derive(Default, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Text(pub Vec<u8>);
+
+impl Name {
+    pub fn new(name: &[u8]) -> Self {
+        Self { name: shown(name), id: (name.len() <= KEY_BYTES_MAX).then(|| hex(name)) }
+    }
+}
+
+impl TryFrom<String> for Id {
+    type Error = &'static str;
+
+    fn try_from(digits: String) -> Result<Self, Self::Error> {
+        from_hex(digits.as_bytes()).map(Self).ok_or("an id must consist of pairs of hexadecimal digits")
+    }
+}
+
+impl TryFrom<String> for Text {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
+        loop {
+            let (byte, length) = match rest {
+                [] => return Ok(Self(bytes)),
+                [b'\\', b'\\', ..] => (Some(b'\\'), 2),
+                [b'\\', b'x', high, low, ..] => (from_hex(&[*high, *low]).and_then(|mut one| one.pop()), 4),
+                [b'\\', ..] => (None, 1),
+                [byte, ..] => (Some(*byte), 1),
+            };
+            bytes.push(byte.ok_or(r"write a backslash as \\, and a byte as \xff")?);
+            rest = &rest[length..];
+        }
+    }
+}
 
 /// Writes bytes as text. Invalid UTF-8, invisible characters and those that reorder text become `\xNN`. A backslash is doubled,
 /// so different bytes give different texts. Line ends and tabs stay if `keeps_lines` is set.
@@ -36,10 +88,13 @@ pub(crate) fn escape(bytes: &[u8], keeps_lines: bool) -> String {
 
 /// Writes a name or an element in one line of limited length.
 pub(crate) fn shown(bytes: &[u8]) -> String {
-    match bytes.split_at_checked(SHOWN_BYTES_MAX) {
-        Some((start, [_, ..])) => format!("{}… ({} bytes)", escape(start, false), bytes.len()),
-        _ => escape(bytes, false),
-    }
+    shown_start(bytes, bytes.len() as u64)
+}
+
+/// Like [`shown`], if `bytes` may be only the start of a text of this length.
+pub(crate) fn shown_start(bytes: &[u8], length: u64) -> String {
+    let text = escape(&bytes[..bytes.len().min(SHOWN_BYTES_MAX)], false);
+    if length > SHOWN_BYTES_MAX as u64 { format!("{text}… ({length} bytes)") } else { text }
 }
 
 /// Turns each `\xNN` of a pattern into its byte. Other backslashes stay, because they belong to the pattern.
@@ -58,11 +113,6 @@ pub(crate) fn pattern_bytes(pattern: &str) -> Vec<u8> {
         rest = &rest[length..];
     }
     bytes
-}
-
-/// Describes a key by its `name` for people, and its `id` for requests. The id of a very long name is null.
-pub(crate) fn key(name: &[u8]) -> Json {
-    json!({"name": shown(name), "id": (name.len() <= KEY_BYTES_MAX).then(|| hex(name))})
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
@@ -112,6 +162,20 @@ mod tests {
         assert_eq!(pattern_bytes(r"a\xff\\xff\*\xz\x"), b"a\xff\\\\xff\\*\\xz\\x");
         assert_eq!(from_hex(hex(b"\0\xffa").as_bytes()).unwrap(), b"\0\xffa");
         assert_eq!((from_hex(b"f"), from_hex(b"+f"), from_hex("ä".as_bytes())), (None, None, None));
-        assert!(key(&[0; KEY_BYTES_MAX])["id"].is_string() && key(&[0; KEY_BYTES_MAX + 1])["id"].is_null());
+        assert!(
+            Name::new(&[0; KEY_BYTES_MAX]).id.is_some() && Name::new(&[0; KEY_BYTES_MAX + 1]).id.is_none()
+        );
+    }
+
+    #[test]
+    fn escaped_text_gives_the_bytes_back() {
+        let read = |text: &str| Text::try_from(text.to_owned()).map(|text| text.0);
+        let bytes: Vec<u8> = (0..=u8::MAX).chain("\\x41\\\\ä\u{202e}\r\n".bytes()).collect();
+        for keeps_lines in [false, true] {
+            assert_eq!(read(&escape(&bytes, keeps_lines)).as_ref(), Ok(&bytes));
+        }
+        for text in ["\\", r"\n", r"\x4", r"\x4g", r"\xä", r"\\\a"] {
+            assert!(read(text).is_err(), "{text}");
+        }
     }
 }

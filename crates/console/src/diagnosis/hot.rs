@@ -64,7 +64,7 @@ fn take_sample(mut client: Client, peer: &Peer) -> Result<(u64, Vec<Json>), Clie
     hottest.sort_unstable_by_key(|(_, [reads, writes])| std::cmp::Reverse(reads + writes));
     let row = |((database, name), [reads, writes]): (&(u64, Vec<u8>), &[u64; 2])| {
         let rate = |count: u64| json!((count as f64 / seconds).ceil() as u64);
-        let mut row = text::key(name);
+        let mut row = json!(text::Name::new(name));
         (row["node"], row["database"]) = (json!(peer.address), json!(database));
         (row["requests_per_s"], row["writes_per_s"]) = (rate(reads + writes), rate(*writes));
         row

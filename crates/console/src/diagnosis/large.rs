@@ -1,7 +1,7 @@
 //! The keys with the most memory. Each request measures a further part of the keys, and the page merges the results.
 
 use super::greatest;
-use crate::keys::{Cursors, Scan, database, describe};
+use crate::keys::{Cursors, Key, Scan, database, describe};
 use crate::nodes::{Peer, ask_all, cause};
 use crate::text::count;
 use serde_json::{Value as Json, json};
@@ -19,7 +19,7 @@ const ROWS_MAX: usize = 50;
 struct Part {
     next: Option<String>,
     scanned: usize,
-    largest: Vec<Json>,
+    largest: Vec<Key>,
 }
 
 /// Continues at the `cursors` of the request.
@@ -36,7 +36,8 @@ pub(crate) fn large_keys(access: &Access, primaries: &[Peer], parameters: &Json)
     }
     missing.extend(answers.missing);
     let scanned: usize = answers.found.iter().map(|(_, part)| part.scanned).sum();
-    let rows = greatest(answers.found.into_iter().flat_map(|(_, part)| part.largest), "bytes", ROWS_MAX);
+    let largest = answers.found.into_iter().flat_map(|(_, part)| part.largest);
+    let rows = greatest(largest.map(|key| json!(key)), "bytes", ROWS_MAX);
     json!({"rows": rows, "scanned": scanned, "cursors": cursors.to_json(), "missing": missing})
 }
 

@@ -1,9 +1,12 @@
 //! The key browser. It reads keys and values in pages, and never sends a command whose time grows with the whole dataset.
 
+mod link;
+mod page;
 mod scan;
 mod value;
 
-pub(crate) use scan::{Cursors, Scan, describe};
+pub(crate) use link::Servers;
+pub(crate) use scan::{Cursors, Key, Scan, describe};
 pub(crate) use value::value;
 
 use crate::nodes::{Peer, cause, missing};
@@ -32,7 +35,7 @@ pub(crate) fn list(access: &Access, primaries: &[Peer], parameters: &Json) -> Js
     let (mut keys, mut failures) = (Vec::new(), cursors.lost(primaries));
     for peer in primaries {
         let Some(mut cursor) = cursors.of(peer) else { continue };
-        let has_room = |keys: &[Json]| keys.len() < PAGE_KEYS && Instant::now() < end;
+        let has_room = |keys: &[Key]| keys.len() < PAGE_KEYS && Instant::now() < end;
         if !has_room(&keys) {
             break;
         }
@@ -43,7 +46,7 @@ pub(crate) fn list(access: &Access, primaries: &[Peer], parameters: &Json) -> Js
         let read = |mut client| -> Result<(), ClientError> {
             if is_name {
                 let found = describe(&mut client, peer, &[&pattern])?;
-                keys.extend(found.into_iter().filter(|key| scan.kind.is_none_or(|kind| key["type"] == kind)));
+                keys.extend(found.into_iter().filter(|key| scan.kind.is_none_or(|kind| key.kind == kind)));
                 return Ok(());
             }
             let mut count = PAGE_KEYS;

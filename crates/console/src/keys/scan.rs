@@ -1,7 +1,8 @@
 //! Walks over the keys of primaries with SCAN. The page keeps the cursors, so the console has no state for a walk.
 
 use crate::nodes::{Peer, missing};
-use crate::text::{self, bytes_of, elements};
+use crate::text::{self, Name, bytes_of, elements};
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 use shoal_client::{Client, ClientError};
 use shoal_protocol::value::Value;
@@ -48,6 +49,33 @@ impl Cursors {
     }
 }
 
+/// A key with its facts.
+#[derive(Serialize)]
+pub(crate) struct Key {
+    #[serde(flatten)]
+    name: Name,
+    node: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub ttl_ms: Option<u64>,
+    /// `None` if the server refuses MEMORY USAGE.
+    pub bytes: Option<u64>,
+}
+
+impl Key {
+    /// `ttl` and `memory` are the replies to PTTL and MEMORY USAGE.
+    pub fn new(peer: &Peer, name: &[u8], kind: String, ttl: &Value, memory: &Value) -> Self {
+        let number = |reply: &Value| reply.as_integer().and_then(|number| number.try_into().ok());
+        Self {
+            name: Name::new(name),
+            node: peer.address.clone(),
+            kind,
+            ttl_ms: number(ttl),
+            bytes: number(memory),
+        }
+    }
+}
+
 /// The keys that a walk looks for.
 pub(crate) struct Scan<'a> {
     pub pattern: &'a [u8],
@@ -84,7 +112,7 @@ pub(crate) fn describe(
     client: &mut Client,
     peer: &Peer,
     names: &[impl AsRef<[u8]>],
-) -> Result<Vec<Json>, ClientError> {
+) -> Result<Vec<Key>, ClientError> {
     let mut keys = Vec::new();
     for batch in names.chunks(PIPELINE_KEYS) {
         for name in batch.iter().map(AsRef::as_ref) {
@@ -97,11 +125,7 @@ pub(crate) fn describe(
             // The user may have no right to a key, or its slot may have moved.
             let kind = if kind.is_error() { "unknown".to_owned() } else { text::shown(bytes_of(&kind)) };
             if kind != "none" {
-                let mut key = text::key(name.as_ref());
-                (key["type"], key["node"]) = (json!(kind), json!(peer.address));
-                (key["ttl_ms"], key["bytes"]) =
-                    (json!(ttl.as_integer().filter(|ttl| *ttl >= 0)), json!(memory.as_integer()));
-                keys.push(key);
+                keys.push(Key::new(peer, name.as_ref(), kind, &ttl, &memory));
             }
         }
     }

@@ -1,17 +1,23 @@
 //! Reads one page of the value of a key.
+//!
+//! No command returns a part of an element. So read-only scripts cut long elements in the server. Without the right to run
+//! scripts, the console reads whole elements, up to the limit of a reply.
 
-use super::scan::{describe, read_step};
-use super::{database, may_hold};
-use crate::nodes::{Peer, cause};
-use crate::text::{bytes_of, count, elements, escape, from_hex, shown};
-use serde_json::{Value as Json, json};
-use shoal_client::{Client, ClientError};
-use shoal_manager::Access;
+use super::link::{Failure, Link, Servers, Target, explain, is_too_long};
+use super::page::{Cell, Page};
+use super::scan::{Key, read_step};
+use crate::http::Refusal;
+use crate::text::{SHOWN_BYTES_MAX, Text, bytes_of, count, elements};
+use serde::{Deserialize, Serialize};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 
 const PAGE_ELEMENTS: u64 = 100;
 const PAGE_BYTES: u64 = 64 * 1024;
+/// A page has fewer elements if they have more memory than this, because the server copies them whole.
+const PAGE_MEMORY_BYTES: u64 = 1 << 20;
+const CUT: &str = include_str!("cut.lua");
+const SLICE: &str = include_str!("slice.lua");
 
 /// The commands that return the length of a value, by its type.
 const LENGTHS: [(&str, &str); 7] = [
@@ -24,80 +30,124 @@ const LENGTHS: [(&str, &str); 7] = [
     ("array", "ARCOUNT"),
 ];
 
-/// Describes the key with this `id` at `node`, with the part of its value that begins at `from`. The result has `text` or
-/// `columns` and `rows`, and `next` for the following request.
-pub(crate) fn value(access: &Access, primaries: &[Peer], parameters: &Json) -> Result<Json, String> {
-    let key = parameters["id"]
-        .as_str()
-        .and_then(|id| from_hex(id.as_bytes()))
-        .ok_or("The id of the key is invalid.")?;
-    // In a cluster, the slot may have moved since the key was listed.
-    let holders = || primaries.iter().filter(|peer| may_hold(peer, &key));
-    let peer = holders().find(|peer| parameters["node"] == peer.address).or_else(|| holders().next());
-    let peer = peer.ok_or("No primary serves this key.")?;
-    let read =
-        |client| Reader { client, key: &key, from: parameters["from"].as_str() }.read(peer).map_err(cause);
-    let found = peer.open(access, database(parameters)).and_then(read);
-    found
-        .map_err(|problem| format!("{}: {problem}.", peer.address))?
-        .ok_or_else(|| "The key does not exist.".to_owned())
+#[derive(Deserialize)]
+pub(crate) struct Request {
+    #[serde(flatten)]
+    target: Target,
+    /// The `next` of the previous page: an offset, a cursor or the id of an entry.
+    from: Option<String>,
+    /// Asks for the text of one element instead of the rows.
+    element: Option<Element>,
 }
 
-struct Reader<'a> {
-    client: Client,
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Element {
+    Field(Text),
+    Index(u32),
+}
+
+#[derive(Serialize)]
+pub(crate) struct Reply {
+    #[serde(flatten)]
+    key: Key,
+    length: Option<u64>,
+    slot: Option<u16>,
+    /// `None` for a type that the console cannot show.
+    page: Option<Page>,
+}
+
+pub(crate) fn value(servers: Servers<'_>, request: &Request) -> Result<Reply, Refusal> {
+    servers.at_key(&request.target, |link| {
+        let (key, from) = (&request.target.id.0, request.from.as_deref());
+        Reader { link, key, from, length: 0, page_elements: PAGE_ELEMENTS }.read(request.element.as_ref())
+    })
+}
+
+struct Reader<'a, 'b> {
+    link: &'a mut Link<'b>,
     key: &'a [u8],
-    /// An offset, a cursor or the id of an entry. `None` for the first page.
     from: Option<&'a str>,
+    length: u64,
+    page_elements: u64,
 }
 
-impl Reader<'_> {
-    fn read(&mut self, peer: &Peer) -> Result<Option<Json>, ClientError> {
-        let Some(mut key) = describe(&mut self.client, peer, &[self.key])?.pop() else { return Ok(None) };
-        // An error of TYPE says why the key cannot be read.
-        let kind = shown(bytes_of(&self.run("TYPE", &[])?));
-        let command =
-            LENGTHS.iter().find(|(name, _)| *name == kind).map(|(_, command)| self.run(command, &[]));
-        let length = command.transpose()?.map(|reply| count(Some(&reply)));
-        let all = length.unwrap_or(0);
-        key["page"] = match kind.as_str() {
-            "string" => self.string(all)?,
-            "list" => self.range("LRANGE", &[], &["Index", "Element"], all)?,
-            "zset" => self.range("ZRANGE", &["WITHSCORES"], &["Rank", "Member", "Score"], all)?,
-            "set" => self.scan("SSCAN", &["Member"])?,
-            "hash" => self.scan("HSCAN", &["Field", "Value"])?,
-            "stream" => self.stream()?,
-            "array" => self.array()?,
-            "ReJSON-RL" => json!({"text": escape(bytes_of(&self.run("JSON.GET", &[])?), true)}),
-            _ => Json::Null,
+impl Reader<'_, '_> {
+    fn read(&mut self, element: Option<&Element>) -> Result<Reply, Failure> {
+        let kind = self.link.kind(self.key)?;
+        let ttl = self.link.call(&[b"PTTL", self.key])?;
+        let memory = self.link.call(&[b"MEMORY", b"USAGE".as_slice(), self.key])?;
+        let command = LENGTHS.iter().find(|(name, _)| *name == kind);
+        let length = command.map(|(_, command)| self.link.run(&[command.as_bytes(), self.key]));
+        let length = length.transpose()?.map(|reply| count(Some(&reply)));
+        self.length = length.unwrap_or(0);
+        let element_bytes = count(Some(&memory)) / self.length.max(1);
+        self.page_elements = (PAGE_MEMORY_BYTES / element_bytes.max(1)).clamp(1, PAGE_ELEMENTS);
+        let page = match (element, kind.as_str()) {
+            (Some(Element::Field(field)), _) => Some(self.slice(&[b"HGET", &field.0])?),
+            (Some(Element::Index(index)), _) => Some(self.slice(&[b"LINDEX", index.to_string().as_bytes()])?),
+            (None, "string") => Some(self.string()?),
+            (None, "list") => Some(self.range("LRANGE", &[], &["Index", "Element"])?),
+            (None, "zset") => Some(self.range("ZRANGE", &["WITHSCORES"], &["Rank", "Member", "Score"])?),
+            (None, "set") => Some(self.scan("SSCAN", &["Member"])?),
+            (None, "hash") => Some(self.scan("HSCAN", &["Field", "Value"])?),
+            (None, "stream") => Some(self.stream()?),
+            (None, "array") => Some(self.array()?),
+            (None, "ReJSON-RL") => Some(self.slice(&[b"JSON.GET"])?),
+            (None, _) => None,
         };
-        (key["length"], key["slot"]) =
-            (json!(length), json!((!peer.slots.is_empty()).then(|| key_slot(self.key))));
-        Ok(Some(key))
+        let slot = (!self.link.peer.slots.is_empty()).then(|| key_slot(self.key));
+        Ok(Reply { key: Key::new(self.link.peer, self.key, kind, &ttl, &memory), length, slot, page })
     }
 
-    fn run(&mut self, command: &str, arguments: &[&str]) -> Result<Value, ClientError> {
-        let rest = arguments.iter().map(|argument| argument.as_bytes());
-        self.client.run(&[command.as_bytes(), self.key].into_iter().chain(rest).collect::<Vec<_>>())
+    /// Runs a command on the key through a script. If the server refuses the script, runs the command alone.
+    fn run_through(&mut self, script: &str, numbers: &[u64], words: &[&[u8]]) -> Result<Value, Failure> {
+        let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
+        let mut request = vec![b"EVAL_RO".as_slice(), script.as_bytes(), b"1", self.key];
+        request.extend(numbers.iter().map(String::as_bytes).chain(words.iter().copied()));
+        let reply = self.link.call(&request)?;
+        if !reply.is_error() {
+            return Ok(reply);
+        }
+        let mut request = words.to_vec();
+        request.insert(1, self.key);
+        self.link.run(&request).map_err(|error| match is_too_long(&error) {
+            true => {
+                format!("The elements are too large: {}. Allow EVAL_RO to see their starts.", explain(&error))
+                    .as_str()
+                    .into()
+            }
+            false => error.into(),
+        })
+    }
+
+    fn run_cut(&mut self, words: &[&str]) -> Result<Value, Failure> {
+        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+        self.run_through(CUT, &[SHOWN_BYTES_MAX as u64], &words)
     }
 
     fn offset(&self) -> u64 {
         self.from.and_then(|from| from.parse::<u32>().ok()).map_or(0, u64::from)
     }
 
-    fn string(&mut self, length: u64) -> Result<Json, ClientError> {
+    fn string(&mut self) -> Result<Page, Failure> {
+        let (first, last) = (self.offset().to_string(), (self.offset() + PAGE_BYTES - 1).to_string());
+        let reply = self.link.run(&[b"GETRANGE", self.key, first.as_bytes(), last.as_bytes()])?;
+        Ok(Page::text(bytes_of(&reply), self.offset(), self.length))
+    }
+
+    /// Reads a page of the text that a command returns.
+    fn slice(&mut self, words: &[&[u8]]) -> Result<Page, Failure> {
         let first = self.offset();
-        let reply = self.run("GETRANGE", &[&first.to_string(), &(first + PAGE_BYTES - 1).to_string()])?;
-        let mut bytes = bytes_of(&reply);
-        let has_more = first + PAGE_BYTES < length;
-        // A character that the end of the page cuts belongs to the next page.
-        if let Some(error) =
-            str::from_utf8(bytes).err().filter(|error| has_more && error.error_len().is_none())
-        {
-            bytes = &bytes[..error.valid_up_to()];
+        let reply = self.run_through(SLICE, &[first, PAGE_BYTES], words)?;
+        match (reply.as_elements(), reply.as_bytes()) {
+            (Some([length, bytes]), _) => Ok(Page::text(bytes_of(bytes), first, count(Some(length)))),
+            (_, Some(whole)) => {
+                let rest = whole.get(first as usize..).unwrap_or_default();
+                Ok(Page::text(&rest[..rest.len().min(PAGE_BYTES as usize)], first, whole.len() as u64))
+            }
+            _ => Err("The element does not exist.".into()),
         }
-        Ok(
-            json!({"text": escape(bytes, true), "next": has_more.then(|| (first + bytes.len() as u64).to_string())}),
-        )
     }
 
     /// Reads elements by their positions, which form the first column.
@@ -105,59 +155,46 @@ impl Reader<'_> {
         &mut self,
         command: &str,
         options: &[&str],
-        columns: &[&str],
-        length: u64,
-    ) -> Result<Json, ClientError> {
-        let (first, end) = (self.offset(), self.offset() + PAGE_ELEMENTS);
-        let reply = self.run(
-            command,
-            &[&[first.to_string().as_str(), (end - 1).to_string().as_str()], options].concat(),
-        )?;
-        let row = |(cells, index): (&[Value], u64)| [vec![index.to_string()], texts(cells)].concat();
-        let rows: Vec<_> = elements(&reply).chunks(columns.len() - 1).zip(first..).map(row).collect();
-        Ok(json!({"columns": columns, "rows": rows, "next": (end < length).then(|| end.to_string())}))
-    }
-
-    fn scan(&mut self, command: &str, columns: &[&str]) -> Result<Json, ClientError> {
-        let reply = self.run(command, &[self.from.unwrap_or("0"), "COUNT", &PAGE_ELEMENTS.to_string()])?;
-        let (next, found) = read_step(&reply)?;
-        Ok(
-            json!({"columns": columns, "rows": found.chunks(columns.len()).map(texts).collect::<Vec<_>>(), "next": next}),
-        )
-    }
-
-    /// Like [`Reader::stream`], for the indexes that have elements.
-    fn array(&mut self) -> Result<Json, ClientError> {
-        let (last, limit) = ((u64::MAX - 1).to_string(), (PAGE_ELEMENTS + 1).to_string());
-        let reply = self.run("ARSCAN", &[self.from.unwrap_or("0"), &last, "LIMIT", &limit])?;
-        let row = |pair: &Value| {
-            let [index, element] = elements(pair) else { return None };
-            // An index of 64 bits comes as text.
-            let index = index.as_integer().map_or_else(|| shown(bytes_of(index)), |index| index.to_string());
-            Some([index, shown(bytes_of(element))])
-        };
-        Ok(page(["Index", "Element"], elements(&reply).iter().filter_map(row)))
-    }
-
-    /// Reads one entry more than it shows, and the next page begins there.
-    fn stream(&mut self) -> Result<Json, ClientError> {
+        columns: &'static [&'static str],
+    ) -> Result<Page, Failure> {
+        let (first, end) = (self.offset(), self.offset() + self.page_elements);
         let reply =
-            self.run("XRANGE", &[self.from.unwrap_or("-"), "+", "COUNT", &(PAGE_ELEMENTS + 1).to_string()])?;
-        let row = |entry: &Value| {
-            let [id, fields] = elements(entry) else { return None };
-            let lines: Vec<String> = elements(fields).chunks(2).map(|pair| texts(pair).join(": ")).collect();
-            Some([shown(bytes_of(id)), lines.join("\n")])
+            self.run_cut(&[&[command, &first.to_string(), &(end - 1).to_string()], options].concat())?;
+        let row = |(cells, position): (&[Value], u64)| {
+            [Cell::of_position(position)].into_iter().chain(cells.iter().map(Cell::new)).collect()
         };
-        Ok(page(["ID", "Fields"], elements(&reply).iter().filter_map(row)))
+        let rows = elements(&reply).chunks(columns.len() - 1).zip(first..).map(row).collect();
+        Ok(Page::rows(columns, rows, (end < self.length).then(|| end.to_string())))
     }
-}
 
-/// A page of rows. The first cell of the row after them says where the next page begins.
-fn page(columns: [&str; 2], mut rows: impl Iterator<Item = [String; 2]>) -> Json {
-    let page: Vec<_> = rows.by_ref().take(PAGE_ELEMENTS as usize).collect();
-    json!({"columns": columns, "rows": page, "next": rows.next().map(|[first, _]| first)})
-}
+    fn scan(&mut self, command: &str, columns: &'static [&'static str]) -> Result<Page, Failure> {
+        let reply =
+            self.run_cut(&[command, self.from.unwrap_or("0"), "COUNT", &self.page_elements.to_string()])?;
+        let (next, found) = read_step(&reply)?;
+        let rows = found.chunks(columns.len()).map(|cells| cells.iter().map(Cell::new).collect()).collect();
+        Ok(Page::rows(columns, rows, next))
+    }
 
-fn texts(cells: &[Value]) -> Vec<String> {
-    cells.iter().map(|cell| shown(bytes_of(cell))).collect()
+    /// Reads the indexes that have elements.
+    fn array(&mut self) -> Result<Page, Failure> {
+        let (last, limit) = ((u64::MAX - 1).to_string(), (self.page_elements + 1).to_string());
+        let reply = self.run_cut(&["ARSCAN", self.from.unwrap_or("0"), &last, "LIMIT", &limit])?;
+        Ok(self.pairs(&["Index", "Element"], &reply, Cell::new))
+    }
+
+    fn stream(&mut self) -> Result<Page, Failure> {
+        let limit = (self.page_elements + 1).to_string();
+        let reply = self.run_cut(&["XRANGE", self.from.unwrap_or("-"), "+", "COUNT", &limit])?;
+        Ok(self.pairs(&["ID", "Fields"], &reply, |fields| Cell::of_fields(elements(fields))))
+    }
+
+    /// Shows pairs of a position and its content. The reply has one pair more than the page, and the next page begins there.
+    fn pairs(&self, columns: &'static [&'static str], reply: &Value, content: fn(&Value) -> Cell) -> Page {
+        let mut rows = elements(reply).iter().filter_map(|pair| match elements(pair) {
+            [position, value] => Some([Cell::new(position), content(value)]),
+            _ => None,
+        });
+        let page = rows.by_ref().take(self.page_elements as usize).map(Vec::from).collect();
+        Page::rows(columns, page, rows.next().map(|[position, _]| position.text))
+    }
 }

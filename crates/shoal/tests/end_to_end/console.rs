@@ -10,3 +10,4 @@ mod program;
 mod server;
 mod status;
 mod survey;
+mod values;

@@ -2,14 +2,14 @@
 
 use super::program::{Console, column, contains};
 use crate::support::connection::words;
-use crate::support::{Cluster, Kind, LATER, Server, Setup, wait_for};
+use crate::support::{Cluster, Kind, LATER, Setup, wait_for};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 
 for_each_kind!(all_keys_of_a_cluster_are_paged, all_types_are_paged, slow_hot_and_large_are_found,);
 
 /// Repeats a request with the `cursors` of its result, until the end.
-fn pages(console: &Console, name: &str, mut parameters: Json) -> Vec<Json> {
+pub fn pages(console: &Console, name: &str, mut parameters: Json) -> Vec<Json> {
     let mut pages = Vec::new();
     wait_for("the last page", LATER, || {
         let page = console.call(name, &parameters);
@@ -122,14 +122,6 @@ fn slow_hot_and_large_are_found(kind: Kind) {
         sample.join().unwrap()
     });
     assert_eq!(column(&hot["rows"], "name"), ["hot", "warm"]);
-}
-
-#[test]
-fn a_value_beyond_the_limit_is_an_error() {
-    let server = Server::shoal("");
-    server.call(&["RPUSH", "a", &"x".repeat(65 << 20)]);
-    let (status, result) = Console::ready(&server.address(), &[], 1).try_call("value", &json!({"id": "61"}));
-    assert!(status == 422 && contains(&result["error"], "the reply has more than"), "{result}");
 }
 
 #[test]

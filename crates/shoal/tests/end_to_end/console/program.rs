@@ -59,6 +59,13 @@ impl Console {
         result
     }
 
+    /// Asserts that a request is refused with this status, and with an error that contains this text.
+    #[track_caller]
+    pub fn assert_refuses(&self, name: &str, parameters: &Json, status: u16, text: &str) {
+        let (found, result) = self.try_call(name, parameters);
+        assert!(found == status && contains(&result["error"], text), "{parameters}: {found} {result}");
+    }
+
     /// Returns the first overview that meets a condition.
     #[track_caller]
     pub fn wait_until(&self, what: &str, is_met: impl Fn(&Json) -> bool) -> Json {
@@ -100,6 +107,11 @@ pub fn request(port: u16, line: &str, headers: &str, body: &str) -> Response {
 pub fn column(list: &Json, name: &str) -> Vec<String> {
     let text = |entry: &Json| entry[name].as_str().map_or_else(|| entry[name].to_string(), str::to_owned);
     list.as_array().unwrap().iter().map(text).collect()
+}
+
+/// The id of a key or another name.
+pub fn id(name: impl AsRef<[u8]>) -> String {
+    name.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub fn contains(text: &Json, part: &str) -> bool {
