@@ -2,8 +2,8 @@
 
 import { Task } from './api.js';
 import { count, percent, plural, time } from './format.js';
-import { keyLink } from './keys.js';
 import { Table, button, failures, heading, meter } from './parts.js';
+import { keyLink } from './rows.js';
 
 /** @typedef {HotKey & { write_percent: number }} Row */
 

@@ -2,8 +2,8 @@
 
 import { Task } from './api.js';
 import { bytes, count, plural, seconds } from './format.js';
-import { keyLink } from './keys.js';
 import { Table, button, databaseSelect, failures, heading, meter, typeBadge } from './parts.js';
+import { keyLink } from './rows.js';
 
 /** @typedef {{ rows: Key[], scanned: number, cursors?: Cursors | null, missing: Missing[] }} Scan */
 

@@ -7,6 +7,7 @@ import { h, mount, redraw } from './dom.js';
 import * as hot from './hot.js';
 import * as keys from './keys.js';
 import * as large from './large.js';
+import * as memory from './memory.js';
 import { figuresOf } from './node.js';
 import * as overviewView from './overview.js';
 import { button, empty, select } from './parts.js';
@@ -19,6 +20,7 @@ const SAMPLES_MAX = 300;
 const VIEWS = [
   ['overview', 'Overview', overviewView],
   ['keys', 'Keys', keys],
+  ['memory', 'Memory', memory],
   ['slow', 'Slow commands', slow],
   ['hot', 'Hot keys', hot],
   ['large', 'Large keys', large],

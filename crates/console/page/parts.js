@@ -123,6 +123,23 @@ export function databaseSelect(overview, chosen, choose) {
   return numbers.length > 1 && select('Database', choices, chosen, (value) => choose(Number(value)));
 }
 
+/** @param {{ delimiter: string }} query */
+export function delimiterInput(query) {
+  const attributes = { class: 'short', placeholder: false, required: true };
+  return h(
+    'label.muted',
+    'Delimiter',
+    input(
+      'Delimiter',
+      query.delimiter,
+      (text) => {
+        query.delimiter = text;
+      },
+      attributes,
+    ),
+  );
+}
+
 /** @param {string} text */
 export const empty = (text) => h('p.empty', text);
 /**

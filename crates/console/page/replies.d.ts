@@ -8,6 +8,18 @@ interface Replies {
   hot: { rows: HotKey[]; commands: number; missing: Missing[] };
   large: { rows: Key[]; scanned: number; cursors: Cursors | null; missing: Missing[] };
   keys: { keys: Key[]; cursors: Cursors | null; missing: Missing[] };
+  prefixes: {
+    folders: Folder[];
+    /** The keys of the prefixes that the result does not name. */
+    others: Sum;
+    /** The keys without a further delimiter. `keys` describes the first ones. */
+    leaves: Sum;
+    keys: Key[];
+    types: Record<string, Sum>;
+    scanned: number;
+    cursors: Cursors | null;
+    missing: Missing[];
+  };
   value: Value;
   plan: Plan;
   run: {};
@@ -171,6 +183,20 @@ interface Key extends KeyName {
   type: string;
   ttl_ms: number | null;
   bytes: number | null;
+}
+
+interface Sum {
+  keys: number;
+  bytes: number;
+  expiring: number;
+  unmeasured: number;
+}
+
+interface Folder extends Sum {
+  /** The part of the name that belongs to this level, with its delimiter. */
+  name: string;
+  /** The whole prefix. */
+  id: string;
 }
 
 interface Value extends Key {

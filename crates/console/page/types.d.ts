@@ -48,6 +48,14 @@ interface Shard {
   colour?: string;
 }
 
+/** A search for keys. An empty pattern or type matches all keys. */
+interface Query {
+  pattern: string;
+  type: string;
+  database: number;
+  delimiter: string;
+}
+
 interface OpenKey {
   name: string;
   /** The parameters that name the key in requests. */

@@ -46,6 +46,7 @@ impl Api {
             "hot" => diagnosis::hot_keys(access, &peers),
             "large" => diagnosis::large_keys(access, &primaries, parameters),
             "keys" => keys::list(access, &primaries, parameters),
+            "prefixes" => json!(keys::prefixes(access, &primaries, read(parameters)?)?),
             "value" => json!(keys::value(servers, &read(parameters)?)?),
             "plan" => self.actions.plan(parameters)?,
             _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "This request is unknown.")),

@@ -2,10 +2,12 @@
 
 mod link;
 mod page;
+mod prefixes;
 mod scan;
 mod value;
 
 pub(crate) use link::Servers;
+pub(crate) use prefixes::prefixes;
 pub(crate) use scan::{Cursors, Key, Scan, describe};
 pub(crate) use value::value;
 
@@ -69,7 +71,7 @@ pub(crate) fn list(access: &Access, primaries: &[Peer], parameters: &Json) -> Js
             failures.push(missing(&peer.address, &problem));
         }
     }
-    json!({"keys": keys, "cursors": cursors.to_json(), "missing": failures})
+    json!({"keys": keys, "cursors": cursors, "missing": failures})
 }
 
 pub(crate) fn database(parameters: &Json) -> u64 {

@@ -1,10 +1,11 @@
 //! Walks over the keys of primaries with SCAN. The page keeps the cursors, so the console has no state for a walk.
 
-use crate::nodes::{Peer, missing};
+use crate::nodes::{Peer, ask_all, cause, missing};
 use crate::text::{self, Name, bytes_of, elements};
-use serde::Serialize;
-use serde_json::{Value as Json, json};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::Value as Json;
 use shoal_client::{Client, ClientError};
+use shoal_manager::Access;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ const START: &str = "0";
 const PIPELINE_KEYS: usize = 256;
 
 /// The cursor of each primary that has further keys, by its address.
+#[derive(Deserialize)]
 pub(crate) struct Cursors(BTreeMap<String, String>);
 
 impl Cursors {
@@ -21,10 +23,38 @@ impl Cursors {
     pub fn read(parameters: &Json, primaries: &[Peer]) -> Self {
         let given =
             |(address, cursor): (&String, &Json)| Some((address.clone(), cursor.as_str()?.to_owned()));
-        Self(match parameters["cursors"].as_object() {
-            Some(cursors) => cursors.iter().filter_map(given).collect(),
-            None => primaries.iter().map(|peer| (peer.address.clone(), START.to_owned())).collect(),
-        })
+        match parameters["cursors"].as_object() {
+            Some(cursors) => Self(cursors.iter().filter_map(given).collect()),
+            None => Self::start(primaries),
+        }
+    }
+
+    pub fn start(primaries: &[Peer]) -> Self {
+        Self(primaries.iter().map(|peer| (peer.address.clone(), START.to_owned())).collect())
+    }
+
+    /// Runs `step` side by side at all primaries that have further keys. It gets a cursor, and returns the next one with its
+    /// result. Returns the results, and the missing nodes, whose walks end.
+    pub fn advance<T: Send>(
+        &mut self,
+        access: &Access,
+        primaries: &[Peer],
+        database: u64,
+        step: impl Fn(&mut Client, &Peer, String) -> Result<(Option<String>, T), ClientError> + Sync,
+    ) -> (Vec<T>, Vec<Json>) {
+        let mut missing = self.lost(primaries);
+        let pending: Vec<Peer> = primaries.iter().filter(|peer| self.of(peer).is_some()).cloned().collect();
+        let answers = ask_all(&pending, |peer| {
+            step(&mut peer.open(access, database)?, peer, self.of(peer).unwrap_or_default()).map_err(cause)
+        });
+        missing.extend(answers.missing);
+        self.0.clear();
+        let mut results = Vec::new();
+        for (address, (next, result)) in answers.found {
+            self.0.extend(next.map(|next| (address, next)));
+            results.push(result);
+        }
+        (results, missing)
     }
 
     /// Removes the cursors of nodes that are no longer primaries, and describes these nodes as missing.
@@ -42,10 +72,12 @@ impl Cursors {
         self.0.remove(&peer.address);
         self.0.extend(cursor.map(|cursor| (peer.address.clone(), cursor)));
     }
+}
 
-    /// Null after the end.
-    pub fn to_json(&self) -> Json {
-        json!(Some(&self.0).filter(|cursors| !cursors.is_empty()))
+/// Null after the end.
+impl Serialize for Cursors {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Some(&self.0).filter(|cursors| !cursors.is_empty()).serialize(serializer)
     }
 }
 
@@ -54,6 +86,8 @@ impl Cursors {
 pub(crate) struct Key {
     #[serde(flatten)]
     name: Name,
+    #[serde(skip)]
+    pub raw_name: Vec<u8>,
     node: String,
     #[serde(rename = "type")]
     pub kind: String,
@@ -68,6 +102,7 @@ impl Key {
         let number = |reply: &Value| reply.as_integer().and_then(|number| number.try_into().ok());
         Self {
             name: Name::new(name),
+            raw_name: name.to_vec(),
             node: peer.address.clone(),
             kind,
             ttl_ms: number(ttl),

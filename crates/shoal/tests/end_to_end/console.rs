@@ -6,6 +6,7 @@ mod crowd;
 mod data;
 mod goal;
 mod page;
+mod prefixes;
 mod program;
 mod server;
 mod status;

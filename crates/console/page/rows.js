@@ -1,0 +1,64 @@
+// The table of keys, which the list and the tree share.
+
+import { h } from './dom.js';
+import { bytes, seconds } from './format.js';
+import { button, scroller, typeBadge } from './parts.js';
+import * as value from './value.js';
+
+/**
+ * A button that shows a key in the view "Keys".
+ * @param {KeyName} key
+ * @param {number} database
+ */
+export function keyLink(key, database) {
+  const open = () => {
+    value.open(key, database);
+    location.hash = '#keys';
+  };
+  return key.id == null ? key.name : button(key.name || '(empty name)', open, { class: 'link' });
+}
+
+/** @param {Child} rows */
+export function keyTable(rows) {
+  return scroller(
+    'List of keys',
+    h(
+      'table.keys',
+      { onkeydown: moveFocus },
+      h(
+        'thead',
+        h('tr', h('th.data', 'Key'), h('th', 'Type'), h('th.number', 'Expires in'), h('th.number', 'Memory')),
+      ),
+      h('tbody', rows),
+    ),
+  );
+}
+
+/**
+ * @param {Key} key
+ * @param {number} database
+ */
+export function keyRow(key, database, depth = 0) {
+  return h(
+    'tr',
+    { class: value.isOpen(key) && 'chosen', style: `--depth: ${depth}` },
+    h('td.data', keyLink(key, database)),
+    h('td', typeBadge(key.type)),
+    h('td.number.muted', seconds(key.ttl_ms && key.ttl_ms / 1000)),
+    h('td.number.muted', bytes(key.bytes)),
+  );
+}
+
+/**
+ * The arrow keys move between the rows, and open and close prefixes.
+ * @param {At<HTMLElement, KeyboardEvent>} event
+ */
+function moveFocus(event) {
+  const state = event.target.getAttribute('aria-expanded');
+  if (state && event.key === (state === 'true' ? 'ArrowLeft' : 'ArrowRight')) event.target.click();
+  const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
+  if (!step) return;
+  event.preventDefault();
+  const buttons = [...event.currentTarget.querySelectorAll('button')];
+  buttons[buttons.findIndex((other) => other === event.target) + step]?.focus();
+}
