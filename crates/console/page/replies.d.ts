@@ -21,6 +21,7 @@ interface Replies {
     missing: Missing[];
   };
   value: Value;
+  groups: { groups: Group[]; count: number; chosen: GroupDetails | null };
   plan: Plan;
   run: {};
   cancel: {};
@@ -219,5 +220,22 @@ interface RowsPage {
   rows: string[][];
   /** The row and the column of each cell that shows only the start of its element. */
   cut: [number, number][];
+  next: string | null;
+}
+
+interface Group {
+  name: string;
+  id: string | null;
+  consumers: number;
+  pending: number;
+  lag: number | null;
+  last_delivered_id: string;
+}
+
+interface GroupDetails {
+  name: string;
+  id: string | null;
+  consumers: { name: string; pending: number; idle_ms: number }[];
+  pending: { id: string; consumer: string; idle_ms: number; deliveries: number }[];
   next: string | null;
 }

@@ -3,7 +3,8 @@
 import { Task } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, seconds } from './format.js';
-import { Pager, button, empty, failures, figure, scroller, typeBadge } from './parts.js';
+import { Groups } from './groups.js';
+import { Pager, button, empty, failures, figure, scroller, segments, typeBadge } from './parts.js';
 import { isWhole, textView } from './text.js';
 
 /** @typedef {{ title: string, address: ElementAddress, pager: Pager }} OpenElement */
@@ -21,6 +22,11 @@ let keyPager = new Pager(task, load);
  * @type {OpenElement | null}
  */
 let element = null;
+/**
+ * The groups of a stream, while they are shown instead of its entries.
+ * @type {Groups | null}
+ */
+let groups = null;
 
 /**
  * @param {KeyName} key
@@ -29,6 +35,7 @@ let element = null;
 export function open({ id, name, node }, database) {
   key = { name, target: { id, node, database } };
   keyPager = new Pager(task, load);
+  groups = null;
   show(null);
   if (matchMedia('(max-width: 1000px)').matches) document.querySelector('.value')?.scrollIntoView();
 }
@@ -43,6 +50,7 @@ function show(chosen) {
 }
 
 function load() {
+  groups?.load();
   const from = (element?.pager ?? keyPager).from;
   task.run('value', { ...key?.target, from, element: element?.address }, (found) => {
     result = found;
@@ -64,7 +72,8 @@ export function render() {
         button('Back', () => show(null)),
         h('code', element.title),
       ),
-    value && content(value),
+    value?.type === 'stream' && h('div.tools.strip', streamParts(key)),
+    value && (value.type === 'stream' && groups ? groups.render() : content(value)),
   );
 }
 
@@ -78,6 +87,21 @@ function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
     figure('Expires', ttlMs == null ? 'never' : `in ${seconds(ttlMs / 1000)}`),
     figure('Node', node),
     slot != null && figure('Slot', slot),
+  );
+}
+
+/** @param {OpenKey} stream */
+function streamParts(stream) {
+  return segments(
+    'Part of the stream',
+    [
+      ['entries', 'Entries'],
+      ['groups', 'Groups'],
+    ],
+    groups ? 'groups' : 'entries',
+    (part) => {
+      groups = part === 'groups' ? new Groups(stream) : null;
+    },
   );
 }
 

@@ -48,6 +48,7 @@ impl Api {
             "keys" => keys::list(access, &primaries, parameters),
             "prefixes" => json!(keys::prefixes(access, &primaries, read(parameters)?)?),
             "value" => json!(keys::value(servers, &read(parameters)?)?),
+            "groups" => json!(keys::groups(servers, &read(parameters)?)?),
             "plan" => self.actions.plan(parameters)?,
             _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "This request is unknown.")),
         })

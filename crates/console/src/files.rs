@@ -26,6 +26,7 @@ const FILES: &[(&str, &str)] = files![
     "memory.js",
     "value.js",
     "text.js",
+    "groups.js",
     "slow.js",
     "hot.js",
     "large.js",

@@ -1,11 +1,13 @@
 //! The key browser. It reads keys and values in pages, and never sends a command whose time grows with the whole dataset.
 
+mod groups;
 mod link;
 mod page;
 mod prefixes;
 mod scan;
 mod value;
 
+pub(crate) use groups::groups;
 pub(crate) use link::Servers;
 pub(crate) use prefixes::prefixes;
 pub(crate) use scan::{Cursors, Key, Scan, describe};

@@ -5,6 +5,7 @@ mod browser;
 mod crowd;
 mod data;
 mod goal;
+mod groups;
 mod page;
 mod prefixes;
 mod program;
