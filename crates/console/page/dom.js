@@ -20,6 +20,7 @@ let isScheduled = false;
 /**
  * Describes an element. `name` is a tag with classes, such as `td.number`. The attributes are optional.
  * An element with another `key` is replaced. An element with `autofocus` gets the focus when it appears.
+ * A `dialog` is modal.
  * @param {string} name
  * @param {[Attributes, ...Child[]] | Child[]} parts
  * @returns {Described}
@@ -93,6 +94,7 @@ function patch(parent, node, child) {
       set(element, name, child.attributes[name]);
   }
   drawn.set(element, child);
+  if (!isKept && element instanceof HTMLDialogElement) element.showModal();
   if (!isKept && child.attributes.autofocus) element.focus();
 }
 

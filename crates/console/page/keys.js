@@ -1,9 +1,11 @@
 // The view "Keys": a tree or a list of keys, beside the value of one key.
 
 import { h } from './dom.js';
+import * as editor from './editor.js';
+import { create } from './edits.js';
 import { plural } from './format.js';
 import { List } from './list.js';
-import { databaseSelect, delimiterInput, form, heading, input, segments, select } from './parts.js';
+import { button, databaseSelect, delimiterInput, form, heading, input, segments, select } from './parts.js';
 import { Tree } from './tree.js';
 import * as value from './value.js';
 
@@ -38,8 +40,22 @@ function showList(pattern) {
   search({ pattern });
 }
 
+function refresh() {
+  results?.refresh();
+}
+
+/**
+ * @param {KeyName} key
+ * @param {number} database
+ */
+function showCreated(key, database) {
+  value.open(key, database);
+  refresh();
+}
+
 /** @param {Overview} overview */
 export function render(overview) {
+  const { allowed } = overview.actions;
   const tools = form(
     search,
     segments(
@@ -68,6 +84,7 @@ export function render(overview) {
     databaseSelect(overview, query.database, (database) => search({ database })),
     layout === 'tree' && delimiterInput(query),
     h('button.main', 'Search'),
+    allowed && button('New key', () => create(overview, query.database, showCreated)),
   );
   return [
     heading(
@@ -75,6 +92,7 @@ export function render(overview) {
       `${plural(overview.totals.keys, 'key')} in all. Bytes that are not text appear as \\xff.`,
       tools,
     ),
-    h('div.browser', results?.render(overview), value.render()),
+    h('div.browser', results?.render(overview), value.render(allowed && refresh)),
+    editor.render(),
   ];
 }

@@ -22,6 +22,7 @@ interface Replies {
   };
   value: Value;
   groups: { groups: Group[]; count: number; chosen: GroupDetails | null };
+  edit: KeyName;
   plan: Plan;
   run: {};
   cancel: {};

@@ -39,9 +39,11 @@ export function keyTable(rows) {
  * @param {number} database
  */
 export function keyRow(key, database, depth = 0) {
+  const isOpen = value.isOpen(key, database);
+  if (isOpen) value.update(key);
   return h(
     'tr',
-    { class: value.isOpen(key) && 'chosen', style: `--depth: ${depth}` },
+    { class: isOpen && 'chosen', style: `--depth: ${depth}` },
     h('td.data', keyLink(key, database)),
     h('td', typeBadge(key.type)),
     h('td.number.muted', seconds(key.ttl_ms && key.ttl_ms / 1000)),

@@ -63,3 +63,14 @@ interface OpenKey {
 }
 
 type ElementAddress = { field: string } | { index: number };
+
+/** An element or a string as the page shows it. The type of the key decides the fields. */
+interface Shown {
+  type: string;
+  field?: string;
+  index?: number;
+  member?: string;
+  id?: string;
+  value?: string;
+  score?: string;
+}

@@ -2,6 +2,7 @@
 
 import { Task } from './api.js';
 import { h } from './dom.js';
+import { Edits, hasElements, shownRow } from './edits.js';
 import { bytes, count, seconds } from './format.js';
 import { Groups } from './groups.js';
 import { Pager, button, empty, failures, figure, scroller, segments, typeBadge } from './parts.js';
@@ -10,6 +11,7 @@ import { isWhole, textView } from './text.js';
 /** @typedef {{ title: string, address: ElementAddress, pager: Pager }} OpenElement */
 
 const NUMBER_COLUMNS = ['Index', 'Rank', 'Score', 'ID'];
+const LINK = { class: 'link' };
 
 const task = new Task();
 /** @type {OpenKey | null} */
@@ -40,8 +42,22 @@ export function open({ id, name, node }, database) {
   if (matchMedia('(max-width: 1000px)').matches) document.querySelector('.value')?.scrollIntoView();
 }
 
-/** @param {KeyName} other */
-export const isOpen = (other) => key?.target.id === other.id && key.target.node === other.node;
+/**
+ * @param {KeyName} other
+ * @param {number} database
+ */
+export function isOpen({ id, node }, database) {
+  return key?.target.id === id && key.target.node === node && key.target.database === database;
+}
+
+/**
+ * Gives the open key in a list its newer facts, so that an edit needs no new scan.
+ * @param {Key} listed
+ */
+export function update(listed) {
+  if (!result) return;
+  Object.assign(listed, { type: result.type, ttl_ms: result.ttl_ms, bytes: result.bytes });
+}
 
 /** @param {OpenElement | null} chosen */
 function show(chosen) {
@@ -57,23 +73,47 @@ function load() {
   });
 }
 
-export function render() {
+/** @param {(() => void) | false} deleted Runs after the key was deleted. False if the console only reads. */
+export function render(deleted) {
   if (!key) return h('section.card.value', empty('Choose a key to see its value.'));
   const value = task.error ? null : result;
+  const edits =
+    deleted &&
+    new Edits(key, load, () => {
+      key = null;
+      deleted();
+    });
+  const showsGroups = value?.type === 'stream' && groups;
   return h(
     'section.card.value',
     { 'aria-label': 'Value' },
-    h('header', h('h2.data', key.name), h('div.tools', button('Refresh', load))),
+    h(
+      'header',
+      h('h2.data', key.name),
+      h(
+        'div.tools',
+        button('Refresh', load),
+        edits &&
+          value && [
+            button('Expiry', () => edits.expire(value.ttl_ms != null)),
+            button('Delete', () => edits.delete(), { class: 'warns' }),
+          ],
+      ),
+    ),
     h('div.inset', failures(task)),
     value && facts(value),
-    element &&
-      h(
-        'div.tools.strip',
-        button('Back', () => show(null)),
-        h('code', element.title),
-      ),
-    value?.type === 'stream' && h('div.tools.strip', streamParts(key)),
-    value && (value.type === 'stream' && groups ? groups.render() : content(value)),
+    h(
+      'div.tools.strip',
+      element && [button('Back', () => show(null)), h('code', element.title)],
+      value?.type === 'stream' && streamParts(key),
+      edits &&
+        value &&
+        hasElements(value.type) &&
+        !element &&
+        !showsGroups &&
+        button('Add an element', () => edits.add(value.type)),
+    ),
+    value && (showsGroups ? showsGroups.render() : content(value, edits)),
   );
 }
 
@@ -105,28 +145,51 @@ function streamParts(stream) {
   );
 }
 
-/** @param {Value} value */
-function content({ page, type }) {
+/**
+ * @param {Value} value
+ * @param {Edits | false} edits
+ */
+function content(value, edits) {
+  const { page, type } = value;
   if (!page) return empty(`The console cannot show values of the type ${type}.`);
-  if ('rows' in page) return [table(type, page), keyPager.render(page.next)];
+  if ('rows' in page) return [table(value, page, hasElements(type) && edits), keyPager.render(page.next)];
   const [first, end] = page.range;
   const part = !isWhole(page) && `Bytes ${count(first + 1)}–${count(end)} of ${count(page.total_bytes)}`;
-  return [textView(page), (element?.pager ?? keyPager).render(page.next, part)];
+  const shown = { type, ...element?.address, value: page.text };
+  const edit =
+    edits &&
+    (type === 'string' || element) &&
+    (part
+      ? h('span.muted', 'A text with several pages cannot be edited here.')
+      : button('Edit', () => edits.replace(shown, page.text)));
+  return [textView(page, edit), (element?.pager ?? keyPager).render(page.next, part)];
 }
 
 /**
- * @param {string} type
+ * @param {Value} value
  * @param {RowsPage} page
+ * @param {Edits | false} edits
  */
-function table(type, { columns, rows, cut }) {
+function table({ type, length }, { columns, rows, cut }, edits) {
   const kinds = columns.map((title) => (NUMBER_COLUMNS.includes(title) ? 'number' : 'data'));
   /** @type {(cells: string[], position: number) => Child} */
   const row = (cells, position) => {
     const cutColumns = cut.filter(([other]) => other === position).map(([, column]) => column);
+    const [shown, isStream, isCut] = [shownRow(type, cells), type === 'stream', cutColumns.length > 0];
     return h(
       'tr',
       cells.map((cell, column) => h('td', { class: kinds[column] }, h('div.clamp', cell))),
-      h('td.verbs', !cutColumns.includes(0) && cutColumns.length > 0 && opener(type, cells[0])),
+      h(
+        'td.verbs',
+        isCut && !cutColumns.includes(0) && opener(type, cells[0]),
+        edits &&
+          !isCut &&
+          !isStream &&
+          button('Edit', () => edits.replace(shown, cells[cells.length - 1]), LINK),
+        edits &&
+          (!isCut || isStream) &&
+          button('Remove', () => edits.remove(shown, length === 1 && !isStream), LINK),
+      ),
     );
   };
   return scroller(
@@ -155,5 +218,5 @@ function opener(type, name) {
   if (type !== 'hash' && type !== 'list') return null;
   const address = type === 'hash' ? { field: name } : { index: Number(name) };
   const title = `${type === 'hash' ? 'Field' : 'Index'} ${name}`;
-  return button('Open', () => show({ title, address, pager: new Pager(task, load) }), { class: 'link' });
+  return button('Open', () => show({ title, address, pager: new Pager(task, load) }), LINK);
 }

@@ -147,7 +147,8 @@ impl Actions {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn require_permission(&self) -> Result<(), Refusal> {
+    /// Refuses a change unless the user has allowed changes.
+    pub fn require_permission(&self) -> Result<(), Refusal> {
         let refusal = || Refusal::new(StatusCode::FORBIDDEN, "Start the console with --allow-changes.");
         self.is_allowed.then_some(()).ok_or_else(refusal)
     }

@@ -49,6 +49,10 @@ impl Api {
             "prefixes" => json!(keys::prefixes(access, &primaries, read(parameters)?)?),
             "value" => json!(keys::value(servers, &read(parameters)?)?),
             "groups" => json!(keys::groups(servers, &read(parameters)?)?),
+            "edit" => {
+                self.actions.require_permission()?;
+                json!(keys::edit(servers, read(parameters)?)?)
+            }
             "plan" => self.actions.plan(parameters)?,
             _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "This request is unknown.")),
         })

@@ -27,6 +27,8 @@ const FILES: &[(&str, &str)] = files![
     "value.js",
     "text.js",
     "groups.js",
+    "editor.js",
+    "edits.js",
     "slow.js",
     "hot.js",
     "large.js",

@@ -24,6 +24,8 @@ const CONNECTIONS_MAX: usize = 128;
 const WORKERS_MAX: usize = 16;
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 const BODY_BYTES_MAX: usize = 128 * 1024;
+/// An edit has a page of text twice, and one byte can take five in JSON.
+const EDIT_BYTES_MAX: usize = 1024 * 1024;
 /// The time limit for the head of a request, and for its body. It also ends idle connections.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failure to accept, which usually means that the process has too many files.
@@ -52,6 +54,11 @@ pub(crate) struct Refusal(pub StatusCode, pub String);
 impl Refusal {
     pub fn new(status: StatusCode, text: &str) -> Self {
         Self(status, text.to_owned())
+    }
+
+    /// The request must be repeated with `confirmed`, after the user has read this warning.
+    pub fn unconfirmed(warning: &str) -> Self {
+        Self::new(StatusCode::PRECONDITION_REQUIRED, warning)
     }
 }
 
@@ -135,7 +142,8 @@ async fn route(site: Arc<Site>, request: Request<Incoming>) -> Result<Response, 
     if request.method() != Method::POST {
         return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "Use POST, with a JSON object."));
     }
-    let parameters = read_json(request.into_body()).await?;
+    let bytes_max = if name == "edit" { EDIT_BYTES_MAX } else { BODY_BYTES_MAX };
+    let parameters = read_json(request.into_body(), bytes_max).await?;
     if let Some(outcome) = site.api.answer_at_once(&name, &parameters) {
         return Ok(with_json(&outcome?));
     }
@@ -148,8 +156,8 @@ async fn route(site: Arc<Site>, request: Request<Incoming>) -> Result<Response, 
     work.await.map_err(|_| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "The console has failed."))?
 }
 
-async fn read_json(body: Incoming) -> Result<Json, Refusal> {
-    let collected = tokio::time::timeout(REQUEST_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await;
+async fn read_json(body: Incoming, bytes_max: usize) -> Result<Json, Refusal> {
+    let collected = tokio::time::timeout(REQUEST_TIMEOUT, Limited::new(body, bytes_max).collect()).await;
     let Ok(Ok(collected)) = collected else {
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The body is too long or incomplete."));
     };

@@ -24,13 +24,19 @@ pub(crate) struct Name {
 pub(crate) struct Id(pub Vec<u8>);
 
 /// Bytes that a request gives in the form of [`escape`].
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Text(pub Vec<u8>);
 
 impl Name {
     pub fn new(name: &[u8]) -> Self {
         Self { name: shown(name), id: (name.len() <= KEY_BYTES_MAX).then(|| hex(name)) }
+    }
+}
+
+impl AsRef<[u8]> for Text {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
     }
 }
 

@@ -1,12 +1,15 @@
-//! The key browser. It reads keys and values in pages, and never sends a command whose time grows with the whole dataset.
+//! The key browser. It reads keys and values in pages, changes them, and never sends a command whose time grows with the whole dataset.
 
+mod edit;
 mod groups;
 mod link;
 mod page;
 mod prefixes;
 mod scan;
 mod value;
+mod write;
 
+pub(crate) use edit::edit;
 pub(crate) use groups::groups;
 pub(crate) use link::Servers;
 pub(crate) use prefixes::prefixes;

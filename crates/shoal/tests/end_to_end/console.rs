@@ -4,6 +4,7 @@ mod actions;
 mod browser;
 mod crowd;
 mod data;
+mod edits;
 mod goal;
 mod groups;
 mod page;

@@ -1,0 +1,241 @@
+// The changes of keys. Each describes its dialog and its request.
+
+import { h } from './dom.js';
+import * as editor from './editor.js';
+import { choice, line, lines } from './editor.js';
+import { button } from './parts.js';
+
+/** @typedef {import('./editor.js').Inputs} Inputs */
+
+/**
+ * The names of the inputs of a new element, by the type of its key. The first type is the default for new keys.
+ * @type {Record<string, string[]>}
+ */
+const PARTS = {
+  string: ['Value'],
+  hash: ['Field', 'Value'],
+  list: ['Value'],
+  set: ['Member'],
+  zset: ['Member', 'Score'],
+  stream: ['Field', 'Value'],
+};
+/** @type {Record<string, number>} */
+const UNIT_SECONDS = { seconds: 1, minutes: 60, hours: 3600, days: 86_400 };
+/** The number of pairs that the dialog offers for an entry of a stream. */
+const PAIRS_MAX = 32;
+const ESCAPES = h('p.muted.small', 'Write a backslash as \\\\, and any byte as \\xff.');
+
+/** @param {string} type */
+export const hasElements = (type) => type !== 'string' && Object.hasOwn(PARTS, type);
+
+/**
+ * @param {Overview} overview
+ * @param {number} database
+ * @param {(key: KeyName, database: number) => void} done
+ */
+export function create({ form, nodes }, database, done) {
+  const primaries = nodes.filter((node) => node.role === 'primary').map((node) => node.address);
+  editor.open({
+    title: `New key in database ${database}`,
+    verb: 'Create',
+    content: (inputs) => [
+      line('Name', { required: true }),
+      h('div.pair', choice('Type', Object.keys(PARTS)), form === 'sentinel' && choice('Primary', primaries)),
+      elementFields(inputs.Type, inputs),
+      expiryFields({ placeholder: 'never' }),
+      ESCAPES,
+    ],
+    request: (inputs) => ({
+      action: 'create',
+      name: inputs.Name,
+      node: inputs.Primary,
+      database,
+      new: element(inputs.Type, inputs),
+      seconds: secondsOf(inputs),
+    }),
+    done: (key) => done(key, database),
+  });
+}
+
+/** The changes of the open key. */
+export class Edits {
+  /**
+   * @param {OpenKey} key
+   * @param {() => void} changed
+   * @param {() => void} deleted
+   */
+  constructor(key, changed, deleted) {
+    this.key = key;
+    this.changed = changed;
+    this.deleted = deleted;
+  }
+
+  /** @param {string} type */
+  add(type) {
+    editor.open({
+      title: `Add to ${this.key.name}`,
+      verb: 'Add',
+      content: (inputs) => [
+        elementFields(type, inputs),
+        type === 'list' && choice('Place', ['tail', 'head']),
+        ESCAPES,
+      ],
+      request: (inputs) => ({ ...this.key.target, action: 'add', new: element(type, inputs) }),
+      done: this.changed,
+    });
+  }
+
+  /**
+   * @param {Shown} shown
+   * @param {string} value The present text of the part that can change.
+   */
+  replace(shown, value) {
+    const label = PARTS[shown.type].at(-1) ?? '';
+    editor.open({
+      title: `Edit ${this.key.name}`,
+      verb: 'Save',
+      inputs: { [label]: value },
+      content: () => [
+        ['hash', 'list', 'zset'].includes(shown.type) && h('p', nameOf(shown)),
+        field(label),
+        label !== 'Score' && ESCAPES,
+      ],
+      request: (inputs) => ({ ...this.key.target, action: 'replace', shown, value: inputs[label] }),
+      done: this.changed,
+    });
+  }
+
+  /**
+   * @param {Shown} shown
+   * @param {boolean} isLast Whether the key ends with this element.
+   */
+  remove(shown, isLast) {
+    editor.open({
+      title: `Remove from ${this.key.name}`,
+      verb: 'Remove',
+      isDestructive: true,
+      content: () => [
+        h('p', nameOf(shown)),
+        h('p', isLast && 'The key has no other element, and is deleted too. ', 'This cannot be undone.'),
+      ],
+      request: () => ({ ...this.key.target, action: 'remove', shown }),
+      done: isLast ? this.deleted : this.changed,
+    });
+  }
+
+  /** @param {boolean} expires */
+  expire(expires) {
+    editor.open({
+      title: `Expiry of ${this.key.name}`,
+      verb: 'Save',
+      content: () => [
+        expiryFields({ required: !expires, placeholder: expires && 'never' }),
+        h(
+          'p.muted.small',
+          'The server deletes the key after this time.',
+          expires && ' Leave the time empty to keep the key.',
+        ),
+      ],
+      request: (inputs) => {
+        const seconds = secondsOf(inputs);
+        return { ...this.key.target, action: seconds == null ? 'persist' : 'expire', seconds };
+      },
+      done: this.changed,
+    });
+  }
+
+  delete() {
+    editor.open({
+      title: `Delete ${this.key.name}`,
+      verb: 'Delete the key',
+      isDestructive: true,
+      content: () => h('p', 'This deletes the key with its whole value, and cannot be undone.'),
+      request: () => ({ ...this.key.target, action: 'delete' }),
+      done: this.deleted,
+    });
+  }
+}
+
+/**
+ * Describes a row of a value for a request.
+ * @param {string} type
+ * @param {string[]} cells
+ * @returns {Shown}
+ */
+export function shownRow(type, [first, second, third]) {
+  if (type === 'hash') return { type, field: first, value: second };
+  if (type === 'list') return { type, index: Number(first), value: second };
+  if (type === 'zset') return { type, member: second, score: third };
+  return type === 'set' ? { type, member: first } : { type, id: first };
+}
+
+/** @param {Shown} shown */
+function nameOf({ field, index, member, id }) {
+  const kind = field != null ? 'Field' : index != null ? 'Index' : member != null ? 'Member' : 'Entry';
+  return [`${kind} `, h('code', field ?? index ?? member ?? id)];
+}
+
+/** @param {string} label */
+function field(label) {
+  return label === 'Value' ? lines(label) : line(label, { required: label === 'Score' });
+}
+
+/**
+ * The numbers of the pairs of a new entry of a stream, from 1.
+ * @param {Inputs} inputs
+ */
+const pairsOf = (inputs) => Array.from({ length: Number(inputs.pairs ?? 1) }, (_, index) => index + 1);
+
+/**
+ * @param {string} type
+ * @param {Inputs} inputs
+ */
+function elementFields(type, inputs) {
+  if (type !== 'stream') return PARTS[type].map(field);
+  const pairs = pairsOf(inputs);
+  /** @param {number} length */
+  const resize = (length) => () => {
+    inputs.pairs = String(length);
+  };
+  return [
+    pairs.map((number) =>
+      h('div.pair', line(`Field ${number}`, { required: true }), line(`Value ${number}`)),
+    ),
+    h(
+      'div.tools',
+      button('More fields', resize(pairs.length + 1), { disabled: pairs.length === PAIRS_MAX }),
+      button('Fewer fields', resize(pairs.length - 1), { disabled: pairs.length === 1 }),
+    ),
+  ];
+}
+
+/**
+ * @param {string} type
+ * @param {Inputs} inputs
+ */
+function element(type, inputs) {
+  /** @param {string} label */
+  const text = (label) => inputs[label] ?? '';
+  if (type === 'stream') {
+    return {
+      type,
+      fields: pairsOf(inputs).map((number) => [text(`Field ${number}`), text(`Value ${number}`)]),
+    };
+  }
+  const parts = Object.fromEntries(PARTS[type].map((label) => [label.toLowerCase(), text(label)]));
+  return { type, ...parts, at_head: inputs.Place === 'head' };
+}
+
+/** @param {Attributes} attributes */
+function expiryFields(attributes) {
+  return h(
+    'div.pair',
+    line('Expires in', { type: 'number', min: 1, ...attributes }),
+    choice('Unit', Object.keys(UNIT_SECONDS)),
+  );
+}
+
+/** @param {Inputs} inputs */
+function secondsOf(inputs) {
+  return inputs['Expires in'] ? Number(inputs['Expires in']) * UNIT_SECONDS[inputs.Unit] : null;
+}
