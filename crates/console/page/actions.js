@@ -3,7 +3,18 @@
 import { Task } from './api.js';
 import { h } from './dom.js';
 import { bytes, count, plural, sentence } from './format.js';
-import { badge, button, card, empty, failures, form, heading, input, select } from './parts.js';
+import {
+  badge,
+  button,
+  card,
+  empty,
+  failures,
+  form,
+  heading,
+  input,
+  readOnlyNotice,
+  select,
+} from './parts.js';
 
 const RISKS = { low: 'ok', medium: 'warning', high: 'critical' };
 const JOB_LEVELS = {
@@ -52,14 +63,7 @@ export function render(overview) {
   );
   return [
     heading('Actions', 'Each action shows its plan first. Nothing changes until you run the plan.'),
-    !allowed &&
-      forms &&
-      h(
-        'div.notice.note',
-        'This console only reads. To change the nodes, start ',
-        h('code', `shoal console ${overview.address} --port 0 --allow-changes`),
-        '.',
-      ),
+    !allowed && forms && readOnlyNotice('change the nodes', overview),
     failures(task),
     task.isBusy && h('div.notice.note', { role: 'status' }, 'Asking the nodes…'),
     plan ? planCard(plan) : job && !task.isBusy && jobCard(job),

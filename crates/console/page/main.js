@@ -3,6 +3,7 @@
 import * as actions from './actions.js';
 import { Failure, call, takeToken } from './api.js';
 import * as clients from './clients.js';
+import * as command from './command.js';
 import { h, mount, redraw } from './dom.js';
 import * as hot from './hot.js';
 import * as keys from './keys.js';
@@ -25,6 +26,7 @@ const VIEWS = [
   ['hot', 'Hot keys', hot],
   ['large', 'Large keys', large],
   ['clients', 'Clients', clients],
+  ['command', 'Command line', command],
   ['actions', 'Actions', actions],
 ];
 const STATES = { ok: 'All is well', warning: 'Needs attention', critical: 'Requests fail' };

@@ -140,6 +140,19 @@ export function delimiterInput(query) {
   );
 }
 
+/**
+ * @param {string} purpose
+ * @param {Overview} overview
+ */
+export function readOnlyNotice(purpose, { address }) {
+  return h(
+    'div.notice.note',
+    `This console only reads. To ${purpose}, start `,
+    h('code', `shoal console ${address} --port 0 --allow-changes`),
+    '.',
+  );
+}
+
 /** @param {string} text */
 export const empty = (text) => h('p.empty', text);
 /**

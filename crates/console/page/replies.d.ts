@@ -23,6 +23,7 @@ interface Replies {
   value: Value;
   groups: { groups: Group[]; count: number; chosen: GroupDetails | null };
   edit: KeyName;
+  command: { answers: Answer[]; missing: Missing[] };
   plan: Plan;
   run: {};
   cancel: {};
@@ -239,4 +240,12 @@ interface GroupDetails {
   consumers: { name: string; pending: number; idle_ms: number }[];
   pending: { id: string; consumer: string; idle_ms: number; deliveries: number }[];
   next: string | null;
+}
+
+/** The reply of one node to a command. */
+interface Answer {
+  node: string;
+  text: string;
+  is_error: boolean;
+  is_cut: boolean;
 }

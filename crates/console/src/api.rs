@@ -5,7 +5,7 @@ use crate::http::Refusal;
 use crate::keys::Servers;
 use crate::nodes::Peer;
 use crate::survey::{Watch, now_ms};
-use crate::{diagnosis, keys};
+use crate::{command, diagnosis, keys};
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -52,6 +52,10 @@ impl Api {
             "edit" => {
                 self.actions.require_permission()?;
                 json!(keys::edit(servers, read(parameters)?)?)
+            }
+            "command" => {
+                self.actions.require_permission()?;
+                json!(command::run(servers, &read(parameters)?)?)
             }
             "plan" => self.actions.plan(parameters)?,
             _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "This request is unknown.")),

@@ -33,6 +33,7 @@ const FILES: &[(&str, &str)] = files![
     "hot.js",
     "large.js",
     "clients.js",
+    "command.js",
     "actions.js",
 ];
 

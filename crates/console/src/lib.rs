@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   page ──HTTP──▶ http ──▶ guard ──▶ api ──┬──▶ survey ◀── status        one thread asks each node every second
-//!                    │                      ├──▶ diagnosis, keys          ask the nodes when the page asks
+//!                    │                      ├──▶ diagnosis, keys, command ask the nodes when the page asks
 //!                    ▼                      └──▶ actions ──▶ `shoal-manager`
 //!                  files
 //! ```
@@ -10,6 +10,7 @@
 
 mod actions;
 mod api;
+mod command;
 mod diagnosis;
 mod files;
 mod guard;

@@ -33,7 +33,7 @@ pub(crate) fn console(arguments: Vec<OsString>) -> Result<ConsoleOptions, i32> {
     let command = Command::new("shoal console")
         .about("Serves a web page that shows a cluster, a Sentinel group or one server")
         .arg(port.default_value(DEFAULT_PORT).help("The port of the page on 127.0.0.1; 0 takes a free one"))
-        .arg(flag("allow-changes").help("Lets the page change keys and nodes"));
+        .arg(flag("allow-changes").help("Lets the page change keys and nodes, and run commands"));
     let (matches, target) = parse(command, arguments)?;
     let port = matches.get_one("port").copied().unwrap_or_default();
     Ok(ConsoleOptions { target, port, allows_changes: matches.get_flag("allow-changes") })

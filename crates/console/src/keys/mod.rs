@@ -11,7 +11,7 @@ mod write;
 
 pub(crate) use edit::edit;
 pub(crate) use groups::groups;
-pub(crate) use link::Servers;
+pub(crate) use link::{Failure, Link, Servers, explain, is_too_long};
 pub(crate) use prefixes::prefixes;
 pub(crate) use scan::{Cursors, Key, Scan, describe};
 pub(crate) use value::value;

@@ -2,6 +2,7 @@
 
 mod actions;
 mod browser;
+mod command;
 mod crowd;
 mod data;
 mod edits;

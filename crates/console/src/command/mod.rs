@@ -1,0 +1,166 @@
+//! The command line of the page. It sends a command to the nodes that a client of a cluster would choose.
+
+mod rules;
+
+use crate::http::Refusal;
+use crate::keys::{Failure, Link, Servers, explain, is_too_long};
+use crate::nodes::{Peer, ask_all};
+use crate::text::{bytes_of, escape};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use shoal_cli::{command_of, write_for_people};
+use shoal_client::ClientError;
+use shoal_protocol::quoting::split_arguments;
+use shoal_protocol::redirection::Redirection;
+use shoal_protocol::secrets::SECRET_DIRECTIVES;
+use shoal_protocol::value::Value;
+use shoal_protocol::{Command, OwnedRequest, keys};
+
+/// The console stops reading a reply after about this number of bytes.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+/// The number of bytes that the page gets from all nodes together.
+const TEXT_BYTES_MAX: usize = 256 * 1024;
+/// The commands whose reply is a text with lines.
+const REPORTS: [&str; 8] = [
+    "info",
+    "lolwut",
+    "client|list",
+    "client|info",
+    "cluster|info",
+    "cluster|nodes",
+    "latency|doctor",
+    "memory|doctor",
+];
+
+#[derive(Deserialize)]
+pub(crate) struct Request {
+    /// The words, with the quotes and escapes of `shoal cli`.
+    line: String,
+    /// The address of the node that gets the command. Without it, the console chooses.
+    node: Option<String>,
+    #[serde(default)]
+    database: u64,
+    #[serde(default)]
+    confirmed: bool,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Reply {
+    answers: Vec<Answer>,
+    missing: Vec<Json>,
+}
+
+#[derive(Serialize)]
+struct Answer {
+    node: String,
+    text: String,
+    is_error: bool,
+    /// Whether `text` is only the start of the reply.
+    is_cut: bool,
+}
+
+pub(crate) fn run(servers: Servers<'_>, request: &Request) -> Result<Reply, Refusal> {
+    let words = split_arguments(request.line.as_bytes())
+        .map_err(|_| "A quote is not closed, or no space follows it.".to_owned())?;
+    if words.is_empty() {
+        return Err("The line has no command.".to_owned().into());
+    }
+    let command = command_of(&words);
+    let name = command.map_or_else(String::new, |command| command.name.replace('|', " ").to_uppercase());
+    if let Some(reason) = command.and_then(|command| rules::refusal(command, &words)) {
+        return Err(format!("{name} {reason}.").into());
+    }
+    let peers = route(servers, request.node.as_deref(), command, &words)?;
+    if let Some(warning) = command.and_then(rules::warning).filter(|_| !request.confirmed) {
+        let place = match &peers[..] {
+            [peer] => peer.address.clone(),
+            _ => format!("{} nodes", peers.len()),
+        };
+        return Err(Refusal::unconfirmed(&format!("{name} {warning}. It will run on {place}.")));
+    }
+    let answers = ask_all(&peers, |peer| {
+        let ask = |link: &mut Link<'_>| ask(link, command, &words, TEXT_BYTES_MAX / peers.len());
+        servers.at_node(peer, request.database, ask).map_err(|Refusal(_, text)| text)
+    });
+    Ok(Reply {
+        answers: answers.found.into_iter().map(|(_, answer)| answer).collect(),
+        missing: answers.missing,
+    })
+}
+
+/// Chooses the nodes by the first key, or by the tips of the table. Other commands go to the first primary, which may
+/// redirect them.
+fn route(
+    servers: Servers<'_>,
+    node: Option<&str>,
+    command: Option<&Command>,
+    words: &[Vec<u8>],
+) -> Result<Vec<Peer>, String> {
+    if let Some(address) = node {
+        let peer = servers.peers.iter().find(|peer| peer.address == address);
+        return Ok(vec![peer.ok_or("The console does not know this node.")?.clone()]);
+    }
+    let primaries: Vec<Peer> = servers.peers.iter().filter(|peer| peer.is_primary).cloned().collect();
+    let (request, mut first_key) = (OwnedRequest::new(words), None);
+    if let Some(command) = command.filter(|command| command.arity_fits(words.len())) {
+        keys::for_each(command, &request.as_request(), |key| first_key = first_key.or(Some(key)));
+    }
+    // The groups of a Sentinel are independent, so no command goes to all of them.
+    let is_cluster = primaries.iter().any(|peer| !peer.slots.is_empty());
+    let has_tip = |tip| command.is_some_and(|command| command.tips.contains(&tip));
+    Ok(match first_key {
+        None if is_cluster && has_tip("request_policy:all_nodes") => servers.peers.to_vec(),
+        None if is_cluster && has_tip("request_policy:all_shards") => primaries,
+        None if is_cluster => {
+            primaries.into_iter().min_by_key(|peer| peer.problem.is_some()).into_iter().collect()
+        }
+        key => vec![servers.holder(key.unwrap_or_default(), None)?.clone()],
+    })
+}
+
+fn ask(
+    link: &mut Link<'_>,
+    command: Option<&Command>,
+    words: &[Vec<u8>],
+    text_bytes_max: usize,
+) -> Result<Answer, Failure> {
+    link.client.set_reply_bytes_max(REPLY_BYTES_MAX);
+    let (mut text, is_error) = match link.call(words) {
+        Ok(Value::Error(text)) if Redirection::parse(&text).is_some() => {
+            return Err(ClientError::Refused(String::from_utf8_lossy(&text).into_owned()).into());
+        }
+        Ok(reply) => {
+            let is_error = reply.is_error();
+            (text_of(command.map_or("", |command| command.name), reply), is_error)
+        }
+        Err(error) if is_too_long(&error) => {
+            (format!("The command has run, but {}. Use shoal cli to read it.", explain(&error)), true)
+        }
+        Err(error) => (format!("{}. The command may have run.", explain(&error)), true),
+    };
+    let is_cut = text.len() > text_bytes_max;
+    text.truncate(text.floor_char_boundary(text_bytes_max));
+    Ok(Answer { node: link.peer.address.clone(), text, is_error, is_cut })
+}
+
+/// Writes a reply as `shoal cli` does, but without the passwords of the configuration.
+fn text_of(command: &str, mut reply: Value) -> String {
+    match &mut reply {
+        Value::Bulk(report) if REPORTS.contains(&command) => {
+            report.retain(|byte| *byte != b'\r');
+            return escape(report.trim_ascii_end(), true);
+        }
+        Value::Array(pairs) if command == "config|get" => {
+            for pair in pairs.chunks_exact_mut(2) {
+                let is_secret = |name: &&str| name.as_bytes().eq_ignore_ascii_case(bytes_of(&pair[0]));
+                if SECRET_DIRECTIVES.iter().any(is_secret) && !bytes_of(&pair[1]).is_empty() {
+                    pair[1] = Value::Simple(b"(redacted)".to_vec());
+                }
+            }
+        }
+        _ => {}
+    }
+    let mut text = Vec::new();
+    write_for_people(&reply, "", &mut text);
+    String::from_utf8_lossy(text.trim_ascii_end()).into_owned()
+}
