@@ -8,12 +8,16 @@ import { button, failures, input, select } from './parts.js';
  * The user's input, by the labels of the fields.
  * @typedef {Record<string, string>} Inputs
  *
- * @typedef {object} Dialog
+ * @typedef {Form & (Edit | { start: () => void })} Dialog `start` begins a change that shows its own progress.
+ *
+ * @typedef {object} Form
  * @property {string} title
  * @property {string} verb The text of the button that makes the change.
  * @property {boolean} [isDestructive]
  * @property {Inputs} [inputs] The first values of the fields.
  * @property {(inputs: Inputs) => Child} content
+ *
+ * @typedef {object} Edit
  * @property {(inputs: Inputs) => object} request The parameters of the request `edit`.
  * @property {(key: KeyName) => void} done
  */
@@ -37,8 +41,14 @@ function close() {
 }
 
 /** @param {Dialog} dialog */
-function submit({ request, done, isDestructive }) {
+function submit(dialog) {
   if (task.isBusy) return;
+  if ('start' in dialog) {
+    close();
+    dialog.start();
+    return;
+  }
+  const { request, done, isDestructive } = dialog;
   task.run('edit', { ...request(inputs), confirmed: isDestructive }, (key) => {
     close();
     done(key);

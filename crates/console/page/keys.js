@@ -6,6 +6,7 @@ import { create } from './edits.js';
 import { plural } from './format.js';
 import { List } from './list.js';
 import { button, databaseSelect, delimiterInput, form, heading, input, segments, select } from './parts.js';
+import * as purge from './purge.js';
 import { Tree } from './tree.js';
 import * as value from './value.js';
 
@@ -22,6 +23,7 @@ export function enter() {
 }
 
 export function leave() {
+  purge.stop();
   results?.stop();
 }
 
@@ -92,7 +94,12 @@ export function render(overview) {
       `${plural(overview.totals.keys, 'key')} in all. Bytes that are not text appear as \\xff.`,
       tools,
     ),
-    h('div.browser', results?.render(overview), value.render(allowed && refresh)),
+    purge.render(),
+    h(
+      'div.browser',
+      results?.render(overview, allowed && purge.purgeButton(results.query, refresh)),
+      value.render(allowed && refresh),
+    ),
     editor.render(),
   ];
 }

@@ -37,13 +37,20 @@ export class List {
     this.#task.stop();
   }
 
-  render() {
+  /**
+   * @param {Overview} _overview
+   * @param {Child} tools
+   */
+  render(_overview, tools) {
     const [isComplete, isBusy] = [this.#cursors === null, this.#task.isBusy];
     const note = isComplete ? 'No key matches.' : isBusy ? 'Searching…' : 'No key has matched yet.';
     return card(
       plural(this.#found, 'key') + (isComplete ? '' : ' so far'),
-      !isComplete &&
-        button(isBusy ? 'Stop searching' : 'Load more', () => (isBusy ? this.stop() : this.#more())),
+      [
+        this.#found > 0 && tools,
+        !isComplete &&
+          button(isBusy ? 'Stop searching' : 'Load more', () => (isBusy ? this.stop() : this.#more())),
+      ],
       h('div.inset', failures(this.#task, this.#missing)),
       this.#keys.length > 0
         ? keyTable(this.#keys.map((key) => keyRow(key, this.query.database)))

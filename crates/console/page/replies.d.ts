@@ -23,6 +23,7 @@ interface Replies {
   value: Value;
   groups: { groups: Group[]; count: number; chosen: GroupDetails | null };
   edit: KeyName;
+  purge: { deleted: number; refused: number; cursors: Cursors | null; missing: Missing[] };
   command: { answers: Answer[]; missing: Missing[] };
   plan: Plan;
   run: {};

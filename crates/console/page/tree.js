@@ -40,8 +40,11 @@ export class Tree {
     this.#open.forEach(({ level }) => level.task.stop());
   }
 
-  /** @param {Overview} overview */
-  render(overview) {
+  /**
+   * @param {Overview} overview
+   * @param {Child} tools
+   */
+  render(overview, tools) {
     const { root } = this;
     const all = keysIn(overview, this.query.database);
     const found = root.total.keys;
@@ -52,7 +55,7 @@ export class Tree {
         : 'No key has matched yet.';
     return card(
       root.isComplete ? plural(found, 'key') : `${plural(found, 'key')} so far`,
-      null,
+      found > 0 && tools,
       h('div.inset', failures(root.task, root.missing)),
       found > 0 ? keyTable(this.#rows(ROOT, '', 0, all)) : empty(note),
       scanFooter(

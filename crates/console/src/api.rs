@@ -53,6 +53,10 @@ impl Api {
                 self.actions.require_permission()?;
                 json!(keys::edit(servers, read(parameters)?)?)
             }
+            "purge" => {
+                self.actions.require_permission()?;
+                json!(keys::purge(access, &primaries, read(parameters)?)?)
+            }
             "command" => {
                 self.actions.require_permission()?;
                 json!(command::run(servers, &read(parameters)?)?)

@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = files![
     "groups.js",
     "editor.js",
     "edits.js",
+    "purge.js",
     "slow.js",
     "hot.js",
     "large.js",

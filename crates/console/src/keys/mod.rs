@@ -5,6 +5,7 @@ mod groups;
 mod link;
 mod page;
 mod prefixes;
+mod purge;
 mod scan;
 mod value;
 mod write;
@@ -13,6 +14,7 @@ pub(crate) use edit::edit;
 pub(crate) use groups::groups;
 pub(crate) use link::{Failure, Link, Servers, explain, is_too_long};
 pub(crate) use prefixes::prefixes;
+pub(crate) use purge::purge;
 pub(crate) use scan::{Cursors, Key, Scan, describe};
 pub(crate) use value::value;
 

@@ -11,6 +11,7 @@ mod groups;
 mod page;
 mod prefixes;
 mod program;
+mod purge;
 mod server;
 mod status;
 mod survey;
