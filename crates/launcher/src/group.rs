@@ -68,7 +68,7 @@ pub(super) fn shoal_line(plan: &Plan, port: u16) -> String {
 
 pub(super) fn ask(mut client: Client, is_sentinel: bool) -> Result<Answer, ClientError> {
     let answer = if is_sentinel {
-        read_sentinel(client.text(&["SENTINEL", "MYID"])?, &client.text(&["INFO", "sentinel"])?)
+        read_sentinel(client.text(&["SENTINEL", "MYID"])?, &client.text(&["INFO"])?)
     } else {
         read_server(&client.text(&["INFO"])?)
     };
@@ -96,7 +96,9 @@ fn read_sentinel(id: String, info: &str) -> Option<Answer> {
         replicas: field("slaves")?.parse().ok()?,
         sentinels: field("sentinels")?.parse().ok()?,
     };
-    Some(Answer { id, role: Role::Sentinel, watched: Some(watched), ..Answer::default() })
+    let Facts { software, commit, .. } = Facts::read(info, "");
+    let facts = Facts { software, commit, ..Facts::default() };
+    Some(Answer { id, role: Role::Sentinel, watched: Some(watched), facts, ..Answer::default() })
 }
 
 /// Checks that the group has one primary, and that all Sentinels know the plan. The error is the first

@@ -5,7 +5,7 @@ use super::plan::Plan;
 use super::survey::{Answer, NodeReport, Role};
 use shoal_planner::facts::Form;
 use shoal_planner::findings::{Problem, Weakness, domains, unfolded};
-use shoal_planner::{Layout, Node, NodeFault, Observation, Place};
+use shoal_planner::{Layout, Node, NodeFault, Observation, Place, Versions};
 use shoal_protocol::cluster_nodes::{self, ranges};
 use shoal_protocol::slot::SLOT_COUNT;
 
@@ -36,8 +36,8 @@ pub(super) fn verdict(plan: &Plan, reports: &[NodeReport]) -> Result<(), String>
     first_problem(plan, reports).map_or(Ok(()), |(_, text)| Err(text))
 }
 
-/// The lines about the goal, and about the machines and zones. A cluster on one machine has none of the
-/// latter.
+/// The lines about the goal, the machines and zones, and mixed versions. A cluster on one machine has none
+/// about machines.
 pub(super) fn outlook(layout: &Layout) -> String {
     let warning = |finding: shoal_planner::findings::Finding<'_>| match finding.problem {
         Problem::WeakDomain(domain, harm) => {
@@ -47,7 +47,7 @@ pub(super) fn outlook(layout: &Layout) -> String {
     };
     let warnings = shoal_planner::findings(layout).into_iter().filter_map(warning);
     let lines = layout.goal().map(ToString::to_string).into_iter().chain(domains::answers(layout));
-    lines.chain(warnings).map(|line| line + "\n").collect()
+    lines.chain(warnings).chain(Versions::of(layout).lines()).map(|line| line + "\n").collect()
 }
 
 /// The reported nodes in their order, and then the working nodes that only they know.

@@ -9,7 +9,8 @@ use super::directory::DataDirectory;
 use super::group::NAME;
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport};
-use shoal_manager::{domains_json, goal_json};
+use shoal_manager::{domains_json, goal_json, versions_json};
+use shoal_planner::Versions;
 use shoal_protocol::cluster_nodes::range_texts;
 
 /// The columns that only a cluster has: the slots and the id.
@@ -133,6 +134,7 @@ pub(super) fn json(
         "nodes": nodes,
         "domains": domains_json(&layout),
         "goal": layout.goal().map(goal_json),
+        "versions": versions_json(&Versions::of(&layout)),
         "wanted_nodes": plan.wanted_nodes,
         "console": console::address(directory),
     });

@@ -258,6 +258,14 @@ pub fn domains_json(layout: &Layout) -> Json {
     domains::losses(layout).into_iter().chain(lost).map(describe).collect()
 }
 
+/// One entry for each version that the nodes run.
+pub fn versions_json(versions: &shoal_planner::Versions) -> Json {
+    let entries = versions.0.iter();
+    entries
+        .map(|(version, nodes)| json!({"software": version.software, "commit": version.commit, "nodes": nodes}))
+        .collect()
+}
+
 pub fn goal_json(GoalReport { shards, replicas, state, detail }: &GoalReport) -> Json {
     json!({"shards": shards, "replicas": replicas, "state": state, "detail": detail})
 }

@@ -100,6 +100,7 @@ impl Fixture {
     fn with_config_and_seed(config: Config, seed: u64) -> Self {
         let identity = ServerIdentity {
             run_id: format!("{seed:040x}"),
+            commit: "1a2b3c4d",
             process_id: 4242,
             executable: "/usr/bin/shoal".to_owned(),
             system: "Linux 6.1 x86_64".to_owned(),

@@ -22,6 +22,8 @@ pub struct Facts {
     pub form: Form,
     /// The name and the version of the program.
     pub software: String,
+    /// The commit of the program. Shoal has it since version 0.2.0, if its build has found one.
+    pub commit: Option<String>,
     pub is_shoal: bool,
     /// The value of `availability-zone`.
     pub zone: String,
@@ -166,6 +168,7 @@ impl Facts {
         Self {
             form,
             software: software.unwrap_or_default(),
+            commit: info_field(info, "shoal_commit").filter(|commit| *commit != "unknown").map(str::to_owned),
             is_shoal: !text("shoal_version").is_empty(),
             zone: text("availability_zone").to_owned(),
             run_id: text("run_id").to_owned(),

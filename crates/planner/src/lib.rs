@@ -11,6 +11,7 @@ mod node_fault;
 pub mod plans;
 pub mod spread;
 pub mod steps;
+mod versions;
 
 pub use durability::Durability;
 pub use findings::findings;
@@ -18,3 +19,4 @@ pub use goal::{Goal, Progress};
 pub use layout::{Layout, Node, Observation, Place, Role, Standing};
 pub use node_fault::NodeFault;
 pub use steps::{Cause, Next, Obstacle, Step, next};
+pub use versions::{Version, Versions};

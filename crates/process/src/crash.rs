@@ -83,8 +83,9 @@ fn report(cause: &str) {
     logging::write_emergency(&format!("{}\n", Backtrace::force_capture()));
     let describe = DESCRIBE.try_lock().ok().and_then(|slot| *slot);
     logging::write_emergency(&format!(
-        "\n------ SERVER ------\nshoal_version:{}\npid:{}\n",
-        env!("CARGO_PKG_VERSION"),
+        "\n------ SERVER ------\nshoal_version:{}\nshoal_commit:{}\npid:{}\n",
+        crate::release::VERSION,
+        crate::release::commit(),
         std::process::id()
     ));
     if let Some(describe) = describe {

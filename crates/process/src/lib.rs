@@ -12,6 +12,7 @@ pub mod logging;
 pub mod placement;
 pub mod prepared;
 pub mod program;
+pub mod release;
 pub mod supervisor;
 pub mod title;
 pub mod warnings;

@@ -15,7 +15,7 @@ use crate::daemon::{self, PidFile};
 use crate::log_line;
 use crate::logging::{self, LogSettings, Role};
 use crate::supervisor::Supervisor;
-use crate::{crash, limits, placement, title, warnings};
+use crate::{crash, limits, placement, release, title, warnings};
 use shoal_config::{Config, LoadError, LogFormat, Mode, OomScoreAdjust, REDIS_VERSION, RunOptions};
 use shoal_event_loop::error_text;
 use shoal_system::facts;
@@ -159,7 +159,7 @@ impl Prepared {
         log_line!(
             Notice,
             "This is Shoal {}, which is compatible with that version of Redis.",
-            env!("CARGO_PKG_VERSION")
+            release::description()
         );
         if has_arguments {
             log_line!(Notice, "Configuration loaded");
@@ -189,7 +189,7 @@ impl Prepared {
             return;
         }
         let values = [
-            ("{shoal_version}", env!("CARGO_PKG_VERSION").to_string()),
+            ("{shoal_version}", release::VERSION.to_string()),
             ("{redis_version}", REDIS_VERSION.into()),
             ("{mode}", mode.into()),
             ("{port}", port.to_string()),

@@ -98,6 +98,7 @@ pub fn identity(config: &Config, prepared: &Prepared, listeners: &Listeners, see
     }
     ServerIdentity {
         run_id: String::from_utf8_lossy(&Rng::new(seed).hex_id()).into_owned(),
+        commit: crate::release::commit(),
         process_id: std::process::id(),
         executable: std::env::current_exe()
             .map_or_else(|_| prepared.program.clone(), |path| path.to_string_lossy().into_owned()),

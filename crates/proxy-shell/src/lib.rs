@@ -134,6 +134,7 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
         daemon::detach().map_err(|error| format!("Can't go to the background: {}", error_text(&error)))?;
     }
     crash::install(true);
+    log_line!(Notice, "This is Shoal {}.", shoal_process::release::description());
     shoal_system::keep_files_from_children();
     let files = limits::raise_file_limit_to_highest();
     let (signals, wakes) = Signals::install(shoal_process::logging::write_from_signal)

@@ -144,7 +144,8 @@ fn build(
         Listen::Unix { path, .. } => path.clone(),
         Listen::Tcp { .. } => String::new(),
     };
-    let server = ProxyServer::new(clock.now(), pool, ServerIdentity::default(), seed)?;
+    let identity = ServerIdentity { commit: shoal_process::release::commit(), ..ServerIdentity::default() };
+    let server = ProxyServer::new(clock.now(), pool, identity, seed)?;
     let sockets = Sockets::new(clock, listeners, unix_path).map_err(|error| error_text(&error))?;
     let io = PoolIo {
         sockets,

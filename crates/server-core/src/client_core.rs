@@ -22,6 +22,8 @@ use std::collections::VecDeque;
 pub struct ServerIdentity {
     /// A random id of 40 hexadecimal characters. Each start has a new one.
     pub run_id: String,
+    /// The first digits of the commit from which the program was built.
+    pub commit: &'static str,
     pub process_id: u32,
     /// The path of the binary.
     pub executable: String,

@@ -153,6 +153,7 @@ impl ClientCore {
         let uptime_s = now.monotonic.ms_since(self.started_at.monotonic) / 1000;
         lines.field("redis_version", &config.reported_redis_version);
         lines.field("shoal_version", env!("CARGO_PKG_VERSION"));
+        lines.field("shoal_commit", identity.commit);
         lines.field("server_name", "shoal");
         lines.field("redis_git_sha1", "00000000");
         lines.field("redis_git_dirty", 0);

@@ -10,6 +10,7 @@ use crate::sentinel::sentinel_main;
 use crate::server::startup::server_main;
 use shoal_check::aof::check_aof_main;
 use shoal_check::rdb::check_rdb_main;
+use shoal_process::release;
 use shoal_proxy_shell::{predixy_main, proxy_main};
 
 /// A program that the binary contains.
@@ -118,7 +119,7 @@ pub fn run(arguments: Vec<OsString>) -> i32 {
             Some((program, name)) => start(program, &name, help_arguments(program, &rest[1..])),
             None => say(&help()),
         },
-        "-v" | "-V" | "--version" => say(&format!("shoal {}\n", env!("CARGO_PKG_VERSION"))),
+        "-v" | "-V" | "--version" => say(&format!("shoal {}\n", release::description())),
         _ if is_for_server(&word) => {
             rest.insert(0, first.clone());
             start(Program::Server, &named("server".as_ref()), rest)

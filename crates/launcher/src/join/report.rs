@@ -3,6 +3,9 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use shoal_manager::versions_json;
+use shoal_planner::Versions;
+use shoal_planner::facts::Facts;
 use shoal_protocol::info::info_field;
 
 use super::machine::Machine;
@@ -71,7 +74,8 @@ impl Report {
             let primary = node.primary().unwrap_or_else(|| "-".to_owned());
             let _ = writeln!(text, "{:<7}{:<11}{process:<9}{primary}", node.port, node.role());
         }
-        format!("{text}\n{}\n", self.summary())
+        let versions: String = self.versions().lines().into_iter().map(|line| line + "\n").collect();
+        format!("{text}\n{versions}{}\n", self.summary())
     }
 
     pub(super) fn json(&self, machine: &Machine) -> String {
@@ -86,8 +90,20 @@ impl Report {
             "state": state,
             "reason": problem,
             "nodes": self.nodes.iter().map(Node::json).collect::<Vec<_>>(),
+            "versions": versions_json(&self.versions()),
         });
         format!("{status:#}\n")
+    }
+
+    /// A node that has restarted since an upgrade runs the new program already.
+    fn versions(&self) -> Versions {
+        let mut versions = Versions::default();
+        for node in &self.nodes {
+            if let Ok(info) = &node.info {
+                versions.add(&format!("127.0.0.1:{}", node.port), &Facts::read(info, ""));
+            }
+        }
+        versions
     }
 
     fn is_stopped(&self) -> bool {

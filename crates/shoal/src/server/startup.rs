@@ -3,7 +3,7 @@
 use shoal_config::{Config, FileAccess, Invocation, LoadError, Mode, REDIS_VERSION, RunOptions};
 use shoal_event_loop::error_text;
 use shoal_process::prepared::Prepared;
-use shoal_process::{log_line, title, warnings};
+use shoal_process::{log_line, release, title, warnings};
 use shoal_sentinel_shell as sentinel;
 use shoal_transport::{SharedDisk, SystemDisk};
 use std::ffi::OsString;
@@ -73,10 +73,11 @@ fn answer(question: &Invocation) -> i32 {
 /// The output of `redis-server --version`.
 pub fn version_line() -> String {
     format!(
-        "Redis server v={REDIS_VERSION} sha=00000000:0 malloc={} bits={} build=0 shoal={}\n",
+        "Redis server v={REDIS_VERSION} sha=00000000:0 malloc={} bits={} build=0 shoal={} commit={}\n",
         shoal_transport::allocator_name(),
         usize::BITS,
-        env!("CARGO_PKG_VERSION")
+        release::VERSION,
+        release::commit()
     )
 }
 

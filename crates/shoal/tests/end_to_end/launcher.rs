@@ -4,6 +4,7 @@ mod health;
 mod join;
 mod resizing;
 mod services;
+mod versions;
 
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -19,6 +19,7 @@ mod manager;
 mod messages;
 mod process;
 mod proxy;
+mod release;
 mod replication;
 mod sentinel;
 mod standalone;

@@ -104,13 +104,6 @@ fn the_manager_names_the_options_that_are_missing() {
 }
 
 #[test]
-fn the_start_log_names_shoal() {
-    for server in [Server::shoal(""), Setup::sentinel(Kind::Shoal, "").start()] {
-        server.wait_for_log(concat!("This is Shoal ", env!("CARGO_PKG_VERSION")));
-    }
-}
-
-#[test]
 fn a_sentinel_explains_why_it_refuses_a_host_name() {
     let primary = Server::shoal("");
     let port = primary.port().to_string();
