@@ -11,6 +11,7 @@ maxmemory: 75%
 config: ""
 
 image:
+  # No registry has the image. This is its name after `docker load`; push it to your own registry, and name that here.
   repository: shoal
   # The default is the version of the chart.
   tag: ""

@@ -14,6 +14,7 @@ mod help;
 mod image;
 mod licences;
 mod manual;
+pub mod release;
 
 pub use check::{can_check, check};
 
@@ -33,6 +34,9 @@ pub struct Options {
     /// The directory for the packages [default: target/packages]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
+    /// The tag of a release. Nothing is built unless it is that of the version, such as v1.2.3
+    #[arg(long, value_name = "TAG")]
+    tag: Option<String>,
 }
 
 /// What all packages contain.
@@ -46,6 +50,9 @@ struct Contents {
 
 /// Makes all packages, and names them.
 pub fn run(options: Options) -> Outcome<()> {
+    if let Some(tag) = &options.tag {
+        release::check_tag(tag)?;
+    }
     let output = match options.output {
         Some(output) => output,
         None => workspace::target_directory()?.join("packages"),

@@ -115,6 +115,11 @@ pub const STEPS: &[Step] = &[
         ..step("namespaces", "tests with networks of their own", Work::Ignored(&[AS_ROOT]))
     },
     step("chart", "the rendered Helm chart, and the alert rules", Work::Tree(kubernetes::chart::check)),
+    step(
+        "workflows",
+        "the workflow of a release, with actionlint",
+        Work::Tree(package::release::check_workflows),
+    ),
     step("dependencies", "their licences, origins and known faults", Work::Tree(dependencies::check)),
     step("page", "the format and the types of the console's JavaScript", Work::Tree(page::check)),
     step("tidy", "the rules of the source tree", Work::Tree(|| crate::tidy::run().map(|()| String::new()))),
