@@ -21,8 +21,6 @@ use shoal_protocol::info::info_field;
 pub(super) const STOPPED: &str = "has stopped";
 /// The timeout until the nodes answer. It includes the time to load a large dataset.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The timeout until a background node has written its process id.
-const PID_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout until the nodes have saved and stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -53,8 +51,16 @@ pub(super) fn running(directory: &DataDirectory, plan: &Plan) -> Vec<(u16, i32)>
 /// Returns the process of a node if it runs. The system may have given the saved process id to another process. So the
 /// working directory of the process must be the directory of the node.
 pub(super) fn process_of(directory: &DataDirectory, port: u16) -> Option<i32> {
-    let process: i32 = fs::read_to_string(directory.pid_path(port)).ok()?.trim().parse().ok()?;
-    confirmed(directory, port, process)
+    confirmed(directory, port, saved_process(directory, port)?)
+}
+
+fn saved_process(directory: &DataDirectory, port: u16) -> Option<i32> {
+    fs::read_to_string(directory.pid_path(port)).ok()?.trim().parse().ok()
+}
+
+/// Whether a node has written its process id, and has ended since. A node without one may only be slow.
+fn has_ended(directory: &DataDirectory, port: u16) -> bool {
+    saved_process(directory, port).is_some_and(|process| confirmed(directory, port, process).is_none())
 }
 
 /// Writes the deleted process ids of running nodes again.
@@ -275,14 +281,12 @@ impl<'a> Nodes<'a> {
             if waiting.is_empty() {
                 return Ok(failures);
             }
-            let waited = start.elapsed();
-            let has_ended = |port: u16| {
-                self.is_detached && waited > PID_TIMEOUT && process_of(self.directory, port).is_none()
-            };
-            let ended: Vec<u16> = waiting.iter().copied().filter(|port| has_ended(*port)).collect();
+            // A process that is still a child reports its own end.
+            let is_lost = |port: &u16| self.child(*port).is_none() && has_ended(self.directory, *port);
+            let ended: Vec<u16> = waiting.iter().copied().filter(is_lost).collect();
             failures.extend(ended.iter().map(|port| self.start_failure(*port, "ended")));
             waiting.retain(|port| !ended.contains(port));
-            if waited > START_TIMEOUT {
+            if start.elapsed() > START_TIMEOUT {
                 failures.extend(waiting.drain(..).map(|port| self.start_failure(port, "does not answer")));
             }
             interrupt.pause(POLL_INTERVAL)?;
@@ -367,5 +371,28 @@ fn describe(status: ExitStatus) -> String {
         (Some(code), _) => format!("has ended with exit code {code}"),
         (None, Some(signal)) => format!("was killed by signal {signal}"),
         (None, None) => "has ended".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_with_a_process_id_can_have_ended() {
+        let (scratch, port) = (tempfile::tempdir().unwrap(), 1);
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        fs::create_dir_all(directory.node_path(port)).unwrap();
+        assert!(!has_ended(&directory, port), "the node has not created its file");
+        fs::write(directory.pid_path(port), "").unwrap();
+        assert!(!has_ended(&directory, port), "the node has not written its file");
+
+        // The program runs until its input ends.
+        let mut command = Command::new("cat");
+        let mut node = command.current_dir(directory.node_path(port)).stdin(Stdio::piped()).spawn().unwrap();
+        fs::write(directory.pid_path(port), format!("{}\n", node.id())).unwrap();
+        assert!(!has_ended(&directory, port));
+        node.wait().unwrap();
+        assert!(has_ended(&directory, port));
     }
 }
