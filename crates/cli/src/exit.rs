@@ -1,6 +1,6 @@
 //! Ends the program early with an exit code.
 
-use shoal_client::io_error_text;
+use shoal_client::{ClientError, io_error_text};
 use std::{fmt, io};
 
 /// A request to end the program with this exit code. All messages have been printed.
@@ -18,6 +18,14 @@ macro_rules! fail {
     }};
 }
 pub(crate) use fail;
+
+/// The text of `redis-cli` for a broken connection, with the reason if TLS has ended it.
+pub(crate) fn broken(error: &ClientError) -> String {
+    match error {
+        ClientError::Tls(reason) => format!("\nI/O error: {reason}"),
+        _ => "\nI/O error".to_owned(),
+    }
+}
 
 /// Ends the program after an I/O error.
 pub(crate) trait OrFail<T> {

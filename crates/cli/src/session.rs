@@ -194,8 +194,8 @@ impl Session {
     /// Sends a command and returns its reply. Drops push messages. Prints an error if the connection fails.
     fn ask(&mut self, words: &[&[u8]]) -> Result<Value, Failed> {
         let connection = self.connection.as_mut().ok_or(Failed)?;
-        connection.call(words).map_err(|_| {
-            err!("\nI/O error");
+        connection.call(words).map_err(|error| {
+            err!("{}", crate::exit::broken(&error));
             Failed
         })
     }

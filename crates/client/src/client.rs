@@ -3,6 +3,7 @@
 use crate::address::{Address, Timeouts};
 use crate::error::ClientError;
 use crate::stream;
+use crate::tls::Failure;
 use shoal_protocol::info::info_field;
 use shoal_protocol::value::{Decoder, Value, encode_request};
 use socket2::Socket;
@@ -24,6 +25,7 @@ pub struct Client {
     chunk: Vec<u8>,
     /// The maximum number of bytes that are read for one value.
     reply_bytes_max: usize,
+    tls_failure: Failure,
 }
 
 impl Client {
@@ -32,9 +34,15 @@ impl Client {
     /// # Errors
     /// No address accepts the connection within its time limit.
     pub fn connect(address: &Address, timeouts: Timeouts) -> io::Result<Self> {
-        let stream = stream::connect(address, timeouts)?;
-        let chunk = vec![0; READ_LENGTH];
-        Ok(Self { stream, decoder: Decoder::new(), pending: Vec::new(), chunk, reply_bytes_max: usize::MAX })
+        let tls_failure = Failure::default();
+        Ok(Self {
+            stream: stream::connect(address, timeouts, &tls_failure)?,
+            decoder: Decoder::new(),
+            pending: Vec::new(),
+            chunk: vec![0; READ_LENGTH],
+            reply_bytes_max: usize::MAX,
+            tls_failure,
+        })
     }
 
     /// Sends one request and waits for its reply. An error reply is a value like any other.
@@ -104,7 +112,7 @@ impl Client {
     pub fn flush(&mut self) -> Result<(), ClientError> {
         let outcome = self.stream.write_all(&self.pending);
         self.pending.clear();
-        Ok(outcome?)
+        outcome.map_err(|error| self.explained(error.into()))
     }
 
     /// Sends bytes that are not a request, as they are.
@@ -146,13 +154,13 @@ impl Client {
                 return Err(io::Error::other(text).into());
             }
             match self.stream.read(&mut self.chunk) {
-                Ok(0) => return Err(ClientError::Closed),
+                Ok(0) => return Err(self.explained(ClientError::Closed)),
                 Ok(count) => {
                     received_bytes += count;
                     self.decoder.feed(&self.chunk[..count]);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(self.explained(error.into())),
             }
         }
     }
@@ -191,6 +199,11 @@ impl Client {
     /// The process has too many open files.
     pub fn clone_stream(&self) -> io::Result<impl Read + Write + Send + use<>> {
         self.stream.try_clone()
+    }
+
+    /// With TLS, the socket is a local one. Its errors do not tell why the connection has ended.
+    fn explained(&self, error: ClientError) -> ClientError {
+        self.tls_failure.get().cloned().map_or(error, ClientError::Tls)
     }
 }
 

@@ -11,6 +11,8 @@ pub enum ClientError {
     Io(io::Error),
     /// The server closed the connection.
     Closed,
+    /// TLS has ended the connection after the handshake, with this reason.
+    Tls(String),
     /// The server sent data that is not valid RESP.
     Protocol(DecodeError),
     /// The server sent an error reply.
@@ -25,7 +27,7 @@ impl fmt::Display for ClientError {
             Self::Io(error) => formatter.write_str(&io_error_text(error)),
             Self::Closed => formatter.write_str("Server closed the connection"),
             Self::Protocol(error) => error.fmt(formatter),
-            Self::Refused(text) => formatter.write_str(text),
+            Self::Tls(text) | Self::Refused(text) => formatter.write_str(text),
             Self::UnexpectedReply => formatter.write_str("a reply of an unexpected type"),
         }
     }
@@ -54,7 +56,7 @@ impl ClientError {
     /// Whether the peer has closed the connection, so that a new connection may help.
     pub fn is_disconnect(&self) -> bool {
         match self {
-            Self::Closed => true,
+            Self::Closed | Self::Tls(_) => true,
             Self::Io(error) => {
                 matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
             }

@@ -12,5 +12,5 @@ pub use address::{Address, Timeouts};
 pub use client::Client;
 pub use error::{ClientError, io_error_text};
 pub use stream::{Preferences, begin_connecting, prefer, sort_addresses};
-pub use tls::{secure, use_tls};
+pub use tls::{secure, use_tls, uses_tls};
 pub use wait::{Probe, TimedOut, wait_for};

@@ -16,6 +16,9 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// The certificates of all connections.
 static TLS: OnceLock<ProgramTls> = OnceLock::new();
 
+/// The reason why TLS has ended a connection. The relay sets it before it closes the local socket.
+pub(crate) type Failure = Arc<OnceLock<String>>;
+
 #[derive(Debug)]
 struct ProgramTls {
     tls: Arc<Tls>,
@@ -27,6 +30,11 @@ struct ProgramTls {
 /// certificate. Only the first call counts.
 pub fn use_tls(tls: Arc<Tls>, name: Option<String>) {
     let _ = TLS.set(ProgramTls { tls, name });
+}
+
+/// Whether [`use_tls`] was called.
+pub fn uses_tls() -> bool {
+    TLS.get().is_some()
 }
 
 /// Begins TLS on a socket, if the program uses it. The handshake has not begun.
@@ -41,7 +49,7 @@ pub fn secure<S: Read + Write>(socket: S, host: &str) -> io::Result<Result<TlsSt
 }
 
 /// Completes the handshake, and returns a local socket in its place.
-pub(crate) fn relay(mut stream: TlsStream<TcpStream>) -> io::Result<UnixStream> {
+pub(crate) fn relay(mut stream: TlsStream<TcpStream>, failure: Failure) -> io::Result<UnixStream> {
     if !stream.handshake()? {
         return Err(io::ErrorKind::TimedOut.into());
     }
@@ -49,10 +57,27 @@ pub(crate) fn relay(mut stream: TlsStream<TcpStream>) -> io::Result<UnixStream> 
     stream.socket().set_nonblocking(true)?;
     let (own, local) = UnixStream::pair()?;
     local.set_nonblocking(true)?;
-    let relay = Relay { stream, local, to_server: Pending::default(), to_local: Pending::default() };
+    let mut relay = Relay { stream, local, to_server: Pending::default(), to_local: Pending::default() };
     // The thread ends with the connection.
-    std::thread::Builder::new().name("tls".to_owned()).spawn(move || relay.run())?;
+    std::thread::Builder::new().name("tls".to_owned()).spawn(move || {
+        relay.run();
+        // With TLS 1.3, a server refuses a certificate after the client's handshake. Each read repeats that error.
+        if let Err(error) = relay.stream.read(&mut [0])
+            && error.kind() == io::ErrorKind::InvalidData
+        {
+            let _ = failure.set(explain(&error));
+        }
+    })?;
     Ok(own)
+}
+
+fn explain(error: &io::Error) -> String {
+    let text = error.to_string();
+    if text.ends_with("CertificateRequired") {
+        "The server needs a client certificate. Give one with --cert and --key".to_owned()
+    } else {
+        format!("The TLS connection has failed: {text}")
+    }
 }
 
 struct Relay {
@@ -103,7 +128,7 @@ impl Pending {
 }
 
 impl Relay {
-    fn run(mut self) {
+    fn run(&mut self) {
         let mut local = &self.local;
         // Replies can follow the end of the requests, so only the end of the connection ends this.
         while self.to_local.go_on(&mut self.stream, &mut local) {

@@ -1,12 +1,12 @@
 //! The connections of the manager to the nodes of a cluster.
 
 use crate::error::{Error, ErrorKind, Step, fail};
-use crate::hints::{Login, hint_on};
+use crate::hints::{Login, WITHOUT_TLS, hint_on};
 use crate::node::{Node, parse_address, parse_nodes};
 use crate::operator::{hint, log};
 use crate::options::{ManagerStyle, Options};
 use crate::timeouts::{Deadline, milliseconds, reply_limit, shown};
-use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
+use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, uses_tls};
 use shoal_planner::layout::is_login_error;
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::number::leading_integer;
@@ -29,6 +29,8 @@ pub(crate) struct Member {
     /// A reply did not arrive in time. The connection is not used again, because the late reply would be taken for the reply to
     /// another command.
     is_late: bool,
+    /// Whether a reply has arrived on this connection.
+    has_replied: bool,
     login: Login,
     /// The selected database.
     database: u64,
@@ -93,6 +95,7 @@ impl Member {
             announced_host: String::new(),
             limits,
             is_late: false,
+            has_replied: false,
             login,
             database: 0,
             has_one_database: None,
@@ -126,7 +129,9 @@ impl Member {
         if self.is_late {
             return Err(CallError::Late(limit));
         }
-        self.connection.run(words).map_err(|error| self.failure(error, limit))
+        let reply = self.connection.run(words);
+        self.has_replied |= matches!(reply, Ok(_) | Err(ClientError::Refused(_)));
+        reply.map_err(|error| self.failure(error, limit))
     }
 
     /// Returns the reply to the next queued command.
@@ -168,7 +173,16 @@ impl Member {
 
     pub(crate) fn complain(&self, error: &CallError) -> Error {
         let text = format!("Node {} replied with error:\n{error}", self.node.address());
-        Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), self.login))
+        Error::in_output(ErrorKind::Node, text).with_hint(self.hint(error))
+    }
+
+    fn hint(&self, error: &CallError) -> Option<&'static str> {
+        match error {
+            CallError::Connection(error) if error.is_disconnect() && !self.has_replied && !uses_tls() => {
+                Some(WITHOUT_TLS)
+            }
+            _ => hint_on(&error.to_string(), self.login),
+        }
     }
 
     /// Sends a command and returns the reply as text.
@@ -245,15 +259,15 @@ impl Member {
 
     /// Makes sure that the node is in cluster mode.
     pub(crate) fn require_cluster_mode(&mut self) -> Step {
-        let complaint = match self.call(&["INFO"]) {
+        let error = match self.call(&["INFO"]) {
             Ok(info) if info_number(&info.as_text().unwrap_or_default(), "cluster_enabled") == 1 => {
                 return Ok(());
             }
-            Ok(_) => "is not configured as a cluster node.".to_owned(),
-            Err(error) => error.to_string(),
+            Ok(_) => CallError::Refused("is not configured as a cluster node.".to_owned()),
+            Err(error) => error,
         };
-        let text = format!("[ERR] Node {} {complaint}", self.node.address());
-        Err(Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&complaint, self.login)))
+        let text = format!("[ERR] Node {} {error}", self.node.address());
+        Err(Error::in_output(ErrorKind::Node, text).with_hint(self.hint(&error)))
     }
 
     pub(crate) fn has_keys(&mut self) -> Step<bool> {

@@ -9,6 +9,9 @@ pub(crate) enum Login {
     Source,
 }
 
+/// A port with TLS closes a connection without TLS before the first reply.
+pub(crate) const WITHOUT_TLS: &str = "If this port uses TLS, add --tls and --cacert.";
+
 const OF_SOURCE: [(&str, &str); 3] = [
     (
         "NOAUTH",

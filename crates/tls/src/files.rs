@@ -57,7 +57,8 @@ pub(crate) fn read_authorities(
     if directory.is_empty() {
         return Ok(found);
     }
-    let entries = std::fs::read_dir(directory).map_err(|error| fail(directory, error.to_string()))?;
+    let entries =
+        std::fs::read_dir(directory).map_err(|error| fail(directory, unreadable(directory, &error)))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     paths.sort_by_key(|path| (!is_hashed(path), path.clone()));
     // OpenSSL finds only the names that `openssl rehash` makes. A directory without them would be useless for it.
@@ -101,13 +102,24 @@ fn authorities_in(path: &str, warnings: &mut Vec<String>) -> Result<Vec<Authorit
 
 /// Returns the text of a file, without byte order marks and without spaces at the ends of lines.
 fn read(path: &str) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|error| match error.kind() {
+    let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.lines().flat_map(|line| [line.trim_start_matches('\u{feff}').trim_end(), "\n"]).collect())
+}
+
+/// Names the working directory for a relative path, because the directive `dir` changes it.
+fn unreadable(path: &str, error: &std::io::Error) -> String {
+    let reason = match error.kind() {
         std::io::ErrorKind::NotFound => "No such file or directory".to_owned(),
         std::io::ErrorKind::PermissionDenied => "Permission denied".to_owned(),
         _ => error.to_string(),
-    })?;
-    let text = String::from_utf8_lossy(&bytes);
-    Ok(text.lines().flat_map(|line| [line.trim_start_matches('\u{feff}').trim_end(), "\n"]).collect())
+    };
+    match std::env::current_dir() {
+        Ok(directory) if Path::new(path).is_relative() => {
+            format!("{reason} (the path is relative to {})", directory.display())
+        }
+        _ => reason,
+    }
 }
 
 fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {

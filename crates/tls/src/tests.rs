@@ -195,6 +195,20 @@ fn damaged_files_have_an_explanation() {
 }
 
 #[test]
+fn a_missing_file_with_a_relative_path_names_the_directory() {
+    let error = |file: &str, directory: &str| {
+        let trust = Trust::Files { file: file.to_owned(), directory: directory.to_owned() };
+        Tls::load(&Settings { trust, ..Settings::default() }).unwrap_err()
+    };
+    let place = std::env::current_dir().unwrap();
+    let expected = format!("No such file or directory (the path is relative to {})", place.display());
+    for error in [error("ca.crt", ""), error("", "authorities")] {
+        assert!(error.ends_with(&expected), "{error}");
+    }
+    assert!(error("/none/ca.crt", "").ends_with("No such file or directory"));
+}
+
+#[test]
 fn plain_text_is_refused() {
     let (_directory, settings) = made();
     let (one, mut other) = UnixStream::pair().unwrap();

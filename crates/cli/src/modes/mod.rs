@@ -77,7 +77,7 @@ fn connection(session: &mut Session) -> Step<&mut Client> {
 
 /// Sends a command and returns its reply. A broken connection ends the program.
 fn call(session: &mut Session, words: &[&[u8]]) -> Step<Value> {
-    let Ok(value) = connection(session)?.call(words) else { fail!("\nI/O error") };
+    let value = connection(session)?.call(words).or_else(|error| fail!("{}", crate::exit::broken(&error)))?;
     session.hints.note(&value);
     Ok(value)
 }

@@ -1,7 +1,7 @@
 //! Help texts, hints and log lines that tell a user what to do next.
 
 use crate::support::driver::{Driver, run, text};
-use crate::support::{Kind, SHOAL, Server, Setup};
+use crate::support::{Certificates, Kind, SHOAL, Server, Setup};
 use std::path::Path;
 
 const MANAGER: Driver = Driver::OURS;
@@ -100,6 +100,25 @@ fn the_manager_names_the_options_that_are_missing() {
     ] {
         let output = MANAGER.manage(words[0], &words[1..]);
         assert!(output.contains(&hint), "{words:?}: {output}");
+    }
+}
+
+#[test]
+fn a_port_with_tls_says_what_the_client_lacks() {
+    let certificates = Certificates::new("alice");
+    let server = Setup::shoal().tls(&certificates).start();
+    let (port, tls) = (server.tls_port(), certificates.options()[..3].join(" "));
+    for (words, expected) in [
+        (format!("cli {tls} -p {port} PING"), "Give one with --cert and --key"),
+        (format!("cli {tls} -p {port} -a secret PING"), "Give one with --cert and --key"),
+        (format!("cli {tls} -p {port} --scan"), "Give one with --cert and --key"),
+        (format!("cli {tls} --cluster check 127.0.0.1:{port}"), "Give one with --cert and --key"),
+        (format!("status {tls} 127.0.0.1:{port}"), "Give one with --cert and --key"),
+        (format!("cli --cluster check 127.0.0.1:{port}"), "add --tls and --cacert"),
+        (format!("cli -a secret --cluster check 127.0.0.1:{port}"), "add --tls and --cacert"),
+    ] {
+        let output = shoal(&words);
+        assert!(output.contains(expected), "{words}: {output}");
     }
 }
 
