@@ -94,7 +94,7 @@ impl Prepared {
         warnings::warn_of_backlog(self.config.tcp_backlog);
         if self.mode == Mode::Server {
             log_line!(Notice, "Server initialized");
-            warnings::warn_of_memory_settings(self.config.disable_thp);
+            warnings::warn_of_memory_settings(&self.config);
             warnings::warn_of_cgroup_limit(self.config.maxmemory_bytes);
         }
     }

@@ -1,6 +1,6 @@
 //! Warnings about system settings at the start, and `--check-system`.
 
-use shoal_config::{Config, MemoryLimit};
+use shoal_config::{Config, MemoryLimit, SnapshotMethod};
 use shoal_system::cgroup;
 use shoal_system::facts::{backlog_max, huge_pages_are_forced, overcommit_is_off};
 
@@ -9,19 +9,20 @@ use crate::log_line;
 /// The texts begin like those of Redis, because tools search for them in the log.
 const OVERCOMMIT: &str = "Memory overcommit must be enabled! Without it, a background save or replication may fail \
     under low memory condition. To fix this issue add 'vm.overcommit_memory = 1' to /etc/sysctl.conf and then reboot \
-    or run the command 'sysctl vm.overcommit_memory=1' for this to take effect.";
+    or run the command 'sysctl vm.overcommit_memory=1' for this to take effect. Shoal needs this only with \
+    'snapshot-method fork'.";
 const HUGE_PAGES: &str = "You have Transparent Huge Pages (THP) support enabled in your kernel. This will create \
     latency and memory usage issues with Redis. To fix this issue run the command 'echo madvise > \
     /sys/kernel/mm/transparent_hugepage/enabled' as root, and add it to your /etc/rc.local in order to retain the \
     setting after a reboot. Redis must be restarted after THP is disabled (set to 'madvise' or 'never').";
 
 /// Logs warnings about memory settings that are bad for a server. Disables transparent huge pages for this process if
-/// `disable_thp` is true.
-pub fn warn_of_memory_settings(disable_thp: bool) {
-    if overcommit_is_off() {
+/// `disable-thp` is set.
+pub fn warn_of_memory_settings(config: &Config) {
+    if config.snapshot_method == SnapshotMethod::Fork && overcommit_is_off() {
         log_line!(Warning, "WARNING {OVERCOMMIT}");
     }
-    let is_switched_off = disable_thp && shoal_system::disable_huge_pages();
+    let is_switched_off = config.disable_thp && shoal_system::disable_huge_pages();
     if huge_pages_are_forced() && !is_switched_off {
         log_line!(Warning, "WARNING {HUGE_PAGES}");
     }

@@ -152,12 +152,7 @@ fn check_file_limit(server: &Server, log: &str) {
 /// The log contains a warning only if the machine has the problem.
 fn check_warnings(log: &str) {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default().trim().to_string();
-    let overcommit = read("/proc/sys/vm/overcommit_memory");
-    assert_eq!(
-        log.contains("# WARNING Memory overcommit must be enabled!"),
-        overcommit != "1",
-        "overcommit {overcommit}: {log}"
-    );
+    assert!(!log.contains("overcommit"), "snapshots do not fork: {log}");
     let backlog: u32 = read("/proc/sys/net/core/somaxconn").parse().unwrap();
     assert_eq!(
         log.contains("# WARNING: The TCP backlog setting of 511 cannot be enforced"),
@@ -170,6 +165,20 @@ fn check_warnings(log: &str) {
         ["Redis is starting", "Configuration loaded", "Running mode=standalone", "Server initialized"];
     let places: Vec<_> = order.iter().map(|text| log.find(text)).collect();
     assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{places:?}: {log}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn only_a_server_that_forks_needs_overcommit() {
+    let overcommit = fs::read_to_string("/proc/sys/vm/overcommit_memory").unwrap();
+    let server = Server::shoal("snapshot-method fork");
+    server.wait_for_log("Ready to accept connections");
+    let log = server.log();
+    assert_eq!(
+        log.contains("# WARNING Memory overcommit must be enabled!"),
+        overcommit.trim() != "1",
+        "{log}"
+    );
 }
 
 /// Without systemd, the same file starts a normal daemon.
