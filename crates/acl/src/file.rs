@@ -122,7 +122,9 @@ impl FileReader<'_> {
             }
         };
         let mut has_other_error = false;
+        let mut number = 0;
         for rule in rules.iter().map(|rule| trim(rule)) {
+            number += usize::from(!rule.is_empty());
             match user.apply(rule, self.new_have_all_channels) {
                 Ok(()) => {}
                 Err(error @ RuleError::UnknownCommand) => {
@@ -140,6 +142,9 @@ impl FileReader<'_> {
                 Err(error) if !has_other_error => {
                     has_other_error = true;
                     self.error(&[place, b": ", error.to_string().as_bytes(), b". "]);
+                    if error == RuleError::Syntax {
+                        self.error(&[format!("See rule {number} after the user's name. ").as_bytes()]);
+                    }
                 }
                 Err(_) => {}
             }

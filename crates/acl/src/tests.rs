@@ -168,6 +168,7 @@ fn files_are_loaded_as_a_whole() {
             "f:2: Error in applying operation '+x': Unknown command or category name in ACL. f:2: ",
         ),
         ("user a #1 #2", "f:1: The password hash must be exactly 64 characters and contain only lowercase"),
+        ("user a  on (~a +get) secret", "f:1: Syntax error. See rule 3 after the user's name. WARNING"),
         ("user a (+get", "f:1: Unmatched parenthesis in selector definition. "),
     ];
     for (file, expected) in errors {

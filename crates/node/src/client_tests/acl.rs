@@ -169,7 +169,10 @@ fn the_acl_file_is_saved_and_loaded() {
     let text = String::from_utf8(fixture.host.files["users.acl"].clone()).unwrap();
     assert!(text.starts_with("user alice on sanitize-payload #2bb8") && text.lines().count() == 2, "{text}");
     fixture.host.files.insert("users.acl".to_owned(), b"user bob on\nuser alice nosuch\n".to_vec());
-    fixture.check_start("ACL LOAD", "-ERR users.acl:2: Syntax error. WARNING: ACL errors detected");
+    fixture.check_start(
+        "ACL LOAD",
+        "-ERR users.acl:2: Syntax error. See rule 1 after the user's name. WARNING: ACL errors detected",
+    );
     fixture.check("ACL USERS", "[\"alice\", \"default\"]");
     fixture.host.files.insert("users.acl".to_owned(), b"user bob on".to_vec());
     fixture.check("ACL LOAD", "+OK");

@@ -1,4 +1,4 @@
-//! Files whose comments are not in UTF-8.
+//! Files whose comments are not in UTF-8, or whose lines end with CR.
 
 use super::{ConfigError, Override, ProxyConfig, parse};
 use std::path::Path;
@@ -30,7 +30,7 @@ fn decode(bytes: &[u8], substitute: char) -> String {
         let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
         char::decode_utf16(units).map(|letter| letter.unwrap_or(substitute)).collect()
     };
-    let text: String = match bytes {
+    let mut text: String = match bytes {
         [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
         [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
         _ => bytes
@@ -38,6 +38,10 @@ fn decode(bytes: &[u8], substitute: char) -> String {
             .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().first().map(|_| substitute)))
             .collect(),
     };
+    // Beside other line ends, a CR is white space.
+    if !text.trim_end().contains('\n') {
+        text = text.replace('\r', "\n");
+    }
     // The encodings of ISO 2022 use these control characters, which TOML refuses.
     let clean = |line: &str| {
         let (before, comment) = line.split_at(line.find('#').unwrap_or(line.len()));
@@ -68,6 +72,21 @@ mod tests {
             }
             let wide: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
             assert_eq!(read(&wide), Ok(plain));
+        }
+    }
+
+    #[test]
+    fn lines_can_end_with_a_carriage_return() {
+        for text in [
+            "# c\n[pools.a]\nlisten = 'a:1'\nservers = ['a:2']\n",
+            "# c\na:\n  listen: a:1\n  redis: true\n  servers:\n   - a:2:1\n",
+            "# c\nInclude b\nClusterServerPool {\nServers {\n+ a:2\n}\n}\n",
+        ] {
+            let read = |end: &str| {
+                let bytes = |text: &str| text.replace('\n', end).into_bytes();
+                parse_bytes(Path::new("a"), &bytes(text), &[], &|_| Ok(bytes("# c\nBind a:3\n")))
+            };
+            assert_eq!(read("\r"), Ok(read("\n").unwrap()), "{text}");
         }
     }
 }
