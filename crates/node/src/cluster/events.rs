@@ -1,6 +1,8 @@
 //! The recent changes of the cluster, for `CLUSTER EVENTS`. The events are the differences between two successive views of
 //! this node, with their causes, and the steps towards a goal.
 
+mod causes;
+
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{ClusterView, NodeFlags, NodeId};
 use shoal_state_machine::Now;
@@ -85,7 +87,7 @@ fn differences(old: &ClusterView, new: &ClusterView) -> Vec<Difference> {
         let (what, why) = if new.is_ok {
             ("ok", "all required slots are served, and a majority of primaries is reachable".to_owned())
         } else {
-            ("fail", why_down(new))
+            ("fail", causes::of_outage(new))
         };
         found.push(("state", me.id, what.to_owned(), why));
     }
@@ -101,11 +103,9 @@ fn compare_nodes(
 ) {
     let gained = |flag| node.flags.has(flag) && !earlier.flags.has(flag);
     if gained(NodeFlags::FAILED) {
-        let why =
-            format!("a majority of primaries suspected it (reports known here: {})", node.failure_reports);
-        found.push(("failed", node.id, "declared as failed".to_owned(), why));
+        found.push(("failed", node.id, "declared as failed".to_owned(), causes::of_failure(node)));
     } else if gained(NodeFlags::SUSPECTED) {
-        let why = "it did not answer for the node timeout, or its system refused connections";
+        let why = "it does not answer on the bus";
         found.push(("suspected", node.id, "suspected by this node".to_owned(), why.to_owned()));
     }
     let was_down = earlier.flags.has(NodeFlags::FAILED) || earlier.flags.has(NodeFlags::SUSPECTED);
@@ -121,31 +121,23 @@ fn compare_nodes(
     let is_replica = node.flags.has(NodeFlags::REPLICA);
     match (was_replica, is_replica) {
         (true, false) => {
-            let why = match followed {
-                Some(primary) => format!("it took the place of {primary} with epoch {}", node.config_epoch),
-                None => "it was told to, or reset".to_owned(),
-            };
-            found.push(("role", node.id, "primary".to_owned(), why));
+            found.push(("role", node.id, "primary".to_owned(), causes::of_promotion(followed, node)));
         }
         (_, true) if followed != follows || !was_replica => {
             let primary = follows.map_or_else(|| "an unknown node".to_owned(), |id| id.to_string());
-            let why = if was_replica {
-                "it was told to follow another primary, or moved to one without replicas"
-            } else {
-                "another node has its slots with a greater epoch, or it was told to follow"
-            };
-            found.push(("role", node.id, format!("replica of {primary}"), why.to_owned()));
+            let why = causes::of_following(old, earlier, node.primary.and_then(|key| new.node(key)));
+            found.push(("role", node.id, format!("replica of {primary}"), why));
         }
         _ => {}
     }
     if (&*earlier.host, earlier.client_port(false)) != (&*node.host, node.client_port(false)) {
         let what = format!("{}:{}", node.host, node.client_port(false));
-        found.push(("address", node.id, what, "it says so itself, or answers from there".to_owned()));
+        let why = format!("it has moved from {}:{}", earlier.host, earlier.client_port(false));
+        found.push(("address", node.id, what, why));
     }
     if earlier.config_epoch < node.config_epoch && !is_replica {
-        let why = "an election, a slot that was taken over, or a collision with another node's epoch";
         let what = format!("{} after {}", node.config_epoch, earlier.config_epoch);
-        found.push(("epoch", node.id, what, why.to_owned()));
+        found.push(("epoch", node.id, what, causes::of_epoch(old, earlier, node).to_owned()));
     }
 }
 
@@ -188,25 +180,10 @@ fn compare_slots(old: &ClusterView, new: &ClusterView, found: &mut Vec<Differenc
             (None, None) => continue,
         };
         let why = match epoch {
-            Some(epoch) => {
-                format!("its epoch {epoch} is the greatest that claims them, or a manager gave them")
-            }
-            None => "they were taken away by CLUSTER DELSLOTS, FLUSHSLOTS or FORGET".to_owned(),
+            Some(epoch) => format!("it has taken them with epoch {epoch}"),
+            None if new.node_by_name(node.as_bytes()).is_none() => "their owner was forgotten".to_owned(),
+            None => "they were taken from their owner".to_owned(),
         };
         found.push(("slots", node, what, why));
-    }
-}
-
-fn why_down(view: &ClusterView) -> String {
-    let is_failed = |key| view.node(key).is_some_and(|node| node.flags.has(NodeFlags::FAILED));
-    let served = |failed: bool| -> u32 {
-        let runs = view.owners.runs().filter(|(.., owner)| is_failed(*owner) == failed);
-        runs.map(|(first, last, _)| u32::from(last) - u32::from(first) + 1).sum()
-    };
-    let all = u32::from(shoal_protocol::slot::SLOT_COUNT);
-    let (lost, unowned) = (served(true), all - served(true) - served(false));
-    match (lost, unowned) {
-        (0, 0) => "a majority of primaries is out of reach, or this node has just started".to_owned(),
-        _ => format!("{unowned} slots have no owner, and {lost} belong to failed nodes"),
     }
 }
