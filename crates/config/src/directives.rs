@@ -305,7 +305,7 @@ directives! {
     /// reply at once. Only Shoal has this directive.
     reply_slice_size_bytes: u64 = 131072, "reply-slice-size", memory(0, 1 << 30), [NEWER];
     /// How background snapshots are made. `fork` can need twice the memory.
-    snapshot_method: SnapshotMethod = SnapshotMethod::Walk, "snapshot-method", Kind::Choice(SnapshotMethod::WORDS), [NEWER];
+    snapshot_method: SnapshotMethod = SnapshotMethod::Walk, "snapshot-method", Kind::Choice(SnapshotMethod::WORDS), [NEWER] => snapshot_method;
     /// Whether snapshots of later versions are loaded if possible (Valkey 8).
     rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict, "rdb-version-check", Kind::Choice(RdbVersionCheck::WORDS), [HIDDEN];
     /// The RDB version of the data that the server writes or sends. Use 10 for Redis 7.0. The values 12 and 80 select the

@@ -42,6 +42,8 @@ macro_rules! consequences {
 consequences! {
     /// The locks of the data files.
     data_locks,
+    /// The method of background snapshots, which the system must support.
+    snapshot_method,
     /// The limit of open files.
     file_limit,
     /// The working directory.

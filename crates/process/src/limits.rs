@@ -11,6 +11,8 @@ pub const RESERVED_FILES: u64 = 32;
 const LINK_FILES: u64 = 4096;
 /// The step by which the requested limit is lowered until the operating system accepts it.
 const STEP: u64 = 16;
+/// The first attempt if the hard limit is unlimited. macOS has such a limit, but can refuse large values.
+const FILES_MAX: u64 = 1 << 20;
 
 /// The limit of open files is too low for a single client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,17 +84,21 @@ fn file_limits() -> (u64, u64) {
 /// error.
 fn raise(current: u64, highest: u64, needed: u64) -> (u64, Option<io::Error>) {
     let mut last_error = None;
-    let mut wanted = needed;
-    while wanted > current {
-        let limits = Rlimit { current: Some(wanted), maximum: Some(highest.max(wanted)) };
-        match setrlimit(Resource::Nofile, limits) {
+    for wanted in attempts(current, highest, needed) {
+        let maximum = (highest != u64::MAX).then(|| highest.max(wanted));
+        match setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }) {
             Ok(()) => return (wanted, last_error),
             Err(error) => last_error = Some(error.into()),
         }
-        // Without privileges, the system refuses all values above the hard limit. So the hard limit is the next attempt.
-        wanted = if wanted > highest { highest } else { wanted.saturating_sub(STEP) };
     }
     (current, last_error)
+}
+
+fn attempts(current: u64, highest: u64, needed: u64) -> impl Iterator<Item = u64> {
+    let first = if highest == u64::MAX { needed.min(FILES_MAX) } else { needed };
+    // Without privileges, the system refuses all values above the hard limit. So the hard limit is the next attempt.
+    let next = move |wanted: &u64| if *wanted > highest { Some(highest) } else { wanted.checked_sub(STEP) };
+    std::iter::successors(Some(first), next).take_while(move |wanted| *wanted > current)
 }
 
 #[cfg(test)]
@@ -112,5 +118,12 @@ mod tests {
         let (current, _) = file_limits();
         assert!(clients < u32::MAX);
         assert!(u64::from(clients) + RESERVED_FILES <= current);
+    }
+
+    #[test]
+    fn the_attempts_end_also_without_a_hard_limit() {
+        assert_eq!(Vec::from_iter(attempts(256, 300, 10_000)), [10_000, 300, 284, 268]);
+        assert_eq!(attempts(256, u64::MAX, 10_032).next(), Some(10_032));
+        assert_eq!(attempts(256, u64::MAX, u64::MAX).next(), Some(FILES_MAX));
     }
 }

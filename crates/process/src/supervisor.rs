@@ -132,10 +132,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (name, path) = (format!("shoal-notify-{}", std::process::id()), directory.path().join("notify"));
         let by_path = UnixDatagram::bind(&path).unwrap();
-        let by_name = UnixDatagram::bind_addr(&shoal_system::abstract_socket(&name).unwrap()).unwrap();
-        for (socket, address) in
-            [(by_path, path.to_str().unwrap().to_string()), (by_name, format!("@{name}"))]
-        {
+        let mut sockets = vec![(by_path, path.to_str().unwrap().to_string())];
+        match shoal_system::abstract_socket(&name) {
+            Ok(address) => sockets.push((UnixDatagram::bind_addr(&address).unwrap(), format!("@{name}"))),
+            Err(error) => assert_eq!(error.kind(), io::ErrorKind::Unsupported),
+        }
+        for (socket, address) in sockets {
             let supervisor = Supervisor::systemd(address);
             assert!(supervisor.is_present());
             supervisor.ready("Ready to accept connections");

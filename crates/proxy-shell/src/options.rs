@@ -2,6 +2,7 @@
 
 use shoal_config::LogLevel;
 use shoal_proxy::config::{Listen, Override, PoolConfig};
+use shoal_server_core::info::POLLING_API;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -264,7 +265,7 @@ fn apply(
         'V' => {
             let version = env!("CARGO_PKG_VERSION");
             return Ok(Some(format!(
-                "This is nutcracker-{VERSION} (Shoal {version})\nasync event backend: epoll\n"
+                "This is nutcracker-{VERSION} (Shoal {version})\nasync event backend: {POLLING_API}\n"
             )));
         }
         'D' => return Ok(Some(FIELDS.to_owned())),

@@ -9,6 +9,9 @@ use shoal_protocol::fixed_point;
 use shoal_state_machine::Now;
 use std::fmt::Write as _;
 
+/// The interface with which the event loop waits for its sockets.
+pub const POLLING_API: &str = if cfg!(target_os = "linux") { "epoll" } else { "kqueue" };
+
 /// The bits of the time in the field `lru_clock`.
 const LRU_CLOCK_MASK: u64 = 0xff_ffff;
 
@@ -163,7 +166,7 @@ impl ClientCore {
         lines.field("os", &identity.system);
         lines.field("arch_bits", usize::BITS);
         lines.field("monotonic_clock", "POSIX clock_gettime");
-        lines.field("multiplexing_api", "epoll");
+        lines.field("multiplexing_api", POLLING_API);
         lines.field("atomicvar_api", "rust-core");
         lines.field("gcc_version", "0.0.0");
         lines.field("process_id", identity.process_id);

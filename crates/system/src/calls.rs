@@ -186,7 +186,7 @@ pub(crate) fn descriptors() -> impl Iterator<Item = RawFd> {
     const FIRST: RawFd = 3;
     /// The number of descriptors that are tried if the system does not list them.
     const TRIED: RawFd = 65_536;
-    let open: Vec<RawFd> = match std::fs::read_dir("/proc/self/fd") {
+    let open: Vec<RawFd> = match std::fs::read_dir(own::DESCRIPTORS) {
         Ok(entries) => entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect(),
         Err(_) => (FIRST..TRIED).collect(),
     };
@@ -211,12 +211,28 @@ pub fn cpu_times_us() -> [[u64; 3]; 2] {
 
 /// Time in the kernel and in user mode, in microseconds.
 fn processor_time(who: i32) -> (u64, u64) {
-    let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
-    // SAFETY: the structure is large enough. It is zeroed, so it is initialised even if the call fails.
-    let usage = unsafe {
-        libc::getrusage(who, usage.as_mut_ptr());
-        usage.assume_init()
-    };
+    let usage = usage(who);
     let micros = |time: libc::timeval| time.tv_sec as u64 * 1_000_000 + time.tv_usec as u64;
     (micros(usage.ru_stime), micros(usage.ru_utime))
+}
+
+pub(crate) fn usage(who: i32) -> libc::rusage {
+    let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
+    // SAFETY: the structure is large enough. It is zeroed, so it is initialised even if the call fails.
+    unsafe {
+        libc::getrusage(who, usage.as_mut_ptr());
+        usage.assume_init()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_system_lists_the_open_descriptors() {
+        let file = tempfile::tempfile().unwrap();
+        let open: Vec<RawFd> = descriptors().collect();
+        assert!(open.contains(&file.as_raw_fd()) && open.len() < 1000, "{}", open.len());
+    }
 }

@@ -1,21 +1,13 @@
-//! The facts that Linux shows in `/proc` and `/sys`. Without these files, they are `None`, 0 or false.
+//! The facts that Linux shows in `/proc` and `/sys`. macOS has those about memory and processes. A missing fact is `None`, 0
+//! or false.
 
 use std::path::Path;
 use std::sync::OnceLock;
 use std::{fs, io};
 
+pub use crate::processes::{highest_resident_bytes, is_ending, is_zombie, resident_bytes};
+
 const OOM_SCORE: &str = "/proc/self/oom_score_adj";
-
-/// The memory that the process has in RAM.
-pub fn resident_bytes() -> u64 {
-    let pages = read("/proc/self/statm").and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok());
-    pages.unwrap_or(0) * rustix::param::page_size() as u64
-}
-
-/// The most memory that the process has had in RAM.
-pub fn highest_resident_bytes() -> u64 {
-    bytes_in("/proc/self/status", "VmHWM:").unwrap_or(0)
-}
 
 /// The pages that only this process has. In a forked child, it or its parent has written to them since the fork.
 pub fn private_dirty_bytes() -> Option<u64> {
@@ -25,23 +17,11 @@ pub fn private_dirty_bytes() -> Option<u64> {
 /// The RAM of the machine.
 pub fn total_bytes() -> u64 {
     static TOTAL: OnceLock<u64> = OnceLock::new();
-    *TOTAL.get_or_init(|| bytes_in("/proc/meminfo", "MemTotal:").unwrap_or(0))
+    *TOTAL.get_or_init(|| crate::processes::total_bytes().unwrap_or(0))
 }
 
 pub fn is_own_thread(id: u32) -> bool {
     Path::new(&format!("/proc/self/task/{id}")).exists()
-}
-
-/// Whether a process has ended, and waits until its parent collects it.
-pub fn is_zombie(process: u32) -> bool {
-    read(&format!("/proc/{process}/status")).is_some_and(|text| text.contains("\nState:\tZ"))
-}
-
-/// Whether a process of this user has begun to end, but may still hold its ports. The last of its threads closes them.
-pub fn is_ending(process: i32) -> bool {
-    let has_ended = |status: &str| status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n");
-    read(&format!("/proc/{process}/status")).is_some_and(|status| !has_ended(&status))
-        && crate::working_directory(process).is_none()
 }
 
 pub fn oom_score() -> i32 {
@@ -72,13 +52,44 @@ pub fn clock_is_counter() -> bool {
     read("/sys/devices/system/clocksource/clocksource0/current_clocksource").is_some_and(|name| name == "tsc")
 }
 
-fn read(path: &str) -> Option<String> {
+pub(crate) fn read(path: &str) -> Option<String> {
     fs::read_to_string(path).ok().map(|text| text.trim().to_owned())
 }
 
 /// The size in a line such as `VmHWM: 1234 kB`.
-fn bytes_in(path: &str, name: &str) -> Option<u64> {
+pub(crate) fn bytes_in(path: &str, name: &str) -> Option<u64> {
     let text = read(path)?;
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::working_directory;
+    use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+    use std::process::{Command, Stdio};
+
+    #[test]
+    fn the_sizes_of_the_memory_are_in_bytes() {
+        for bytes in [resident_bytes(), highest_resident_bytes()] {
+            assert!((100_000..total_bytes()).contains(&bytes), "{bytes} of {}", total_bytes());
+        }
+    }
+
+    #[test]
+    fn a_process_is_followed_to_its_end() {
+        let directory = tempfile::tempdir().unwrap();
+        // The program runs until its input ends.
+        let mut child = Command::new("cat").current_dir(&directory).stdin(Stdio::piped()).spawn().unwrap();
+        let process = Pid::from_child(&child);
+        let facts =
+            |number: i32| (working_directory(number), is_zombie(number.unsigned_abs()), is_ending(number));
+        assert_eq!(facts(process.as_raw_pid()), (directory.path().canonicalize().ok(), false, false));
+        drop(child.stdin.take());
+        waitid(WaitId::Pid(process), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).unwrap();
+        assert_eq!(facts(process.as_raw_pid()), (None, true, false));
+        child.wait().unwrap();
+        assert_eq!(facts(process.as_raw_pid()), (None, false, false));
+    }
 }

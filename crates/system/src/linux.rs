@@ -7,10 +7,14 @@ use rustix::thread::CpuSet;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 pub(crate) use libc::RUSAGE_THREAD;
+
+/// Whether [`crate::end_with`] also notices a later end of the parent.
+pub const CHILDREN_END_WITH_PARENT: bool = true;
+/// The directory with one entry for each open descriptor.
+pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
 
 /// The reduction of the priority (nice value). If there are too few processors, the server runs first.
 const NICENESS: i32 = 5;
@@ -61,11 +65,6 @@ pub fn abstract_socket(name: &str) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
-/// `None` if the process has ended, or belongs to another user.
-pub fn working_directory(process: i32) -> Option<PathBuf> {
-    std::fs::read_link(format!("/proc/{process}/cwd")).ok()
-}
-
 /// Sends a SIGINT that never counts as the second one, which would end a server in the middle of its last snapshot.
 ///
 /// # Errors
@@ -75,6 +74,11 @@ pub fn interrupt_gently(process: Pid) -> io::Result<()> {
     // SAFETY: the call only takes numbers. Nobody reads the value as a pointer.
     let result = unsafe { libc::sigqueue(process.as_raw_nonzero().get(), libc::SIGINT, value) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Prepares [`is_gentle`]. Linux needs nothing for it.
+pub(crate) fn expect_gentle_interrupts() -> io::Result<()> {
+    Ok(())
 }
 
 /// Whether a signal comes from [`interrupt_gently`].

@@ -1,13 +1,29 @@
 //! The functions of `linux.rs` for other systems.
 
-#![allow(unsafe_code, reason = "only libc names threads and marks descriptors by their numbers")]
+#![allow(
+    unsafe_code,
+    reason = "only libc names threads and marks descriptors, and a signal handler sets a flag"
+)]
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::io;
 use std::os::unix::net::SocketAddr;
-use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 pub(crate) use libc::RUSAGE_SELF as RUSAGE_THREAD;
+
+pub const CHILDREN_END_WITH_PARENT: bool = false;
+pub(crate) const DESCRIPTORS: &str = "/dev/fd";
+
+/// The signal before a gentle SIGINT. Programs ignore it by default, so a node of Redis gets only the SIGINT.
+const ANNOUNCEMENT: Signal = Signal::URG;
+/// The system can deliver the announcement after the SIGINT. So a second SIGINT looks for it this often, with a pause.
+const LOOKS: u32 = 50;
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Stays set, because two announcements can arrive as one signal.
+static IS_ANNOUNCED: AtomicBool = AtomicBool::new(false);
 
 /// Does nothing, because a lower priority would apply to all threads.
 pub fn give_way() {}
@@ -32,19 +48,26 @@ pub fn abstract_socket(_: &str) -> io::Result<SocketAddr> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Asks the program `lsof`.
-pub fn working_directory(process: i32) -> Option<PathBuf> {
-    let mut lsof = std::process::Command::new("lsof");
-    let output = lsof.args(["-a", "-d", "cwd", "-Fn", "-p", &process.to_string()]).output().ok()?;
-    String::from_utf8_lossy(&output.stdout).lines().find_map(|line| line.strip_prefix('n')).map(PathBuf::from)
-}
-
-/// Sends a plain SIGINT, because not all systems can queue signals.
+/// Announces the SIGINT with another signal, because macOS has no `sigqueue`. No later SIGINT ends that process at once.
 pub fn interrupt_gently(process: Pid) -> io::Result<()> {
+    kill_process(process, ANNOUNCEMENT)?;
     Ok(kill_process(process, Signal::INT)?)
 }
 
+pub(crate) fn expect_gentle_interrupts() -> io::Result<()> {
+    let note = || IS_ANNOUNCED.store(true, Ordering::SeqCst);
+    // SAFETY: the handler only sets an atomic flag.
+    unsafe { signal_hook_registry::register(ANNOUNCEMENT.as_raw(), note) }.map(drop)
+}
+
+/// Runs in a signal handler, which may sleep. The handler of the announcement can interrupt it.
 pub(crate) fn is_gentle(_: &libc::siginfo_t) -> bool {
+    for _ in 0..LOOKS {
+        if IS_ANNOUNCED.load(Ordering::SeqCst) {
+            return true;
+        }
+        std::thread::sleep(LOOK_INTERVAL);
+    }
     false
 }
 

@@ -56,6 +56,7 @@ impl Signals {
         wakes.set_nonblocking(true)?;
         waker.set_nonblocking(true)?;
         let signals = Self::default();
+        crate::own::expect_gentle_interrupts()?;
         // The order is important. The first SIGINT must find the flag unset, and the socket must wake the event loop after the
         // flags are set.
         exit_on_second_interrupt(&signals.is_stopping, say)?;
@@ -104,7 +105,7 @@ fn exit_on_second_interrupt(is_stopping: &Arc<AtomicBool>, say: fn(&'static str)
             crate::exit_immediately(1);
         }
     };
-    // SAFETY: the handler reads a flag and then makes three system calls. The last call ends the process, so the handler does
+    // SAFETY: the handler reads flags, may sleep, and then makes three system calls. The last call ends the process, so the handler does
     // not return into the interrupted code.
     unsafe { signal_hook_registry::register_sigaction(libc::SIGINT, insist) }?;
     Ok(())

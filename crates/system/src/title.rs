@@ -76,7 +76,7 @@ fn find_area() -> Option<Area> {
     is_plausible.then_some(Area { start, end })
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

@@ -3,15 +3,16 @@
 //! A reservation has two parts, which the system releases when the process ends:
 //!
 //! - A Unix socket with an abstract name keeps other tests away. It needs no file, so no rights are in the way.
+//!   Other systems than Linux lock a file instead.
 //! - Sockets that are bound, but do not listen, keep the system from giving the port to an outgoing connection. Servers set
-//!   `SO_REUSEADDR`, so they can still listen there.
+//!   `SO_REUSEADDR`, so they can still listen there. macOS would not let them, and uses higher ports for outgoing
+//!   connections. So it has no such sockets.
 
 use crate::Outcome;
 use socket2::{Domain, Socket, Type};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{self, UnixDatagram};
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The first port for tests. With their bus ports, they stay below those of `shoal up`.
@@ -29,7 +30,7 @@ static TRIED: AtomicU32 = AtomicU32::new(0);
 #[derive(Debug)]
 pub struct Port {
     number: u16,
-    _lock: UnixDatagram,
+    _lock: OwnedFd,
     placeholders: Vec<Socket>,
 }
 
@@ -86,11 +87,16 @@ impl Port {
 
     /// Reserves the port with this number, if it is free.
     pub fn try_reserve(number: u16) -> Option<Self> {
-        let name = net::SocketAddr::from_abstract_name(format!("shoal-test-port-{number}")).ok()?;
-        let lock = UnixDatagram::bind_addr(&name).ok()?;
+        let lock = lock(&format!("shoal-test-port-{number}"))?;
         let mut placeholders = Vec::new();
         for port in [number, number + BUS_OFFSET] {
-            placeholders.push(bind((Ipv4Addr::UNSPECIFIED, port).into()).ok()?);
+            let placeholder = bind((Ipv4Addr::UNSPECIFIED, port).into()).ok()?;
+            if cfg!(target_os = "linux") {
+                placeholders.push(placeholder);
+            } else {
+                // On macOS, only a listener at the same address is in the way.
+                bind((Ipv4Addr::LOCALHOST, port).into()).ok()?;
+            }
             // Many containers have no IPv6.
             if bind((Ipv6Addr::LOCALHOST, port).into())
                 .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
@@ -100,6 +106,27 @@ impl Port {
         }
         Some(Self { number, _lock: lock, placeholders })
     }
+}
+
+#[cfg(target_os = "linux")]
+fn lock(name: &str) -> Option<OwnedFd> {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+    Some(UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name).ok()?).ok()?.into())
+}
+
+/// The directory is the same for all users, unlike `TMPDIR` on macOS.
+#[cfg(not(target_os = "linux"))]
+fn lock(name: &str) -> Option<OwnedFd> {
+    lock_file(&std::path::Path::new("/tmp").join(name))
+}
+
+/// A lock needs only the right to read, so the file can belong to another user.
+#[cfg(any(test, not(target_os = "linux")))]
+fn lock_file(path: &std::path::Path) -> Option<OwnedFd> {
+    let file = std::fs::File::open(path).or_else(|_| std::fs::File::create(path)).ok()?;
+    file.try_lock().ok()?;
+    Some(file.into())
 }
 
 /// Binds a socket. This fails if a process listens at the address.
@@ -136,5 +163,16 @@ mod tests {
     fn a_row_has_consecutive_ports() {
         let row = Port::take_row(6);
         assert!(row.len() == 6 && row.windows(2).all(|pair| pair[0].number() + 1 == pair[1].number()));
+    }
+
+    #[test]
+    fn a_file_has_one_lock() {
+        let directory = tempfile::tempdir().unwrap();
+        let lock = |name| super::lock_file(&directory.path().join(name));
+        std::fs::write(directory.path().join("old"), "").unwrap();
+        for name in ["new", "old"] {
+            let first = lock(name);
+            assert!(first.is_some() && lock(name).is_none(), "{name}");
+        }
     }
 }

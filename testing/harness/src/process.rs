@@ -120,6 +120,11 @@ pub fn kill_group(leader: u32) {
 /// Whether a process of this group still runs. Ended ones do not count, because the first process of a container may never
 /// collect them.
 pub fn group_runs(leader: u32) -> bool {
+    if !cfg!(target_os = "linux") {
+        let list = output(Command::new("ps").args(["-A", "-o", "pgid=", "-o", "stat="])).unwrap_or_default();
+        let mut members = list.lines().filter_map(|line| line.trim().strip_prefix(&format!("{leader} ")));
+        return members.any(|state| !state.trim().starts_with('Z'));
+    }
     let is_running_member = |status: String| {
         // The name of the program can contain anything. Behind it are the state, the parent and the group.
         let fields: Vec<&str> = status.rsplit(") ").next().unwrap_or_default().split(' ').take(3).collect();

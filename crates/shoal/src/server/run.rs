@@ -346,6 +346,10 @@ impl Reconfigure for Program {
         self.locks.update(config)
     }
 
+    fn snapshot_method(&mut self, config: &Config) -> Reconfigured {
+        super::startup::check_snapshot_method(config)
+    }
+
     fn file_limit(&mut self, config: &Config) -> Reconfigured {
         let possible = shoal_process::limits::raise_file_limit(config.maxclients).unwrap_or(0);
         if possible < config.maxclients {

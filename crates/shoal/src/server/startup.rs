@@ -1,6 +1,8 @@
 //! The start of a server or a Sentinel, from the command line to its configuration.
 
-use shoal_config::{Config, FileAccess, Invocation, LoadError, Mode, REDIS_VERSION, RunOptions};
+use shoal_config::{
+    Config, FileAccess, Invocation, LoadError, Mode, REDIS_VERSION, RunOptions, SnapshotMethod,
+};
 use shoal_event_loop::error_text;
 use shoal_process::prepared::Prepared;
 use shoal_process::{log_line, release, title, warnings};
@@ -86,6 +88,14 @@ pub fn load(program: &str, arguments: Vec<OsString>) -> Result<Config, i32> {
     read_config(&run_options(program, arguments)?)
 }
 
+/// A child that outlives its server would replace the snapshot of the next server.
+pub(super) fn check_snapshot_method(config: &Config) -> Result<(), String> {
+    if config.snapshot_method == SnapshotMethod::Fork && !shoal_system::CHILDREN_END_WITH_PARENT {
+        return Err("snapshot-method fork needs Linux. Use snapshot-method walk".to_owned());
+    }
+    Ok(())
+}
+
 /// Reads the command line. Answers questions such as `--version`, and returns their exit code as an error.
 fn run_options(program: &str, arguments: Vec<OsString>) -> Result<RunOptions, i32> {
     let arguments: Vec<Vec<u8>> = arguments.into_iter().map(OsString::into_vec).collect();
@@ -122,7 +132,9 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
     loaded.map_err(|error| say_error(&error))?;
     read_secret(&mut config).map_err(log_error)?;
     let checked = match run.mode {
-        Mode::Server => config.check_supported(),
+        Mode::Server => check_snapshot_method(&config)
+            .map_err(LoadError::without_line)
+            .and_then(|()| config.check_supported()),
         Mode::Sentinel => sentinel::state::read(&config).map(drop),
     };
     checked.map_err(|error| say_error(&error))?;

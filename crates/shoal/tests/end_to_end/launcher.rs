@@ -123,7 +123,6 @@ fn a_cluster_of_redis_nodes_keeps_its_data_after_a_restart() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn down_lets_a_stopping_node_finish_its_snapshot() {
     let place = Place::new("--nodes 3 --replicas 0 --detach");
     succeed(&mut place.up(""));

@@ -103,6 +103,7 @@ fn an_error_in_an_included_file_names_its_line() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_title_shows_address_and_mode() {
     let scratch = tempfile::tempdir().unwrap();
     let program = redis_server(&scratch);
@@ -156,7 +157,7 @@ fn a_daemon_leaves_its_pid_and_ends_cleanly() {
     }
     signal(process, "QUIT");
     wait_for_text(&log, "ready to exit, bye bye...");
-    wait_for("end", SOON, || !Path::new(&format!("/proc/{process}/exe")).exists());
+    wait_for("end", SOON, || shoal_system::working_directory(process.cast_signed()).is_none());
     assert!(!pid_file.exists());
 }
 

@@ -109,10 +109,12 @@ fn cluster_from_redis_conf(client: &[&str]) {
         for port in [node.port.number(), node.port.bus()] {
             assert!(TcpStream::connect(("127.0.0.1", port)).is_ok(), "{port} listens");
         }
-        let title = fs::read(format!("/proc/{}/cmdline", node.pid)).unwrap();
-        let title = String::from_utf8_lossy(&title).trim_end_matches(['\0', ' ']).to_string();
-        let expected = format!(" 127.0.0.1:{} [cluster]", node.port.number());
-        assert!(title.ends_with(&expected), "{title:?}");
+        if cfg!(target_os = "linux") {
+            let title = fs::read(format!("/proc/{}/cmdline", node.pid)).unwrap();
+            let title = String::from_utf8_lossy(&title).trim_end_matches(['\0', ' ']).to_string();
+            let expected = format!(" 127.0.0.1:{} [cluster]", node.port.number());
+            assert!(title.ends_with(&expected), "{title:?}");
+        }
     }
 
     let addresses: Vec<String> =

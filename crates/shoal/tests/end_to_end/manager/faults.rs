@@ -74,6 +74,7 @@ fn unclear_weights_move_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_primary_that_cannot_save_its_state_hands_over() {
     let cluster = cluster(4, "");
     cluster.join(3);
@@ -346,6 +347,7 @@ fn hidden_replies_are_not_awaited() {
 
 /// The nodes listen on two addresses. Clients get the one with which the cluster was made.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn nodes_name_the_address_in_use() {
     let cluster = cluster(3, "bind 127.0.0.1 127.0.0.2");
     let second: Vec<String> = cluster.nodes.iter().map(|node| format!("127.0.0.2:{}", node.port())).collect();

@@ -55,7 +55,9 @@ fn twemproxy_pool(kind: Kind) {
     assert!(run(&path("nutcracker"), &options).status.success());
     let process: u32 =
         wait_for("the pid file", SOON, || fs::read_to_string(path("pid")).ok()?.trim().parse().ok());
-    assert_eq!(fs::read_to_string(format!("/proc/{process}/comm")).unwrap().trim(), "nutcracker");
+    if cfg!(target_os = "linux") {
+        assert_eq!(fs::read_to_string(format!("/proc/{process}/comm")).unwrap().trim(), "nutcracker");
+    }
     let mut client = wait_for("the pool listens", SOON, || Connection::open("127.0.0.1", port.number()));
     assert_eq!(client.text(&["SET", "k1", "aaa"]), "OK");
     assert_eq!(client.text(&["SET", "hello", "bbb"]), "OK");

@@ -57,6 +57,7 @@ fn a_client_can_follow_the_stream_without_the_data(kind: Kind) {
 
 /// A replica that does not read stops the transfer. The end of the process that writes the snapshot is still noticed.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_killed_snapshot_process_ends_the_transfer() {
     let primary = setup(Kind::Shoal).conf("snapshot-method fork\nrdbcompression no").start();
     assert_eq!(primary.call(&["DEBUG", "POPULATE", "4000", "key", "20000"]), "OK");

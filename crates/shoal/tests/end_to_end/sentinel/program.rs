@@ -148,6 +148,7 @@ fn a_short_pause_is_no_failure() {
 
 /// Both scripts run with the arguments of Redis, and have no descriptors of the Sentinel.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn scripts_are_told_about_a_failover() {
     let directory = TempDir::new().unwrap();
     let script = directory.path().join("script.sh");

@@ -414,7 +414,7 @@ fn wait_for_thread(server: &Server, name: &str, processors: &str) {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn threads_run_on_their_processors() {
     let [all, first, last] = own_processors();
     let lines = format!(
@@ -430,7 +430,7 @@ fn threads_run_on_their_processors() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn io_threads_that_start_during_a_load_run_on_their_processors() {
     let [_, first, _] = own_processors();
     let mut server = Server::shoal(&format!(

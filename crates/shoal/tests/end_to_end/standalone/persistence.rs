@@ -28,6 +28,7 @@ fn a_snapshot_process_ends_with_its_server() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_snapshot_process_keeps_no_socket_and_can_be_ended_while_stopped() {
     let server = Server::shoal("snapshot-method fork\nrdb-key-save-delay 1000000000");
     assert_eq!(server.call(&["SET", "k", "v"]), "OK");
@@ -267,7 +268,26 @@ fn a_file_of_an_old_server_is_loaded() {
 
 #[test]
 fn a_snapshot_in_the_background_shows_its_progress() {
-    ["walk", "fork"].into_iter().for_each(shows_its_progress);
+    shows_its_progress("walk");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_snapshot_process_shows_its_progress() {
+    shows_its_progress("fork");
+}
+
+#[test]
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+fn a_snapshot_process_is_refused_without_linux() {
+    let reason = "snapshot-method fork needs Linux";
+    let server = Server::shoal("");
+    assert!(server.call(&["CONFIG", "SET", "snapshot-method", "fork"]).contains(reason));
+    assert_eq!(server.cli(&["CONFIG", "GET", "snapshot-method"]), "snapshot-method\nwalk");
+    let mut refused = Setup::shoal().conf("snapshot-method fork").prepare();
+    refused.spawn();
+    assert_eq!(refused.wait_for_end().code(), Some(1));
+    refused.wait_for_log(reason);
 }
 
 fn shows_its_progress(method: &str) {

@@ -92,6 +92,7 @@ fn files_are_complete_when_the_connection_ends() {
 /// Tests the production lines of the unit's redis.conf, and the log messages about the machine. The lines set `supervised
 /// systemd` and `daemonize yes`, one save point, passwords, many clients and a memory limit.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn redis_conf_production() {
     let systemd = Systemd::new();
     let lines = "daemonize yes\nsupervised systemd\nsave 5 1\nstop-writes-on-bgsave-error no\nmasterauth 111111\n\
@@ -168,7 +169,7 @@ fn check_warnings(log: &str) {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn only_a_server_that_forks_needs_overcommit() {
     let overcommit = fs::read_to_string("/proc/sys/vm/overcommit_memory").unwrap();
     let server = Server::shoal("snapshot-method fork");
@@ -198,6 +199,7 @@ fn a_daemon_without_its_supervisor() {
 
 /// The pages of deleted keys return to the system, although no client sends anything.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_idle_server_returns_unused_memory() {
     let server = Server::shoal("enable-debug-command yes");
     assert_eq!(server.call(&["DEBUG", "POPULATE", "300000", "key", "100"]), "OK");
