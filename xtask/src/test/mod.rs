@@ -8,7 +8,9 @@
 //! this machine cannot run is skipped. That is a failure if the environment variable `CI` is set.
 
 mod dependencies;
+mod macos;
 mod page;
+mod portable;
 mod programs;
 mod steps;
 

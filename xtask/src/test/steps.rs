@@ -1,7 +1,7 @@
 //! The steps that run side by side.
 
 use super::programs::Programs;
-use super::{dependencies, page};
+use super::{dependencies, macos, page, portable};
 use crate::{documents, kubernetes, manual, package};
 use shoal_harness::{Outcome, process, workspace};
 use std::path::Path;
@@ -76,6 +76,8 @@ pub const STEPS: &[Step] = &[
         "the linter; warnings are errors",
         Work::Cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"]),
     ),
+    step("macos", "the code and its tests compile for macOS", Work::Tree(macos::compile)),
+    step("portable", "tests with the system calls that macOS gets", Work::Tree(portable::run)),
     step("conformance", "fast files of Redis's own test suite", Work::Program(shoal_conformance::guard)),
     Step {
         can_run: documents::can_run,
@@ -158,7 +160,7 @@ fn has_root() -> Outcome<()> {
     if process::is_root() { Ok(()) } else { Err("it needs the rights of root".to_owned()) }
 }
 
-fn output_of(command: &mut Command) -> Outcome<String> {
+pub(super) fn output_of(command: &mut Command) -> Outcome<String> {
     let finished = process::caught(command, LIMIT)?;
     if finished.success {
         Ok(finished.output)
