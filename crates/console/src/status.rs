@@ -4,10 +4,10 @@ use crate::options::StatusOptions;
 use crate::survey::{Finding, Form, Level, Picture, Row, Watch, state};
 use crate::text::escape;
 use shoal_client::{io_error_text, wait_for};
-use shoal_planner::Layout;
 use shoal_planner::facts::Facts;
 use shoal_planner::findings::domains;
 use shoal_planner::plans::step::shown_bytes;
+use shoal_planner::{Layout, Versions};
 use std::io::{Write, stdout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,10 +103,10 @@ fn role(row: &Row<'_>) -> String {
     }
 }
 
-/// The lines about the goal, and about the machines and zones that the cluster can lose.
+/// The lines about the goal, the machines and zones that the cluster can lose, and mixed versions.
 fn outlook(layout: &Layout) -> String {
     let lines = layout.goal().map(ToString::to_string).into_iter().chain(domains::answers(layout));
-    lines.map(|line| printable(&line) + "\n").collect()
+    lines.chain(Versions::of(layout).lines()).map(|line| printable(&line) + "\n").collect()
 }
 
 fn verdict(findings: &[Finding]) -> String {

@@ -81,7 +81,10 @@ fn words(layout: &Layout, problem: &Problem<'_>) -> Option<(String, String)> {
 
 /// The advice for the cause of a failed request.
 fn remedy(cause: &str) -> &'static str {
-    const REMEDIES: [(&str, &str); 7] = [
+    const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
+    const REMEDIES: [(&str, &str); 9] = [
+        ("No route to host", NETWORK),
+        ("is unreachable", NETWORK),
         ("NOAUTH", "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user."),
         ("WRONGPASS", "Check the user and the password."),
         ("AUTH", "The server has no password. Leave it out."),
@@ -136,9 +139,18 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
         _ if !serves => String::new(),
         (None, _) => " No replica can take over, so its keys are unavailable.".to_owned(),
         (Some(heir), Form::Server) => format!(" REPLICAOF NO ONE at {heir} makes that replica a primary."),
+        (Some(heir), Form::Cluster) if lacks_majority(layout) => format!(
+            " No majority of the primaries answers. If it is lost and no replica takes over by itself, send CLUSTER \
+             FAILOVER TAKEOVER to {heir}."
+        ),
         (Some(heir), _) => format!(" If no replica takes over by itself, fail over to {heir}."),
     };
     (text, format!("{advice}{outlook}"))
+}
+
+fn lacks_majority(layout: &Layout) -> bool {
+    let is_running = |owner: &&Node| !owner.is_lost() || owner.refuses_login();
+    layout.owners().filter(is_running).count() * 2 <= layout.owners().count()
 }
 
 fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {

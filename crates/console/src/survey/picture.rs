@@ -117,6 +117,7 @@ impl<'a> Picture<'a> {
             "domains": domains_json(&layout),
             "losses": domains::answers(&layout),
             "goal": layout.goal().map(goal_json),
+            "versions": shoal_manager::versions_json(&shoal_planner::Versions::of(&layout)),
             "totals": self.totals(),
             "nodes": self.rows.iter().map(Row::to_json).collect::<Json>(),
         })

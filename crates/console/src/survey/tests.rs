@@ -57,6 +57,13 @@ fn a_node_without_an_address_is_named_by_its_id() {
 }
 
 #[test]
+fn a_machine_out_of_reach_does_not_suggest_tls() {
+    let mut survey = cluster();
+    give(&mut survey, "h:3", Err("No route to host"), 5);
+    assert!(column(&survey, "findings", "advice")[0].starts_with("Check whether its machine runs"));
+}
+
+#[test]
 fn a_dead_primary_is_critical_until_it_is_replaced() {
     let mut survey = cluster();
     assert_eq!(survey.overview(0)["state"], "ok");
@@ -65,7 +72,7 @@ fn a_dead_primary_is_critical_until_it_is_replaced() {
     give(&mut survey, "h:1", Err("Connection refused"), 10);
     assert_eq!(column(&survey, "events", "cause"), ["Connection refused"]);
     assert_eq!(column(&survey, "findings", "text"), ["The primary h:1 does not answer. Connection refused."]);
-    assert!(column(&survey, "findings", "advice")[0].ends_with("fail over to h:3."));
+    assert!(column(&survey, "findings", "advice")[0].ends_with("send CLUSTER FAILOVER TAKEOVER to h:3."));
     assert_eq!(survey.overview(0)["state"], "critical");
     let after = NODES
         .replace("master - 0 0 1 connected 0-8191", "master,fail - 0 0 1 disconnected")

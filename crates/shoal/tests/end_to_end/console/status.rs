@@ -76,3 +76,17 @@ fn a_server_is_reached_by_tls() {
     assert_eq!(status(&words).0, 0);
     assert!(status(&[&address]).1.contains("--tls"));
 }
+
+#[test]
+#[ignore = "needs Valkey"]
+fn mixed_versions_are_named() {
+    let primary = Setup::shoal().start();
+    let replica = Setup::new(Kind::Valkey).conf(&format!("replicaof 127.0.0.1 {}", primary.port())).start();
+    let expected = format!(" Valkey 9.1.0 at {}\n", replica.address());
+    wait_for("the version of the replica", LATER, || status(&[&primary.address()]).1.contains(&expected));
+    let json: Json = serde_json::from_str(&status(&["--json", &primary.address()]).1).unwrap();
+    assert_eq!(
+        column(&json["versions"], "software"),
+        [concat!("Shoal ", env!("CARGO_PKG_VERSION")), "Valkey 9.1.0"]
+    );
+}
