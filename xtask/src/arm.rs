@@ -18,7 +18,7 @@ const PAGE_BYTES: [usize; 3] = [4 << 10, 16 << 10, 64 << 10];
 /// memory faults for them.
 const PROCESSOR: &str = "neoverse-n1";
 /// The compiler for machines whose own one lacks the standard library for Arm.
-const RUST: [&str; 2] = ["rust=1.94.0", "rust-std-aarch64-unknown-linux-gnu=1.94.0"];
+const RUST: [&str; 2] = ["rust=1.96.0", "rust-std-aarch64-unknown-linux-gnu=1.96.0"];
 /// The number of keys, and of elements in each collection. Tables prefetch from 4096 items on.
 const ITEMS: usize = 5000;
 const PIPELINE: usize = 500;
