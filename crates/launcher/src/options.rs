@@ -144,7 +144,7 @@ fn up_command() -> Command {
         .arg(number("metrics-port").value_name("N").help("The first node's port for Prometheus; the others follow, and 0 turns it off"))
         .arg(flag("no-console").conflicts_with_all(["console-port", "allow-changes"]).help("Does not start the web console"))
         .arg(number("console-port").value_name("N").help("The port of the web console, if it is free [default: 7380]"))
-        .arg(flag("allow-changes").help("Lets the web console change the cluster"))
+        .arg(flag("allow-changes").help("Lets the web console change the cluster, edit keys and run commands"))
         .arg(directory_option())
         .arg(flag("detach").help("Ends when the cluster runs, and leaves it running"))
         .arg(flag("fresh").help("Erases the cluster in the directory first"))
