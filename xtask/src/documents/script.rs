@@ -47,6 +47,8 @@ pub struct Step {
     code: u8,
     /// Lines that must be printed. `…` means any text.
     pub expected: Vec<String>,
+    /// A text that must be printed. It can be a part of an expected line.
+    pub awaited: Option<String>,
     /// Texts that must not be printed.
     pub forbidden: Vec<String>,
 }
@@ -108,7 +110,7 @@ impl Step {
     /// Creates a command for the shell that must succeed.
     pub fn new(place: String, typed: &str) -> Self {
         let (typed, expected, forbidden) = (typed.to_owned(), Vec::new(), Vec::new());
-        Self { place, prompt: None, typed, repeats: false, code: 0, expected, forbidden }
+        Self { place, prompt: None, typed, repeats: false, code: 0, expected, awaited: None, forbidden }
     }
 
     /// Adds a line that belongs to the step.
@@ -142,6 +144,10 @@ impl Step {
                 return Err(format!("{expected:?} is missing in:"));
             };
             lines.remove(place);
+        }
+        if let Some(text) = self.awaited.as_ref().filter(|text| !output.contains(&replaced(text, variables)))
+        {
+            return Err(format!("{text:?} is missing in:"));
         }
         if let Some(text) = self.forbidden.iter().find(|text| output.contains(&replaced(text, variables))) {
             return Err(format!("{text:?} is in:"));

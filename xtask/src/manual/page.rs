@@ -129,7 +129,7 @@ fn with_promises(mut step: Step) -> Step {
             step.expected.push(printed.to_owned());
         } else if let Some((_, awaited)) = line.split_once(" # wait for ") {
             step.repeats = true;
-            step.expected.extend((awaited != "success").then(|| format!("…{awaited}…")));
+            step.awaited = (awaited != "success").then(|| awaited.to_owned());
         }
     }
     step
