@@ -14,6 +14,7 @@ pub use terminal::{NAMESPACES, can_run};
 use script::{Part, Script, Step};
 use shoal_harness::{Outcome, workspace};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use terminal::Terminal;
 
@@ -22,6 +23,8 @@ const LIMIT: Duration = Duration::from_secs(180);
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The report shows the duration of steps that take at least this long.
 const SLOW: Duration = Duration::from_secs(1);
+/// Scripts mostly wait, but each starts many servers. With more at a time, the servers miss their timeouts.
+const SCRIPTS_PER_CORE: usize = 3;
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -80,28 +83,30 @@ pub fn chosen(mut scripts: Vec<Script>, names: &[String]) -> Outcome<Vec<Script>
     Ok(scripts)
 }
 
-/// Plays scripts at the same time, each on a machine of its own.
+/// Plays several scripts at a time, each on a machine of its own.
 ///
 /// # Errors
 /// The names of the scripts that failed, or the reason of [`can_run`].
 pub fn play_all(scripts: &[Script], binary: &Path, shown: Shown) -> Outcome<()> {
     can_run()?;
-    let outcomes: Vec<_> = std::thread::scope(|scope| {
-        let running: Vec<_> = scripts
-            .iter()
-            .map(|script| {
-                scope.spawn(move || {
-                    let (start, mut story) = (Instant::now(), Vec::new());
-                    let outcome = play(script, binary, shown, &mut story);
-                    (script, story, outcome, start.elapsed())
-                })
-            })
-            .collect();
+    let lanes = std::thread::available_parallelism().map_or(1, usize::from) * SCRIPTS_PER_CORE;
+    let next = AtomicUsize::new(0);
+    let play_one = |script| {
+        let (start, mut story) = (Instant::now(), Vec::new());
+        let outcome = play(script, binary, shown, &mut story);
+        (script, story, outcome, start.elapsed())
+    };
+    let lane = || {
+        let waiting = std::iter::from_fn(|| scripts.get(next.fetch_add(1, Ordering::Relaxed)));
+        waiting.map(play_one).collect::<Vec<_>>()
+    };
+    let outcomes: Result<Vec<_>, _> = std::thread::scope(|scope| {
+        let running: Vec<_> = (0..lanes).map(|_| scope.spawn(lane)).collect();
         running.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
     });
+    let outcomes = outcomes.map_err(|_| "the reader of a document has panicked")?;
     let mut failed = Vec::new();
-    for outcome in outcomes {
-        let (script, story, outcome, time) = outcome.map_err(|_| "the reader of a document has panicked")?;
+    for (script, story, outcome, time) in outcomes.into_iter().flatten() {
         if shown != Shown::Failures || outcome.is_err() {
             println!("\n{} ({:.1} s)\n{}", script.name, time.as_secs_f64(), story.join("\n"));
         }
