@@ -106,7 +106,7 @@ impl Config {
                 *self = *previous;
                 return Err(refused(own_name.as_bytes(), &reason));
             }
-            let is_changed = !(row.is_equal)(self, &previous) || row.flags.contains(Flags::VOLATILE);
+            let is_changed = !row.field.is_equal(self, &previous) || row.flags.contains(Flags::VOLATILE);
             for consequence in row.consequences.iter().filter(|_| is_changed) {
                 consequences.entry(*consequence).or_insert(row.name);
             }
@@ -188,7 +188,7 @@ impl Config {
         if is_short_secret(row.name, value) {
             return Err(format!("argument must be empty or have at least {SECRET_MIN_BYTES} characters"));
         }
-        (row.assign)(self, &row.kind, &arguments, Source::Command)
+        row.field.assign(self, &row.kind, &arguments, Source::Command)
     }
 }
 

@@ -9,10 +9,10 @@
 use crate::REDIS_VERSION;
 use crate::choices::*;
 use crate::composite::*;
+use crate::field::{AnyField, Field};
 use crate::kind::{Flags, Kind, any_text};
 use crate::load::FileDirectives;
 use crate::reconfigure::Consequence;
-use crate::value::{RewrittenLine, Source, Value};
 
 mod checks;
 
@@ -27,9 +27,6 @@ const UNSIGNED: i128 = u32::MAX as i128;
 const LONG: i128 = i64::MAX as i128;
 /// The largest value of C's `unsigned long long`.
 const UNSIGNED_LONG: i128 = u64::MAX as i128;
-
-/// Gives the directive's field new arguments.
-type Assign = fn(&mut Config, &Kind, &[Vec<u8>], Source) -> Result<(), String>;
 
 /// The description of one directive.
 pub struct Directive {
@@ -47,12 +44,7 @@ pub struct Directive {
     pub description: &'static str,
     /// The methods of [`crate::Reconfigure`] that run when CONFIG SET changes the directive.
     pub(crate) consequences: &'static [Consequence],
-    pub(crate) assign: Assign,
-    pub(crate) show: fn(&Config, &Kind) -> Vec<u8>,
-    pub(crate) rewrite: fn(&Config, &str, &Config, &Kind) -> Vec<RewrittenLine>,
-    pub(crate) rewrite_after_include: fn(&Config, &str, &Config, &Kind) -> Vec<RewrittenLine>,
-    pub(crate) copy: fn(&mut Config, &Config),
-    pub(crate) is_equal: fn(&Config, &Config) -> bool,
+    pub(crate) field: &'static dyn AnyField,
 }
 
 macro_rules! directives {
@@ -89,14 +81,7 @@ macro_rules! directives {
             flags: Flags::NONE $(.with(Flags::$flag))*,
             consequences: &[$($(Consequence::$consequence),+)?],
             description: concat!($($doc),+).trim_ascii(),
-            assign: |config, kind, arguments, source| config.$field.assign(kind, arguments, source),
-            show: |config, kind| config.$field.show(kind),
-            rewrite: |config, name, default, kind| config.$field.rewrite(name, &default.$field, kind),
-            rewrite_after_include: |config, name, included, kind| {
-                config.$field.rewrite_after_include(name, &included.$field, kind)
-            },
-            copy: |to, from| to.$field.clone_from(&from.$field),
-            is_equal: |left, right| left.$field == right.$field,
+            field: &Field::<$type> { read: |config| &config.$field, write: |config| &mut config.$field },
         },)+];
     };
 }

@@ -22,6 +22,7 @@ mod comment;
 mod composite;
 mod directives;
 mod documentation;
+mod field;
 mod joining;
 mod kind;
 mod load;

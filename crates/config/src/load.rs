@@ -340,7 +340,7 @@ impl Loader<'_> {
         if row.name == "save" && !std::mem::replace(&mut self.has_seen_save, true) {
             self.config.save.0.clear();
         }
-        (row.assign)(self.config, &row.kind, arguments, Source::File)?;
+        row.field.assign(self.config, &row.kind, arguments, Source::File)?;
         if row.name == "dir" {
             self.config.dir.0 = self.files.enter_directory(&self.config.dir.0)?;
         }
@@ -348,7 +348,7 @@ impl Loader<'_> {
             && let Some(on_disk) = &mut self.on_disk
         {
             // The line is in a file that an option includes.
-            (row.copy)(on_disk, self.config);
+            row.field.copy(on_disk, self.config);
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ impl Config {
 
     /// The value of one directive as CONFIG GET prints it. `None` if the directive does not exist.
     pub fn value_of(&self, name: &[u8]) -> Option<Vec<u8>> {
-        Self::directive(name).map(|row| (row.show)(self, &row.kind))
+        Self::directive(name).map(|row| row.field.show(self, &row.kind))
     }
 
     /// Returns the reply of CONFIG GET: names and values, with each name once.
@@ -29,7 +29,7 @@ impl Config {
         let mut found: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         let mut add = |name: &[u8], row: &Directive| {
             if !found.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
-                found.push((name.to_vec(), (row.show)(self, &row.kind)));
+                found.push((name.to_vec(), row.field.show(self, &row.kind)));
             }
         };
         for pattern in patterns {
@@ -65,7 +65,7 @@ impl Directive {
 
     /// The default value of the directive, as CONFIG GET prints it.
     pub fn default_value(&self) -> Vec<u8> {
-        (self.show)(&Config::default(), &self.kind)
+        self.field.show(&Config::default(), &self.kind)
     }
 }
 
@@ -161,7 +161,7 @@ mod tests {
                 let mut config = Config::default();
                 let loaded = config.load(line.as_bytes(), crate::Mode::Server, &mut NoFiles);
                 assert_eq!(loaded.map_err(|error| error.to_string()), Ok(()), "{line}");
-                assert_eq!((row.show)(&config, &row.kind), value.into_bytes(), "{line}");
+                assert_eq!(row.field.show(&config, &row.kind), value.into_bytes(), "{line}");
             }
         }
     }
@@ -183,14 +183,14 @@ mod tests {
                 _ => Vec::new(),
             };
             for bound in bounds {
-                let result = (row.assign)(
+                let result = row.field.assign(
                     &mut config,
                     &row.kind,
                     &[bound.clone().into_bytes()],
                     crate::value::Source::File,
                 );
                 assert_eq!(result, Ok(()), "{} {bound}", row.name);
-                assert_eq!((row.show)(&config, &row.kind), bound.into_bytes(), "{}", row.name);
+                assert_eq!(row.field.show(&config, &row.kind), bound.into_bytes(), "{}", row.name);
             }
         }
     }

@@ -93,7 +93,7 @@ impl Config {
         for row in DIRECTIVES {
             let is_left_out = self.is_left_out(row);
             let mut lines =
-                if is_left_out { Vec::new() } else { (row.rewrite)(self, row.name, &default, &row.kind) };
+                if is_left_out { Vec::new() } else { row.field.rewrite(self, row.name, &default, &row.kind) };
             lines.iter_mut().for_each(|line| line.is_forced |= force || self.is_required(row));
             state.write(row.name, lines);
         }
@@ -117,10 +117,10 @@ impl Config {
         let on_disk = self.file.on_disk.as_deref().unwrap_or(&default);
         state.separate_classes();
         for row in DIRECTIVES {
-            if self.is_left_out(row) || (!force && (row.is_equal)(self, on_disk)) {
+            if self.is_left_out(row) || (!force && row.field.is_equal(self, on_disk)) {
                 continue;
             }
-            let lines = (row.rewrite_after_include)(self, row.name, on_disk, &row.kind);
+            let lines = row.field.rewrite_after_include(self, row.name, on_disk, &row.kind);
             for RewrittenLine { text, is_forced } in lines {
                 if is_forced || force {
                     let subject = subject_of(row.name, text.as_bytes());

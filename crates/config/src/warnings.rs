@@ -35,7 +35,7 @@ impl Config {
                 self.warning_of(row.name)
             };
             match warning {
-                Some(_) if (row.is_equal)(self, &default) => unchanged.push(row.name),
+                Some(_) if row.field.is_equal(self, &default) => unchanged.push(row.name),
                 warning => warnings.extend(warning),
             }
         }

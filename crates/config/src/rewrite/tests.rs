@@ -255,15 +255,15 @@ fn every_directive_overrides_an_included_value() {
                     let included = format!("{} \"{value}\"", row.name);
                     let mut config = Config::default();
                     let loaded = config.load(included.as_bytes(), Mode::Server, &mut Includes(&[]));
-                    (loaded.is_ok() && !(row.is_equal)(&config, &default)).then_some(included)
+                    (loaded.is_ok() && !row.field.is_equal(&config, &default)).then_some(included)
                 });
         let included = other.unwrap_or_else(|| panic!("no other value for {}", row.name));
         let includes = [("one", included.as_str())];
         let mut config = start("include one", "", &includes);
-        (row.copy)(&mut config, &default);
+        row.field.copy(&mut config, &default);
         let text = String::from_utf8(config.rewrite(b"include one", None)).unwrap();
         let again = start(&text, "", &includes);
-        assert!((row.is_equal)(&again, &default), "{included}: {text}");
+        assert!(row.field.is_equal(&again, &default), "{included}: {text}");
     }
 }
 
