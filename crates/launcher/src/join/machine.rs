@@ -105,7 +105,7 @@ impl Machine {
         Ok(ports)
     }
 
-    /// Gives a node its directory and its own configuration, also after they were deleted. Returns its arguments.
+    /// Gives a node its directory and its own configuration, also after they were deleted. Returns its arguments, except the ports.
     pub(super) fn prepare_node(&self, port: u16) -> io::Result<Vec<String>> {
         fs::create_dir_all(port.to_string())?;
         let own = PathBuf::from(format!("{port}/redis.conf"));
@@ -114,8 +114,8 @@ impl Machine {
             replace_private(&SystemDisk, &own, text.as_bytes())?;
         }
         let line = format!(
-            "server redis.conf --include ../{COMMON_FILE} --port {port} --daemonize no --pidfile redis.pid \
-             --logfile log --unixsocket socket --unixsocketperm 600"
+            "server redis.conf --include ../{COMMON_FILE} --daemonize no --pidfile redis.pid --logfile log \
+             --unixsocket socket --unixsocketperm 600"
         );
         Ok(line.split(' ').map(str::to_owned).collect())
     }

@@ -20,6 +20,11 @@ const SECRET_MIN_BYTES: usize = 16;
 const NODES_MAX: i64 = 1000;
 /// The bus port is 10000 above the port for clients.
 const PORT_MAX: u16 = u16::MAX - 10_000;
+/// The options for TLS, each with its directive. They are given together.
+const TLS_FILES: [(&str, &str); 3] =
+    [("cert", "tls-cert-file"), ("key", "tls-key-file"), ("cacert", "tls-ca-cert-file")];
+/// The file of `--config` can change these directives.
+const TLS_DEFAULTS: &str = "tls-auth-clients optional\ntls-auto-reload-interval 60\n";
 
 #[derive(Debug)]
 pub(crate) struct JoinOptions {
@@ -34,6 +39,8 @@ pub(crate) struct JoinOptions {
     zone: Option<String>,
     secret_file: Option<PathBuf>,
     password_file: Option<PathBuf>,
+    /// The files for TLS, each with its directive. Empty without TLS.
+    tls_files: Vec<(&'static str, PathBuf)>,
     durable: bool,
     forwarding: bool,
     metrics_port: Option<u16>,
@@ -60,6 +67,8 @@ pub(crate) fn parse(arguments: Vec<OsString>) -> Result<JoinOptions, i32> {
         error.exit_code()
     })?;
     let shards = value(&matches, "shards").unwrap_or_default();
+    let tls_files =
+        TLS_FILES.iter().filter_map(|(name, directive)| Some((*directive, value(&matches, name)?)));
     Ok(JoinOptions {
         arguments,
         names: matches.get_many("join").into_iter().flatten().cloned().collect(),
@@ -71,6 +80,7 @@ pub(crate) fn parse(arguments: Vec<OsString>) -> Result<JoinOptions, i32> {
         zone: value(&matches, "zone"),
         secret_file: value(&matches, "secret-file"),
         password_file: value(&matches, "password-file"),
+        tls_files: tls_files.collect(),
         durable: matches.get_flag("durable"),
         forwarding: matches.get_flag("forwarding"),
         metrics_port: value(&matches, "metrics-port").filter(|port| *port != 0),
@@ -113,6 +123,11 @@ fn command() -> Command {
         .arg(option("zone", "NAME").help("The availability zone of this machine"))
         .arg(path("secret-file", "FILE").help("The secret of all nodes [default: $SHOAL_CLUSTER_SECRET]"))
         .arg(path("password-file", "FILE").help("The password for clients [default: $SHOAL_PASSWORD]"))
+        .arg(path("cert", "FILE").requires("key").help("Encrypts all connections, with this certificate"))
+        .arg(path("key", "FILE").requires("cacert").help("The private key of that certificate"))
+        .arg(
+            path("cacert", "FILE").requires("cert").help("The authority of the certificates of all machines"),
+        )
         .arg(flag("durable").help("Loses no confirmed write: sets `durability disk`"))
         .arg(flag("forwarding").help("Serves all keys to plain clients, on each node's port + 1000"))
         .arg(number("metrics-port", "N").help("The first node's port for Prometheus and probes"))
@@ -131,8 +146,15 @@ impl JoinOptions {
         self.port..=self.port.saturating_add(self.nodes - 1)
     }
 
+    /// The arguments that give the node on this port all its ports.
+    pub(super) fn port_arguments(&self, port: u16) -> Vec<String> {
+        let metrics_port = self.metrics_port(port).unwrap_or(0);
+        let client_port = if self.tls_files.is_empty() { "--port" } else { "--port 0 --tls-port" };
+        format!("{client_port} {port} --metrics-port {metrics_port}").split(' ').map(str::to_owned).collect()
+    }
+
     /// The port for the metrics of the node on this port.
-    pub(super) fn metrics_port(&self, port: u16) -> Option<u16> {
+    fn metrics_port(&self, port: u16) -> Option<u16> {
         self.metrics_port?.checked_add(port.checked_sub(self.port)?)
     }
 
@@ -152,8 +174,22 @@ impl JoinOptions {
         if !password.is_empty() {
             let _ = writeln!(lines, "requirepass {}", quote(&password));
         }
+        lines += &self.tls_lines()?;
+        let defaults = if self.tls_files.is_empty() { "" } else { TLS_DEFAULTS };
         let further = self.config.as_deref().map(read).transpose()?.unwrap_or_default();
-        Ok([&further, b"\n".as_slice(), lines.as_bytes()].concat())
+        Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
+    }
+
+    fn tls_lines(&self) -> Result<String, Failure> {
+        let mut lines = String::new();
+        for (directive, file) in &self.tls_files {
+            read(file)?;
+            // Each node has its own working directory. Links are not resolved, because a renewal may change their targets.
+            let path = std::path::absolute(file).map_err(|error| format!("{}: {error}", file.display()))?;
+            let _ = writeln!(lines, "{directive} {}", quote(path.as_os_str().as_encoded_bytes()));
+        }
+        lines.extend((!self.tls_files.is_empty()).then_some("tls-cluster yes\ntls-replication yes\n"));
+        Ok(lines)
     }
 
     fn check_ports(&self) -> Result<(), Failure> {
@@ -254,6 +290,9 @@ mod tests {
     fn impossible_options_are_refused() {
         for line in ["--join a,,b", "--join a --nodes 0", "--join a --shards 0", "--join a --address a"] {
             assert_eq!(parsed(line).unwrap_err(), 2, "{line}");
+        }
+        for line in ["--cert a", "--key a", "--cacert a", "--cert a --key b", "--key a --cacert b"] {
+            assert_eq!(parsed(&format!("--join a {line}")).unwrap_err(), 2, "{line}");
         }
         for (line, is_possible) in [
             ("--port 55533", true),

@@ -156,7 +156,7 @@ impl Node {
         self.start_at = Instant::now();
         let mut command = Command::new(program);
         command.args(machine.prepare_node(self.port)?).env_remove(SECRET_VARIABLE);
-        command.args(["--metrics-port", &options.metrics_port(self.port).unwrap_or(0).to_string()]);
+        command.args(options.port_arguments(self.port));
         let log = File::options().create(true).append(true).open(format!("{}/log", self.port))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         // Ctrl-C must reach only the supervisor. A node would stop without a handover.

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 
 use super::{Place, end, succeed, text};
-use crate::support::{LATER, field, signal, wait_for};
+use crate::support::{Certificates, LATER, field, signal, wait_for};
 
 /// The command for a shard with a replica, and this number of nodes.
 fn up(place: &Place, nodes: u16, options: &str) -> Command {
@@ -61,6 +61,36 @@ fn nodes_are_restarted_and_keep_their_data() {
     assert_eq!(place.status()["state"], "stopped");
     let supervisor = start(&place, options);
     assert_eq!(cli("get key"), "kept\n");
+    place.succeed("down");
+    assert_eq!(end(supervisor), Some(0));
+}
+
+#[test]
+fn certificates_encrypt_the_same_ports() {
+    let place = Place::with_ports("", 2);
+    let supervisor = start(&place, "--durable");
+    assert_eq!(place.cli(0, "set key kept"), "OK");
+    place.succeed("down");
+    assert_eq!(end(supervisor), Some(0));
+
+    let tls = "--cacert ca.crt --cert server.crt --key server.key";
+    assert!(refusal(&mut up(&place, 2, tls)).contains("cannot read server.crt"));
+    let certificates = Certificates::new("test");
+    for (original, name) in certificates.paths().iter().zip(["ca.crt", "server.crt", "server.key"]) {
+        fs::copy(original, place.directory.path().join(name)).unwrap();
+    }
+    let supervisor = start(&place, &format!("--durable {tls}"));
+    for node in 0..2 {
+        assert!(!place.cli(node, "ping").contains("PONG"));
+        assert_eq!(place.cli(node, "--tls --cacert ca.crt getset key kept"), "kept");
+    }
+    place.succeed("down");
+    assert_eq!(end(supervisor), Some(0));
+
+    fs::write(place.directory.path().join("more.conf"), "tls-auth-clients yes\n").unwrap();
+    let supervisor = start(&place, &format!("--durable {tls} --config more.conf"));
+    assert!(!place.cli(0, "--tls --cacert ca.crt ping").contains("PONG"));
+    assert_eq!(place.cli(0, &format!("--tls {tls} get key")), "kept");
     place.succeed("down");
     assert_eq!(end(supervisor), Some(0));
 }
