@@ -1,7 +1,8 @@
 //! `shoal backup list` and `shoal backup verify`.
 
 use crate::archive::{self, Archive, BATCHES};
-use crate::catalog::{Catalog, Flush, LineId, Snapshot};
+use crate::catalog::{Catalog, LineId, Snapshot};
+use crate::flushes::{self, Series};
 use crate::restore::directory_of_manager;
 use crate::{Outcome, Target, count_text, periods, say, size_text, time};
 use serde_json::json;
@@ -14,8 +15,6 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-/// The flushes of several shards within this time count as one.
-const FLUSH_MS: u64 = 1000;
 /// The maximum number of faults that `verify` names.
 const FAULTS_MAX: usize = 100;
 
@@ -30,10 +29,13 @@ pub fn list(target: &Target, is_json: bool) -> Outcome {
         ));
     }
     let Archive { catalog, faults, .. } = Archive::open_existing(target)?;
-    let (periods, flushes) = (periods::of(&catalog), flushes(&catalog));
+    let (periods, flushes) = (periods::of(&catalog), flushes::of(&catalog));
     if is_json {
         let span = |first, last| json!({"from": time::show(first), "to": time::show(last), "from_ms": first, "to_ms": last});
-        let flush = |flush: &Flush| json!({"command": flush.command, "at": time::show(flush.time_ms), "at_ms": flush.time_ms});
+        let flush = |Series { first, primaries, .. }: &Series| {
+            let at = time::show(first.time_ms);
+            json!({"command": first.command, "at": at, "at_ms": first.time_ms, "primaries": primaries})
+        };
         let answer = json!({
             "periods": periods.iter().map(|&(first, last)| span(first, last)).collect::<Vec<_>>(),
             "gaps": periods.windows(2).map(|pair| span(pair[0].1, pair[1].0)).collect::<Vec<_>>(),
@@ -97,7 +99,7 @@ pub fn verify(target: &Target) -> Outcome {
     Ok(())
 }
 
-fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Flush]) {
+fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Series]) {
     let length =
         |time_ms: u64| humantime::format_duration(Duration::from_millis(time_ms / STEP_MS * STEP_MS));
     say(if periods.is_empty() { "No time can be restored yet." } else { "Times that can be restored:" });
@@ -123,7 +125,13 @@ fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Flush]) {
     });
     if !flushes.is_empty() {
         say("Flushes, each with the last time that has its keys:");
-        flushes.iter().for_each(|flush| say(&format!("  {}  {}", time::show(flush.time_ms), flush.command)));
+    }
+    for Series { first, primaries, .. } in flushes {
+        let place = match &primaries[..] {
+            [primary] => primary.clone(),
+            _ => format!("{} shards", primaries.len()),
+        };
+        say(&format!("  {}  {} on {place}", time::show(first.time_ms), first.command));
     }
     let bytes = snapshots(catalog).map(|snapshot| snapshot.bytes).sum();
     say(&format!(
@@ -135,16 +143,6 @@ fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Flush]) {
 
 fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {
     catalog.lines.values().filter_map(|line| line.snapshot.as_ref())
-}
-
-/// The flushes of a cluster, each with the time of its first shard.
-fn flushes(catalog: &Catalog) -> Vec<Flush> {
-    let lines = catalog.lines.values().filter(|line| line.owned.iter().any(|dated| !dated.slots.is_empty()));
-    let mut flushes: Vec<Flush> = lines.flat_map(|line| line.flushes.clone()).collect();
-    flushes.sort_unstable();
-    flushes
-        .dedup_by(|later, first| later.command == first.command && later.time_ms - first.time_ms < FLUSH_MS);
-    flushes
 }
 
 fn verify_snapshot(target: &Target, snapshot: &Snapshot, progress: &Progress) -> Outcome {

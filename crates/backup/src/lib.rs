@@ -9,7 +9,7 @@
 //! | modules | concern |
 //! |---|---|
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
-//! | `archive`, `periods` | the objects of a target, and the times that they can restore |
+//! | `archive`, `periods`, `flushes` | the objects of a target, the times that they can restore, and the flushes in them |
 //! | `catalog`, `object`, `slots` | the stored format |
 //! | `target`, `scratch`, `servers`, `time` | directories and S3; temporary files; the primaries behind an address; times as users write them |
 //!
@@ -17,6 +17,7 @@
 
 mod archive;
 mod catalog;
+mod flushes;
 pub mod for_manager;
 pub mod inspect;
 mod object;

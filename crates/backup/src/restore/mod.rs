@@ -18,7 +18,7 @@ use crate::archive::Archive;
 use crate::catalog::Settings;
 use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
-use crate::{Outcome, Target, count_text, periods, say, size_text, time, warn};
+use crate::{Outcome, Target, count_text, flushes, periods, say, size_text, time, warn};
 use shoal_client::{Client, Timeouts};
 use shoal_formats::mark::STEP_MS;
 use shoal_manager::restore::{Destination, Restored, snapshots_in};
@@ -165,6 +165,13 @@ impl Content {
             Err(text) => return Err([faults, vec![text]].concat().join("\n")),
         };
         faults.iter().for_each(|fault| warn(&format!("{fault} This time does not need it.")));
+        if let Some(flush) = flushes::shortly_before(&catalog, time_ms) {
+            let at = time::show(flush.time_ms);
+            warn(&format!(
+                "This time is after a {}. To get the keys before it, use --at {at}.",
+                flush.command
+            ));
+        }
         let files = stage::at(target, &catalog, time_ms, selection, scratch.path())?
             .into_iter()
             .map(|shard| shard.path)

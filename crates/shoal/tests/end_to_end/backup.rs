@@ -145,6 +145,7 @@ fn a_server_is_restored_to_the_moment_before_a_mistake() {
     assert_eq!([&flushes[0]["command"], &flushes[1]["command"]], ["FLUSHDB", "FLUSHALL"]);
     let restore = format!("restore TARGET {address} --at {}", flushes[1]["at"].as_str().unwrap());
     target.refuse(&restore, "Existing keys are in the way: 1.");
+    target.refuse(&restore, "This time is after a FLUSHDB.");
     assert!(target.run(&format!("{restore} --replace --dry-run")).contains("1 of them exist"));
     assert_eq!(call(&server, "DBSIZE"), "1");
     target.run(&format!("{restore} --match user:* --keep-existing"));
