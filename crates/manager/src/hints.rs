@@ -12,6 +12,10 @@ pub(crate) enum Login {
 /// A port with TLS closes a connection without TLS before the first reply.
 pub(crate) const WITHOUT_TLS: &str = "If this port uses TLS, add --tls and --cacert.";
 
+/// The source of an import connects to the cluster itself, so both need TLS, or neither.
+pub(crate) const SOURCE_WITH_TLS: &str =
+    "--tls also applies to the source. If the source has no TLS, use `shoal backup` and `shoal restore`.";
+
 const OF_SOURCE: [(&str, &str); 3] = [
     (
         "NOAUTH",

@@ -2,10 +2,10 @@
 
 use crate::client::{self, Cluster, Member};
 use crate::error::{Error, ErrorKind, Step, abort, fail};
-use crate::hints::{Login, hint_on};
+use crate::hints::{Login, SOURCE_WITH_TLS, hint_on};
 use crate::moving::authentication;
 use crate::node::{Node, parse_address};
-use crate::operator::{self, Unit, log, out};
+use crate::operator::{self, Unit, err, log, out};
 use crate::options::Options;
 use crate::progress::Progress;
 use crate::{check, databases, equipment, value_types};
@@ -52,7 +52,19 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         }
         Ok(())
     })?;
+    drop(progress);
+    if options.copy && source.text(&["INFO"]).is_ok_and(|now| has_changed(&info, &now)) {
+        err!("*** Clients have written to the source during the import. The cluster can lack these changes.");
+        err!("*** Stop the writers, empty the cluster, and import again.");
+    }
     Ok(0)
+}
+
+/// Whether a server has had writes between two replies to INFO. A snapshot resets the counter, and can hide some of them.
+fn has_changed(before: &str, after: &str) -> bool {
+    let has_saved = info_number(before, "rdb_last_save_time") != info_number(after, "rdb_last_save_time");
+    let changes = |info| info_number(info, "rdb_changes_since_last_save");
+    changes(after) > if has_saved { 0 } else { changes(before) }
 }
 
 /// Makes sure that the primaries can hold the values, and gives them the functions of the source.
@@ -169,6 +181,7 @@ fn connect(host: &str, port: i64, options: &Options) -> Step<Member> {
     };
     let own = Options { user: options.from_user.clone(), password, ..options.clone() };
     Member::connect_as(Login::Source, Node::at(host, port), &own)
+        .map_err(|error| error.with_hint(shoal_client::uses_tls().then_some(SOURCE_WITH_TLS)))
 }
 
 /// The primary of every slot.
@@ -205,4 +218,19 @@ fn migrate(source: &mut Member, owner: &Node, key: &[u8], options: &Options) -> 
         let text = format!("Source {} replied with error:\n{error}", source.node.address());
         Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), Login::Cluster))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_changed;
+
+    #[test]
+    fn writes_to_the_source_are_noticed() {
+        let info = |changes, saved| {
+            format!("rdb_changes_since_last_save:{changes}\r\nrdb_last_save_time:{saved}\r\n")
+        };
+        for (changes, saved, expected) in [(7, 100, false), (8, 100, true), (0, 160, false), (2, 160, true)] {
+            assert_eq!(has_changed(&info(7, 100), &info(changes, saved)), expected, "{changes} {saved}");
+        }
+    }
 }

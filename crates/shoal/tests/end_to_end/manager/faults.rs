@@ -240,6 +240,28 @@ fn import_names_what_is_in_the_way() {
 }
 
 #[test]
+fn import_warns_about_writes_to_its_source() {
+    let cluster = cluster(1, "");
+    cluster.join(1);
+    let (target, source) = (&cluster.nodes[0], Server::shoal(""));
+    assert_eq!(source.call(&["SET", "early", "1"]), "OK");
+    let (to, from) = (target.address(), source.address());
+    let words = ["--cluster", "import", &to, "--cluster-from", &from, "--cluster-copy", "--cluster-replace"];
+    assert!(!OURS.good(&words).contains("Clients have written"));
+    // The pause stops the next import when it loads this library.
+    let library = "#!lua name=own\nredis.register_function('one', function() return 1 end)";
+    assert_eq!(source.call(&["FUNCTION", "LOAD", library]), "own");
+    assert_eq!(target.call(&["CLIENT", "PAUSE", "600000", "WRITE"]), "OK");
+    std::thread::scope(|scope| {
+        let import = scope.spawn(|| OURS.good(&words));
+        wait_for("the library", LATER, || target.info("clients", "blocked_clients").unwrap() == "1");
+        assert_eq!(source.call(&["SET", "late", "1"]), "OK");
+        assert_eq!(target.call(&["CLIENT", "UNPAUSE"]), "OK");
+        assert!(import.join().unwrap().contains("Clients have written to the source"));
+    });
+}
+
+#[test]
 fn import_waits_until_the_source_has_loaded_all_databases() {
     let cluster = cluster(1, "");
     cluster.join(1);
