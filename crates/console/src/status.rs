@@ -38,7 +38,7 @@ pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
         (false, Some(Finding { text, advice, .. })) if picture.rows.is_empty() => {
             return Err(printable(&format!("{text} {advice}")));
         }
-        (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), verdict(&findings)),
+        (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), verdict(&layout, &findings)),
     };
     let _ = stdout().write_all(text.as_bytes());
     Ok(i32::from(has_fault(&findings)))
@@ -78,8 +78,10 @@ fn cells(row: &Row<'_>) -> [String; 9] {
     let member = row.member;
     let facts = row.facts.filter(|facts| facts.form != Form::Sentinel);
     let indent = if row.shard == member.id { "" } else { "  " };
+    // A cluster drops the address of a node when one with another id answers there.
+    let address = if member.address.ends_with(":0") { "(address reused)" } else { &member.address };
     [
-        Some(format!("{indent}{}", member.address)),
+        Some(format!("{indent}{address}")),
         Some(role(row)),
         Some(row.state().to_owned()),
         row.has_slots().then(|| member.slot_count().to_string()),
@@ -109,8 +111,10 @@ fn outlook(layout: &Layout) -> String {
     lines.chain(Versions::of(layout).lines()).map(|line| printable(&line) + "\n").collect()
 }
 
-fn verdict(findings: &[Finding]) -> String {
+fn verdict(layout: &Layout, findings: &[Finding]) -> String {
+    let has_goal_ahead = layout.goal().is_some_and(|goal| goal.state != "reached");
     let headline = match state(findings) {
+        Level::Well if has_goal_ahead => "All nodes work, but the cluster has not reached its goal.\n",
         Level::Well => "All is well.\n",
         _ if has_fault(findings) => "Not all is well.\n",
         _ => "All nodes work, but they are not spread well.\n",

@@ -196,7 +196,7 @@ impl<'a> Nodes<'a> {
 
     pub(super) fn start_missing(&mut self, progress: &mut Progress) -> Result<(), Failure> {
         for (index, port) in self.missing.clone().into_iter().enumerate() {
-            progress.show(&format!("Starting {} nodes", self.missing.len()), &format!("{index} started"));
+            progress.show("Starting the nodes", &format!("{index} of {} started", self.missing.len()));
             self.start(port)?;
         }
         Ok(())

@@ -156,7 +156,7 @@ impl Coordination {
                 (status.state, status.detail.clone())
             }
             Some(_) => (State::Working, "The new goal is on its way to all nodes.".to_owned()),
-            None => (State::Waiting, "No coordinating node has answered yet.".to_owned()),
+            None => (State::Waiting, "This node is still asking the others for their state.".to_owned()),
         }
     }
 

@@ -1,7 +1,8 @@
 //! The command `--cluster goal`, with nodes that have `cluster-join`.
 
 use super::schema::assert_valid;
-use crate::support::driver::Driver;
+use crate::support::SHOAL;
+use crate::support::driver::{self, Driver};
 use crate::support::fleet::Fleet;
 use serde_json::{Value as Json, json};
 
@@ -27,6 +28,10 @@ fn a_cluster_grows_after_a_pause_and_shrinks_to_the_kept_nodes() {
     let (text, code) = goal(&fleet, "--cluster-wait --cluster-wait-timeout 1500");
     assert!(code == 1 && text.contains("paused") && text.contains("the goal is not reached"), "{text}");
     assert_eq!(fleet.roles(), (3, 0));
+    let status =
+        std::process::Command::new(SHOAL).args(["status", &fleet.cluster.nodes[0].address()]).output();
+    let status = driver::text(&status.unwrap());
+    assert!(status.contains("paused") && !status.contains("All is well"), "{status}");
     assert_eq!(changed(&fleet, "--cluster-resume --cluster-wait")["state"], "reached");
     assert_eq!(fleet.roles(), (4, 0));
     let kept: Vec<String> = fleet.cluster.nodes[1..].iter().map(|node| node.address()).collect();
