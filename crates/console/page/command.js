@@ -1,6 +1,7 @@
 // The view "Command line". The lines and their replies stay only in the memory of the page.
 
 import { Failure, call } from './api.js';
+import { chooseDatabase, database, onNewDatabase } from './database.js';
 import { h, redraw } from './dom.js';
 import { button, failures, form, heading, input, readOnlyNotice, select } from './parts.js';
 
@@ -20,6 +21,16 @@ let entries = [];
 const typed = { line: '', node: '', database: '0' };
 /** The number of steps that the arrow keys have gone back. */
 let back = 0;
+
+onNewDatabase(() => {
+  typed.database = String(database);
+});
+
+/** @param {string} text */
+function typeDatabase(text) {
+  typed.database = text;
+  if (/^\d+$/.test(text)) chooseDatabase(Number(text));
+}
 
 const focusLine = () => document.getElementById('line')?.focus();
 
@@ -90,7 +101,7 @@ export function render(overview) {
         h(
           'label.muted',
           'Database',
-          input('Database', typed.database, set('database'), { type: 'number', min: 0, required: true }),
+          input('Database', typed.database, typeDatabase, { type: 'number', min: 0, required: true }),
         ),
         h('button.main', 'Run'),
       ),

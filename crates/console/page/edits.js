@@ -21,6 +21,8 @@ const PARTS = {
 };
 /** @type {Record<string, number>} */
 const UNIT_SECONDS = { seconds: 1, minutes: 60, hours: 3600, days: 86_400 };
+/** The longest time to live that the console accepts. */
+const EXPIRY_SECONDS_MAX = 2 ** 32 - 1;
 /** The number of pairs that the dialog offers for an entry of a stream. */
 const PAIRS_MAX = 32;
 const ESCAPES = h('p.muted.small', 'Write a backslash as \\\\, and any byte as \\xff.');
@@ -31,7 +33,7 @@ export const hasElements = (type) => type !== 'string' && Object.hasOwn(PARTS, t
 /**
  * @param {Overview} overview
  * @param {number} database
- * @param {(key: KeyName, database: number) => void} done
+ * @param {(key: KeyName) => void} done
  */
 export function create({ form, nodes }, database, done) {
   const primaries = nodes.filter((node) => node.role === 'primary').map((node) => node.address);
@@ -42,7 +44,7 @@ export function create({ form, nodes }, database, done) {
       line('Name', { required: true }),
       h('div.pair', choice('Type', Object.keys(PARTS)), form === 'sentinel' && choice('Primary', primaries)),
       elementFields(inputs.Type, inputs),
-      expiryFields({ placeholder: 'never' }),
+      expiryFields(inputs, { placeholder: 'never' }),
       ESCAPES,
     ],
     request: (inputs) => ({
@@ -53,7 +55,7 @@ export function create({ form, nodes }, database, done) {
       new: element(inputs.Type, inputs),
       seconds: secondsOf(inputs),
     }),
-    done: (key) => done(key, database),
+    done,
   });
 }
 
@@ -66,6 +68,7 @@ export class Edits {
    */
   constructor(key, changed, deleted) {
     this.key = key;
+    this.name = key.target.database > 0 ? `${key.name} in database ${key.target.database}` : key.name;
     this.changed = changed;
     this.deleted = deleted;
   }
@@ -73,7 +76,7 @@ export class Edits {
   /** @param {string} type */
   add(type) {
     editor.open({
-      title: `Add to ${this.key.name}`,
+      title: `Add to ${this.name}`,
       verb: 'Add',
       content: (inputs) => [
         elementFields(type, inputs),
@@ -92,7 +95,7 @@ export class Edits {
   replace(shown, value) {
     const label = PARTS[shown.type].at(-1) ?? '';
     editor.open({
-      title: `Edit ${this.key.name}`,
+      title: `Edit ${this.name}`,
       verb: 'Save',
       inputs: { [label]: value },
       content: () => [
@@ -111,7 +114,7 @@ export class Edits {
    */
   remove(shown, isLast) {
     editor.open({
-      title: `Remove from ${this.key.name}`,
+      title: `Remove from ${this.name}`,
       verb: 'Remove',
       isDestructive: true,
       content: () => [
@@ -123,30 +126,32 @@ export class Edits {
     });
   }
 
-  /** @param {boolean} expires */
-  expire(expires) {
+  expire() {
     editor.open({
-      title: `Expiry of ${this.key.name}`,
+      title: `Expiry of ${this.name}`,
       verb: 'Save',
-      content: () => [
-        expiryFields({ required: !expires, placeholder: expires && 'never' }),
-        h(
-          'p.muted.small',
-          'The server deletes the key after this time.',
-          expires && ' Leave the time empty to keep the key.',
-        ),
+      content: (inputs) => [
+        expiryFields(inputs, { required: true }),
+        h('p.muted.small', 'The server deletes the key after this time.'),
       ],
-      request: (inputs) => {
-        const seconds = secondsOf(inputs);
-        return { ...this.key.target, action: seconds == null ? 'persist' : 'expire', seconds };
-      },
+      request: (inputs) => ({ ...this.key.target, action: 'expire', seconds: secondsOf(inputs) }),
+      done: this.changed,
+    });
+  }
+
+  persist() {
+    editor.open({
+      title: `Remove the expiry of ${this.name}`,
+      verb: 'Keep the key',
+      content: () => h('p', 'The key then stays until it is deleted.'),
+      request: () => ({ ...this.key.target, action: 'persist' }),
       done: this.changed,
     });
   }
 
   delete() {
     editor.open({
-      title: `Delete ${this.key.name}`,
+      title: `Delete ${this.name}`,
       verb: 'Delete the key',
       isDestructive: true,
       content: () => h('p', 'This deletes the key with its whole value, and cannot be undone.'),
@@ -226,11 +231,15 @@ function element(type, inputs) {
   return { type, ...parts, at_head: inputs.Place === 'head' };
 }
 
-/** @param {Attributes} attributes */
-function expiryFields(attributes) {
+/**
+ * @param {Inputs} inputs
+ * @param {Attributes} attributes
+ */
+function expiryFields(inputs, attributes) {
+  const max = Math.floor(EXPIRY_SECONDS_MAX / UNIT_SECONDS[inputs.Unit ?? 'seconds']);
   return h(
     'div.pair',
-    line('Expires in', { type: 'number', min: 1, ...attributes }),
+    line('Expires in', { type: 'number', min: 1, max, ...attributes }),
     choice('Unit', Object.keys(UNIT_SECONDS)),
   );
 }

@@ -1,22 +1,27 @@
 // The view "Keys": a tree or a list of keys, beside the value of one key.
 
+import { database, databaseSelect, onNewDatabase } from './database.js';
 import { h } from './dom.js';
 import * as editor from './editor.js';
 import { create } from './edits.js';
 import { plural } from './format.js';
 import { List } from './list.js';
-import { button, databaseSelect, delimiterInput, form, heading, input, segments, select } from './parts.js';
+import { button, delimiterInput, form, heading, input, segments, select } from './parts.js';
 import * as purge from './purge.js';
 import { Tree } from './tree.js';
 import * as value from './value.js';
 
 const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream', 'array'];
 
-/** @type {Query} */
-const query = { pattern: '', type: '', database: 0, delimiter: ':' };
+const query = { pattern: '', type: '', delimiter: ':' };
 let layout = 'tree';
 /** @type {Tree | List | null} */
 let results = null;
+
+onNewDatabase(() => {
+  results?.stop();
+  results = null;
+});
 
 export function enter() {
   if (!results) search();
@@ -33,7 +38,8 @@ function search(changes = {}) {
   results?.stop();
   // The list finds a whole name without a scan.
   const isName = /^[^*?[]+$/.test(query.pattern);
-  results = layout === 'tree' && !isName ? new Tree({ ...query }, showList) : new List({ ...query });
+  const wanted = { ...query, database };
+  results = layout === 'tree' && !isName ? new Tree(wanted, showList) : new List(wanted);
 }
 
 /** @param {string} pattern */
@@ -46,12 +52,14 @@ function refresh() {
   results?.refresh();
 }
 
-/**
- * @param {KeyName} key
- * @param {number} database
- */
-function showCreated(key, database) {
-  value.open(key, database);
+/** @param {KeyName} key */
+function showCreated(key) {
+  value.open(key);
+  refresh();
+}
+
+function showPurged() {
+  value.close();
   refresh();
 }
 
@@ -83,10 +91,10 @@ export function render(overview) {
     select('Type', [['', 'All types'], ...TYPES.map((type) => [type, type])], query.type, (type) =>
       search({ type }),
     ),
-    databaseSelect(overview, query.database, (database) => search({ database })),
+    databaseSelect(overview, search),
     layout === 'tree' && delimiterInput(query),
     h('button.main', 'Search'),
-    allowed && button('New key', () => create(overview, query.database, showCreated)),
+    allowed && button('New key', () => create(overview, database, showCreated)),
   );
   return [
     heading(
@@ -94,10 +102,12 @@ export function render(overview) {
       `${plural(overview.totals.keys, 'key')} in all. Bytes that are not text appear as \\xff.`,
       tools,
     ),
+    /(^|[^\\])\[/.test(results?.query.pattern ?? '') &&
+      h('p.muted.small', 'In a pattern, [ab] matches a or b. For a bracket in a name, write \\[.'),
     purge.render(),
     h(
       'div.browser',
-      results?.render(overview, allowed && purge.purgeButton(results.query, refresh)),
+      results?.render(overview, allowed && purge.purgeButton(results.query, showPurged)),
       value.render(allowed && refresh),
     ),
     editor.render(),

@@ -1,8 +1,9 @@
 // The view "Large keys". The scan runs in steps, until it ends or the user stops it or leaves the view.
 
 import { Task } from './api.js';
+import { database, databaseSelect, onNewDatabase } from './database.js';
 import { bytes, count, plural, seconds } from './format.js';
-import { Table, button, databaseSelect, failures, heading, meter, typeBadge } from './parts.js';
+import { Table, button, failures, heading, meter, typeBadge } from './parts.js';
 import { keyLink } from './rows.js';
 
 /** @typedef {{ rows: Key[], scanned: number, cursors?: Cursors | null, missing: Missing[] }} Scan */
@@ -10,7 +11,6 @@ import { keyLink } from './rows.js';
 const ROWS_MAX = 50;
 
 const task = new Task();
-let database = 0;
 /**
  * The largest keys so far.
  * @type {Scan | null}
@@ -29,6 +29,11 @@ const table = new Table('Large keys', 'bytes', [
   { title: 'Expires in', field: 'ttl_ms', class: 'number', show: (ms) => seconds(ms && ms / 1000) },
   { title: 'Node', field: 'node' },
 ]);
+
+onNewDatabase(() => {
+  task.stop();
+  scan = null;
+});
 
 export function leave() {
   task.stop();
@@ -70,10 +75,7 @@ export function render(overview) {
     heading(
       'Large keys',
       text,
-      databaseSelect(overview, database, (chosen) => {
-        [database, scan] = [chosen, null];
-        task.stop();
-      }),
+      databaseSelect(overview),
       !task.isBusy && scan?.cursors && button('Continue', step),
       button(task.isBusy ? 'Stop' : 'Scan the keys', task.isBusy ? leave : start, { class: 'main' }),
     ),

@@ -1,12 +1,12 @@
 // The view "Memory": the memory of keys by prefix and by type. Only the user starts a scan, because it measures each key.
 
+import { database, databaseSelect, onNewDatabase } from './database.js';
 import { h } from './dom.js';
 import { bytes, count, percent, plural } from './format.js';
 import { Level, keysIn, scanFooter } from './level.js';
 import {
   Table,
   button,
-  databaseSelect,
   delimiterInput,
   empty,
   failures,
@@ -22,7 +22,7 @@ import {
 /** The table shows this number of the greatest prefixes. */
 const ROWS_MAX = 100;
 
-const query = { database: 0, delimiter: ':' };
+const query = { delimiter: ':' };
 /**
  * The levels from all keys down to the shown prefix.
  * @type {{ name: string, level: Level }[]}
@@ -37,6 +37,8 @@ const table = new Table('Memory by prefix', 'bytes', [
   { title: 'Per key', field: 'mean', class: 'number', show: bytes },
   { title: 'With expiry', field: 'expiring_percent', class: 'number', show: percent },
 ]);
+
+onNewDatabase(() => shorten(0));
 
 export function leave() {
   path.at(-1)?.level.task.stop();
@@ -61,7 +63,7 @@ function descend(name, parameters) {
 
 function start() {
   shorten(0);
-  descend('All keys', { ...query, measures: true });
+  descend('All keys', { ...query, database, measures: true });
 }
 
 /** @param {Row} row */
@@ -75,10 +77,7 @@ export function render(overview) {
   const level = path.at(-1)?.level;
   const tools = form(
     start,
-    databaseSelect(overview, query.database, (database) => {
-      query.database = database;
-      shorten(0);
-    }),
+    databaseSelect(overview),
     delimiterInput(query),
     h('button.main', 'Measure the keys'),
   );
@@ -91,7 +90,7 @@ export function render(overview) {
     level
       ? [
           failures(level.task, level.missing),
-          summary(level, keysIn(overview, query.database)),
+          summary(level, keysIn(overview, database)),
           table.render(rows(level), level.task.isBusy ? 'Measuring…' : 'No key has been found.'),
         ]
       : h(

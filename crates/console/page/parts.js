@@ -82,15 +82,31 @@ export function select(label, choices, chosen, choose) {
  */
 export function input(label, value, change, attributes = {}) {
   /** @param {At<HTMLInputElement>} event */
-  const oninput = (event) => change(event.target.value);
+  const oninput = (event) => {
+    event.target.setCustomValidity('');
+    change(event.target.value);
+  };
   return h('input', {
     'aria-label': label,
     placeholder: label,
     spellcheck: 'false',
     value,
     oninput,
+    onpaste: refuseLines,
+    onblur: ({ target }) => target.setCustomValidity(''),
     ...attributes,
   });
+}
+
+/**
+ * A browser would join several lines silently, and so make one command or name of them.
+ * @param {At<HTMLInputElement, ClipboardEvent>} event
+ */
+function refuseLines(event) {
+  if (!/[\r\n]/.test(event.clipboardData?.getData('text').trim() ?? '')) return;
+  event.preventDefault();
+  event.target.setCustomValidity('This field takes one line, so nothing was pasted.');
+  event.target.reportValidity();
 }
 
 /**
@@ -108,19 +124,6 @@ export function form(submit, ...content) {
     },
     content,
   );
-}
-
-/**
- * A choice of the databases with keys. It is absent if only database 0 has keys.
- * @param {Overview} overview
- * @param {number} chosen
- * @param {(database: number) => void} choose
- */
-export function databaseSelect(overview, chosen, choose) {
-  const used = overview.nodes.flatMap((node) => node.databases ?? []).map(([number]) => number);
-  const numbers = [...new Set([0, chosen, ...used])].sort((one, other) => one - other);
-  const choices = numbers.map((number) => [number, `Database ${number}`]);
-  return numbers.length > 1 && select('Database', choices, chosen, (value) => choose(Number(value)));
 }
 
 /** @param {{ delimiter: string }} query */

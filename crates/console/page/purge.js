@@ -76,7 +76,7 @@ export function render() {
     h(
       'div.notice.tools',
       { class: isWell ? 'ok' : 'warning', role: 'status' },
-      `${state}. Deleted ${plural(deleted, 'key')} with the pattern ${query.pattern}`,
+      `${state}. Deleted ${missing.length > 0 ? 'at least ' : ''}${plural(deleted, 'key')} with the pattern ${query.pattern}`,
       refused > 0 && `, but the nodes refused ${plural(refused, 'key')}`,
       task.isBusy
         ? button('Stop deleting', stop)

@@ -1,5 +1,6 @@
 // The table of keys, which the list and the tree share.
 
+import { chooseDatabase } from './database.js';
 import { h } from './dom.js';
 import { bytes, seconds } from './format.js';
 import { button, scroller, typeBadge } from './parts.js';
@@ -12,7 +13,8 @@ import * as value from './value.js';
  */
 export function keyLink(key, database) {
   const open = () => {
-    value.open(key, database);
+    chooseDatabase(database);
+    value.open(key);
     location.hash = '#keys';
   };
   return key.id == null ? key.name : button(key.name || '(empty name)', open, { class: 'link' });
@@ -39,7 +41,7 @@ export function keyTable(rows) {
  * @param {number} database
  */
 export function keyRow(key, database, depth = 0) {
-  const isOpen = value.isOpen(key, database);
+  const isOpen = value.isOpen(key);
   if (isOpen) value.update(key);
   return h(
     'tr',

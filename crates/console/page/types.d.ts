@@ -14,10 +14,12 @@ type Child = Leaf | Child[];
 type At<Target, Kind = Event> = Kind & { target: Target; currentTarget: Target };
 
 interface Attributes {
+  onblur?: (event: At<HTMLInputElement>) => void;
   onclick?: (event: At<HTMLElement, MouseEvent>) => void;
   onchange?: (event: At<HTMLInputElement>) => void;
   oninput?: (event: At<HTMLInputElement>) => void;
   onkeydown?: (event: At<HTMLElement, KeyboardEvent>) => void;
+  onpaste?: (event: At<HTMLInputElement, ClipboardEvent>) => void;
   onpointermove?: (event: At<HTMLElement, PointerEvent>) => void;
   onsubmit?: (event: SubmitEvent) => void;
   [name: string]: unknown;

@@ -1,6 +1,7 @@
 // The value of one key, page by page.
 
 import { Task } from './api.js';
+import { database, onNewDatabase } from './database.js';
 import { h } from './dom.js';
 import { Edits, hasElements, shownRow } from './edits.js';
 import { bytes, count, seconds } from './format.js';
@@ -30,11 +31,10 @@ let element = null;
  */
 let groups = null;
 
-/**
- * @param {KeyName} key
- * @param {number} database
- */
-export function open({ id, name, node }, database) {
+onNewDatabase(close);
+
+/** @param {KeyName} key A key of the chosen database. */
+export function open({ id, name, node }) {
   key = { name, target: { id, node, database } };
   keyPager = new Pager(task, load);
   groups = null;
@@ -42,12 +42,13 @@ export function open({ id, name, node }, database) {
   if (matchMedia('(max-width: 1000px)').matches) document.querySelector('.value')?.scrollIntoView();
 }
 
-/**
- * @param {KeyName} other
- * @param {number} database
- */
-export function isOpen({ id, node }, database) {
-  return key?.target.id === id && key.target.node === node && key.target.database === database;
+export function close() {
+  key = null;
+}
+
+/** @param {KeyName} other */
+export function isOpen({ id, node }) {
+  return key?.target.id === id && key.target.node === node;
 }
 
 /**
@@ -80,7 +81,7 @@ export function render(deleted) {
   const edits =
     deleted &&
     new Edits(key, load, () => {
-      key = null;
+      close();
       deleted();
     });
   const showsGroups = value?.type === 'stream' && groups;
@@ -95,7 +96,8 @@ export function render(deleted) {
         button('Refresh', load),
         edits &&
           value && [
-            button('Expiry', () => edits.expire(value.ttl_ms != null)),
+            button('Expiry', () => edits.expire()),
+            value.ttl_ms != null && button('Remove the expiry', () => edits.persist()),
             button('Delete', () => edits.delete(), { class: 'warns' }),
           ],
       ),
@@ -126,6 +128,7 @@ function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
     figure('Memory', bytes(size)),
     figure('Expires', ttlMs == null ? 'never' : `in ${seconds(ttlMs / 1000)}`),
     figure('Node', node),
+    database > 0 && figure('Database', database),
     slot != null && figure('Slot', slot),
   );
 }

@@ -13,6 +13,7 @@ const FILES: &[(&str, &str)] = files![
     "dom.js",
     "format.js",
     "parts.js",
+    "database.js",
     "overview.js",
     "chart.js",
     "shards.js",

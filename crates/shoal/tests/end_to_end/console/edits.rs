@@ -252,11 +252,57 @@ fn the_page_creates_edits_and_deletes_a_key() {
     assert_eq!(call(&server, "HKEYS cart"), "g");
     browser.press("Expiry");
     confirm("Save");
+    browser.wait_for("dialog form:invalid", &["Expiry of cart"]);
+    confirm("Cancel");
+    assert_ne!(call(&server, "TTL cart"), "-1");
+    browser.press("Remove the expiry");
+    confirm("Keep the key");
     browser.wait_for(".value", &["never"]);
     browser.press("Delete");
     confirm("Delete the key");
     browser.wait_for(".browser", &["No key matches.", "Choose a key"]);
     assert_eq!(browser.errors(), json!([]));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn all_views_use_the_chosen_database() {
+    let ((server, console), browser) = (start(Kind::Shoal), Browser::start());
+    call(&server, "SET setting zero");
+    server.cli(&["-n", "6", "MSET", "setting", "six", "other", "kept"]);
+    browser.open(&console.url);
+    browser.press("Keys");
+    browser.press("setting");
+    browser.wait_for(".value pre", &["zero"]);
+    let arrow_down = "\u{e015}";
+    browser.type_into("//select[@aria-label='Database']", arrow_down);
+    browser.wait_for(".browser", &["other", "Choose a key"]);
+    browser.press("setting");
+    browser.press("Delete");
+    browser.wait_for("dialog", &["Delete setting in database 6"]);
+    browser.press("Delete the key");
+    browser.wait_for(".browser", &["1 key", "Choose a key"]);
+    browser.press("Command line");
+    browser.type_into("//input[@aria-label='Command']", &format!("MGET setting other{ENTER}"));
+    browser.wait_for(".terminal li", &["[6]", "(nil)", "kept"]);
+    assert_eq!(call(&server, "GET setting"), "zero");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_field_with_one_line_refuses_several_pasted_lines() {
+    let ((_server, console), browser) = (start(Kind::Shoal), Browser::start());
+    let with_control = |keys: &str| format!("\u{e009}{keys}");
+    browser.open(&console.url);
+    browser.press("Keys");
+    browser.press("New key");
+    browser.type_into("//dialog//textarea", &format!("RPUSH a 1{ENTER}RPUSH b 2{}", with_control("ac")));
+    browser.press("Cancel");
+    browser.press("Command line");
+    browser.type_into("//input[@aria-label='Command']", &with_control("v"));
+    browser.wait_for(".terminal form:invalid", &["Run"]);
+    browser.type_into("//input[@aria-label='Command']", &format!("PING{ENTER}"));
+    browser.wait_for(".terminal li", &["PONG"]);
 }
 
 #[test]
