@@ -37,7 +37,7 @@ pub fn run(options: Options) -> Outcome<()> {
         return with_coverage(seconds, seed, &targets);
     }
     let mut cargo = workspace::cargo();
-    cargo.args(["run", "--quiet", "--package", "shoal-fuzz", "--"]);
+    cargo.args(["run", "--quiet", "--profile", workspace::LONG_PROFILE, "--package", "shoal-fuzz", "--"]);
     cargo.args(["--seconds", &seconds.to_string(), "--seed", &seed.to_string()]).args(targets);
     process::run(&mut cargo).map_err(|_| "see above; inputs that fail are kept in fuzz/crashes".to_owned())
 }

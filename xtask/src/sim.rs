@@ -109,7 +109,8 @@ pub fn run(options: Options) -> Outcome<()> {
         return threads(first, end);
     }
     let mut cargo = workspace::cargo();
-    cargo.args(["run", "--quiet", "--package", "shoal-simulator", "--example", "replay", "--"]);
+    cargo.args(["run", "--quiet", "--profile", workspace::LONG_PROFILE]);
+    cargo.args(["--package", "shoal-simulator", "--example", "replay", "--"]);
     cargo.args([first.to_string(), end.to_string()]);
     cargo.args(options.sentinels.then_some("--sentinels")).args(options.proxy.then_some("--proxy"));
     cargo.args(is_replication.then_some("--replication")).args(is_moving.then_some("--moving"));
@@ -132,6 +133,7 @@ pub fn run(options: Options) -> Outcome<()> {
 fn threads(first: u64, end: u64) -> Outcome<()> {
     let mut cargo = workspace::cargo();
     cargo.args(["test", "--quiet", "--package", "shoal-event-loop", "--lib", "io_threads::simulation"]);
+    cargo.args(["--profile", workspace::LONG_PROFILE, "--", "--include-ignored"]);
     process::run(cargo.env("SHOAL_SEEDS", format!("{first}..{end}")))
         .map_err(|_| format!("a seed from {first} to {end} failed"))
 }

@@ -138,6 +138,7 @@ mod tests {
 
     /// A report counts for at least three quarters of `VALIDITY_MS`, and never longer than `VALIDITY_MS`.
     #[test]
+    #[ignore = "long"]
     fn reports_grow_old() {
         const VALIDITY_MS: u64 = 1000;
         let mut rng = Rng::new(3);

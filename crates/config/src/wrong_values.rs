@@ -63,6 +63,7 @@ fn check_rewrite(config: &Config, line: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn wrong_lines_are_refused_with_the_expected_form() {
     let mut refused = 0;
     for row in DIRECTIVES {

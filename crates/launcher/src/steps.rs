@@ -235,6 +235,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn thousands_of_layouts_reach_their_goals() {
         // Each digit is a node: 0 has slots, 8 is an empty primary, and the others are replicas.
         for number in (0..9_u32.pow(7)).step_by(31) {

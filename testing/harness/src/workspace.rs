@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
+/// The profile of simulations and long tests.
+pub const LONG_PROFILE: &str = "long";
+
 /// The root of the source tree.
 pub fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -19,30 +22,33 @@ pub fn cargo() -> Command {
     command
 }
 
-/// Builds the program `shoal`, as the README does or as the tests use it, and gives its path.
+/// Builds the program `shoal`, as the README does or as the long tests use it, and gives its path.
 pub fn program(is_optimised: bool) -> Outcome<PathBuf> {
-    program_of(if is_optimised { "release" } else { "dev" })
+    program_of(if is_optimised { "release" } else { LONG_PROFILE })
 }
 
 /// Builds the program `shoal` with a profile of `Cargo.toml`, and gives its path.
 pub fn program_of(profile: &str) -> Outcome<PathBuf> {
     let mut cargo = cargo();
-    cargo.args([
-        "build",
-        "--bin",
-        "shoal",
-        "--profile",
-        profile,
-        "--message-format",
-        "json-render-diagnostics",
-    ]);
-    // The selected packages decide the features of libraries. The same selection as in the README reuses its builds.
-    cargo.args((profile == "dev").then_some("--workspace"));
+    cargo.args(["build", "--bin", "shoal", "--message-format", "json-render-diagnostics"]);
+    match profile {
+        LONG_PROFILE => cargo.args(long_build()?),
+        _ => cargo.args(["--profile", profile]),
+    };
     let text = process::output(&mut cargo)?;
     let messages = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut paths = messages.filter_map(|message| message.get("executable")?.as_str().map(PathBuf::from));
     let path = paths.find(|path| path.ends_with("shoal"));
     path.ok_or_else(|| "cargo did not say where the program is".to_owned())
+}
+
+/// The arguments of cargo for the long tests. They select the program, and all packages that are not shipped.
+pub fn long_build() -> Outcome<Vec<String>> {
+    let tools = std::fs::read_dir(root().join("testing")).map_err(|error| format!("testing: {error}"))?;
+    let tools = tools.flatten().map(|entry| format!("shoal-{}", entry.file_name().display()));
+    let packages = tools.chain(["shoal", "shoal-fuzz", "xtask"].map(String::from));
+    let options = [format!("--profile={LONG_PROFILE}"), "--features=shoal/long-tests".to_owned()];
+    Ok(packages.map(|name| format!("--package={name}")).chain(options).collect())
 }
 
 /// The program that the user has named, or a new build. Its path holds in every directory.

@@ -20,7 +20,10 @@ pub fn compile() -> Outcome<String> {
     // jemalloc needs a header that Zig lacks. An empty file takes the place of its library.
     let jemalloc = directory.join("libjemalloc.dylib");
     fs::write(&jemalloc, "").map_err(|error| format!("{}: {error}", jemalloc.display()))?;
-    for words in ["check --workspace --all-targets", "test --no-run --package shoal-system"] {
+    for words in [
+        "check --workspace --all-targets --features shoal/long-tests",
+        "test --no-run --package shoal-system",
+    ] {
         let mut cargo = workspace::cargo();
         cargo.args(words.split(' ')).args(["--quiet", "--target", TARGET, "--target-dir"]).arg(&directory);
         cargo.env("RUSTC", rust.join("bin/rustc")).env("CARGO_INCREMENTAL", "0");

@@ -1,7 +1,7 @@
-//! The command `cargo xtask test`. It runs the test command of the README, and all checks that need other software.
+//! The command `cargo xtask test`. It runs the test command of the README, the long tests, and all checks that need other software.
 //!
 //! ```text
-//!   tools ──▶ cargo test --workspace ──▶ the other steps, side by side
+//!   tools ──▶ cargo test ──▶ the long tests ──▶ the other steps, side by side
 //! ```
 //!
 //! A failed step prints how to repeat it alone. The other steps still run, so that one run shows all failures. A step that
@@ -15,15 +15,16 @@ mod programs;
 mod steps;
 
 use crate::kubernetes::chart;
-use programs::Programs;
-use shoal_harness::{Kind, Outcome, process, tools, workspace};
+use programs::{Programs, Tests};
+use shoal_harness::{Kind, Outcome, process, tools};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 use steps::{STEPS, Step};
 
 /// The steps that run alone, before those of [`STEPS`].
 const TOOLS: &str = "tools";
-const WORKSPACE: &str = "workspace";
+const QUICK: &str = "quick";
+const LONG: &str = "long";
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -65,10 +66,12 @@ pub fn run(options: Options) -> Outcome<()> {
         let installed = install(may_install)?;
         verdicts.push(report(TOOLS, began, Ok(installed)));
     }
-    if is_chosen(WORKSPACE) {
-        let began = Instant::now();
-        let outcome = process::run(workspace::cargo().args(["test", "--workspace", "--no-fail-fast"]));
-        verdicts.push(report(WORKSPACE, began, outcome.map(|()| String::new())));
+    for (name, tests) in [(QUICK, Tests::Quick), (LONG, Tests::Long)] {
+        if is_chosen(name) {
+            let began = Instant::now();
+            let outcome = process::run(tests.command()?.arg("--no-fail-fast"));
+            verdicts.push(report(name, began, outcome.map(|()| String::new())));
+        }
     }
     let steps: Vec<&Step> = STEPS.iter().filter(|step| is_chosen(step.name)).collect();
     // Clippy locks the build directory while it runs. So the programs are built before, and then run without cargo.
@@ -83,7 +86,8 @@ pub fn run(options: Options) -> Outcome<()> {
 fn helps() -> impl Iterator<Item = (&'static str, &'static str)> {
     let first = [
         (TOOLS, "the programs that the other steps need; --install adds missing ones"),
-        (WORKSPACE, "cargo test --workspace: all tests that need only Shoal"),
+        (QUICK, "cargo test: the shipped crates, and real servers and clusters"),
+        (LONG, "all end-to-end tests that need only Shoal, simulations and models"),
     ];
     first.into_iter().chain(STEPS.iter().map(|step| (step.name, step.help)))
 }

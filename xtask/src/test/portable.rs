@@ -31,10 +31,9 @@ pub fn run() -> Outcome<String> {
     let mut cargo = workspace::cargo();
     cargo.args([
         "test",
-        "--workspace",
         "--no-run",
         "--features",
-        "shoal/portable",
+        "shoal/portable,shoal/long-tests",
         "--message-format",
         "json",
     ]);

@@ -1,4 +1,4 @@
-//! Builds the programs of all tests, and runs the tests that `cargo test` ignores.
+//! The two builds of the tests, and the runs of the tests that `cargo test` ignores.
 
 use serde_json::Value;
 use shoal_harness::{Outcome, process, workspace};
@@ -9,10 +9,20 @@ use std::time::Duration;
 /// The number of ignored tests that run at a time. They share the machine with the other steps.
 const THREADS: &str = "8";
 
+/// The tests of one build.
+#[derive(Clone, Copy)]
+pub enum Tests {
+    /// Those of the README, without optimisation.
+    Quick,
+    /// All end-to-end tests, and the tests of simulators, models and other tools.
+    Long,
+}
+
 #[derive(Default)]
 pub struct Programs {
-    tests: Vec<TestProgram>,
-    /// The program `shoal`, as the tests use it.
+    quick: Vec<TestProgram>,
+    long: Vec<TestProgram>,
+    /// The program `shoal`, as the long tests use it.
     pub shoal: PathBuf,
 }
 
@@ -23,24 +33,48 @@ struct TestProgram {
     directory: PathBuf,
 }
 
+impl Tests {
+    /// The command that runs these tests.
+    pub fn command(self) -> Outcome<Command> {
+        let mut cargo = workspace::cargo();
+        cargo.arg("test");
+        if matches!(self, Self::Long) {
+            cargo.arg("--tests").args(workspace::long_build()?);
+        }
+        Ok(cargo)
+    }
+
+    /// Returns the messages of cargo.
+    fn build(self) -> Outcome<Vec<Value>> {
+        let mut cargo = self.command()?;
+        cargo.args(["--no-run", "--message-format", "json-render-diagnostics"]);
+        let text = process::output(cargo.stdin(Stdio::null()))?;
+        Ok(text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
+    }
+}
+
 impl Programs {
     /// Builds all tests, and with them the program `shoal`.
     pub fn build() -> Outcome<Self> {
-        let mut cargo = workspace::cargo();
-        cargo.args(["test", "--workspace", "--no-run", "--message-format", "json-render-diagnostics"]);
-        let text = process::output(cargo.stdin(Stdio::null()))?;
-        let messages: Vec<Value> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        let messages = Tests::Long.build()?;
         let mut paths =
             messages.iter().filter_map(|message| message.get("executable")?.as_str().map(PathBuf::from));
         let shoal =
             paths.find(|path| path.ends_with("shoal")).ok_or("cargo did not build the program shoal")?;
-        Ok(Self { tests: messages.iter().filter_map(test_program).collect(), shoal })
+        let long: Vec<TestProgram> = messages.iter().filter_map(test_program).collect();
+        let mut quick: Vec<TestProgram> = Tests::Quick.build()?.iter().filter_map(test_program).collect();
+        quick.retain(|program| long.iter().all(|other| other.directory != program.directory));
+        Ok(Self { quick, long, shoal })
     }
 
     /// Runs the ignored tests that these arguments select. Returns the number of tests in each program.
-    pub fn run_ignored(&self, words: &[&str], limit: Duration) -> Outcome<String> {
+    pub fn run_ignored(&self, tests: Tests, words: &[&str], limit: Duration) -> Outcome<String> {
         let (mut summary, mut failures) = (String::new(), String::new());
-        for program in &self.tests {
+        let programs = match tests {
+            Tests::Quick => &self.quick,
+            Tests::Long => &self.long,
+        };
+        for program in programs {
             let mut command = Command::new(&program.path);
             command
                 .args(["--ignored", "--test-threads", THREADS])

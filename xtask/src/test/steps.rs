@@ -1,6 +1,6 @@
 //! The steps that run side by side.
 
-use super::programs::Programs;
+use super::programs::{Programs, Tests};
 use super::{dependencies, macos, page, portable};
 use crate::{documents, kubernetes, manual, package};
 use shoal_harness::{Outcome, process, workspace};
@@ -27,7 +27,7 @@ enum Work {
     /// Commands of `cargo xtask`, with the program under test. They have their own processes, which keeps their output apart.
     Verbs(&'static [&'static str]),
     /// The tests with the attribute `ignore` that these arguments select.
-    Ignored(&'static [&'static str]),
+    Ignored(Tests, &'static [&'static str]),
     /// A check of the source tree.
     Tree(fn() -> Outcome<String>),
     /// A check of the program under test.
@@ -39,7 +39,7 @@ pub const STEPS: &[Step] = &[
     step(
         "peers",
         "tests with Redis, Valkey, twemproxy, S3, Chromium and client libraries",
-        Work::Ignored(&["--skip", AS_ROOT]),
+        Work::Ignored(Tests::Long, &["--skip", AS_ROOT]),
     ),
     step(
         "differential",
@@ -74,7 +74,21 @@ pub const STEPS: &[Step] = &[
     step(
         "clippy",
         "the linter; warnings are errors",
-        Work::Cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"]),
+        Work::Cargo(&[
+            "clippy",
+            "--quiet",
+            "--workspace",
+            "--all-targets",
+            "--features=shoal/long-tests",
+            "--",
+            "-D",
+            "warnings",
+        ]),
+    ),
+    step(
+        "crates",
+        "the long tests of single crates, and those with other software",
+        Work::Ignored(Tests::Quick, &[]),
     ),
     step("macos", "the code and its tests compile for macOS", Work::Tree(macos::compile)),
     step("portable", "tests with the system calls that macOS gets", Work::Tree(portable::run)),
@@ -114,7 +128,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         can_run: has_root,
-        ..step("namespaces", "tests with networks of their own", Work::Ignored(&[AS_ROOT]))
+        ..step("namespaces", "tests with networks of their own", Work::Ignored(Tests::Long, &[AS_ROOT]))
     },
     step("chart", "the rendered Helm chart, and the alert rules", Work::Tree(kubernetes::chart::check)),
     step(
@@ -144,7 +158,7 @@ impl Step {
                 };
                 lines.iter().map(run).collect()
             }
-            Work::Ignored(words) => programs.run_ignored(words, LIMIT),
+            Work::Ignored(tests, words) => programs.run_ignored(tests, words, LIMIT),
             Work::Tree(check) => check(),
             Work::Program(check) => check(&programs.shoal),
         }

@@ -242,6 +242,7 @@ fn reclaimed_names_do_not_return_with_an_old_file() {
 
 /// Each node changes its own names, so the result is known.
 #[test]
+#[ignore = "long"]
 fn reclaiming_loses_no_change_under_cuts_and_restarts() {
     for seed in 0..12 {
         let mut group = Group::new();

@@ -114,6 +114,7 @@ fn transactions_have_a_limit() {
 }
 
 #[test]
+#[ignore = "long"]
 fn scripts_have_a_limit() {
     let mut fixture = Fixture::with_configuration(&[("maxmemory", "100mb")]);
     let greedy = "local t = {} for i = 1, 200 do t[i] = string.rep(i, 1000000) end return #t";

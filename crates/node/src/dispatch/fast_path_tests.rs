@@ -161,6 +161,7 @@ fn counters(fixture: &Fixture) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_paths_have_the_same_effects() {
     for seed in 0..SEEDS {
         let mut rng = Rng::new(seed);

@@ -120,6 +120,7 @@ fn comparable(line: &str, reply: &Value) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_long_reply_is_that_of_its_first_moment() {
     for seed in 0..6 {
         println!("seed {seed}");

@@ -271,6 +271,7 @@ fn a_chain_of_failovers_spreads_the_primaries() {
 }
 
 #[test]
+#[ignore = "long"]
 fn random_changes_reach_their_goals() {
     for seed in 1..=100_u64 {
         let mut state = seed;

@@ -28,8 +28,9 @@ use std::ffi::{CStr, c_int};
 use std::ptr;
 
 /// The stack size of a running script. The operating system provides memory only for the used part. Lua allows 200 nested
-/// calls of C functions, and some of them need 10 KiB.
-const STACK_BYTES: usize = 8 * 1024 * 1024;
+/// calls of C functions, and some of them need 10 KiB. The libraries recurse into values of up to 8,000 levels, with frames
+/// that are several times larger without optimisation.
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 64 } else { 8 } * 1024 * 1024;
 /// The number of instructions between two calls of [`Server::pause`]. They take about half a millisecond.
 const INSTRUCTIONS_PER_PAUSE: c_int = 100_000;
 /// The number of calls between two adjustments of the garbage collector.

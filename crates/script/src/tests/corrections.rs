@@ -74,6 +74,7 @@ fn each_byte_of_a_string_changes_its_hash() {
 }
 
 #[test]
+#[ignore = "long"]
 fn only_reachable_values_count_for_the_limit() {
     check_limit(false);
     check_limit(true);

@@ -4,7 +4,9 @@ mod check_tools;
 mod configuration;
 mod existing_data;
 mod garbage;
+#[cfg(feature = "long-tests")]
 mod long_reads;
+#[cfg(feature = "long-tests")]
 mod memory;
 mod metrics;
 mod persistence;

@@ -224,6 +224,7 @@ fn launched_durable_groups_start_again() {
 }
 
 #[test]
+#[ignore = "long"]
 fn launched_clusters_finish_their_change_of_size() {
     let launched = Launched::start(&source("stored/format-7/shrinking"), 8);
     assert_eq!(launched.get(0, "a"), "1");

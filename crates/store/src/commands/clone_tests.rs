@@ -51,6 +51,7 @@ fn check_random_clones(first: Templates<'_>, templates: Templates<'_>) {
 }
 
 #[test]
+#[ignore = "long"]
 fn clones_of_a_list_are_independent() {
     let additions = ["LPUSH K V # V", "RPUSH K # V #", "LINSERT K BEFORE ? V", "LSET K ? V"];
     let removals = ["LPOP K 2", "RPOP K 1", "LREM K -2 V", "LREM K 0 ?", "LTRIM K 1 -2"];
@@ -58,6 +59,7 @@ fn clones_of_a_list_are_independent() {
 }
 
 #[test]
+#[ignore = "long"]
 fn clones_of_a_hash_are_independent() {
     let addition = "HSET K a# V b# V c# # d? V e? #";
     check_random_clones(
@@ -67,11 +69,13 @@ fn clones_of_a_hash_are_independent() {
 }
 
 #[test]
+#[ignore = "long"]
 fn clones_of_a_set_are_independent() {
     check_random_clones(&[], &["SADD K a# b# c# d? e?", "SADD K f# g# h#", "SREM K a? b? c? d? e?"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn clones_of_a_sorted_set_are_independent() {
     let addition = "ZADD K ? a# ? b# # c# ? d? 0 e? -0 f?";
     let others = ["ZREM K a? b? c?", "ZINCRBY K 1 c?", "ZPOPMIN K 3", "ZREMRANGEBYSCORE K ? ?", "ZRANK K b?"];
@@ -91,6 +95,7 @@ fn clones_of_an_array_are_independent() {
 }
 
 #[test]
+#[ignore = "long"]
 fn clones_of_a_stream_are_independent() {
     let additions = ["XADD K #-0 f V", "XADD K #-0 f V", "XADD K IDMP p? m# * f V"];
     let others = [
@@ -135,6 +140,7 @@ fn check_left_bytes(fixture: &mut Fixture, lines: Templates<'_>, max_bytes: usiz
 }
 
 #[test]
+#[ignore = "long"]
 fn a_change_copies_only_the_parts_that_it_touches() {
     let lines = ["LPUSH K a", "RPOP K", "LSET K 999 a", "LREM K 0 2500", "LINSERT K AFTER 1500 a"];
     check_left_bytes(&mut large(&["RPUSH K # V"], 5000), &lines, 2000);
@@ -154,6 +160,7 @@ fn a_change_copies_only_the_parts_that_it_touches() {
 }
 
 #[test]
+#[ignore = "long"]
 fn only_large_removals_leave_garbage() {
     for (addition, small, large_removals) in [
         ("RPUSH K #", "LTRIM K 50 -1", &["LTRIM K 1000 -1000", "LPOP K 2000"][..]),

@@ -107,6 +107,7 @@ fn iterate(scanned: &Scanned, layout: Layout, seed: u64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn lasting_elements_are_returned_while_tables_grow_and_shrink() {
     for seed in 1..=4 {
         for layout in [Layout::Single, Layout::PerSlot] {
@@ -120,6 +121,7 @@ fn lasting_elements_are_returned_while_tables_grow_and_shrink() {
 
 /// A client may send any number as a cursor. An iteration from there must also end, and its cursors must be small.
 #[test]
+#[ignore = "long"]
 fn any_cursor_is_accepted() {
     for seed in 1..=3 {
         let mut rng = Rng::new(seed);

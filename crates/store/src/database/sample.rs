@@ -164,6 +164,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
+    #[ignore = "long"]
     fn the_gaps_between_slots_favour_no_key() {
         let keyspace = crate::Keyspace::new(1, Layout::PerSlot, crate::hasher::Hasher::new(1, 2));
         let mut fixture = Fixture { keyspace, ..Fixture::default() };

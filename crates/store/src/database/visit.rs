@@ -59,6 +59,7 @@ mod tests {
     use crate::table::Item;
 
     #[test]
+    #[ignore = "long"]
     fn every_entry_is_visited_once() {
         for layout in [Layout::Single, Layout::PerSlot] {
             for count in [0, 1000, GROUPED_MIN, GROUP_MAX + 1000] {

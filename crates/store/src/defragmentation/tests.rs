@@ -61,6 +61,7 @@ fn random_words(rng: &mut Rng) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn moves_change_no_reply_and_no_value() {
     for (seed, layout) in (0..).zip([Layout::Single, Layout::PerSlot]) {
         let mut rng = Rng::new(seed);

@@ -223,16 +223,19 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn stable_popularity_has_fewer_misses_than_with_lru_and_lfu() {
         check_trace(|_, rank| rank);
     }
 
     #[test]
+    #[ignore = "long"]
     fn scans_have_fewer_misses_than_with_lru_and_lfu() {
         check_trace(|request, rank| if request / CACHED_KEYS % 10 >= 8 { KEYS + request } else { rank });
     }
 
     #[test]
+    #[ignore = "long"]
     fn changing_popularity_has_fewer_misses_than_with_lru_and_lfu() {
         check_trace(|request, rank| (rank + request / (REQUESTS / 3 + 1) * KEYS / 3) % KEYS);
     }

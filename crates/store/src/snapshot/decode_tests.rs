@@ -75,6 +75,7 @@ fn load_in_all_ways(bytes: &[u8]) -> Result<bool, LoadError> {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_end_of_a_file_is_exact() {
     let bytes = file(|_| {});
     assert_eq!(load_in_all_ways(&bytes), Ok(true));
@@ -83,6 +84,7 @@ fn the_end_of_a_file_is_exact() {
 }
 
 #[test]
+#[ignore = "long"]
 fn errors_come_after_the_keys_before_them() {
     let none = EntryNotes::default();
     let mut changed = file(|_| {});

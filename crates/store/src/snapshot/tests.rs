@@ -136,6 +136,7 @@ fn errors_are_clear() {
 }
 
 #[test]
+#[ignore = "long"]
 fn large_values_are_written_in_chunks() {
     let mut fixture = Fixture::default();
     for number in 0..20_000 {

@@ -81,6 +81,7 @@ fn load(fixture: &Fixture, census: Census, batches: Vec<Batch>) -> Result<Keyspa
 }
 
 #[test]
+#[ignore = "long"]
 fn the_file_has_the_keys_of_its_first_moment() {
     for seed in 0..12 {
         let mut rng = Rng::new(seed);

@@ -130,6 +130,7 @@ fn grows_and_shrinks_and_stays_full() {
 }
 
 #[test]
+#[ignore = "long"]
 fn reserved_space_is_used() {
     for (reserved, count) in [(MANY, MANY), (MANY, MANY / 50), (MANY / 4, MANY), (1, MANY / 100)] {
         let mut table = Table::new();
@@ -151,6 +152,7 @@ fn reserved_space_is_used() {
 }
 
 #[test]
+#[ignore = "long"]
 fn behaves_like_a_map() {
     let mut table = Table::new();
     let mut model = BTreeMap::new();
@@ -182,6 +184,7 @@ fn behaves_like_a_map() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_scan_sees_every_lasting_item_once_across_growth_and_shrinking() {
     for count in [1, 10, 1000] {
         let mut table = Table::new();
@@ -332,7 +335,7 @@ fn random_items_are_spread_after_shrinking() {
 
 /// No insertion into a large table copies the whole directory, and no removal halves it at once.
 #[test]
-#[cfg_attr(miri, ignore = "a million items take hours")]
+#[ignore = "long"]
 fn a_large_directory_changes_a_little_at_a_time() {
     const ITEMS: u32 = 1_500_000;
     let mut table = Table::new();

@@ -106,6 +106,7 @@ impl Side {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_bytes_and_the_end_arrive_in_any_pieces() {
     let (_directory, settings) = made();
     for seed in 0..300 {

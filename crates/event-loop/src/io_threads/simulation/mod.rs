@@ -166,6 +166,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "long"]
 fn replies_keep_their_order_with_threads_in_any_order() {
     let given = std::env::var(SEEDS_VARIABLE).ok();
     let given = given.as_deref().and_then(|text| text.split_once(".."));

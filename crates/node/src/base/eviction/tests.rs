@@ -32,6 +32,7 @@ fn info(fixture: &mut Fixture, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_policy_keeps_to_the_limit() {
     for policy in [
         "allkeys-lru",

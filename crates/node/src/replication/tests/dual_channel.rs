@@ -24,6 +24,7 @@ fn begin(seed: u64, directives: &[(&str, &str)]) -> Net {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_replica_buffers_the_stream() {
     for seed in 0..8 {
         let mut net = begin(seed, &DIRECTIVES);

@@ -71,6 +71,7 @@ fn a_primary_can_send_anything() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replica_can_send_anything() {
     let lines = [
         "PSYNC ? -1",

@@ -207,6 +207,7 @@ fn a_snapshot_that_never_loads_costs_few_attempts_and_no_data() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_decoder_thread_loads_all_keys() {
     for mode in ["disabled", "swapdb"] {
         let directives =

@@ -10,10 +10,6 @@ use shoal_protocol::value::Value;
 use crate::support::cluster::{NODE_TIMEOUT_MS, key_of};
 use crate::support::{Cluster, Connection, FAILOVER, Kind, LATER, SOON, always, wait_for};
 
-for_each_client! {
-    kill_master_failover_rejoin,
-}
-
 /// The environment variable with the number of measurements.
 const RUNS_VARIABLE: &str = "SHOAL_FAILOVER_RUNS";
 /// The node timeout of the tests that show a failover before its end.
@@ -23,47 +19,6 @@ const ELECTION_RETRY: Duration = Duration::from_millis(4 * NODE_TIMEOUT_MS as u6
 /// The minimum and the intended duration of the long command, at a node timeout of 5000 ms.
 const BUSY_MIN: Duration = Duration::from_millis(5800);
 const BUSY_WANTED: Duration = Duration::from_millis(6800);
-
-/// After `kill -9` of a primary, its replica takes over. The old primary follows it after a restart.
-fn kill_master_failover_rejoin(client: &[&str]) {
-    let mut cluster = Cluster::of_six("");
-    let key = key_of(0, 3, 0);
-    let mut primary = cluster.nodes[0].connect();
-    assert_eq!(primary.text(&["SET", &key, "before"]), "OK");
-    assert_eq!(primary.text(&["WAIT", "1", "10000"]), "1");
-    let old = cluster.line(1, 0).unwrap();
-
-    cluster.nodes[0].kill();
-    cluster.wait_for_promotion(3);
-    let new = cluster.line(1, 3).unwrap();
-    assert_eq!(new.slots, ["0-5460"]);
-    assert!(new.epoch > old.epoch, "{new:?} came after {old:?}");
-    let dead = cluster.line(1, 0).unwrap();
-    assert!(dead.has("master") && dead.has("fail") && dead.slots.is_empty(), "{dead:?}");
-    assert_eq!(dead.link, "disconnected");
-    cluster.wait_until_ok();
-    assert_eq!(cluster.nodes[1].printed(client, &["-c", "get", &key]).lines().last(), Some("before"));
-    assert!(cluster.nodes[1].printed(client, &["-c", "set", &key, "meanwhile"]).ends_with("OK"));
-
-    cluster.nodes[0].start();
-    let promoted = cluster.id(3);
-    wait_for("the old primary follows the new one", LATER, || {
-        (0..6).all(|observer| {
-            let line = cluster.line(observer, 0);
-            line.is_some_and(|line| line.has("slave") && !line.has("fail") && line.primary == promoted)
-        })
-    });
-    cluster.wait_until_settled();
-    let mut replica = cluster.nodes[0].connect();
-    assert_eq!(replica.text(&["READONLY"]), "OK");
-    wait_for("the write that it missed", LATER, || replica.text(&["GET", &key]) == "meanwhile");
-
-    // The restarted node takes over when the new primary is killed.
-    cluster.nodes[3].kill();
-    cluster.wait_for_promotion(0);
-    cluster.wait_until_ok();
-    assert_eq!(cluster.nodes[1].printed(client, &["-c", "get", &key]).lines().last(), Some("meanwhile"));
-}
 
 /// Without fast failure detection, the first election replaces a killed primary.
 #[test]

@@ -309,6 +309,7 @@ fn shows_its_progress(method: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_snapshot_has_the_data_of_its_first_moment() {
     let mut server = Server::shoal("save \"\"\nrdb-key-save-delay 100");
     assert_eq!(server.call(&["DEBUG", "POPULATE", "10000", "key", "1000"]), "OK");

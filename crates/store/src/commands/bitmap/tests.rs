@@ -38,6 +38,7 @@ fn single_bits() {
 }
 
 #[test]
+#[ignore = "long"]
 fn long_strings_are_changed_in_place() {
     let mut fixture = Fixture::default();
     fixture.check("SETBIT big 4294967295 1", ":0");

@@ -229,6 +229,7 @@ fn unions_and_differences() {
 }
 
 #[test]
+#[ignore = "long"]
 fn algebra_agrees_with_a_model() {
     let mut fixture = Fixture::default();
     let mut rng = shoal_state_machine::Rng::new(11);

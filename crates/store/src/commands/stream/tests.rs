@@ -583,6 +583,7 @@ fn effects_on_groups() {
 
 /// The propagated commands produce the same stream on a replica.
 #[test]
+#[ignore = "long"]
 fn replicas_follow() {
     let (mut primary, mut replica) = (Fixture::default(), Fixture::default());
     replica.access.from_primary = true;
@@ -621,6 +622,7 @@ fn replicas_follow() {
 
 /// A damaged payload must be rejected without changes, or give a stream that works with all commands.
 #[test]
+#[ignore = "long"]
 fn damaged_payloads_are_refused_or_harmless() {
     let mut fixture = Fixture::default();
     fixture.options.skip_checksum = true;

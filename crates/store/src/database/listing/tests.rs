@@ -120,6 +120,7 @@ impl Reader {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_reply_has_the_keys_of_its_first_moment() {
     for seed in 0..8 {
         println!("seed {seed}");

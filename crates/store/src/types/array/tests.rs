@@ -41,6 +41,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
+    #[ignore = "long"]
     fn an_array_behaves_like_a_map(steps in prop::collection::vec((step(), index(), index()), 1..16)) {
         let (mut array, mut model) = (Array::default(), BTreeMap::new());
         for (step, one, other) in steps {
@@ -81,6 +82,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
+    #[ignore = "long"]
     fn a_cell_keeps_its_bytes(text in "-?[0-9]{0,20}|-?[019]{0,18}\\.{1,2}[019]{0,9}|-?0\\.0{0,24}[0-9]{0,18}|.{0,9}") {
         let cell = Cell::new(text.as_bytes());
         prop_assert_eq!(text_of(&cell), text);

@@ -150,6 +150,7 @@ fn word() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
+    #[ignore = "long"]
     fn a_hash_does_what_a_map_does(
         steps in prop::collection::vec((0..4u8, word(), word()), 0..150),
         entries in prop_oneof![Just(0usize), Just(10), Just(1000)],
@@ -179,6 +180,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "long"]
     fn a_hash_with_expiries_does_what_a_map_does(
         steps in prop::collection::vec((0..8u8, 0..12u8, 0..40u64), 0..150),
         entries in prop_oneof![Just(0usize), Just(5), Just(1000)],

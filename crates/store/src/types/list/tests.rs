@@ -140,6 +140,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
+    #[ignore = "long"]
     fn a_list_behaves_like_a_vector(limits in limits(), steps in proptest::collection::vec(step(), 1..120)) {
         let (mut list, mut model) = (List::default(), Vec::new());
         for step in &steps {

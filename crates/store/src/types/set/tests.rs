@@ -236,6 +236,7 @@ fn member() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
+    #[ignore = "long"]
     fn a_set_behaves_like_a_btree_set(steps in prop::collection::vec((0..5u8, member()), 0..150)) {
         let (mut set, mut model) = (Set::default(), BTreeSet::new());
         for (kind, member) in steps {

@@ -194,6 +194,7 @@ fn a_tree_takes_a_repeated_member_once() {
 
 proptest! {
     #[test]
+    #[ignore = "long"]
     fn a_sorted_set_behaves_like_its_model(
         entries in prop::sample::select(vec![0usize, 10, 10_000]),
         same_score in any::<bool>(),
@@ -242,6 +243,7 @@ fn shuffled(count: usize) -> impl Iterator<Item = usize> {
 }
 
 #[test]
+#[ignore = "long"]
 fn large_sets_stay_in_order_and_well_filled() {
     /// The maximum memory for a member of 16 bytes: its block, its share of the table and its share of the leaves.
     const BYTES_MAX: usize = 60;
@@ -365,6 +367,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4))]
 
     #[test]
+    #[ignore = "long"]
     fn long_ranges_leave_a_tree_of_three_levels(ranges in prop::collection::vec((0..=100_usize, 0..=100_usize), 6)) {
         let limits = limits(0);
         let settings = Settings { limits: &limits, hasher: HASHER, keep_size: false };

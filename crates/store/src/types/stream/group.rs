@@ -342,6 +342,7 @@ mod tests {
 
     /// All lists stay consistent after any sequence of changes.
     #[test]
+    #[ignore = "long"]
     fn pending_entries_are_in_all_lists() {
         let mut rng = Rng::new(5);
         let mut group = Group::default();

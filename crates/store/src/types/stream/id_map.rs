@@ -272,6 +272,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
+    #[ignore = "long"]
     fn an_id_map_behaves_like_a_btree_map() {
         let mut rng = Rng::new(17);
         for spread in [10, 300, 5000] {

@@ -52,6 +52,7 @@ fn random_words(rng: &mut Rng) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_log_behaves_like_a_list() {
     let mut rng = Rng::new(3);
     for round in 0..6 {
@@ -203,6 +204,7 @@ fn loaded_nodes_must_be_in_order() {
 
 /// All operations on a damaged node must terminate if the node was accepted.
 #[test]
+#[ignore = "long"]
 fn damaged_nodes_are_refused_or_harmless() {
     let sound: Listpack = SOUND.iter().map(|text| text.as_bytes()).collect();
     let mut rng = Rng::new(8);
