@@ -75,7 +75,7 @@ pub enum Problem<'a> {
     /// These nodes say `cluster_state:fail`.
     Down(Vec<&'a Node>),
     OpenSlots(Vec<&'a Node>),
-    /// These nodes have other shared settings than most nodes.
+    /// These nodes have other shared settings than most nodes of their version.
     OtherSettings(Vec<&'a Node>),
     /// No replica can take over from these primaries.
     NoReplica(Vec<&'a Node>),
@@ -224,8 +224,10 @@ fn cluster<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
     };
     add(Level::Critical, Problem::Down, &|node| node.facts().is_some_and(|facts| facts.is_cluster_down));
     add(Level::Warning, Problem::OpenSlots, &|node| node.facts().is_some_and(|facts| facts.open_slots > 0));
-    let usual = usual_digest(layout);
-    add(Level::Warning, Problem::OtherSettings, &|node| digest(node).is_some_and(|own| Some(own) != usual));
+    let usual = usual_digests(layout);
+    add(Level::Warning, Problem::OtherSettings, &|node| {
+        digest(node).is_some_and(|own| !usual.contains(&own))
+    });
     add(if layout.has_replicas() { Level::Warning } else { Level::Note }, Problem::NoReplica, &|node| {
         let is_down = |replica: &Node| replica.is_unreachable() && !replica.refuses_login();
         node.has_slots() && !node.is_unreachable() && layout.replicas(node).all(is_down)
@@ -235,15 +237,19 @@ fn cluster<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
     found
 }
 
-fn digest(node: &Node) -> Option<&str> {
-    node.facts()?.settings_digest.as_deref()
+/// The version of a node, and the digest of its shared settings.
+fn digest(node: &Node) -> Option<(&str, &str)> {
+    let facts = node.facts()?;
+    Some((&facts.software, facts.settings_digest.as_deref()?))
 }
 
-/// The digest of the shared settings that most nodes have.
-fn usual_digest(layout: &Layout) -> Option<&str> {
-    let mut digests: Vec<&str> = layout.nodes.iter().filter_map(digest).collect();
+/// The most frequent digest of each version. Versions can compute different digests of equal settings.
+fn usual_digests(layout: &Layout) -> Vec<(&str, &str)> {
+    let mut digests: Vec<_> = layout.nodes.iter().filter_map(digest).collect();
     digests.sort_unstable();
-    digests.chunk_by(|one, next| one == next).max_by_key(|equal| equal.len()).map(|equal| equal[0])
+    let versions = digests.chunk_by(|one, next| one.0 == next.0);
+    let most = versions.filter_map(|digests| digests.chunk_by(PartialEq::eq).max_by_key(|equal| equal.len()));
+    most.map(|equal| equal[0]).collect()
 }
 
 fn bus_links(layout: &Layout) -> impl Iterator<Item = Finding<'_>> {

@@ -121,6 +121,21 @@ fn a_lost_machine_hides_no_other_fault() {
 }
 
 #[test]
+fn shared_settings_are_compared_within_a_version() {
+    let with = |nodes: [(&str, &str); 3]| {
+        let mut layout = layout("a a a", "");
+        for (node, (version, digest)) in layout.nodes.iter_mut().zip(nodes) {
+            let info = format!("shoal_version:{version}\nshared_settings_digest:{digest}\n");
+            let observed = Observation::of(Ok(Facts::read(&info, "")));
+            *node = Node { slots: node.slots.clone(), ..Node::observe(&node.id, &node.address, observed) };
+        }
+        texts(&layout).contains(&"OtherSettings".to_owned())
+    };
+    assert!(!with([("0.1.0", "a"), ("0.2.0", "b"), ("0.2.0", "b")]));
+    assert!(with([("0.1.0", "a"), ("0.2.0", "b"), ("0.2.0", "c")]));
+}
+
+#[test]
 fn a_lost_node_is_a_note_once_it_is_replaced() {
     let goal = "cluster_goal_state:reached\ncluster_goal_replicas:1\n";
     assert_eq!(texts(&layout("aaA aa", goal)), ["Replaced"]);
