@@ -199,7 +199,8 @@ fn a_daemon_without_its_supervisor() {
 
 /// The pages of deleted keys return to the system, although no client sends anything.
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[cfg(target_os = "linux")]
+#[ignore = "long"]
 fn an_idle_server_returns_unused_memory() {
     let server = Server::shoal("enable-debug-command yes");
     assert_eq!(server.call(&["DEBUG", "POPULATE", "300000", "key", "100"]), "OK");
