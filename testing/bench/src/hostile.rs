@@ -123,6 +123,7 @@ pub fn run(options: Options) -> Outcome<()> {
         bother_for(port, tls_port, Duration::from_secs(options.seconds));
         return Ok(());
     }
+    workspace::restart_optimised()?;
     let binary = match options.binary {
         Some(path) => path,
         None => workspace::program_of("release")?,

@@ -258,6 +258,7 @@ pub fn run(options: Options) -> Outcome<()> {
         return Err("the part profiles compares release with dist: leave out --profile".to_owned());
     }
     // Builds come first, because the measurements pin this process to one core.
+    workspace::restart_optimised()?;
     let binary = program(binary, &profile)?;
     let dist = is_named("profiles").then(|| program(dist_binary, "dist")).transpose()?;
     let mut rows = Vec::new();

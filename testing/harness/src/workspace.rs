@@ -2,6 +2,8 @@
 
 use crate::{Outcome, process};
 use serde_json::Value;
+use std::ffi::OsStr;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -29,16 +31,32 @@ pub fn program(is_optimised: bool) -> Outcome<PathBuf> {
 
 /// Builds the program `shoal` with a profile of `Cargo.toml`, and gives its path.
 pub fn program_of(profile: &str) -> Outcome<PathBuf> {
-    let mut cargo = cargo();
-    cargo.args(["build", "--bin", "shoal", "--message-format", "json-render-diagnostics"]);
     match profile {
-        LONG_PROFILE => cargo.args(long_build()?),
-        _ => cargo.args(["--profile", profile]),
-    };
+        LONG_PROFILE => build("shoal", &long_build()?),
+        _ => build("shoal", &["--profile", profile]),
+    }
+}
+
+/// Starts the running command of `xtask` again from an optimised build. Returns `Ok` only if this build is optimised.
+///
+/// A measurement includes the time of its own client, which is slow in the profile `dev`.
+pub fn restart_optimised() -> Outcome<()> {
+    if !cfg!(debug_assertions) {
+        return Ok(());
+    }
+    let path = build("xtask", &["--release", "--package", "xtask"])?;
+    let error = Command::new(&path).args(std::env::args_os().skip(1)).exec();
+    Err(format!("{}: {error}", path.display()))
+}
+
+/// Builds a program with these options of cargo, and gives its path.
+fn build(name: &str, options: &[impl AsRef<OsStr>]) -> Outcome<PathBuf> {
+    let mut cargo = cargo();
+    cargo.args(["build", "--bin", name, "--message-format", "json-render-diagnostics"]).args(options);
     let text = process::output(&mut cargo)?;
     let messages = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut paths = messages.filter_map(|message| message.get("executable")?.as_str().map(PathBuf::from));
-    let path = paths.find(|path| path.ends_with("shoal"));
+    let path = paths.find(|path| path.ends_with(name));
     path.ok_or_else(|| "cargo did not say where the program is".to_owned())
 }
 
