@@ -59,8 +59,9 @@ const NEW_ORDER: (&str, &str) = (
 /// The parts of the suite with their own runner. It starts several servers, and a file uses them all. The names of these files
 /// begin with the directory of the part.
 const WITH_INSTANCES: &[&str] = &["cluster", "sentinel"];
-/// The time without progress after which the suite ends itself, in seconds.
-const PROGRESS_LIMIT_S: u64 = 120;
+/// The time without progress after which the suite ends itself, in seconds. The test "diskless loading short read"
+/// reports nothing while a replica connects a hundred times.
+const PROGRESS_LIMIT_S: u64 = 300;
 /// The number of ports of one run.
 const PORTS: u16 = 200;
 
