@@ -37,7 +37,7 @@ pub fn program_of(profile: &str) -> Outcome<PathBuf> {
     }
 }
 
-/// Starts the running command of `xtask` again from an optimised build. Returns `Ok` only if this build is optimised.
+/// Starts the running command of `xtask` again from a release build. Returns `Ok` only in such a build.
 ///
 /// A measurement includes the time of its own client, which is slow in the profile `dev`.
 pub fn restart_optimised() -> Outcome<()> {
@@ -45,6 +45,10 @@ pub fn restart_optimised() -> Outcome<()> {
         return Ok(());
     }
     let path = build("xtask", &["--release", "--package", "xtask"])?;
+    // A release build can have debug assertions too, and must not restart for ever.
+    if path.canonicalize().ok() == std::env::current_exe().ok() {
+        return Ok(());
+    }
     let error = Command::new(&path).args(std::env::args_os().skip(1)).exec();
     Err(format!("{}: {error}", path.display()))
 }
