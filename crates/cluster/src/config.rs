@@ -52,8 +52,12 @@ pub struct ClusterConfig {
     pub manual_failover_timeout_ms: u64,
     /// `cluster-blacklist-ttl`. For this time, gossip cannot add a node again after CLUSTER FORGET.
     pub forget_ms: u64,
-    /// Whether the node has `cluster-join`, and so meets others without an operator.
-    pub joins: bool,
+    /// The [`crate::join_digest`] of `cluster-join`.
+    pub join_digest: Option<u64>,
+    /// `cluster-name`.
+    pub name: Option<Arc<str>>,
+    /// `cluster-fork`.
+    pub forks: bool,
     /// `cluster-ping-interval` in milliseconds. This is the interval of the regular ping to a random node.
     pub ping_interval_ms: u64,
     /// `cluster-replica-validity-factor`. With 0, a replica may start an election whatever the age of its data.
@@ -106,7 +110,9 @@ impl Default for ClusterConfig {
             node_timeout_ms: 15_000,
             manual_failover_timeout_ms: 5000,
             forget_ms: 60_000,
-            joins: false,
+            join_digest: None,
+            name: None,
+            forks: false,
             ping_interval_ms: 1000,
             replica_validity_factor: 10,
             replication_ping_period_s: 10,
@@ -142,6 +148,11 @@ pub struct AnnouncedPorts {
 const MIN_SILENCE_MS: u64 = 500;
 
 impl ClusterConfig {
+    /// Whether the node has `cluster-join`, and so meets others without an operator.
+    pub fn joins(&self) -> bool {
+        self.join_digest.is_some()
+    }
+
     /// Whether this node, as a replica, replaces a failed primary without a command.
     pub fn stands_by_itself(&self) -> bool {
         !self.replica_no_failover && self.replica_priority != 0

@@ -175,6 +175,8 @@ pub enum NodeMessage {
     },
     /// Like CLUSTER MEET, without a reply. [`MachineMessage::Met`] reports a success.
     Meet(Contact),
+    /// The addresses behind `cluster-join`. Only a node that is kept out of its cluster sends them.
+    Seeds(Vec<Contact>),
     /// Give the cluster this mark, unless it has one.
     Mark(u64),
     /// Whether the members of a durable shard include this node. Only nodes with `cluster-join` send it.
@@ -319,7 +321,11 @@ pub enum MachineMessage {
     /// This node has answered a handshake at this address.
     Met { contact: Contact, node: NodeId },
     /// An unknown node with a mark has called this node, which has none.
-    Visited,
+    Visited {
+        from: String,
+        /// The caller has another `cluster-join`, so this node does not join it.
+        has_other_list: bool,
+    },
     /// Send a status as soon as the replication offset reaches this (a manual failover waits for it).
     ReportOffset { reach: u64 },
 }
@@ -330,7 +336,7 @@ pub enum NodeOrder {
     /// Become a replica of this primary, or follow it to a new address.
     Follow {
         primary: NodeId,
-        /// The address of the primary.
+        /// The address of the primary. While it is empty, the executor connects to no primary.
         host: Arc<str>,
         /// The client port of the primary.
         port: u16,

@@ -29,9 +29,9 @@ mod fixture;
 mod gossip;
 mod hand_over;
 mod health;
+mod identity;
 mod key_moves;
 mod links;
-mod mark;
 mod migration;
 mod name_search;
 mod process_death;
@@ -65,9 +65,9 @@ use failure::FailureDetector;
 use gossip::{Extent, Gossip};
 use hand_over::HandOver;
 use health::Health;
+use identity::Identity;
 use key_moves::KeyMoves;
 use links::{Links, Peer};
-use mark::Mark;
 use ratification::Ratification;
 use restart::Step;
 use shoal_state_machine::{Machine, Monotonic, Now, Rng};
@@ -93,7 +93,7 @@ pub struct ClusterMachine {
     key_moves: KeyMoves,
     health: Health,
     announcements: Announcements,
-    mark: Mark,
+    identity: Identity,
 }
 
 impl Machine for ClusterMachine {
@@ -154,6 +154,7 @@ impl ClusterMachine {
             if saved.is_none() { "No cluster configuration found" } else { "Node configuration loaded" };
         state.log(LogLevel::Notice, format!("{found}, I'm {}", state.me().id));
         state.timers().set(Timer::Cron, now.monotonic);
+        let identity = Identity::new(&mut state, rng.clone().next_u64().max(1), saved);
         let announcements = Announcements::new(&state);
         announce::apply_config(&mut state, config);
         Self {
@@ -168,7 +169,7 @@ impl ClusterMachine {
             key_moves: KeyMoves::new(&mut state),
             health: Health::new(&state, saved.is_some_and(|saved| saved.had_keys)),
             announcements,
-            mark: Mark::new(saved.and_then(|saved| saved.mark)),
+            identity,
             state,
             rng,
         }
@@ -215,8 +216,7 @@ impl ClusterMachine {
         }
         let contents = |state: &State| NodesConf {
             had_keys: self.health.had_keys(),
-            mark: self.mark.own(),
-            ..self.election.add_to(state, saved::nodes_conf(state))
+            ..self.identity.add_to(self.election.add_to(state, saved::nodes_conf(state)))
         };
         for action in self.announcements.settle(&mut self.state, contents) {
             self.act(action);
@@ -252,6 +252,11 @@ impl ClusterMachine {
                 let header =
                     Header { current_epoch: epoch, force_ack: self.election.is_forced(), ..self.header() };
                 self.send(links, header, Body::AuthRequest);
+            }
+            Effect::Probe(host, bus_port) => self.links.probe(&mut self.state, host, bus_port),
+            Effect::Answer(link, original) => {
+                let message = identity::bare_message(self.header(), Body::Pong, original).into();
+                self.state.output(Output::Send { link, message });
             }
             Effect::Close(link) => self.links.close(&mut self.state, link),
             Effect::Suspect(key) => {
@@ -304,6 +309,8 @@ impl ClusterMachine {
         let next = self.state.now().plus_ms(CRON_INTERVAL_MS);
         self.state.timers().set(Timer::Cron, next);
         self.failure_detector.begin_round(&mut self.state);
+        let probes = self.identity.cron(&mut self.state);
+        self.carry_out(probes);
         for key in self.state.nodes().keys() {
             let effect = self.links.reconnect_if_needed(&mut self.state, key);
             self.carry_out(effect);
@@ -343,6 +350,11 @@ impl ClusterMachine {
     fn on_link_opened(&mut self, link: LinkId) {
         if !self.links.on_opened(&mut self.state, link) {
             return;
+        }
+        if self.links.is_probe(link) {
+            let header = Header { sender: NodeId::PROBE, ..self.header() };
+            let message = identity::bare_message(header, Body::Ping, None).into();
+            return self.state.output(Output::Send { link, message });
         }
         let Some(key) = self.links.node(link) else { return self.send_ping(link, Body::Ping) };
         let is_meet = self.state.node(key).is_some_and(|node| node.flags.has(NodeFlags::MEET));
@@ -384,12 +396,10 @@ impl ClusterMachine {
                     to.iter().filter_map(|id| state.open_link(state.nodes().find(id)?)).collect();
                 self.send(links, self.header(), Body::Coordination(bytes));
             }
-            NodeMessage::Meet(contact) => self.begin_meeting(contact),
+            NodeMessage::Meet(contact) => self.begin_meeting(contact, true),
+            NodeMessage::Seeds(seeds) => self.identity.record_seeds(state, &seeds),
             NodeMessage::Membership(is_member) => self.election.record_membership(is_member),
-            NodeMessage::Mark(mark) => {
-                self.mark.adopt(state, mark);
-                state.when_safe(Action::BroadcastPong);
-            }
+            NodeMessage::Mark(mark) => self.identity.adopt_mark(state, mark),
             NodeMessage::Paused { ticket, offset } => {
                 if let Some(ping) = self.hand_over.on_paused(ticket, offset) {
                     let status = NodeStatus { replication_offset: offset, ..*self.health.status() };
@@ -417,23 +427,18 @@ impl ClusterMachine {
 
     fn on_message(&mut self, link: LinkId, message: &Message) {
         let Message { header, body } = message;
-        if slots::denies_own_promotion(&self.state, header) || !self.links.admit(&mut self.state, link, body)
-        {
+        let Some(origin) = self.links.origin(&self.state, link) else { return };
+        if !self.links.admit(&mut self.state, link, body) {
             return;
         }
-        if let Some(mark) = body.gossip().and_then(|gossip| gossip.extensions.mark) {
-            if self.mark.is_foreign(&mut self.state, header, mark) {
-                return self.links.close(&mut self.state, link);
-            }
-            // A stranger at a reused address does not make this node a part of its cluster.
-            if matches!(body, Body::Meet(_)) || self.links.expects(&self.state, link, header) {
-                self.mark.adopt(&mut self.state, mark);
-            } else if self.mark.own().is_none() {
-                self.state.tell_executor(MachineMessage::Visited);
-            }
+        if let Some(effects) = self.identity.screen(&mut self.state, link, &origin, message) {
+            return self.carry_out(effects);
+        }
+        if slots::denies_own_promotion(&self.state, header) {
+            return;
         }
         // A forgotten node would join again and again, and be removed each time.
-        if self.state.config().joins
+        if self.state.config().joins()
             && matches!(body, Body::Meet(_) | Body::Pong(_))
             && self.gossip.is_forgotten(&self.state, &header.sender)
         {
@@ -573,6 +578,7 @@ impl ClusterMachine {
         let is_reporter = self.state.node(sender).is_some_and(Node::is_primary);
         let mut previous = None;
         for entry in entries {
+            let entry = &*gossip::seen_from_here(&self.state, sender, entry);
             let Some(key) = self.state.nodes().find_after(previous, &entry.node) else {
                 self.gossip.learn_new_node(&mut self.state, &mut self.rng, entry);
                 continue;
@@ -692,9 +698,7 @@ impl ClusterMachine {
     fn send_gossip(&mut self, link: LinkId, body: fn(messages::Gossip) -> Body, entries: Vec<GossipEntry>) {
         let (state, target) = (&self.state, self.links.node(link));
         let mut extensions = self.gossip.extensions_for(state, &mut self.rng, target);
-        let is_other_program = |node: &Node| !node.is_shoal && node.data_received.is_some();
-        extensions.mark =
-            self.mark.own().filter(|_| !target.and_then(|key| state.node(key)).is_some_and(is_other_program));
+        self.identity.sign(&mut extensions, target.and_then(|key| state.node(key)));
         if let Some(key) = target
             && let Some(node) = state.node(key)
         {
@@ -747,6 +751,7 @@ impl ClusterMachine {
             cluster_failed: !self.health.is_ok(),
             // The replica must know all slots before it claims them.
             paused: self.hand_over.shows_pause(&self.state) && self.announcements.is_current(),
+            process: if self.state.config().announces_shoal { self.identity.process() } else { 0 },
             ..self.announcements.header(&self.state)
         }
     }
@@ -777,7 +782,7 @@ impl ClusterMachine {
             links_over_limit: counts.over_limit,
             manual_failover: self.election.is_manual() || self.hand_over.is_pausing(),
             restart: self.health.restart_stage(),
-            mark: self.mark.own(),
+            identity: self.identity.facts(state),
             config: state.config().clone(),
         }
     }

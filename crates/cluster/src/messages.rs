@@ -64,6 +64,8 @@ pub struct Header {
     pub extensions_understood: bool,
     /// The version of Shoal's own additions that the sender supports. 0 for other programs.
     pub shoal_version: u8,
+    /// A random number that tells two processes with the same ID apart. 0 for other programs and older releases.
+    pub process: u64,
 }
 
 /// The type of a message, with its data.
@@ -147,6 +149,12 @@ pub struct Extensions {
     pub client: Option<Arc<ClientAddress>>,
     /// The mark of the sender's cluster, if that has a goal (Shoal).
     pub mark: Option<u64>,
+    /// The name of the sender's cluster (Shoal).
+    pub cluster_name: Option<Arc<str>>,
+    /// The digest of the sender's `cluster-join`. The MEET of an operator has none (Shoal).
+    pub join_digest: Option<u64>,
+    /// The address of another running process with the ID of the receiver. The sender refuses the receiver (Shoal).
+    pub original: Option<Arc<str>>,
     /// The sender's `replica-priority`, if it is not the default (Shoal).
     pub replica_priority: Option<u32>,
     /// The sender's `durability` is not `async` (Shoal).

@@ -11,6 +11,9 @@ pub const NODE_ID_LENGTH: usize = 40;
 pub struct NodeId([u8; NODE_ID_LENGTH]);
 
 impl NodeId {
+    /// The sender of a ping that only asks which node has an address. No node has this name, so the ping changes nothing.
+    pub const PROBE: Self = Self([b'0'; NODE_ID_LENGTH]);
+
     pub fn random(rng: &mut Rng) -> Self {
         Self(rng.hex_id())
     }

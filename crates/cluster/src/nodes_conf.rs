@@ -41,6 +41,10 @@ const LAST_RATIFICATION: &str = "lastRatification";
 const CLIENT_ADDRESSES: &str = "clientAddresses";
 /// The variable for [`NodesConf::mark`].
 const MARK: &str = "clusterMark";
+/// The variable for [`NodesConf::name`].
+const NAME: &str = "clusterName";
+/// The variable for [`NodesConf::join_digest`].
+const JOIN_DIGEST: &str = "joinDigest";
 /// Shoal's own variable for the zones of nodes. The format is `NODE=ZONE`, separated by commas.
 const ZONES: &str = "availabilityZones";
 
@@ -73,6 +77,10 @@ pub struct NodesConf {
     pub voted_against: Vec<(NodeId, NodeId)>,
     /// The number by which the nodes of a cluster with a goal recognise each other.
     pub mark: Option<u64>,
+    /// The `cluster-name` of this node, or of another node of its cluster.
+    pub name: Option<Arc<str>>,
+    /// The [`crate::join_digest`] of the last `cluster-join` with which this node has taken part in its cluster.
+    pub join_digest: Option<u64>,
     /// Whether to write the auxiliary fields of 7.2.
     pub auxiliary: bool,
 }
@@ -179,12 +187,15 @@ impl NodesConf {
                 self.parse_client_addresses(value)?;
             } else if is(ZONES) {
                 self.parse_zones(value)?;
+            } else if is(NAME) {
+                self.name = Some((*value).into());
             } else {
                 match value.parse().map_err(|_| "a variable that is not a number")? {
                     value if is("currentEpoch") => self.current_epoch = value,
                     value if is(NEVER_IN_STEP) => self.never_synced = value != 0,
                     value if is(HAD_KEYS) => self.had_keys = value != 0,
                     value if is(MARK) => self.mark = Some(value),
+                    value if is(JOIN_DIGEST) => self.join_digest = Some(value),
                     value if is(PROVISIONAL) => self.is_provisional = value != 0,
                     value if is(LAST_RATIFICATION) => self.last_ratification = value,
                     value if is("lastVoteEpoch") => self.last_vote_epoch = value,
@@ -442,9 +453,10 @@ impl fmt::Display for NodesConf {
             let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
             write!(formatter, "{before}{id}={zone}")?;
         }
-        if let Some(mark) = self.mark {
-            write!(formatter, " {MARK} {mark}")?;
+        for (name, value) in [(MARK, self.mark), (JOIN_DIGEST, self.join_digest)] {
+            value.into_iter().try_for_each(|value| write!(formatter, " {name} {value}"))?;
         }
+        self.name.iter().try_for_each(|name| write!(formatter, " {NAME} {name}"))?;
         if self.had_keys {
             write!(formatter, " {HAD_KEYS} 1")?;
         }

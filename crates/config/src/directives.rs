@@ -597,6 +597,12 @@ directives! {
     cluster_enabled: bool = false, "cluster-enabled", Kind::Bool, [IMMUTABLE];
     /// Seconds after which a cluster with `cluster-join` forgets a lost node that it has replaced.
     cluster_forget_after_seconds: u32 = 300, "cluster-forget-after", integer(1, INT), [NEWER];
+    /// Whether copied directories [become a new cluster](healing.md#start-staging-from-copied-disks), if `cluster-name` differs
+    /// from their saved name. Only Shoal has this directive.
+    cluster_fork: bool = false, "cluster-fork", Kind::Bool, [IMMUTABLE NEWER];
+    /// The [name of the cluster](healing.md#the-name-of-a-cluster). Nodes with different names never join each other. Only Shoal
+    /// has this directive.
+    cluster_name: String = String::new(), "cluster-name", Kind::OptionalText(crate::joining::check_name), [IMMUTABLE NEWER];
     /// The names of other nodes, as `NAME[:PORT],…`. With them, the cluster [founds and heals itself](healing.md). Only Shoal
     /// has this directive.
     cluster_join: String = String::new(), "cluster-join", Kind::OptionalText(crate::joining::check_addresses), [IMMUTABLE NEWER];

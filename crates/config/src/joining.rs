@@ -4,6 +4,7 @@ use crate::{Config, SecretRequired};
 
 /// The difference between a client port and its bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;
+const NAME_MAX_BYTES: usize = 64;
 const INVALID: &str = "argument must be a list of NAME[:PORT[@BUS-PORT]], separated by commas";
 
 type SetDefault = fn(&mut Config);
@@ -80,6 +81,13 @@ pub(crate) fn check_addresses(text: &[u8]) -> Result<(), &'static str> {
     (text.is_empty() || text.split(',').all(|entry| parse_entry(entry).is_some()))
         .then_some(())
         .ok_or(INVALID)
+}
+
+pub(crate) fn check_name(text: &[u8]) -> Result<(), &'static str> {
+    let is_fine = |letter: &u8| letter.is_ascii_alphanumeric() || b"-_.".contains(letter);
+    (text.len() <= NAME_MAX_BYTES && text.iter().all(is_fine))
+        .then_some(())
+        .ok_or("argument must have at most 64 letters, digits, '-', '_' and '.'")
 }
 
 fn parse_entry(text: &str) -> Option<Entry<'_>> {

@@ -19,6 +19,11 @@ const UNSUPPORTED: &[Unsupported] = &[
         is_set: |config| config.joins_cluster() && !config.cluster_enabled,
         reason: "It needs a cluster. Remove 'cluster-enabled no'",
     },
+    Unsupported {
+        directive: "cluster-fork",
+        is_set: |config| config.cluster_fork && config.cluster_name.is_empty(),
+        reason: "It needs cluster-name, with the name of the new cluster",
+    },
     // A default for the numbers would reshape a cluster that adopts the directive.
     Unsupported {
         directive: "cluster-join",

@@ -80,6 +80,7 @@ impl Config {
             {
                 "cluster-join is not set."
             }
+            "cluster-name" | "cluster-fork" if !self.cluster_enabled => "cluster-enabled is not set.",
             "tls-cert-file" | "tls-auth-clients" if !uses_tls => "tls-port is not set.",
             _ => without_effect::reason(name)?,
         };

@@ -112,7 +112,7 @@ impl NodeModel {
                 | MachineMessage::Sealed { .. }
                 | MachineMessage::Coordination { .. }
                 | MachineMessage::Met { .. }
-                | MachineMessage::Visited => {}
+                | MachineMessage::Visited { .. } => {}
             }
         }
     }

@@ -78,7 +78,7 @@ impl Coordinator {
         goal: &Goal,
         layout: &Layout,
     ) -> Verdict {
-        if turn.view.mark.is_some() && !is_founded(turn.view) {
+        if turn.view.identity.mark.is_some() && !is_founded(turn.view) {
             return (State::Waiting, NO_OWNER.to_owned());
         }
         let next = shoal_planner::next(goal, layout);
@@ -134,8 +134,9 @@ impl Coordinator {
     fn reach(&mut self, turn: &mut Turn<'_>, charter: Option<&Charter>) -> Verdict {
         self.last_step = None;
         // All nodes have this charter now, so no other coordinator has another mark.
-        turn.outputs
-            .extend(charter.filter(|_| turn.view.mark.is_none()).map(|charter| Output::Mark(charter.mark)));
+        turn.outputs.extend(
+            charter.filter(|_| turn.view.identity.mark.is_none()).map(|charter| Output::Mark(charter.mark)),
+        );
         let size = charter.map_or(turn.settings.line, |charter| charter.size);
         (State::Reached, format!("The cluster has {}.", size.describe()))
     }
@@ -180,7 +181,7 @@ impl Coordinator {
     ) -> Option<Charter> {
         let line = turn.settings.line;
         let Some(old) = charter else {
-            let mark = turn.view.mark.unwrap_or_else(|| turn.rng.next_u64());
+            let mark = turn.view.identity.mark.unwrap_or_else(|| turn.rng.next_u64());
             return is_founded(turn.view).then(|| Charter::new(mark, line));
         };
         if line != old.line

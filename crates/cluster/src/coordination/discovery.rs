@@ -34,14 +34,14 @@ pub(super) struct Discovery {
     is_searching: bool,
     /// A node that has just started gets time to find its coordinator.
     next_round_at: Option<Monotonic>,
-    /// The last call from a cluster that had another node at this address.
-    visited_at: Option<Monotonic>,
+    /// The time of the last call from a cluster that had another node at this address, and a sentence about it.
+    visit: Option<(Monotonic, String)>,
 }
 
 impl Discovery {
     pub fn new(seeds: Vec<Seed>) -> Self {
         let seeds = seeds.into_iter().map(|seed| (seed, Vec::new())).collect();
-        Self { seeds, answered: BTreeMap::new(), is_searching: true, next_round_at: None, visited_at: None }
+        Self { seeds, answered: BTreeMap::new(), is_searching: true, next_round_at: None, visit: None }
     }
 
     pub fn look_up(&mut self, mut addresses_of: impl FnMut(&str) -> Option<Vec<IpAddr>>) {
@@ -69,13 +69,27 @@ impl Discovery {
         }
     }
 
-    pub fn record_visit(&mut self, now: Monotonic) {
-        self.visited_at = Some(now);
+    /// Looks the names up in any case, and returns all their addresses.
+    pub fn addresses(&mut self, addresses_of: impl FnMut(&str) -> Option<Vec<IpAddr>>) -> Vec<Contact> {
+        self.is_searching = true;
+        self.look_up(addresses_of);
+        self.contacts().collect()
+    }
+
+    pub fn record_visit(&mut self, now: Monotonic, from: &str, has_other_list: bool) {
+        let text = match has_other_list {
+            false => "was called by an existing cluster, and waits until that one meets it.".to_owned(),
+            true => format!(
+                "was called by an existing cluster with another cluster-join, which has lost a node at this address. To \
+                 join it, add {from} to cluster-join. To found another cluster, give the new nodes a cluster-name."
+            ),
+        };
+        self.visit = Some((now, text));
     }
 
     /// `needs_nodes` tells that a node of a founded cluster has a reason to search.
     pub fn tick(&mut self, turn: &mut Turn<'_>, needs_nodes: bool) {
-        self.visited_at.take_if(|at| turn.now.ms_since(*at) > VISIT_MS);
+        self.visit.take_if(|(at, _)| turn.now.ms_since(*at) > VISIT_MS);
         let is_founded = is_founded(turn.view);
         self.is_searching = needs_nodes || !is_founded;
         let interval_ms = if is_founded { STATUS_VALID_MS } else { FIRST_INTERVAL_MS };
@@ -99,8 +113,8 @@ impl Discovery {
 
     /// Names an entry of `cluster-join` that does not lead to a running node. That node could belong to a cluster.
     pub fn gap(&self, view: &ClusterView) -> Option<String> {
-        if self.visited_at.is_some() {
-            return Some("was called by an existing cluster, and waits until that one meets it.".to_owned());
+        if let Some((_, text)) = &self.visit {
+            return Some(text.clone());
         }
         self.seeds.iter().find_map(|(seed, contacts)| {
             if contacts.is_empty() {

@@ -150,7 +150,10 @@ impl Coordination {
     }
 
     /// The state of the cluster, and a sentence about it.
-    pub fn state(&self, now: Monotonic) -> (State, String) {
+    pub fn state(&self, now: Monotonic, view: Option<&ClusterView>) -> (State, String) {
+        if let Some(reason) = view.and_then(|view| view.identity.exclusion.as_deref()) {
+            return (State::Waiting, reason.to_owned());
+        }
         match self.current_status(now) {
             Some(status) if status.state == State::Waiting || status.charter.as_ref() == self.charter() => {
                 (status.state, status.detail.clone())
@@ -176,8 +179,13 @@ impl Coordination {
         self.discovery.record_meeting(contact, node);
     }
 
-    pub fn record_visit(&mut self, now: Monotonic) {
-        self.discovery.record_visit(now);
+    /// Returns the addresses of `cluster-join`, for a node that is kept out of its cluster.
+    pub fn addresses(&mut self, addresses_of: impl FnMut(&str) -> Option<Vec<IpAddr>>) -> Vec<Contact> {
+        self.discovery.addresses(addresses_of)
+    }
+
+    pub fn record_visit(&mut self, now: Monotonic, from: &str, has_other_list: bool) {
+        self.discovery.record_visit(now, from, has_other_list);
     }
 
     /// Records why the last [`Action`] has failed.
@@ -359,7 +367,7 @@ impl Coordination {
 
     /// Logs what the cluster waits for, and its arrival at the goal.
     fn log_state(&mut self, turn: &mut Turn<'_>) {
-        let (state, detail) = self.state(turn.now);
+        let (state, detail) = self.state(turn.now, Some(turn.view));
         let is_logged = self.logged.as_ref().is_some_and(|logged| logged.0 == state && logged.1 == detail);
         if state != State::Working && self.status.is_some() && !is_logged {
             turn.log(LogLevel::Notice, format!("Goal of the cluster: {}. {detail}", state.word()));

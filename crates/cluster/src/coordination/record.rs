@@ -3,6 +3,8 @@
 use super::charter::Charter;
 use super::fields::{self, Fields};
 use super::{Turn, address_of, is_founded, is_running};
+use crate::digests::forked_mark;
+use crate::view::IdentityFacts;
 use crate::{ClusterView, LogLevel, NodeFlags, NodeId};
 use shoal_state_machine::Monotonic;
 
@@ -51,8 +53,16 @@ impl Record {
         self.pledge.as_ref()
     }
 
-    /// Drops the charter of another cluster, and repeats a failed save.
+    /// Keeps the charter through `cluster-fork`, drops that of another cluster, and repeats a failed save.
     pub fn review(&mut self, turn: &mut Turn<'_>) {
+        let IdentityFacts { mark, name, .. } = &turn.view.identity;
+        if let (Some(charter), Some(mark), Some(name)) = (&mut self.charter, *mark, name)
+            && charter.mark != mark
+            && forked_mark(Some(charter.mark), name) == mark
+        {
+            charter.mark = mark;
+            self.save_or_retry(turn);
+        }
         self.charter.take_if(|charter| is_foreign(turn.view, charter));
         if self.retry_at.is_some_and(|at| at <= turn.now) {
             self.save_or_retry(turn);
@@ -93,7 +103,7 @@ impl Record {
 
     /// The reason why this node must not take part in a new founding.
     pub fn obstacle(&self, view: &ClusterView) -> Option<String> {
-        if self.charter.is_some() || self.is_damaged || view.mark.is_some() {
+        if self.charter.is_some() || self.is_damaged || view.identity.mark.is_some() {
             let text = "was a part of a cluster, and waits for its nodes. CLUSTER RESET makes it a new node.";
             return Some(text.to_owned());
         }
@@ -137,7 +147,7 @@ fn may_have_served(view: &ClusterView, pledge: &Pledge) -> bool {
 }
 
 fn is_foreign(view: &ClusterView, charter: &Charter) -> bool {
-    view.mark.is_some_and(|mark| mark != charter.mark)
+    view.identity.mark.is_some_and(|mark| mark != charter.mark)
 }
 
 fn text(charter: Option<&Charter>, pledge: Option<&Pledge>) -> String {

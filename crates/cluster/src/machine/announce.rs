@@ -163,6 +163,7 @@ impl Announcements {
             force_ack: false,
             extensions_understood: false,
             shoal_version: if state.config().announces_shoal { wire::SHOAL_VERSION } else { 0 },
+            process: 0,
         }
     }
 

@@ -10,6 +10,7 @@
 use crate::messages::Body;
 use crate::view::NodeKey;
 use crate::{CommandReply, CommandResult, LinkId, LogLevel, SlotRanges};
+use std::sync::Arc;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Effect {
@@ -31,6 +32,10 @@ pub(super) enum Effect {
         epoch: u64,
         voters: Option<Vec<NodeKey>>,
     },
+    /// Ask which node has this host and bus port.
+    Probe(Arc<str>, u16),
+    /// Answer a probe, or tell a twin the address of its original.
+    Answer(LinkId, Option<Arc<str>>),
     Close(LinkId),
     Suspect(NodeKey),
     Remove(NodeKey),

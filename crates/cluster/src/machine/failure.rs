@@ -59,7 +59,8 @@ impl FailureDetector {
         self.rounds += 1;
         self.watch_executor(state);
         let last = self.last_round.replace(state.now());
-        if last.is_some_and(|at| state.ms_since(at) > state.config().node_timeout_ms / 2) {
+        let was_absent = last.is_some_and(|at| state.ms_since(at) > state.config().node_timeout_ms / 2);
+        if was_absent || state.exclusion().is_some() {
             restart_ping_clocks(state);
         }
     }

@@ -58,6 +58,7 @@ pub fn header(node: u32) -> Header {
         force_ack: false,
         extensions_understood: true,
         shoal_version: 1,
+        process: 0,
     }
 }
 

@@ -4,6 +4,7 @@
 //! it can follow any primary one second after `redis-cli --cluster add-node`.
 
 use super::effects::Effect;
+use super::links::is_better_than;
 use super::state::State;
 use crate::config::DEFAULT_PRIORITY;
 use crate::messages::{Extensions, GossipEntry, Header};
@@ -12,6 +13,7 @@ use crate::tables::{Node, Ports};
 use crate::view::NodeKey;
 use crate::{HostAddress, LinkId, LogLevel, NodeFlags, NodeId};
 use shoal_state_machine::{Monotonic, Rng};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A message describes a tenth of the nodes, but at least this many.
@@ -220,6 +222,18 @@ impl Gossip {
         let is_growing = self.grown_at.is_some_and(|at| state.ms_since(at) <= GROWTH_MS);
         let is_brief = is_shoal && state.config().announces_shoal && !is_growing;
         if is_brief { MIN_ENTRIES } else { (state.nodes().len() / 10).max(MIN_ENTRIES) }
+    }
+}
+
+/// Returns an entry with the address of its sender instead of a loopback address, which means the sender's machine.
+pub(super) fn seen_from_here<'a>(
+    state: &State,
+    sender: NodeKey,
+    entry: &'a GossipEntry,
+) -> Cow<'a, GossipEntry> {
+    match state.node(sender).filter(|sender| is_better_than(state, &sender.host, &entry.host)) {
+        Some(sender) => Cow::Owned(GossipEntry { host: sender.host.clone(), ..entry.clone() }),
+        None => Cow::Borrowed(entry),
     }
 }
 

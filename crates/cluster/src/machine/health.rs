@@ -66,6 +66,11 @@ impl Health {
 
     pub fn update(&mut self, state: &mut State) {
         self.update_restart_stage(state);
+        if state.exclusion().is_some() {
+            // The delay of a primary begins when it can receive news.
+            (self.is_ok, self.first_check) = (false, None);
+            return;
+        }
         let now = state.now();
         let first_check = *self.first_check.get_or_insert(now);
         self.size = state.nodes().voter_count();

@@ -13,7 +13,9 @@ use crate::messages::{Body, Header, MESSAGE_TYPES, Message};
 use crate::tables::Node;
 use crate::view::{LinkFacts, NodeFacts, NodeKey};
 use crate::{Contact, HostAddress, LinkId, LogLevel, MachineMessage, NodeFlags, Output};
+use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The maximum number of accepted connections. Further ones are closed at once. Every node opens one connection.
@@ -24,6 +26,8 @@ const MIN_HANDSHAKE_TIMEOUT_MS: u64 = 5000;
 /// The minimum interval between two attempts to connect to a failed node. Without it, each of many failed nodes would cost
 /// ten attempts per second.
 const FAILED_RECONNECT_MS: u64 = 1000;
+/// A probe without an answer is replaced after this time.
+const PROBE_TIMEOUT_MS: u64 = 4000;
 /// The maximum number of answers that a new node keeps until nodes.conf is on disk.
 const MAX_EARLY: usize = 256;
 /// The value of `DEBUG DROP-CLUSTER-PACKET-FILTER` that drops everything.
@@ -35,6 +39,8 @@ pub(super) struct Links {
     links: BTreeMap<LinkId, Link>,
     next_link: u64,
     name_search: NameSearch,
+    /// The host and the bus port of each probe, and its start.
+    probes: BTreeMap<LinkId, (Arc<str>, u16, Monotonic)>,
     death_signs: DeathSigns,
     /// Where an operator has reached this node. A new node connects from there, if it can, until others have told it its address.
     reached_at: Arc<str>,
@@ -62,6 +68,26 @@ pub(super) enum Peer {
     Wrong(Option<Box<Effect>>),
 }
 
+/// The way in which a link has begun.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A peer with this address has connected.
+    Accepted(Arc<str>),
+    /// This node meets an address.
+    Handshake,
+    /// This node asks which node has this host and bus port.
+    Probe(Arc<str>, u16),
+    /// This node calls a known node.
+    Call,
+}
+
+impl Origin {
+    /// The address of a peer that has connected. Otherwise empty.
+    pub fn peer(&self) -> &str {
+        if let Self::Accepted(peer) = self { peer } else { "" }
+    }
+}
+
 /// A connection of the bus.
 #[derive(Clone, Debug)]
 struct Link {
@@ -81,6 +107,34 @@ impl Links {
     /// The node at the other end of a link, once it is known.
     pub fn node(&self, link: LinkId) -> Option<NodeKey> {
         self.links.get(&link)?.node
+    }
+
+    /// `None` if the link does not exist.
+    pub fn origin(&self, state: &State, id: LinkId) -> Option<Origin> {
+        let link = self.links.get(&id)?;
+        let is_handshake = link.node.and_then(|key| state.node(key)).is_some_and(Node::is_in_handshake);
+        Some(match (&link.peer, self.probes.get(&id)) {
+            (Some(peer), _) => Origin::Accepted(Arc::clone(peer)),
+            (None, Some((host, bus_port, _))) => Origin::Probe(Arc::clone(host), *bus_port),
+            (None, None) if is_handshake => Origin::Handshake,
+            (None, None) => Origin::Call,
+        })
+    }
+
+    pub fn is_probe(&self, link: LinkId) -> bool {
+        self.probes.contains_key(&link)
+    }
+
+    /// Begins a probe, unless a recent one of this address is running.
+    pub fn probe(&mut self, state: &mut State, host: Arc<str>, bus_port: u16) {
+        let running = self.probes.iter().find(|(_, probe)| (&probe.0, probe.1) == (&host, bus_port));
+        match running.map(|(link, (.., at))| (*link, state.ms_since(*at))) {
+            Some((_, age_ms)) if age_ms < PROBE_TIMEOUT_MS => return,
+            Some((link, _)) => self.close(state, link),
+            None => {}
+        }
+        let link = self.begin_link(state, None, Arc::clone(&host), bus_port);
+        self.probes.insert(link, (host, bus_port, state.now()));
     }
 
     pub fn counts(&self) -> Counts {
@@ -196,7 +250,7 @@ impl Links {
     /// Counts a message that has arrived. Returns whether to handle it.
     pub fn admit(&mut self, state: &mut State, link: LinkId, body: &Body) -> bool {
         let Some(bound) = self.links.get(&link).map(|link| link.node) else { return false };
-        if bound.is_none() && !link.is_accepted() {
+        if bound.is_none() && !link.is_accepted() && !self.is_probe(link) {
             // A search by host name has delivered its ping.
             self.close(state, link);
             return false;
@@ -227,12 +281,6 @@ impl Links {
             self.bind_accepted(state, id, sender);
         }
         Some(sender)
-    }
-
-    /// Whether the sender of a message is a known node, or answers a handshake.
-    pub fn expects(&self, state: &State, link: LinkId, header: &Header) -> bool {
-        let is_handshake = self.node(link).and_then(|key| state.node(key)).is_some_and(Node::is_in_handshake);
-        is_handshake || state.nodes().find(&header.sender).is_some()
     }
 
     /// Checks whether the peer on an outgoing link is the expected node.
@@ -300,12 +348,13 @@ impl Links {
         }
         let Some(local) = self.links.get(&link).and_then(|link| link.local.clone()) else { return };
         let shown = &state.me().host;
-        if **shown == *local || local.is_empty() {
+        if **shown == *local || local.is_empty() || is_better_than(state, shown, &local) {
             return;
         }
         let is_used =
             || self.links.values().any(|link| link.is_open && link.local.as_deref() == Some(&**shown));
-        if !is_meet && !shown.is_empty() && (!is_known || is_used()) {
+        if !is_meet && !shown.is_empty() && (!is_known || is_used() && !is_better_than(state, &local, shown))
+        {
             return;
         }
         state.log(LogLevel::Warning, format!("IP address for this node updated to {local}"));
@@ -426,6 +475,7 @@ impl Links {
     fn forget_link(&mut self, state: &mut State, id: LinkId) -> Option<Link> {
         let link = self.links.remove(&id)?;
         self.owed_pongs.remove(&id);
+        self.probes.remove(&id);
         if let Some(node) = link.node.and_then(|key| state.node_mut(key)) {
             if node.link == Some(id) {
                 (node.link, node.is_link_open) = (None, false);
@@ -459,6 +509,8 @@ impl Links {
     }
 
     fn set_address(&mut self, state: &mut State, key: NodeKey, host: HostAddress, header: &Header) {
+        let own = &state.me().host;
+        let host = if is_better_than(state, own, &host) { own.clone() } else { host };
         let Some(node) = state.node_mut(key) else { return };
         let ports = (header.port, header.other_port, header.bus_port);
         if node.host == host && (node.port, node.other_port, node.bus_port) == ports {
@@ -482,6 +534,13 @@ impl Links {
             state.output(Output::Close { link });
         }
     }
+}
+
+/// Whether `host` should replace `other`, which is a loopback address of the same machine. Debian resolves the name of a
+/// machine to such an address, so `cluster-join` can lead to it. Clients on other machines cannot use it.
+pub(super) fn is_better_than(state: &State, host: &str, other: &str) -> bool {
+    let is_loopback = |text: &str| text.parse::<IpAddr>().ok().map(|address| address.is_loopback());
+    state.config().joins() && is_loopback(other) == Some(true) && is_loopback(host) == Some(false)
 }
 
 /// Returns the links that this node has opened to its peers.

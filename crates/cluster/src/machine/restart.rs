@@ -154,6 +154,10 @@ impl RestartCheck {
 
     /// Updates the stage.
     pub fn advance(&mut self, state: &mut State, status: &NodeStatus) -> Option<Step> {
+        if state.exclusion().is_some() {
+            self.started_at = state.now();
+            return None;
+        }
         self.has_served |= self.stage != RestartStage::Comparing;
         self.has_had_keys |= status.has_keys_of_shard;
         let has_served_writes = self.stage == RestartStage::Empty && status.has_keys_of_shard;

@@ -87,6 +87,8 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         never_synced: false,
         had_keys: false,
         mark: None,
+        name: None,
+        join_digest: None,
         is_provisional: state.me().is_provisional,
         last_ratification: state.last_ratification(),
         auxiliary: !state.config().nodes_conf_without_auxiliary,

@@ -117,7 +117,7 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
         state.changed();
     }
     // A stray file must not make a spare the owner of slots. The goal names this node instead.
-    if state.config().joins && !state.me().has_slots() {
+    if state.config().joins() && !state.me().has_slots() {
         return;
     }
     for slot in slots_with_keys.minus(&given).iter() {

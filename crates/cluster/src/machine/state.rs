@@ -21,6 +21,7 @@ pub(super) struct State {
     safe_slots: Option<SafeSlotsStatus>,
     /// The slots of replaced primaries of this shard that became replicas while this node was provisional.
     vacated: SlotSet,
+    exclusion: Option<Arc<str>>,
     outputs: Outputs,
 }
 
@@ -71,6 +72,7 @@ impl State {
             deputy: None,
             safe_slots: None,
             vacated: SlotSet::empty(),
+            exclusion: None,
             outputs,
         }
     }
@@ -278,7 +280,18 @@ impl State {
 
     /// Whether this node must not send on the bus.
     pub fn is_silent(&self) -> bool {
-        !self.is_on_disk() || self.is_executor_stuck()
+        !self.is_on_disk() || self.is_executor_stuck() || self.exclusion.is_some()
+    }
+
+    /// The reason why this node is kept out of its cluster. See [`super::identity`].
+    pub fn exclusion(&self) -> Option<&Arc<str>> {
+        self.exclusion.as_ref()
+    }
+
+    pub fn set_exclusion(&mut self, reason: Option<Arc<str>>) {
+        self.exclusion = reason;
+        self.request(Check::Health);
+        self.request(Check::View);
     }
 
     pub fn output(&mut self, output: Output) {

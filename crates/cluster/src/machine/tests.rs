@@ -4,6 +4,7 @@ mod addresses;
 mod claims;
 mod commands;
 mod elections;
+mod identity;
 mod key_moves;
 mod meeting;
 mod moving;

@@ -101,12 +101,9 @@ impl Views {
         if me.is_primary() || state.deputy() == Some(state.myself()) {
             return self.followed.take().map(|_| NodeOrder::BecomePrimary);
         }
-        let primary = state
-            .deputy()
-            .or(me.primary)
-            .and_then(|key| state.node(key))
-            .filter(|node| !node.host.is_empty())?;
-        let wanted = (primary.id, primary.host.to_shared(), primary.port);
+        let primary = state.deputy().or(me.primary).and_then(|key| state.node(key))?;
+        let host = if state.exclusion().is_some() { HostAddress::unknown() } else { primary.host.clone() };
+        let wanted = (primary.id, host.to_shared(), primary.port);
         if self.followed.as_ref() == Some(&wanted) {
             return None;
         }
@@ -123,7 +120,9 @@ pub(super) fn role(state: &State) -> ViewRole {
 /// Returns the facts about a node, without its links.
 pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u64) -> NodeFacts {
     let is_me = key == state.myself();
-    let (host, port, other_port, bus_port) = match node.flags.has(NodeFlags::NO_ADDRESS) {
+    let is_hidden = !is_me && state.exclusion().is_some();
+    let flags = if is_hidden { node.flags | NodeFlags::NO_ADDRESS } else { node.flags };
+    let (host, port, other_port, bus_port) = match flags.has(NodeFlags::NO_ADDRESS) {
         true => (HostAddress::unknown(), 0, 0, 0),
         false => (node.host.clone(), node.port, node.other_port, node.bus_port),
     };
@@ -132,14 +131,14 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         id: node.id,
         shard_id: node.shard_id,
         host,
-        hostname: node.hostname.clone(),
+        hostname: node.hostname.clone().filter(|_| !is_hidden),
         human_name: node.human_name.clone(),
         zone: node.zone.clone(),
-        client: node.client.clone(),
+        client: node.client.clone().filter(|_| !is_hidden),
         port,
         other_port,
         bus_port,
-        flags: node.flags,
+        flags,
         primary: node.primary,
         ping_sent_ms: state.unix_ms(node.ping_sent),
         pong_received_ms: state.unix_ms(node.pong_received),

@@ -98,6 +98,10 @@ pub struct Node {
     pub keeps_safe_slots: Option<bool>,
     /// Only the members of its shard have elected this primary. For another replica: it asks them to.
     pub is_provisional: bool,
+    /// See [`crate::messages::Header::process`].
+    pub process: u64,
+    /// `cluster-join` has begun this handshake, not an operator.
+    pub is_sought: bool,
 }
 
 impl Node {
@@ -142,6 +146,8 @@ impl Node {
             wants_relief: false,
             keeps_safe_slots: None,
             is_provisional: false,
+            process: 0,
+            is_sought: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
             lacks_spans: false,

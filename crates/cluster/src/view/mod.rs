@@ -95,10 +95,21 @@ pub struct ClusterView {
     /// Whether a manual failover is running. Meanwhile replicas must not vote or be elected.
     pub manual_failover: bool,
     pub restart: RestartStage,
-    /// The number by which the nodes of a cluster with a goal recognise each other.
-    pub mark: Option<u64>,
+    pub identity: IdentityFacts,
     /// The configuration in force.
     pub config: Arc<ClusterConfig>,
+}
+
+/// The cluster to which a node belongs, and the doubts about that.
+#[derive(Clone, Debug, Default)]
+pub struct IdentityFacts {
+    /// The number by which the nodes of a cluster with a goal recognise each other.
+    pub mark: Option<u64>,
+    pub name: Option<Arc<str>>,
+    /// The reason why this node takes no part in its cluster. The view then has no addresses of other nodes.
+    pub exclusion: Option<Arc<str>>,
+    /// A sentence about a second process with the ID of a node, which has called a short time ago.
+    pub twin: Option<Arc<str>>,
 }
 
 /// Whether the data of a primary can be trusted after its start.

@@ -2,12 +2,13 @@
 
 use super::{
     COORDINATION_MODULE, EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6,
-    EXTENSION_CLIENT_PORT, EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_COPY,
-    EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
-    EXTENSION_LAST_RATIFICATION, EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_PROVISIONAL,
-    EXTENSION_RATIFICATION, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE,
-    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE,
-    SIGNATURE, WireError,
+    EXTENSION_CLIENT_PORT, EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_CLUSTER_NAME,
+    EXTENSION_COPY, EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME,
+    EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE, EXTENSION_LAST_RATIFICATION, EXTENSION_MARK,
+    EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_PROVISIONAL, EXTENSION_RATIFICATION,
+    EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS,
+    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE,
+    WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, RatificationRequest,
@@ -42,7 +43,8 @@ pub fn decode(bytes: &[u8]) -> Result<Option<Message>, WireError> {
     let primary = reader.name_or_zeros()?;
     let announced_host = reader.host()?;
     let extension_count = reader.u16()?;
-    reader.take(29)?;
+    reader.take(21)?;
+    let process = reader.u64()?;
     let [shoal_version] = reader.array()?;
     let other_port = reader.u16()?;
     let bus_port = reader.u16()?;
@@ -71,6 +73,7 @@ pub fn decode(bytes: &[u8]) -> Result<Option<Message>, WireError> {
         force_ack: false,
         extensions_understood: false,
         shoal_version,
+        process: if shoal_version == 0 { 0 } else { process },
     };
     Ok(Some(Message { header: marks.put_into(header), body }))
 }
@@ -199,6 +202,9 @@ fn extension_data(
         EXTENSION_CLIENT_PORTS => (client.port, client.tls_port) = (data.u16()?, data.u16()?),
         EXTENSION_PRIORITY => extensions.replica_priority = Some(data.u32()?),
         EXTENSION_MARK => extensions.mark = Some(data.u64()?),
+        EXTENSION_CLUSTER_NAME => extensions.cluster_name = text(data.bytes)?,
+        EXTENSION_JOIN_DIGEST => extensions.join_digest = Some(data.u64()?),
+        EXTENSION_ORIGINAL => extensions.original = text(data.bytes)?,
         EXTENSION_DURABLE => extensions.is_durable = true,
         EXTENSION_RELIEF => extensions.wants_relief = true,
         EXTENSION_PROVISIONAL => extensions.is_provisional = true,

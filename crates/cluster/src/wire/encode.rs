@@ -1,9 +1,10 @@
 //! Encodes messages as bytes.
 
 use super::{
-    EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORTS, EXTENSION_COPY,
-    EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_KEY_MOVE,
-    EXTENSION_LAST_RATIFICATION, EXTENSION_MARK, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_PROVISIONAL,
+    EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORTS,
+    EXTENSION_CLUSTER_NAME, EXTENSION_COPY, EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_HOSTNAME,
+    EXTENSION_HUMAN_NAME, EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE, EXTENSION_LAST_RATIFICATION,
+    EXTENSION_MARK, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_PROVISIONAL,
     EXTENSION_RATIFICATION, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE,
     FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH,
     LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
@@ -94,7 +95,8 @@ fn header(bytes: &mut Vec<u8>, message: &Message) {
     bytes.extend_from_slice(header.primary.as_ref().map_or(&[0; 40][..], |primary| primary.as_bytes()));
     host(bytes, header.announced_host.as_deref().unwrap_or(""));
     bytes.extend_from_slice(&[0; 2]);
-    bytes.extend_from_slice(&[0; 29]);
+    bytes.extend_from_slice(&[0; 21]);
+    bytes.extend_from_slice(&header.process.to_be_bytes());
     bytes.push(header.shoal_version);
     bytes.extend_from_slice(&header.other_port.to_be_bytes());
     bytes.extend_from_slice(&header.bus_port.to_be_bytes());
@@ -226,6 +228,14 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
 fn shoal_extensions(extensions: &Extensions, mut append: impl FnMut(u16, &[&[u8]])) {
     if let Some(mark) = extensions.mark {
         append(EXTENSION_MARK, &[&mark.to_be_bytes()]);
+    }
+    for (kind, text) in
+        [(EXTENSION_CLUSTER_NAME, &extensions.cluster_name), (EXTENSION_ORIGINAL, &extensions.original)]
+    {
+        text.iter().for_each(|text| append(kind, &[text.as_bytes(), &[0]]));
+    }
+    if let Some(digest) = extensions.join_digest {
+        append(EXTENSION_JOIN_DIGEST, &[&digest.to_be_bytes()]);
     }
     if let Some(priority) = extensions.replica_priority {
         append(EXTENSION_PRIORITY, &[&priority.to_be_bytes()]);

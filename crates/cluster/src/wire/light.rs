@@ -73,7 +73,7 @@ fn lasts(last: &Header, header: &Header) -> bool {
         && last.primary == header.primary
         && last.announced_host == header.announced_host
         && (last.port, last.other_port, last.bus_port) == (header.port, header.other_port, header.bus_port)
-        && last.shoal_version == header.shoal_version
+        && (last.shoal_version, last.process) == (header.shoal_version, header.process)
 }
 
 /// Returns the length of a light or whole message, in bytes.

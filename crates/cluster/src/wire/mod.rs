@@ -86,6 +86,9 @@ const EXTENSION_LAST_RATIFICATION: u16 = 0x530a;
 const EXTENSION_RATIFICATION: u16 = 0x530b;
 const EXTENSION_KEY_MOVE: u16 = 0x5310;
 const EXTENSION_MARK: u16 = 0x5311;
+const EXTENSION_CLUSTER_NAME: u16 = 0x5312;
+const EXTENSION_JOIN_DIGEST: u16 = 0x5313;
+const EXTENSION_ORIGINAL: u16 = 0x5314;
 
 /// The reasons why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,6 +29,7 @@ fn message(body: Body) -> Message {
             force_ack: false,
             extensions_understood: true,
             shoal_version: SHOAL_VERSION,
+            process: 77,
         },
         body,
     }
@@ -65,6 +66,9 @@ fn bodies() -> Vec<Body> {
         human_name: Some("blue".into()),
         zone: Some("west-1".into()),
         mark: Some(77),
+        cluster_name: Some("production".into()),
+        join_digest: Some(9),
+        original: Some("10.0.0.1:6379".into()),
         forgotten: vec![(name(b'f'), 60)],
         client: client(),
         shard_id: Some(name(b'e')),
@@ -135,8 +139,8 @@ fn fields_have_the_same_offsets_as_in_redis() {
     let bytes = encode(&message(bodies().swap_remove(0)));
     let field = |offset: usize, length: usize| bytes[offset..offset + length].to_vec();
     assert_eq!(field(0, 4), b"RCmb");
-    // Two entries, then extensions of 24, 16, 16, 56, 48, 24, 24, 16 and 16 bytes.
-    let length = HEADER_LENGTH + 2 * GOSSIP_LENGTH + 24 + 16 + 16 + 56 + 48 + 24 + 24 + 16 + 16;
+    let extensions = [24, 16, 16, 56, 48, 24, 24, 16, 16, 24, 24, 16];
+    let length = HEADER_LENGTH + 2 * GOSSIP_LENGTH + extensions.iter().sum::<usize>();
     assert_eq!(bytes.len(), length);
     assert_eq!(field(4, 4), u32::to_be_bytes(length as u32));
     assert_eq!(field(8, 2), [0, 1]);
@@ -149,8 +153,9 @@ fn fields_have_the_same_offsets_as_in_redis() {
     assert_eq!((bytes[80], bytes[80 + 2047]), (3, 0x80));
     assert_eq!(field(2128, 40), [b'b'; 40]);
     assert_eq!(field(2168, 9), b"10.0.0.1\0");
-    assert_eq!(field(2214, 2), [0, 9]);
-    assert_eq!(field(2216, 29), [0; 29]);
+    assert_eq!(field(2214, 2), [0, 12]);
+    assert_eq!(field(2216, 21), [0; 21]);
+    assert_eq!(field(2237, 8), u64::to_be_bytes(77));
     assert_eq!(bytes[SHOAL_BYTE], SHOAL_VERSION);
     assert_eq!(field(2246, 2), u16::to_be_bytes(7001));
     assert_eq!(field(2248, 2), u16::to_be_bytes(17000));

@@ -156,6 +156,10 @@ pub(crate) fn heal(
     is_stopping: bool,
 ) {
     let Some(view) = below.view().filter(|_| cluster.healing.is_some()).cloned() else { return };
+    if let Some(healing) = cluster.healing.as_mut().filter(|_| view.identity.exclusion.is_some()) {
+        let seeds = healing.coordination.addresses(|name| below.host.remote().addresses(name));
+        return below.host.cluster_bus().notify(NodeMessage::Seeds(seeds));
+    }
     let is_departing = cluster.healing.as_ref().is_some_and(|healing| healing.departure.is_some());
     let work = Work {
         has_keys: !below.dataset.keys().is_empty() || below.dataset.is_loading(),

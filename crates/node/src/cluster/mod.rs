@@ -169,10 +169,10 @@ impl ClusterState {
                     healing.coordination.receive(below.now.monotonic, from, &bytes);
                 }
             }
-            MachineMessage::Visited => {
-                self.healing
-                    .iter_mut()
-                    .for_each(|healing| healing.coordination.record_visit(below.now.monotonic));
+            MachineMessage::Visited { from, has_other_list } => {
+                if let Some(healing) = &mut self.healing {
+                    healing.coordination.record_visit(below.now.monotonic, &from, has_other_list);
+                }
             }
             MachineMessage::Met { contact, node } => {
                 self.healing

@@ -33,7 +33,8 @@ pub(super) fn goal(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
 fn show(context: &mut NodeContext<'_>) -> Outcome {
     let healing = context.node.cluster.healing.as_ref().ok_or(NO_GOAL)?;
     let size = healing.size(context.node.config());
-    let (state, detail) = healing.coordination.state(context.now.monotonic);
+    let (state, detail) =
+        healing.coordination.state(context.now.monotonic, context.node.base.view().map(|view| &**view));
     let mut leaving =
         healing.coordination.charter().map(|charter| charter.leaving.clone()).unwrap_or_default();
     leaving

@@ -70,7 +70,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
         manual_failover: false,
         key_moves: Default::default(),
         restart: shoal_cluster::view::RestartStage::Settled,
-        mark: None,
+        identity: shoal_cluster::view::IdentityFacts::default(),
         config: Arc::default(),
     }
 }

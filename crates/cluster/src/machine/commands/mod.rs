@@ -3,7 +3,6 @@
 mod slots;
 
 use super::effects::{Action, Check, Effect, Save};
-use super::mark::Mark;
 use super::slots::set_as_primary;
 use super::{ClusterMachine, epochs, gossip, key_moves};
 use crate::command::{NodeName, unknown_node};
@@ -120,14 +119,18 @@ impl ClusterMachine {
         let address: IpAddr = host.parse().map_err(|_| invalid())?;
         let bus_port = bus_port.unwrap_or(port.saturating_add(i64::from(BUS_PORT_OFFSET)));
         let check = |port: i64| u16::try_from(port).ok().filter(|&port| port > 0).ok_or_else(invalid);
-        self.begin_meeting(Contact { ip: address, port: check(port)?, bus_port: check(bus_port)? });
+        self.begin_meeting(Contact { ip: address, port: check(port)?, bus_port: check(bus_port)? }, false);
         Ok(())
     }
 
-    pub(super) fn begin_meeting(&mut self, contact: Contact) {
+    /// With `is_sought`, `cluster-join` has named the address, not an operator.
+    pub(super) fn begin_meeting(&mut self, contact: Contact, is_sought: bool) {
         let host = HostAddress::from(contact.ip.to_string());
         let ports = (contact.port, 0, contact.bus_port);
         let added = gossip::begin_handshake(&mut self.state, &mut self.rng, host, ports, NodeFlags::MEET);
+        if let Some(node) = added.and_then(|key| self.state.node_mut(key)) {
+            node.is_sought = is_sought;
+        }
         if let Some(key) = added.filter(|_| !self.state.is_silent()) {
             self.links.connect(&mut self.state, key);
         }
@@ -187,7 +190,7 @@ impl ClusterMachine {
         self.leave_shard();
         self.hand_over.end_pause(&mut self.state);
         self.state.change_slots(SlotTable::reset);
-        self.mark = Mark::default();
+        self.identity.reset(&mut self.state);
         for key in self.state.nodes().keys() {
             self.remove_node(key);
         }

@@ -101,7 +101,11 @@ fn a_node_keeps_its_first_mark_and_ignores_other_clusters() {
     let mut bench = Bench::new(0);
     let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
     bench.receive_on(link, stranger(), Body::Ping(marked(5)));
-    assert_eq!(bench.machine.mark.own(), None, "a stranger's ping gives no mark");
+    assert_eq!(
+        bench.machine.identity.facts(&bench.machine.state).mark,
+        None,
+        "a stranger's ping gives no mark"
+    );
     bench.receive_on(bench.link(1), header(1), Body::Pong(marked(7)));
     bench.restart();
     let link = bench.accept(100, "10.0.0.9", "10.0.0.0");

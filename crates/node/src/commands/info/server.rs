@@ -5,7 +5,7 @@ use crate::base::{PauseKind, PauseReason};
 use crate::cluster::Knowledge;
 use crate::dataset::Dataset;
 use crate::host::CertificateInfo;
-use shoal_cluster::view::NodeFacts;
+use shoal_cluster::view::{IdentityFacts, NodeFacts};
 use shoal_server_core::info::{Lines, Seconds, WaitingClients, cpu_info};
 use shoal_state_machine::Rng;
 use shoal_store::Database;
@@ -90,8 +90,13 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
     if facts.node.base.is_cluster() {
         crate::spanning::info(&facts.node.base, lines);
     }
+    let view = facts.node.base.view().map(|view| &**view);
+    if let Some(IdentityFacts { name, exclusion, twin, .. }) = view.map(|view| &view.identity) {
+        name.iter().for_each(|name| lines.field("cluster_name", name));
+        exclusion.iter().chain(twin).take(1).for_each(|fault| lines.field("cluster_identity_fault", fault));
+    }
     if let Some(healing) = &facts.node.cluster.healing {
-        let (state, detail) = healing.coordination.state(facts.now.monotonic);
+        let (state, detail) = healing.coordination.state(facts.now.monotonic, view);
         lines.field("cluster_goal_state", state.word());
         lines.field("cluster_goal_detail", detail);
         lines.field("cluster_goal_shards", healing.size(config).shards);

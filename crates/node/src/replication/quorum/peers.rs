@@ -78,11 +78,14 @@ impl Peers {
             .iter()
             .zip(&self.links)
             .find(|(other, link)| other.id == report.id && link.handle != handle);
-        let is_twin = other.is_some_and(|(other, _)| {
-            other.name != report.name && other.process != report.process && self.answering(other.id).is_some()
-        });
-        if is_twin || own_id == Some(report.id) {
+        let running =
+            other.filter(|(other, _)| other.process != report.process && self.answering(other.id).is_some());
+        if running.is_some_and(|(other, _)| other.name != report.name) || own_id == Some(report.id) {
             return write(session, &Notice::Twin);
+        }
+        // In a cluster, a copy also has the name of the member. The link of an ended process soon falls silent.
+        if running.is_some() && base.is_cluster() {
+            return session.output.extend(b"-TRYAGAIN Another process of this member is still connected\r\n");
         }
         if other.is_some() {
             self.disconnect(base, report.id);

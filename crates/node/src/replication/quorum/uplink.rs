@@ -63,6 +63,9 @@ impl Uplink {
     pub fn keep_open(&mut self, below: &mut Below<'_>, (host, port): (&str, u16)) {
         if self.due_at().is_some_and(|at| at <= below.now.monotonic) {
             self.close(below);
+            if host.is_empty() {
+                return;
+            }
             let ticket = below.new_ticket();
             (self.state, self.due_at) =
                 (State::Connecting { ticket }, below.now.monotonic.plus_ms(SILENT_MS));
@@ -146,6 +149,8 @@ impl Uplink {
             }
         } else if line.starts_with(NOT_UNDERSTOOD) {
             (self.heard, self.state) = (Some((Notice::Async, now)), State::Idle(handle));
+        } else if line.starts_with("-TRYAGAIN") {
+            self.close(below);
         } else if line != "+OK" {
             let refusal: String = line.escape_debug().take(200).collect();
             if refusal != self.refusal {

@@ -180,7 +180,7 @@ impl Upstream {
 
     /// Asks the shell to connect to the primary. The log line begins with `verb`.
     pub(super) fn connect(&mut self, below: &mut Below<'_>, verb: &str) {
-        if self.permit == Permit::Nothing {
+        if self.permit == Permit::Nothing || self.host.is_empty() {
             return;
         }
         below.notice(&format!("{verb} to MASTER {}:{}", self.host, self.port));

@@ -1,0 +1,19 @@
+//! The numbers that all nodes must compute alike, also in later releases.
+
+use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
+
+/// Identifies a value of `cluster-join`, whatever the order of its entries. `None` without an entry.
+pub fn join_digest(list: &str) -> Option<u64> {
+    let entries: BTreeSet<String> = list.split(',').map(|entry| entry.trim().to_ascii_lowercase()).collect();
+    (!list.is_empty()).then(|| digest(&Vec::from_iter(entries).join(",")))
+}
+
+/// The mark of the cluster with this name that `cluster-fork` makes of a cluster with that mark.
+pub(crate) fn forked_mark(mark: Option<u64>, name: &str) -> u64 {
+    digest(&format!("{} {name}", mark.unwrap_or(0)))
+}
+
+fn digest(text: &str) -> u64 {
+    Sha256::digest(text).iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+}

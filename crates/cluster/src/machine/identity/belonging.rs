@@ -1,0 +1,123 @@
+//! Keeps two clusters apart, although nodes meet the addresses of `cluster-join` without an operator.
+//!
+//! Such an address can lead to a node of another cluster with the same secret. So a cluster with a goal has a random mark,
+//! and an operator can give it a name. All gossip carries both. A node takes the first ones that it learns, and ignores
+//! gossip with others.
+
+use crate::digests::forked_mark;
+use crate::machine::state::State;
+use crate::messages::{Extensions, Header};
+use crate::nodes_conf::NodesConf;
+use crate::{ClusterConfig, HostAddress, LogLevel, NodeFlags};
+use std::sync::Arc;
+
+#[derive(Debug, Default)]
+pub(super) struct Belonging {
+    mark: Option<u64>,
+    name: Option<Arc<str>>,
+    has_warned: bool,
+}
+
+impl Belonging {
+    pub fn new(saved: Option<&NodesConf>) -> Self {
+        let (mark, name) = saved.map(|saved| (saved.mark, saved.name.clone())).unwrap_or_default();
+        Self { mark, name, has_warned: false }
+    }
+
+    pub fn mark(&self) -> Option<u64> {
+        self.mark
+    }
+
+    pub fn name(&self) -> Option<&Arc<str>> {
+        self.name.as_ref()
+    }
+
+    /// Takes a mark, unless this node has one.
+    pub fn adopt_mark(&mut self, state: &mut State, mark: u64) {
+        if self.mark.is_none() {
+            self.mark = Some(mark);
+            state.changed();
+        }
+    }
+
+    /// Takes a name, unless this node has one.
+    pub fn adopt_name(&mut self, state: &mut State, name: Option<&Arc<str>>) {
+        if self.name.is_none() && name.is_some() {
+            self.name = name.cloned();
+            state.changed();
+        }
+    }
+
+    /// Explains why the files of this node do not fit its `cluster-name`.
+    pub fn conflict(&self, config: &ClusterConfig) -> Option<String> {
+        let (saved, wanted) = self.name.as_ref().zip(config.name.as_ref())?;
+        (saved != wanted).then(|| {
+            format!(
+                "The files of this node belong to the cluster {saved}, but its cluster-name is {wanted}. Correct the \
+                 name, or start all copied nodes with cluster-fork yes (shoal up --fork) to make them a new cluster."
+            )
+        })
+    }
+
+    /// Makes this node a member of a new cluster, if `cluster-fork` asks for that. Returns whether it has done so.
+    ///
+    /// All copies compute the same mark. They keep their roles and slots, and forget the addresses of the originals.
+    pub fn fork(&mut self, state: &mut State) -> bool {
+        let config = Arc::clone(state.config());
+        let is_new = |name: &&Arc<str>| config.forks && self.name.as_ref() != Some(name);
+        let Some(name) = config.name.as_ref().filter(is_new) else { return false };
+        if state.nodes().voters().next().is_none() && self.mark.is_none() {
+            self.name = None;
+            return false;
+        }
+        (self.mark, self.name) = (Some(forked_mark(self.mark, name)), Some(Arc::clone(name)));
+        for (_, node) in state.nodes_mut().iter_mut().filter(|(_, node)| node.is_peer()) {
+            (node.host, node.hostname, node.client) = Default::default();
+            node.flags.set(NodeFlags::NO_ADDRESS);
+        }
+        state.me_mut().host = HostAddress::unknown();
+        state.health_changed();
+        let text =
+            format!("This node keeps its data, and is a member of the new cluster {name} from now on.");
+        state.log(LogLevel::Warning, text);
+        true
+    }
+
+    /// Whether gossip with these extensions comes from another cluster.
+    pub fn is_foreign(&mut self, state: &mut State, header: &Header, extensions: &Extensions) -> bool {
+        // A new cluster has slots before it has a mark, and gets that from a node that it knows.
+        let is_stranger = || state.nodes().find(&header.sender).is_none();
+        let is_of_new_cluster =
+            || state.config().joins() && state.nodes().voters().next().is_some() && is_stranger();
+        let has_other_mark =
+            extensions.mark.is_some_and(|mark| self.mark.map_or_else(is_of_new_cluster, |own| own != mark));
+        let has_other_name = match (&self.name, &extensions.cluster_name) {
+            (Some(own), Some(other)) => own != other,
+            // A new node names a cluster only if it has the same list.
+            (None, Some(_)) => {
+                self.mark.is_some()
+                    && extensions.mark.is_none()
+                    && has_other_list(state, extensions)
+                    && is_stranger()
+            }
+            (_, None) => false,
+        };
+        let is_foreign = has_other_mark || has_other_name;
+        if is_foreign && !std::mem::replace(&mut self.has_warned, true) {
+            let cluster = (extensions.cluster_name.as_ref())
+                .map_or_else(|| "another cluster".to_owned(), |name| format!("another cluster, {name}"));
+            let text = format!(
+                "Node {} belongs to {cluster}, and is ignored. Give each cluster its own cluster-secret and \
+                 cluster-join.",
+                header.sender
+            );
+            state.log(LogLevel::Warning, text);
+        }
+        is_foreign
+    }
+}
+
+/// Whether the sender of these extensions has another `cluster-join` than this node.
+pub(super) fn has_other_list(state: &State, extensions: &Extensions) -> bool {
+    state.config().join_digest.zip(extensions.join_digest).is_some_and(|(own, other)| own != other)
+}

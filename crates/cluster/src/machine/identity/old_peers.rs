@@ -1,0 +1,129 @@
+//! Decides whether a node that starts with another `cluster-join` may call the peers in its nodes.conf.
+//!
+//! The list also changes when all machines move, or when copies of their disks start elsewhere. Only the old addresses can
+//! tell the two apart. So the node probes them and the new ones, without its own ID:
+//!
+//! | the list leads to an old peer | the old peers answer | result |
+//! |---|---|---|
+//! | yes | either | the node has stayed in its cluster |
+//! | no | no | the cluster has moved |
+//! | no | yes | the node runs on a copy. It waits, also if they fall silent later |
+
+use crate::machine::state::State;
+use crate::tables::Node;
+use crate::{Contact, NodeId};
+use shoal_state_machine::Monotonic;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The old peers have this time to answer.
+const SILENCE_MS: u64 = 3000;
+const ROUND_MS: u64 = 500;
+/// The interval between two rounds of a node that waits.
+const LATER_ROUND_MS: u64 = 5000;
+
+pub(super) const ASKING: &str =
+    "This node has started with another cluster-join, and checks whether its old peers still run.";
+
+/// A host and a bus port.
+type Place = (String, u16);
+
+#[derive(Debug)]
+pub(super) struct OldPeers {
+    /// The host of this node in nodes.conf.
+    own_host: String,
+    /// The file does not tell whether the list has changed, because an older release has written it.
+    is_list_unknown: bool,
+    /// The addresses behind `cluster-join`.
+    seeds: BTreeSet<Place>,
+    /// The node and the process that have last answered at each address.
+    answers: BTreeMap<Place, (NodeId, u64)>,
+    began_at: Monotonic,
+    next_round_at: Monotonic,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    Open,
+    Admitted,
+    /// The reason why this node waits.
+    Copy(String),
+}
+
+impl OldPeers {
+    pub fn new(state: &State, is_list_unknown: bool) -> Self {
+        Self {
+            own_host: state.me().host.to_string(),
+            is_list_unknown,
+            seeds: BTreeSet::new(),
+            answers: BTreeMap::new(),
+            began_at: state.now(),
+            next_round_at: state.now(),
+        }
+    }
+
+    pub fn record_seeds(&mut self, state: &State, seeds: &[Contact]) {
+        self.seeds = seeds.iter().map(|seed| (seed.ip.to_string(), seed.bus_port)).collect();
+        let known: BTreeSet<Place> = known(state).map(place_of).collect();
+        self.answers.retain(|place, _| self.seeds.contains(place) || known.contains(place));
+    }
+
+    pub fn record_answer(&mut self, place: Place, node: NodeId, process: u64) {
+        self.answers.insert(place, (node, process));
+    }
+
+    /// Returns the addresses to probe now.
+    pub fn due(&mut self, state: &State) -> BTreeSet<Place> {
+        if state.now() < self.next_round_at {
+            return BTreeSet::new();
+        }
+        let is_early = state.ms_since(self.began_at) < SILENCE_MS;
+        self.next_round_at = state.now().plus_ms(if is_early { ROUND_MS } else { LATER_ROUND_MS });
+        known(state).map(place_of).chain(self.seeds.iter().cloned()).collect()
+    }
+
+    /// `process` is the number of this process.
+    pub fn finding(&self, state: &State, process: u64) -> Finding {
+        let answer_of = |node: &Node| self.answers.get(&place_of(node)).filter(|(id, _)| *id == node.id);
+        // The other nodes of a machine that has stayed would answer in both cases.
+        let has_stayed = answer_of(state.me()) == Some(&(state.me().id, process));
+        let running: Vec<(&Node, &(NodeId, u64))> = known(state)
+            .filter(|node| !has_stayed || *node.host != *self.own_host)
+            .filter_map(|node| Some((node, answer_of(node)?)))
+            .collect();
+        let is_behind_list = |answer| self.seeds.iter().any(|seed| self.answers.get(seed) == Some(answer));
+        let is_over = state.ms_since(self.began_at) >= SILENCE_MS;
+        if self.names_old_peer(state)
+            || running.iter().any(|(_, answer)| is_behind_list(*answer))
+            || is_over && (running.is_empty() || self.is_list_unknown && self.seeds.is_empty())
+        {
+            return Finding::Admitted;
+        }
+        running.first().filter(|_| is_over).map_or(Finding::Open, |(node, _)| {
+            Finding::Copy(format!(
+                "This node waits, because its cluster still runs at {}:{}, and cluster-join leads to none of its nodes. If \
+                 the directory is a copy, start all copies with a new cluster-name and cluster-fork yes (shoal up --name \
+                 NAME --fork). Otherwise add that address to cluster-join, or stop the old nodes and restart this one.",
+                node.host, node.port
+            ))
+        })
+    }
+
+    /// Whether the addresses alone show that the list leads to the old peers. A copy can get the address of its lost original.
+    fn names_old_peer(&self, state: &State) -> bool {
+        let named = || known(state).filter(|node| self.seeds.contains(&place_of(node)));
+        let is_elsewhere = |node: &Node| *node.host != *self.own_host;
+        let is_enough = self.is_list_unknown
+            || !known(state).any(is_elsewhere)
+            || named().map(place_of).collect::<BTreeSet<_>>() == self.seeds;
+        named().any(|node| is_enough || is_elsewhere(node))
+    }
+}
+
+/// The nodes with an address in nodes.conf, also this one.
+fn known(state: &State) -> impl Iterator<Item = &Node> {
+    state.nodes().iter().map(|(_, node)| node).filter(|node| !node.host.is_empty())
+}
+
+fn place_of(node: &Node) -> Place {
+    (node.host.to_string(), node.bus_port)
+}

@@ -1,0 +1,191 @@
+//! Copied directories, moved machines, and addresses that another cluster has used.
+
+use super::*;
+use crate::Contact;
+
+const MARK: u64 = 7;
+
+fn joining(list: &str) -> ClusterConfig {
+    ClusterConfig { join_digest: crate::join_digest(list), ..config() }
+}
+
+/// The file of a node that has taken part with the list `old`.
+fn joined(me: u32) -> NodesConf {
+    NodesConf { mark: Some(MARK), join_digest: crate::join_digest("old"), ..saved(me) }
+}
+
+fn of_process(node: u32, process: u64) -> Header {
+    Header { process, ..header(node) }
+}
+
+/// A ping of a process with the ID of node 1 from another address.
+fn call(bench: &mut Bench, number: u64) -> Outputs {
+    let link = bench.accept(number, "10.9.0.1", "10.0.0.0");
+    bench.receive_on(link, of_process(1, 22), Body::Ping(Gossip::default()))
+}
+
+fn refusal() -> Body {
+    Body::Pong(extended(Extensions { original: Some("10.0.0.3:6379".into()), ..Extensions::default() }))
+}
+
+fn exclusion(bench: &Bench) -> Option<&str> {
+    bench.machine.state.exclusion().map(|reason| &**reason)
+}
+
+fn seed(bench: &mut Bench, host: &str) {
+    bench.tell(NodeMessage::Seeds(vec![Contact { ip: host.parse().unwrap(), port: 6379, bus_port: 16379 }]));
+}
+
+/// Lets a process answer the last probe of an address.
+fn answer_probe(bench: &mut Bench, host: &str, header: Header) {
+    let (link, _) = bench.outputs.connects(host).pop().unwrap();
+    assert_eq!(bench.give(Input::LinkOpened { link }).first().header.sender, NodeId::PROBE);
+    bench.receive_on(link, header, Body::Pong(Gossip::default()));
+}
+
+#[test]
+fn a_twin_is_named_and_the_original_keeps_its_address() {
+    let mut bench = Bench::new(0);
+    bench.pong(of_process(1, 11));
+    assert_eq!(call(&mut bench, 1).sent(), [("ping", 1)]);
+    bench.after(500);
+    bench.pong(of_process(1, 11));
+    let originals: Vec<_> =
+        call(&mut bench, 2).gossip().map(|(_, gossip)| gossip.extensions.original.clone()).collect();
+    assert_eq!(originals, [Some("10.0.0.1:6379".into())]);
+    assert_eq!(&*bench.node(1).host, "10.0.0.1");
+    assert!(bench.after(500).view().identity.twin.as_ref().unwrap().contains("10.9.0.1:6379"));
+}
+
+#[test]
+fn a_node_that_has_moved_is_admitted_when_its_old_link_ends() {
+    let mut bench = Bench::new(0);
+    bench.pong(of_process(1, 11));
+    call(&mut bench, 1);
+    // The old process has sent this before its end.
+    bench.pong(of_process(1, 11));
+    bench.after(600);
+    assert_eq!(call(&mut bench, 2).receivers("pong"), []);
+    bench.break_link(1);
+    call(&mut bench, 3);
+    assert_eq!(&*bench.node(1).host, "10.9.0.1");
+}
+
+#[test]
+fn a_twin_stops_calling_and_hides_its_peers() {
+    let mut bench = Bench::new(3);
+    let outputs = bench.receive(header(1), refusal());
+    assert!(exclusion(&bench).unwrap().contains("the node at 10.0.0.3:6379 has the same ID"));
+    assert_eq!(outputs.orders(), [NodeOrder::Follow { primary: id(0), host: "".into(), port: 6379 }]);
+    let view = outputs.view();
+    assert!(!view.is_ok && view.nodes.iter().all(|node| node.id == id(3) || node.host.is_empty()));
+    let later = bench.after(5000).all;
+    assert!(!later.iter().any(|output| matches!(output, Output::Connect { .. } | Output::Send { .. })));
+}
+
+#[test]
+fn a_process_that_its_peers_have_accepted_stays_the_original() {
+    let mut bench = Bench::start(ClusterConfig::default(), Some(&saved(3)));
+    bench.after(3000);
+    bench.pong(header(0));
+    bench.receive(header(1), refusal());
+    assert_eq!(exclusion(&bench), None);
+}
+
+#[test]
+fn a_copy_with_another_list_waits_also_after_its_cluster_has_fallen_silent() {
+    for saved in [joined(0), NodesConf { join_digest: None, ..joined(0) }] {
+        let mut bench = Bench::start(joining("new"), Some(&saved));
+        seed(&mut bench, "10.9.0.1");
+        bench.after(500);
+        answer_probe(&mut bench, "10.0.0.1", of_process(1, 11));
+        answer_probe(&mut bench, "10.9.0.1", of_process(1, 22));
+        assert!(!bench.after(60_000).view().is_ok);
+        assert!(exclusion(&bench).unwrap().contains("still runs at 10.0.0.1:6379"));
+        assert!(bench.outputs.messages.iter().all(|(_, message)| message.header.sender == NodeId::PROBE));
+        assert_eq!(bench.outputs.saves(), [], "the next start checks again");
+    }
+}
+
+#[test]
+fn a_list_that_leads_to_an_old_peer_admits_the_node() {
+    let mut bench = Bench::start(joining("new"), Some(&joined(0)));
+    seed(&mut bench, "10.0.0.2");
+    assert_eq!((exclusion(&bench), bench.outputs.saved().join_digest), (None, crate::join_digest("new")));
+
+    let mut bench = Bench::start(joining("balancer"), Some(&joined(0)));
+    seed(&mut bench, "10.9.0.1");
+    bench.after(500);
+    ["10.0.0.1", "10.9.0.1"].into_iter().for_each(|host| answer_probe(&mut bench, host, of_process(1, 11)));
+    bench.after(100);
+    assert_eq!(exclusion(&bench), None);
+}
+
+#[test]
+fn a_moved_primary_continues_when_the_old_addresses_stay_silent() {
+    assert_eq!(exclusion(&Bench::start(joining(" OLD"), Some(&joined(0)))), None, "the list is the same");
+    let mut bench = Bench::start(joining("new"), Some(&joined(0)));
+    seed(&mut bench, "10.9.0.1");
+    bench.after(2900);
+    assert!(exclusion(&bench).is_some());
+    assert!(!bench.after(200).view().is_ok, "it waits for news, as after a start");
+    assert_eq!(exclusion(&bench), None);
+}
+
+#[test]
+fn another_name_keeps_a_node_out_unless_it_forks() {
+    let saved = |me| NodesConf { name: Some("production".into()), ..joined(me) };
+    let staging = ClusterConfig { name: Some("staging".into()), ..joining("new") };
+    let bench = Bench::start(staging.clone(), Some(&saved(0)));
+    assert!(exclusion(&bench).unwrap().contains("belong to the cluster production"));
+
+    let forking = ClusterConfig { forks: true, ..staging };
+    let [first, second] = [0, 4].map(|me| Bench::start(forking.clone(), Some(&saved(me))));
+    let forked = NodesConf::parse(&first.outputs.saved().to_string()).unwrap().unwrap();
+    assert_eq!((forked.mark, forked.name.as_deref()), (second.outputs.saved().mark, Some("staging")));
+    assert_ne!(forked.mark, Some(MARK));
+    assert_eq!(*forked.myself().unwrap().slots, slots_of(0));
+    let mut restarted = Bench::start(forking, Some(&forked));
+    assert_eq!(restarted.after(3000).view().identity.mark, forked.mark);
+    assert_eq!(exclusion(&restarted), None);
+    for bench in [first, second, restarted] {
+        assert!(!bench.outputs.all.iter().any(|output| matches!(output, Output::Connect { .. })));
+    }
+}
+
+#[test]
+fn an_empty_node_joins_only_a_caller_with_its_list_or_its_name() {
+    for (own_name, name, list, joins, visits) in [
+        (None, None, Some("own"), true, 0),
+        (None, None, None, true, 0),
+        (None, Some("a"), Some("other"), false, 1),
+        (Some("a"), Some("a"), Some("other"), true, 0),
+        (Some("b"), None, Some("other"), false, 0),
+        (Some("b"), Some("a"), Some("own"), false, 0),
+    ] {
+        let mut bench = Bench::start(ClusterConfig { name: own_name.map(Arc::from), ..joining("own") }, None);
+        let (cluster_name, join_digest) = (name.map(Arc::from), list.and_then(crate::join_digest));
+        let meet =
+            extended(Extensions { mark: Some(MARK), cluster_name, join_digest, ..Extensions::default() });
+        let link = bench.accept(1, "10.0.0.1", "10.0.0.9");
+        let outputs = bench.receive_on(link, header(1), Body::Meet(meet));
+        let visited = pick!(outputs.told(), MachineMessage::Visited { .. } => ()).len();
+        assert_eq!(
+            (bench.machine.state.nodes().len() == 2, visited),
+            (joins, visits),
+            "{own_name:?} {name:?} {list:?}"
+        );
+    }
+}
+
+#[test]
+fn loopback_addresses_do_not_reach_other_machines() {
+    let mut bench = Bench::start(joining("old"), Some(&joined(0)));
+    let link = bench.accept(1, "127.0.0.1", "127.0.1.1");
+    bench.receive_on(link, Header { port: 7000, ..header(3) }, Body::Meet(Gossip::default()));
+    bench.receive_on(link, Header { port: 7000, ..header(3) }, Body::Ping(Gossip::default()));
+    assert_eq!([&*bench.me().host, &*bench.node(3).host], ["10.0.0.0"; 2]);
+    let entries = vec![GossipEntry { host: "127.0.1.1".into(), ..entry(8, NodeFlags::PRIMARY) }];
+    bench.receive(header(1), Body::Pong(Gossip { entries, ..Gossip::default() }));
+    assert_eq!(&*bench.node(6).host, "10.0.0.1");
+}
