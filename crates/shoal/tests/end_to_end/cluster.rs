@@ -5,6 +5,8 @@ mod basics;
 mod bus;
 #[cfg(feature = "long-tests")]
 mod compose;
+#[cfg(feature = "long-tests")]
+mod copies;
 mod create;
 #[cfg(feature = "long-tests")]
 mod databases;

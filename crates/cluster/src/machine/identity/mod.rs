@@ -17,7 +17,7 @@ use super::effects::{Action, Effect};
 use super::links::Origin;
 use super::state::State;
 use crate::messages::{Body, Extensions, Gossip, Header, Message};
-use crate::nodes_conf::NodesConf;
+use crate::nodes_conf::{NodesConf, SavedNode};
 use crate::tables::Node;
 use crate::view::IdentityFacts;
 use crate::{Contact, LinkId, LogLevel, MachineMessage, NodeFlags, NodeId};
@@ -38,6 +38,8 @@ pub(super) struct Identity {
     twins: Twins,
     /// `Some` while this node may not call its peers yet.
     old_peers: Option<OldPeers>,
+    /// The line of this node in nodes.conf, until it takes part. A restart of a copy must find the old address again.
+    old_line: Option<SavedNode>,
     /// The digest of the last `cluster-join` with which this node has taken part.
     join_digest: Option<u64>,
     started_at: Monotonic,
@@ -51,6 +53,7 @@ impl Identity {
             belonging: Belonging::new(saved),
             twins: Twins::default(),
             old_peers: None,
+            old_line: saved.and_then(NodesConf::myself).cloned(),
             join_digest: saved.and_then(|saved| saved.join_digest),
             started_at: state.now(),
             is_established: false,
@@ -88,7 +91,11 @@ impl Identity {
     }
 
     /// Adds the facts that a restart must not lose.
-    pub fn add_to(&self, contents: NodesConf) -> NodesConf {
+    pub fn add_to(&self, mut contents: NodesConf) -> NodesConf {
+        let own = contents.nodes.iter_mut().find(|node| node.flags.has(NodeFlags::MYSELF));
+        if let Some((own, old)) = own.zip(self.old_line.as_ref()) {
+            (own.host, own.port, own.bus_port) = (old.host.clone(), old.port, old.bus_port);
+        }
         let (mark, name) = (self.belonging.mark(), self.belonging.name().cloned());
         NodesConf { mark, name, join_digest: self.join_digest, ..contents }
     }
@@ -110,7 +117,7 @@ impl Identity {
     }
 
     pub fn record_seeds(&mut self, state: &mut State, seeds: &[Contact]) {
-        self.old_peers.iter_mut().for_each(|old_peers| old_peers.record_seeds(state, seeds));
+        self.old_peers.iter_mut().for_each(|old_peers| old_peers.record_seeds(seeds));
         self.review(state);
     }
 
@@ -119,7 +126,7 @@ impl Identity {
         self.is_established |= state.nodes().len() == 1 && state.ms_since(self.started_at) >= ESTABLISHED_MS;
         self.twins.cron(state);
         self.review(state);
-        let due = self.old_peers.iter_mut().flat_map(|old_peers| old_peers.due(state));
+        let due = self.old_peers.iter_mut().flat_map(|old_peers| old_peers.due(state.now()));
         due.map(|(host, bus_port)| Effect::Probe(host.into(), bus_port)).collect()
     }
 
@@ -218,7 +225,11 @@ impl Identity {
     }
 
     fn review(&mut self, state: &mut State) {
-        match self.old_peers.as_ref().map(|old_peers| old_peers.finding(state, self.process)) {
+        match self
+            .old_peers
+            .as_ref()
+            .map(|old_peers| old_peers.finding(state.now(), (state.me().id, self.process)))
+        {
             Some(Finding::Admitted) => self.admit(state),
             Some(Finding::Copy(reason)) => keep_out(state, &reason),
             Some(Finding::Open) | None => {}
@@ -229,10 +240,11 @@ impl Identity {
     fn admit(&mut self, state: &mut State) {
         let config = Arc::clone(state.config());
         self.belonging.adopt_name(state, config.name.as_ref());
-        if std::mem::replace(&mut self.join_digest, config.join_digest) != config.join_digest {
+        let is_new_list = std::mem::replace(&mut self.join_digest, config.join_digest) != config.join_digest;
+        if is_new_list || state.exclusion().is_some() {
             state.changed();
         }
-        (self.old_peers, self.started_at) = (None, state.now());
+        (self.old_peers, self.old_line, self.started_at) = (None, None, state.now());
         state.set_exclusion(None);
     }
 }

@@ -29,6 +29,8 @@ type Place = (String, u16);
 
 #[derive(Debug)]
 pub(super) struct OldPeers {
+    /// The nodes with an address in nodes.conf, also this one.
+    known: Vec<Known>,
     /// The host of this node in nodes.conf.
     own_host: String,
     /// The file does not tell whether the list has changed, because an older release has written it.
@@ -41,6 +43,13 @@ pub(super) struct OldPeers {
     next_round_at: Monotonic,
 }
 
+#[derive(Debug)]
+struct Known {
+    id: NodeId,
+    place: Place,
+    port: u16,
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     Open,
@@ -50,8 +59,16 @@ pub(super) enum Finding {
 }
 
 impl OldPeers {
+    /// Call it before the directives change the address of this node.
     pub fn new(state: &State, is_list_unknown: bool) -> Self {
+        let nodes = state.nodes().iter().map(|(_, node)| node).filter(|node| !node.host.is_empty());
+        let describe = |node: &Node| Known {
+            id: node.id,
+            place: (node.host.to_string(), node.bus_port),
+            port: node.port,
+        };
         Self {
+            known: nodes.map(describe).collect(),
             own_host: state.me().host.to_string(),
             is_list_unknown,
             seeds: BTreeSet::new(),
@@ -61,10 +78,10 @@ impl OldPeers {
         }
     }
 
-    pub fn record_seeds(&mut self, state: &State, seeds: &[Contact]) {
+    pub fn record_seeds(&mut self, seeds: &[Contact]) {
         self.seeds = seeds.iter().map(|seed| (seed.ip.to_string(), seed.bus_port)).collect();
-        let known: BTreeSet<Place> = known(state).map(place_of).collect();
-        self.answers.retain(|place, _| self.seeds.contains(place) || known.contains(place));
+        let places = self.places();
+        self.answers.retain(|place, _| places.contains(place));
     }
 
     pub fn record_answer(&mut self, place: Place, node: NodeId, process: u64) {
@@ -72,58 +89,56 @@ impl OldPeers {
     }
 
     /// Returns the addresses to probe now.
-    pub fn due(&mut self, state: &State) -> BTreeSet<Place> {
-        if state.now() < self.next_round_at {
+    pub fn due(&mut self, now: Monotonic) -> BTreeSet<Place> {
+        if now < self.next_round_at {
             return BTreeSet::new();
         }
-        let is_early = state.ms_since(self.began_at) < SILENCE_MS;
-        self.next_round_at = state.now().plus_ms(if is_early { ROUND_MS } else { LATER_ROUND_MS });
-        known(state).map(place_of).chain(self.seeds.iter().cloned()).collect()
+        let is_early = now.ms_since(self.began_at) < SILENCE_MS;
+        self.next_round_at = now.plus_ms(if is_early { ROUND_MS } else { LATER_ROUND_MS });
+        self.places()
     }
 
-    /// `process` is the number of this process.
-    pub fn finding(&self, state: &State, process: u64) -> Finding {
-        let answer_of = |node: &Node| self.answers.get(&place_of(node)).filter(|(id, _)| *id == node.id);
+    /// `own` is the ID of this node and the number of its process.
+    pub fn finding(&self, now: Monotonic, own: (NodeId, u64)) -> Finding {
+        let answer_of = |node: &Known| self.answers.get(&node.place).filter(|(id, _)| *id == node.id);
         // The other nodes of a machine that has stayed would answer in both cases.
-        let has_stayed = answer_of(state.me()) == Some(&(state.me().id, process));
-        let running: Vec<(&Node, &(NodeId, u64))> = known(state)
-            .filter(|node| !has_stayed || *node.host != *self.own_host)
+        let has_stayed = self.known.iter().any(|node| answer_of(node) == Some(&own));
+        let running: Vec<(&Known, &(NodeId, u64))> = (self.known.iter())
+            .filter(|node| !has_stayed || self.is_elsewhere(node))
             .filter_map(|node| Some((node, answer_of(node)?)))
             .collect();
         let is_behind_list = |answer| self.seeds.iter().any(|seed| self.answers.get(seed) == Some(answer));
-        let is_over = state.ms_since(self.began_at) >= SILENCE_MS;
-        if self.names_old_peer(state)
+        let is_over = now.ms_since(self.began_at) >= SILENCE_MS;
+        if self.names_old_peer()
             || running.iter().any(|(_, answer)| is_behind_list(*answer))
             || is_over && (running.is_empty() || self.is_list_unknown && self.seeds.is_empty())
         {
             return Finding::Admitted;
         }
-        running.first().filter(|_| is_over).map_or(Finding::Open, |(node, _)| {
+        running.first().filter(|_| is_over).map_or(Finding::Open, |(Known { place: (host, _), port, .. }, _)| {
             Finding::Copy(format!(
-                "This node waits, because its cluster still runs at {}:{}, and cluster-join leads to none of its nodes. If \
-                 the directory is a copy, start all copies with a new cluster-name and cluster-fork yes (shoal up --name \
-                 NAME --fork). Otherwise add that address to cluster-join, or stop the old nodes and restart this one.",
-                node.host, node.port
+                "This node waits, because its cluster still runs at {host}:{port}, and cluster-join leads to none of its \
+                 nodes. If the directory is a copy, start all copies with a new cluster-name and cluster-fork yes (shoal \
+                 up --name NAME --fork). Otherwise add that address to cluster-join, or stop the old nodes and restart \
+                 this one."
             ))
         })
     }
 
     /// Whether the addresses alone show that the list leads to the old peers. A copy can get the address of its lost original.
-    fn names_old_peer(&self, state: &State) -> bool {
-        let named = || known(state).filter(|node| self.seeds.contains(&place_of(node)));
-        let is_elsewhere = |node: &Node| *node.host != *self.own_host;
+    fn names_old_peer(&self) -> bool {
+        let named = || self.known.iter().filter(|node| self.seeds.contains(&node.place));
         let is_enough = self.is_list_unknown
-            || !known(state).any(is_elsewhere)
-            || named().map(place_of).collect::<BTreeSet<_>>() == self.seeds;
-        named().any(|node| is_enough || is_elsewhere(node))
+            || !self.known.iter().any(|node| self.is_elsewhere(node))
+            || named().map(|node| &node.place).collect::<BTreeSet<_>>().len() == self.seeds.len();
+        named().any(|node| is_enough || self.is_elsewhere(node))
     }
-}
 
-/// The nodes with an address in nodes.conf, also this one.
-fn known(state: &State) -> impl Iterator<Item = &Node> {
-    state.nodes().iter().map(|(_, node)| node).filter(|node| !node.host.is_empty())
-}
+    fn is_elsewhere(&self, node: &Known) -> bool {
+        node.place.0 != self.own_host
+    }
 
-fn place_of(node: &Node) -> Place {
-    (node.host.to_string(), node.bus_port)
+    fn places(&self) -> BTreeSet<Place> {
+        self.known.iter().map(|node| &node.place).chain(&self.seeds).cloned().collect()
+    }
 }

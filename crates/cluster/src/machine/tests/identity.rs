@@ -95,7 +95,8 @@ fn a_process_that_its_peers_have_accepted_stays_the_original() {
 #[test]
 fn a_copy_with_another_list_waits_also_after_its_cluster_has_fallen_silent() {
     for saved in [joined(0), NodesConf { join_digest: None, ..joined(0) }] {
-        let mut bench = Bench::start(joining("new"), Some(&saved));
+        let config = ClusterConfig { announce_host: Some("10.9.0.1".into()), ..joining("new") };
+        let mut bench = Bench::start(config, Some(&saved));
         seed(&mut bench, "10.9.0.1");
         bench.after(500);
         answer_probe(&mut bench, "10.0.0.1", of_process(1, 11));
@@ -103,7 +104,8 @@ fn a_copy_with_another_list_waits_also_after_its_cluster_has_fallen_silent() {
         assert!(!bench.after(60_000).view().is_ok);
         assert!(exclusion(&bench).unwrap().contains("still runs at 10.0.0.1:6379"));
         assert!(bench.outputs.messages.iter().all(|(_, message)| message.header.sender == NodeId::PROBE));
-        assert_eq!(bench.outputs.saves(), [], "the next start checks again");
+        let facts = |file: &NodesConf| (file.join_digest, file.myself().unwrap().host.clone());
+        assert_eq!(facts(bench.outputs.saved()), facts(&saved), "the next start checks again");
     }
 }
 
