@@ -179,6 +179,8 @@ pub enum NodeMessage {
     Seeds(Vec<Contact>),
     /// Give the cluster this mark, unless it has one.
     Mark(u64),
+    /// These nodes should not lead their shards. Only nodes with `cluster-join` send it.
+    Unfit(Vec<NodeId>),
     /// Whether the members of a durable shard include this node. Only nodes with `cluster-join` send it.
     Membership(bool),
     /// The executor has stopped writes, as [`MachineMessage::PauseWrites`] requested. The replication stream ends here until

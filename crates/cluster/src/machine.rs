@@ -398,6 +398,7 @@ impl ClusterMachine {
             }
             NodeMessage::Meet(contact) => self.begin_meeting(contact, true),
             NodeMessage::Seeds(seeds) => self.identity.record_seeds(state, &seeds),
+            NodeMessage::Unfit(nodes) => ranking::record_unfit(state, &nodes),
             NodeMessage::Membership(is_member) => self.election.record_membership(is_member),
             NodeMessage::Mark(mark) => self.identity.adopt_mark(state, mark),
             NodeMessage::Paused { ticket, offset } => {

@@ -299,7 +299,10 @@ impl ClientService for Node {
                 replication.upstream_mut()?.channel_connected(below, ticket, identity)
             }
             NodeLink::Target(ticket) => Some(cluster.migrations.target_connected(below, ticket, identity)),
-            NodeLink::Member(ticket) => replication.quorum.link_opened(below, ticket, identity),
+            NodeLink::Member(ticket) => {
+                cluster.record_member_port(below, ticket, true);
+                replication.quorum.link_opened(below, ticket, identity)
+            }
             NodeLink::Peer(link) => cluster.forwarding.as_mut()?.link_opened(below, link, identity),
         })
     }
@@ -318,7 +321,10 @@ impl ClientService for Node {
                     .for_each(|upstream| upstream.channel_unreachable(below, ticket, &failure.reason));
             }
             NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
-            NodeLink::Member(ticket) => replication.quorum.link_failed(below, ticket),
+            NodeLink::Member(ticket) => {
+                cluster.record_member_port(below, ticket, false);
+                replication.quorum.link_failed(below, ticket);
+            }
             NodeLink::Peer(link) => {
                 cluster.forwarding.iter_mut().for_each(|own| own.link_failed(below, link, &failure.reason));
             }

@@ -1,5 +1,6 @@
 //! The wanted shape of a cluster, and the facts about a node that only steps need.
 
+use crate::fitness::{Condition, Reach};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub struct Goal {
 pub struct Progress {
     /// The node has sent no recent report, or its report differs from the layout.
     pub is_silent: bool,
+    /// The node has been silent for so long that repairs of other nodes do not wait for it.
+    pub stays_silent: bool,
     pub has_keys: bool,
     /// The time for which the node has been loading, catching up, moving slots or failing over.
     pub busy_for_ms: Option<u64>,
@@ -37,6 +40,11 @@ pub struct Progress {
     pub lacks_partner: bool,
     /// The node must not become a primary without a command, as with `replica-priority 0`.
     pub stays_replica: bool,
+    /// The last report about its fitness. A node without one, such as one of an older release, counts as fit.
+    pub condition: Option<Condition>,
+    pub reach: Reach,
+    /// The node has failed or was promoted several times, a short time ago.
+    pub is_unstable: bool,
 }
 
 impl Goal {

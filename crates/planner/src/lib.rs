@@ -5,6 +5,7 @@
 mod durability;
 pub mod facts;
 pub mod findings;
+pub mod fitness;
 pub mod goal;
 pub mod layout;
 mod node_fault;

@@ -3,13 +3,15 @@
 //! A step depends only on the present layout, so another node can continue after any interruption. The rules, in the
 //! order in which they are tried:
 //!
-//! 1. Nothing happens without a majority of the primaries, or while a running node is silent.
-//! 2. A lost node is forgotten after its grace time, if all shards are whole without it. A durable pair
+//! 1. Nothing happens without a majority of the primaries.
+//! 2. A primary that is not [fit](crate::fitness) hands over to a replica that is.
+//! 3. While a running node is silent, only repairs of other nodes happen.
+//! 4. A lost node is forgotten after its grace time, if all shards are whole without it. A durable pair
 //!    does not wait that long.
-//! 3. A step waits for the end of the previous one. Only a repair overtakes open slots, and work that lasts long.
-//! 4. A shard gets its new member before the old one leaves.
-//! 5. A new shard gets its replicas before its slots. The first one takes all slots, and so founds the cluster.
-//! 6. Primaries and members spread over zones and machines.
+//! 5. A step waits for the end of the previous one. Only a repair overtakes open slots, and work that lasts long.
+//! 6. A shard gets its new member before the old one leaves.
+//! 7. A new shard gets its replicas before its slots. The first one takes all slots, and so founds the cluster.
+//! 8. Primaries and members spread over zones and machines.
 //!
 //! No step touches a lost shard, or a node with keys that no shard owns.
 
@@ -20,11 +22,13 @@ mod slots;
 mod tests;
 mod words;
 
+use crate::fitness::Unfitness;
 use crate::goal::Goal;
 use crate::layout::{Layout, Node};
 use crate::spread::next_promotion_among;
 use shards::Shards;
 use shoal_protocol::slot::SLOT_COUNT;
+use std::collections::BTreeMap;
 
 /// A repair waits at most this long for the work of other shards.
 const STUCK_AFTER_MS: u64 = 60_000;
@@ -72,6 +76,8 @@ pub enum Cause {
     Replaced,
     CrowdedMembers,
     CrowdedPrimaries,
+    FaultyMember,
+    UnfitPrimary(Unfitness),
 }
 
 /// The reason why no step is possible now.
@@ -80,6 +86,8 @@ pub enum Obstacle<'a> {
     NoMajority,
     Silent(&'a Node),
     Busy(&'a Node),
+    /// The goal needs this node as a member or as a primary.
+    Unfit(&'a Node, Unfitness),
     /// This node is lost, and still has its place.
     Lost(&'a Node),
     /// Absent members may have writes that this durable primary lacks.
@@ -107,35 +115,39 @@ pub enum Obstacle<'a> {
 
 /// Returns the next step, or the reason why there is none.
 pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
-    if let Some(obstacle) = general_obstacle(goal, layout) {
-        return Next::Wait(obstacle);
+    let owners = layout.owners().count();
+    if owners > 0 && 2 * layout.owners().filter(|owner| !owner.is_lost()).count() <= owners {
+        return Next::Wait(Obstacle::NoMajority);
     }
     let shards = Shards::new(goal, layout);
-    if let Some(node) = node_to_forget(&shards) {
-        return Next::Step(Step::Forget(node), Cause::LostForLong);
-    }
-    if let Some(node) = replaced_partner(&shards) {
-        return Next::Step(Step::Forget(node), Cause::Replaced);
-    }
-    if let Some(busy) = shards.busy_nodes().next() {
-        let are_stuck = shards.busy_nodes().all(|node| node.progress.busy_for_ms >= Some(STUCK_AFTER_MS));
-        let repair = members::repair(&shards).filter(|_| are_stuck);
-        let needy = shards.busy_nodes().find(|node| node.progress.needs_lost_members);
-        return repair.unwrap_or(Next::Wait(needy.map_or(Obstacle::Busy(busy), Obstacle::NeedsMembers)));
-    }
-    (members::repair(&shards))
+    let next = (members::relieve(&shards))
+        .or_else(|| beside_silent_nodes(&shards))
+        .or_else(|| founding_obstacle(goal, layout).map(Next::Wait))
+        .or_else(|| node_to_forget(&shards).map(|node| Next::Step(Step::Forget(node), Cause::LostForLong)))
+        .or_else(|| replaced_partner(&shards).map(|node| Next::Step(Step::Forget(node), Cause::Replaced)))
+        .or_else(|| beside_busy_nodes(&shards))
+        .or_else(|| members::repair(&shards))
         .or_else(|| shards.with_open_slots().map(|node| Next::Wait(Obstacle::Busy(node))))
         .or_else(|| owner_obstacle(layout).map(Next::Wait))
         .or_else(|| members::hand_over(&shards))
         .or_else(|| members::release(&shards))
         .or_else(|| members::build(&shards))
         .or_else(|| members::trim(&shards))
-        .or_else(|| spread_primaries(&shards))
+        .or_else(|| spread_primaries(&shards, |unfitness| unfitness.is_none()))
         .or_else(|| members::spread(&shards))
         .or_else(|| slots::assign(&shards))
         .or_else(|| members::use_extra_node(&shards))
         .or_else(|| lack(&shards).map(Next::Wait))
-        .unwrap_or(Next::Reached)
+        .or_else(|| spread_primaries(&shards, |unfitness| unfitness >= Some(Unfitness::Unreachable)))
+        .unwrap_or(Next::Reached);
+    // A node without a disk is silent, but does not stop the others.
+    let silent = if let Next::Step(step, _) = &next { step.silent_node() } else { None };
+    silent.map_or(next, |node| Next::Wait(Obstacle::Silent(node)))
+}
+
+/// The members of shards with slots that should not lead, and the reasons.
+pub fn unfit_members<'a>(goal: &Goal, layout: &'a Layout) -> Vec<(&'a Node, Unfitness)> {
+    judge_members(&Shards::new(goal, layout)).into_values().collect()
 }
 
 /// The primaries of the shards that stay. They share the slots in the end.
@@ -148,16 +160,52 @@ pub fn lacks_members(goal: &Goal, layout: &Layout) -> bool {
     Shards::new(goal, layout).owners().any(|shard| shard.running().count() < goal.members())
 }
 
-fn general_obstacle<'a>(goal: &Goal, layout: &'a Layout) -> Option<Obstacle<'a>> {
+impl<'a> Step<'a> {
+    fn silent_node(&self) -> Option<&'a Node> {
+        let nodes = match *self {
+            Self::Replicate { replica: one, primary: other }
+            | Self::MoveSlots { source: one, target: other, .. } => {
+                vec![one, other]
+            }
+            Self::Release(node) | Self::Promote(node) | Self::Found(node) => vec![node],
+            Self::Forget(_) => Vec::new(),
+        };
+        nodes.into_iter().find(|node| node.progress.is_silent)
+    }
+}
+
+fn judge_members<'a>(shards: &Shards<'_, 'a>) -> BTreeMap<&'a str, (&'a Node, Unfitness)> {
+    let led = shards.owners().filter(|shard| !shard.primary.is_lost());
+    led.flat_map(|shard| shard.running().filter_map(|node| Some((&*node.id, (node, shard.unfitness(node)?)))))
+        .collect()
+}
+
+/// Returns `None` if no node is silent.
+fn beside_silent_nodes<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
+    let is_awaited = |node: &&Node| {
+        !node.is_lost() && node.progress.is_silent && (node.has_slots() || !shards::lacks_disk(node))
+    };
+    let mut silent = shards.layout.nodes.iter().filter(is_awaited);
+    let first = silent.clone().next()?;
+    let may_repair = silent.all(|node| node.progress.stays_silent) && is_all_work_stuck(shards);
+    Some(members::repair(shards).filter(|_| may_repair).unwrap_or(Next::Wait(Obstacle::Silent(first))))
+}
+
+/// Returns `None` if no node is busy.
+fn beside_busy_nodes<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
+    let busy = shards.busy_nodes().next()?;
+    let repair = members::repair(shards).filter(|_| is_all_work_stuck(shards));
+    let needy = shards.busy_nodes().find(|node| node.progress.needs_lost_members);
+    Some(repair.unwrap_or(Next::Wait(needy.map_or(Obstacle::Busy(busy), Obstacle::NeedsMembers))))
+}
+
+fn is_all_work_stuck(shards: &Shards<'_, '_>) -> bool {
+    shards.busy_nodes().all(|node| node.progress.busy_for_ms >= Some(STUCK_AFTER_MS))
+}
+
+fn founding_obstacle<'a>(goal: &Goal, layout: &'a Layout) -> Option<Obstacle<'a>> {
     let mut running = layout.nodes.iter().filter(|node| !node.is_lost());
-    let owners = layout.owners().count();
-    if owners > 0 && 2 * layout.owners().filter(|owner| !owner.is_lost()).count() <= owners {
-        return Some(Obstacle::NoMajority);
-    }
-    if let Some(silent) = running.clone().find(|node| node.progress.is_silent) {
-        return Some(Obstacle::Silent(silent));
-    }
-    if owners > 0 {
+    if layout.owners().next().is_some() {
         return None;
     }
     let present = running.clone().count();
@@ -203,13 +251,23 @@ fn replaced_partner<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
     replicas.find(|node| !shards.has_place(node))
 }
 
-fn spread_primaries<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
+/// Returns the promotion that spreads the primaries among the nodes that `may_lead` accepts, or the wait for its node.
+fn spread_primaries<'a>(
+    shards: &Shards<'_, 'a>,
+    may_lead: fn(Option<Unfitness>) -> bool,
+) -> Option<Next<'a>> {
     // The end of a shard would undo the spread.
     if !shards.extra.is_empty() {
         return None;
     }
-    let replica = next_promotion_among(shards.layout, |node| shards.stays(node))?;
-    Some(Next::Step(Step::Promote(replica), Cause::CrowdedPrimaries))
+    let unfit = judge_members(shards);
+    let unfitness = |node: &Node| unfit.get(&*node.id).map(|(_, unfitness)| *unfitness);
+    let replica =
+        next_promotion_among(shards.layout, |node| shards.stays(node) && may_lead(unfitness(node)))?;
+    Some(match unfitness(replica) {
+        None => Next::Step(Step::Promote(replica), Cause::CrowdedPrimaries),
+        Some(unfitness) => Next::Wait(Obstacle::Unfit(replica, unfitness)),
+    })
 }
 
 /// Explains a difference from the goal that no step can remove.
@@ -221,7 +279,12 @@ fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
     };
     if wanted.iter().filter(is_whole).count() == goal.shards && shards.extra.is_empty() {
         let mut primaries = wanted.iter().map(|shard| shard.primary);
-        return primaries.find(|primary| !shards.stays(primary)).map(Obstacle::NoSuccessor);
+        let mut weak = wanted.iter().filter(|shard| shards.sound_count(shard) < goal.members());
+        let faulty = weak.find_map(|shard| {
+            let node = shard.running().find(|node| shard.is_faulty(node) && !node.progress.stays_replica)?;
+            Some(Obstacle::Unfit(node, shard.unfitness(node)?))
+        });
+        return primaries.find(|primary| !shards.stays(primary)).map(Obstacle::NoSuccessor).or(faulty);
     }
     let running = || layout.nodes.iter().filter(|node| !node.is_lost());
     let staying = running().filter(|node| shards.stays(node)).count();

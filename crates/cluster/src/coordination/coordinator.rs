@@ -7,7 +7,8 @@ use super::record::Record;
 use super::survey::Survey;
 use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_founded, running_nodes};
 use crate::{LogLevel, NodeId};
-use shoal_planner::steps::lacks_members;
+use shoal_planner::fitness::Unfitness;
+use shoal_planner::steps::{lacks_members, unfit_members};
 use shoal_planner::{Cause, Goal, Layout, Next, Node, Obstacle, Step};
 use shoal_state_machine::Monotonic;
 
@@ -19,6 +20,10 @@ const CALM_MS: u64 = 3000;
 /// The delays before a step is repeated.
 const FIRST_RETRY_MS: u64 = 1000;
 const RETRY_MAX_MS: u64 = 30_000;
+/// The same limit for a step that only spreads the nodes.
+const VOLUNTARY_RETRY_MAX_MS: u64 = 600_000;
+/// A status names at most this number of unfit members.
+const UNFIT_MAX: usize = 256;
 
 const NO_OWNER: &str = "This node has met a cluster, but none of its primaries with slots. Start them. If they are \
                         lost, send CLUSTER FAILOVER TAKEOVER to a replica of each.";
@@ -63,7 +68,12 @@ impl Coordinator {
         let goal = goal_of(turn, record.charter());
         let (state, detail) = self.decide(turn, record, losses, &goal, &layout);
         let charter = record.charter().cloned();
-        let status = Status { state, detail, lacks_members: lacks_members(&goal, &layout), charter };
+        let unfit = (unfit_members(&goal, &layout).into_iter())
+            .filter(|(_, unfitness)| *unfitness != Unfitness::Untried)
+            .filter_map(|(node, unfitness)| Some((NodeId::parse(node.id.as_bytes())?, unfitness)))
+            .take(UNFIT_MAX)
+            .collect();
+        let status = Status { state, detail, lacks_members: lacks_members(&goal, &layout), unfit, charter };
         if is_due || self.status.as_ref().is_none_or(|(last, _)| *last != status) {
             turn.send(self.survey.reports().map(|(id, _)| id).collect(), &Message::Status(status.clone()));
             self.status = Some((status, turn.now));
@@ -97,10 +107,18 @@ impl Coordinator {
         if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
             return (State::Waiting, reason);
         }
-        if let Some(charter) = self.next_charter(turn, record.charter(), layout, next == Next::Reached) {
+        // An unfit node can stay for long. The shards then have their slots, unless it should succeed a leaving primary.
+        let has_size = match next {
+            Next::Wait(Obstacle::Unfit(_, unfitness)) => unfitness != Unfitness::Untried,
+            _ => next == Next::Reached,
+        };
+        if let Some(charter) = self.next_charter(turn, record.charter(), layout, has_size) {
             record.learn(turn, Some(&charter));
             return self.working();
         }
+        // All nodes have this charter now, so no other coordinator has another mark.
+        let unmarked = record.charter().filter(|_| has_size && turn.view.identity.mark.is_none());
+        turn.outputs.extend(unmarked.map(|charter| Output::Mark(charter.mark)));
         let is_paused = record.charter().is_some_and(|charter| charter.is_paused);
         match next {
             Next::Step(step, cause) if is_paused => {
@@ -114,7 +132,9 @@ impl Coordinator {
                 (State::Working, format!("The next step follows soon, because {cause}."))
             }
             Next::Step(step, cause) => self.order(turn, &step, cause),
-            Next::Wait(obstacle @ Obstacle::Busy(_)) => (State::Working, obstacle.to_string()),
+            Next::Wait(obstacle @ (Obstacle::Busy(_) | Obstacle::Unfit(_, Unfitness::Untried))) => {
+                (State::Working, obstacle.to_string())
+            }
             Next::Wait(obstacle) => (State::Waiting, obstacle.to_string()),
             Next::Reached if self.survey.reports().any(|(_, report)| report.work.is_down) => {
                 (State::Working, "Some nodes do not serve yet.".to_owned())
@@ -131,12 +151,8 @@ impl Coordinator {
         (State::Working, step.unwrap_or_else(|| "The nodes exchange their reports.".to_owned()))
     }
 
-    fn reach(&mut self, turn: &mut Turn<'_>, charter: Option<&Charter>) -> Verdict {
+    fn reach(&mut self, turn: &Turn<'_>, charter: Option<&Charter>) -> Verdict {
         self.last_step = None;
-        // All nodes have this charter now, so no other coordinator has another mark.
-        turn.outputs.extend(
-            charter.filter(|_| turn.view.identity.mark.is_none()).map(|charter| Output::Mark(charter.mark)),
-        );
         let size = charter.map_or(turn.settings.line, |charter| charter.size);
         (State::Reached, format!("The cluster has {}.", size.describe()))
     }
@@ -177,7 +193,7 @@ impl Coordinator {
         turn: &mut Turn<'_>,
         charter: Option<&Charter>,
         layout: &Layout,
-        is_reached: bool,
+        has_size: bool,
     ) -> Option<Charter> {
         let line = turn.settings.line;
         let Some(old) = charter else {
@@ -191,8 +207,7 @@ impl Coordinator {
                 Change { shards: Some(line.shards), replicas: Some(line.replicas), ..Change::default() };
             return Some(Charter { line, ..old.changed(change) });
         }
-        let balances =
-            !is_reached && (old.balances || layout.owners().count() != usize::from(old.size.shards));
+        let balances = !has_size && (old.balances || layout.owners().count() != usize::from(old.size.shards));
         (balances != old.balances).then(|| Charter {
             revision: old.revision.saturating_add(1),
             balances,
@@ -202,7 +217,8 @@ impl Coordinator {
 
     fn order(&mut self, turn: &mut Turn<'_>, step: &Step<'_>, cause: Cause) -> Verdict {
         let Some((node, id, task)) = task_of(step) else { return self.working() };
-        let event = Event { node: id, what: step.to_string(), why: cause.to_string() };
+        let is_promotion = matches!(step, Step::Promote(_));
+        let event = Event { node: id, what: step.to_string(), why: cause.to_string(), is_promotion };
         let repeated = self.last_step.as_ref().filter(|last| last.event == event && last.slots == node.slots);
         if repeated.is_some_and(|last| turn.now.ms_since(last.ordered_at) < last.retry_ms) {
             let trouble =
@@ -211,7 +227,9 @@ impl Coordinator {
                 trouble.map(|trouble| format!("A step has failed, and is repeated soon: {step}. {trouble}"));
             return failure.map_or_else(|| self.working(), |text| (State::Waiting, text));
         }
-        let retry_ms = repeated.map_or(FIRST_RETRY_MS, |last| (2 * last.retry_ms).min(RETRY_MAX_MS));
+        let is_voluntary = matches!(cause, Cause::CrowdedMembers | Cause::CrowdedPrimaries);
+        let limit_ms = if is_voluntary { VOLUNTARY_RETRY_MAX_MS } else { RETRY_MAX_MS };
+        let retry_ms = repeated.map_or(FIRST_RETRY_MS, |last| (2 * last.retry_ms).min(limit_ms));
         let mut number = 0;
         match task.zip(self.survey.report(id)) {
             Some((task, report)) => {

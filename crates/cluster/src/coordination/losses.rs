@@ -1,10 +1,11 @@
 //! The times for which nodes have been lost. Each node keeps them, because each can become the coordinator.
 
-use super::{Action, Output, Turn, is_founded, known_nodes};
+use super::setbacks::{Setback, Setbacks};
+use super::{Action, Output, Turn, is_founded, is_running, known_nodes};
 use crate::view::NodeFacts;
 use crate::{NodeFlags, NodeId};
 use shoal_state_machine::Monotonic;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Losses {
@@ -13,6 +14,9 @@ pub(super) struct Losses {
     suspected_since: BTreeMap<NodeId, Monotonic>,
     /// The last time at which a node was lost or has returned.
     changed_at: Monotonic,
+    /// The lost nodes whose loss this node has seen beside most primaries. Otherwise it may be cut off itself.
+    certain: BTreeSet<NodeId>,
+    setbacks: Setbacks,
 }
 
 impl Losses {
@@ -30,7 +34,14 @@ impl Losses {
             node.flags.has(NodeFlags::FAILED) || node.flags.has(NodeFlags::SUSPECTED) && is_certain
         };
         let since = first_times(known_nodes(turn.view).filter(is_lost), &self.since, turn.now);
+        self.setbacks.forgive(turn.now, turn.settings.replace_after_ms);
         if since != self.since {
+            for id in self.certain.extract_if(.., |id| !since.contains_key(id)) {
+                self.setbacks.record(turn.now, id, Setback::Return);
+            }
+            let owners = || turn.view.nodes.iter().filter(|node| !node.slots.is_empty());
+            let has_majority = 2 * owners().filter(|node| is_running(node)).count() > owners().count();
+            self.certain.extend(since.keys().filter(|id| has_majority && !self.since.contains_key(id)));
             self.changed_at = turn.now;
             self.since = since;
         }
@@ -38,6 +49,14 @@ impl Losses {
 
     pub fn lost_for_ms(&self, now: Monotonic, id: NodeId) -> Option<u64> {
         self.since.get(&id).map(|since| now.ms_since(*since))
+    }
+
+    pub fn record_promotion(&mut self, now: Monotonic, id: NodeId) {
+        self.setbacks.record(now, id, Setback::Promotion);
+    }
+
+    pub fn is_unstable(&self, turn: &Turn<'_>, id: NodeId) -> bool {
+        self.setbacks.is_resting(turn.now, turn.settings.replace_after_ms, id)
     }
 
     pub fn calm_for_ms(&self, now: Monotonic) -> u64 {

@@ -3,6 +3,7 @@
 use super::charter::{Charter, Size};
 use super::fields::{self, Fields};
 use crate::{NodeId, SlotRanges, SlotSet};
+use shoal_planner::fitness::{Condition, Level, Unfitness};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::fmt;
 
@@ -30,6 +31,15 @@ pub struct Work {
     pub quorum: Standing,
 }
 
+/// The facts from which the coordinator judges the fitness of a node and of its replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checkup {
+    pub condition: Condition,
+    /// The replicas whose ports for clients this primary has found open, and closed.
+    pub open_ports: Vec<NodeId>,
+    pub closed_ports: Vec<NodeId>,
+}
+
 /// The place of a node among the members of a durable shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
@@ -50,6 +60,8 @@ pub(super) struct Report {
     pub primary: Option<NodeId>,
     pub slot_count: u16,
     pub work: Work,
+    /// Older releases send none.
+    pub checkup: Option<Checkup>,
     pub line: Size,
     /// No command has changed the size since the start of the sender.
     pub is_line_new: bool,
@@ -74,6 +86,8 @@ pub(super) struct Status {
     pub state: State,
     pub detail: String,
     pub lacks_members: bool,
+    /// The members that should not lead.
+    pub unfit: Vec<(NodeId, Unfitness)>,
     pub charter: Option<Charter>,
 }
 
@@ -101,6 +115,7 @@ pub struct Event {
     pub node: NodeId,
     pub what: String,
     pub why: String,
+    pub is_promotion: bool,
 }
 
 /// Each message has the random number of an attempt.
@@ -151,6 +166,7 @@ impl Message {
                 node: fields.node("node")?,
                 what: fields.text("what"),
                 why: fields.text("why"),
+                is_promotion: fields.value("promotion").unwrap_or(false),
             }),
             "change" => Self::Change(Charter::read(&fields)?),
             "ask" => Self::Founding(FoundingMessage::Ask(
@@ -172,9 +188,12 @@ impl fmt::Display for Message {
             Self::Report(report) => report.fmt(formatter),
             Self::Status(status) => status.fmt(formatter),
             Self::Order(order) => order.fmt(formatter),
-            Self::Event(Event { node, what, why }) => {
+            Self::Event(Event { node, what, why, is_promotion }) => {
                 writeln!(formatter, "event")?;
-                fields::write(formatter, &[("node", node), ("what", what), ("why", why)])
+                fields::write(
+                    formatter,
+                    &[("node", node), ("what", what), ("why", why), ("promotion", is_promotion)],
+                )
             }
             Self::Change(charter) => write!(formatter, "change\n{charter}"),
             Self::Founding(FoundingMessage::Ask(attempt, size, shard)) => {
@@ -204,6 +223,7 @@ impl Report {
                 is_down: fields.value("down")?,
                 quorum: Standing::ALL.into_iter().find(|known| known.word() == fields.text("quorum"))?,
             },
+            checkup: Checkup::read(fields),
             line: fields.value("line")?,
             is_line_new: fields.value("new-line")?,
             gap: fields.text("gap"),
@@ -235,7 +255,45 @@ impl fmt::Display for Report {
                 ("trouble", &self.trouble),
             ],
         )?;
+        self.checkup.iter().try_for_each(|checkup| checkup.fmt(formatter))?;
         self.charter.iter().try_for_each(|charter| charter.fmt(formatter))
+    }
+}
+
+impl Checkup {
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        let condition = Condition {
+            level: Level::ALL.into_iter().find(|level| level.word() == fields.text("durability"))?,
+            has_disk: fields.value("disk")?,
+            is_steady: fields.value("steady")?,
+            limit_bytes: fields.value("limit")?,
+            needed_bytes: fields.value("needed")?,
+            sync_ms: fields.value("sync")?,
+        };
+        Some(Self {
+            condition,
+            open_ports: fields.nodes("open-ports")?,
+            closed_ports: fields.nodes("closed-ports")?,
+        })
+    }
+}
+
+impl fmt::Display for Checkup {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Condition { level, has_disk, is_steady, limit_bytes, needed_bytes, sync_ms } = &self.condition;
+        fields::write(
+            formatter,
+            &[
+                ("durability", &level.word()),
+                ("disk", has_disk),
+                ("steady", is_steady),
+                ("limit", limit_bytes),
+                ("needed", needed_bytes),
+                ("sync", sync_ms),
+                ("open-ports", &fields::list(&self.open_ports)),
+                ("closed-ports", &fields::list(&self.closed_ports)),
+            ],
+        )
     }
 }
 
@@ -246,6 +304,7 @@ impl Status {
             state: states.into_iter().find(|state| state.word() == fields.text("state"))?,
             detail: fields.text("detail"),
             lacks_members: fields.value("lacks-members")?,
+            unfit: fields.text("unfit").split(' ').filter_map(parse_unfit).collect(),
             charter: Charter::read(fields),
         })
     }
@@ -254,7 +313,12 @@ impl Status {
 impl fmt::Display for Status {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "status\nstate {}", self.state.word())?;
-        fields::write(formatter, &[("detail", &self.detail), ("lacks-members", &self.lacks_members)])?;
+        let unfit: Vec<String> =
+            self.unfit.iter().map(|(node, reason)| format!("{node}:{}", reason.word())).collect();
+        fields::write(
+            formatter,
+            &[("detail", &self.detail), ("lacks-members", &self.lacks_members), ("unfit", &unfit.join(" "))],
+        )?;
         self.charter.iter().try_for_each(|charter| charter.fmt(formatter))
     }
 }
@@ -286,6 +350,11 @@ impl fmt::Display for Order {
             Task::MoveSlots(node, slots) => writeln!(formatter, "task move\nnode {node}\nslots {slots}"),
         }
     }
+}
+
+fn parse_unfit(word: &str) -> Option<(NodeId, Unfitness)> {
+    let (node, reason) = word.split_once(':')?;
+    NodeId::parse(node.as_bytes()).zip(Unfitness::ALL.into_iter().find(|known| known.word() == reason))
 }
 
 /// Reads ranges as CLUSTER NODES shows them. No slot may occur twice, which bounds the work.

@@ -19,13 +19,15 @@ mod founding;
 mod losses;
 mod message;
 mod record;
+mod setbacks;
 mod survey;
 #[cfg(test)]
 mod tests;
 
 pub use charter::{Change, Charter, LEAVING_MAX, REPLICAS_MAX, Size};
 pub use discovery::Seed;
-pub use message::{Event, Standing, State, Work};
+pub use message::{Checkup, Event, Standing, State, Work};
+pub use shoal_planner::fitness::{Condition, Level, SLOW_SYNC_MS, Unfitness};
 
 use crate::view::{NodeFacts, ViewRole};
 use crate::{ClusterView, Contact, LogLevel, NodeFlags, NodeId, SlotRanges};
@@ -63,6 +65,7 @@ pub struct Turn<'a> {
     pub me: &'a NodeFacts,
     pub settings: Settings,
     pub work: Work,
+    pub checkup: Option<Checkup>,
     pub rng: &'a mut Rng,
     /// Replaces the file of this part, so that it survives a power cut.
     pub disk: &'a mut dyn FnMut(&str) -> Result<(), String>,
@@ -77,6 +80,8 @@ pub enum Output {
     },
     Meet(Contact),
     Mark(u64),
+    /// These members come last in a failover.
+    Unfit(Vec<NodeId>),
     /// [`Coordination::record_trouble`] reports a failure.
     Act(Action),
     Event(Event),
@@ -117,6 +122,8 @@ pub struct Coordination {
     /// The last state and detail in the log.
     logged: Option<(State, String)>,
     is_placed: bool,
+    /// The last [`Output::Unfit`].
+    unfit: Vec<NodeId>,
 }
 
 impl Coordination {
@@ -136,6 +143,7 @@ impl Coordination {
             own_change: None,
             logged: None,
             is_placed: false,
+            unfit: Vec::new(),
         }
     }
 
@@ -161,6 +169,11 @@ impl Coordination {
             Some(_) => (State::Working, "The new goal is on its way to all nodes.".to_owned()),
             None => (State::Waiting, "This node is still asking the others for their state.".to_owned()),
         }
+    }
+
+    /// The reason why the coordinator does not let this member lead.
+    pub fn unfitness(&self, now: Monotonic, id: NodeId) -> Option<Unfitness> {
+        self.current_status(now)?.unfit.iter().find(|(node, _)| *node == id).map(|(_, unfitness)| *unfitness)
     }
 
     pub fn receive(&mut self, now: Monotonic, from: NodeId, bytes: &[u8]) {
@@ -281,6 +294,9 @@ impl Coordination {
             Message::Status(_) | Message::Order(_) => {}
             Message::Change(charter) => self.record.learn(turn, Some(&charter)),
             Message::Event(event) => {
+                if event.is_promotion {
+                    self.losses.record_promotion(at, event.node);
+                }
                 turn.log(
                     LogLevel::Notice,
                     format!("Step towards the goal: {}, because {}.", event.what, event.why),
@@ -309,6 +325,13 @@ impl Coordination {
             let has_role = turn.view.role != ViewRole::Primary || !turn.me.slots.is_empty();
             self.is_placed |= has_role || !status.lacks_members;
         }
+        // The members of a shard without a primary are not judged, so the last verdict counts in its election.
+        let has_primary = turn.me.primary.and_then(|key| turn.view.node(key)).is_none_or(is_running);
+        let unfit: Vec<NodeId> = status.unfit.iter().map(|(node, _)| *node).collect();
+        if has_primary && unfit != self.unfit {
+            self.unfit.clone_from(&unfit);
+            turn.outputs.push(Output::Unfit(unfit));
+        }
         self.status = Some((status, at));
     }
 
@@ -335,6 +358,7 @@ impl Coordination {
             primary: primary_of(turn.view),
             slot_count: turn.me.slots.len(),
             work: Work { is_busy: turn.work.is_busy || self.founding.is_running(), ..turn.work },
+            checkup: turn.checkup.clone(),
             line: turn.settings.line,
             is_line_new: self.first_size.is_some_and(|first| first.is_some()),
             gap: if is_founded(turn.view) { String::new() } else { gap().unwrap_or_default() },

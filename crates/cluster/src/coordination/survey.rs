@@ -2,20 +2,26 @@
 
 use super::charter::Charter;
 use super::losses::Losses;
-use super::message::{Report, Standing};
+use super::message::{Checkup, Report, Standing};
 use super::{Turn, address_of, known_nodes};
 use crate::view::NodeFacts;
 use crate::{ClusterView, NodeFlags, NodeId};
+use shoal_planner::fitness::Reach;
 use shoal_planner::{Layout, Node, Place, Progress, Role};
 use shoal_state_machine::Monotonic;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A report counts for this time. It is shorter than the validity of an order.
 const REPORT_VALID_MS: u64 = 1500;
+/// Repairs wait this long for a silent node. It is longer than the validity of an order of another coordinator.
+const STAYS_SILENT_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     entries: BTreeMap<NodeId, Entry>,
+    /// The last checkups. They outlast their reports, because a slow or full disk also delays those.
+    checkups: BTreeMap<NodeId, Checkup>,
+    silent_since: BTreeMap<NodeId, Monotonic>,
 }
 
 #[derive(Debug)]
@@ -30,6 +36,10 @@ impl Survey {
         let earlier = self.entries.get(&from).and_then(|entry| entry.busy_since);
         let is_busy = report.work.is_busy || report.work.quorum != Standing::Settled;
         let busy_since = is_busy.then(|| earlier.unwrap_or(at));
+        match &report.checkup {
+            Some(checkup) => self.checkups.insert(from, checkup.clone()),
+            None => self.checkups.remove(&from),
+        };
         self.entries.insert(from, Entry { report, received_at: at, busy_since });
     }
 
@@ -46,8 +56,13 @@ impl Survey {
     }
 
     /// A node is silent unless it agrees with this one about its role, its slots, the founding and the charter.
-    pub fn layout(&self, turn: &Turn<'_>, losses: &Losses, charter: Option<&Charter>) -> Layout {
+    pub fn layout(&mut self, turn: &Turn<'_>, losses: &Losses, charter: Option<&Charter>) -> Layout {
         let is_founded = super::is_founded(turn.view);
+        // Until all nodes of an existing cluster take part, nothing may overtake a silent one.
+        let is_adopting = is_founded && charter.is_none();
+        let known: BTreeSet<NodeId> = known_nodes(turn.view).map(|node| node.id).collect();
+        self.checkups.retain(|id, _| known.contains(id) && !is_adopting);
+        let mut silent_since = BTreeMap::new();
         let describe = |node: &NodeFacts| {
             let lost_for_ms = losses.lost_for_ms(turn.now, node.id);
             let primary = self.primary_of(turn.view, node);
@@ -58,6 +73,15 @@ impl Survey {
                     && (!is_founded || report.charter.as_ref() == charter && report.gap.is_empty())
             };
             let entry = self.entries.get(&node.id).filter(agrees).filter(|_| super::is_running(node));
+            let mut progress = progress(turn.now, node, entry);
+            if progress.is_silent && !is_adopting {
+                let since = *self.silent_since.get(&node.id).unwrap_or(&turn.now);
+                silent_since.insert(node.id, since);
+                progress.stays_silent = turn.now.ms_since(since) >= STAYS_SILENT_MS;
+            }
+            progress.condition = self.checkups.get(&node.id).map(|checkup| checkup.condition);
+            progress.reach = primary.map_or(Reach::Open, |primary| self.reach(primary, node.id));
+            progress.is_unstable = primary.is_some() && losses.is_unstable(turn, node.id);
             let primary = primary.or_else(|| lost_for_ms.and_then(|_| successor(turn.view, node)));
             Node {
                 id: node.id.to_string(),
@@ -69,15 +93,24 @@ impl Survey {
                 role: primary.map_or(Role::Primary, |primary| Role::Replica(primary.to_string())),
                 slots: node.slots.ranges().as_slice().to_vec(),
                 lost_for_ms,
-                progress: progress(turn.now, node, entry),
+                progress,
                 ..Node::default()
             }
         };
         let mut nodes: Vec<Node> = known_nodes(turn.view).map(describe).collect();
+        self.silent_since = silent_since;
         // The next coordinator then makes the same choices.
         nodes.sort_by(|one, other| (&one.address, &one.id).cmp(&(&other.address, &other.id)));
         self.excuse_stopped_shards(&mut nodes);
         Layout { nodes, ..Layout::default() }
+    }
+
+    fn reach(&self, primary: NodeId, replica: NodeId) -> Reach {
+        match self.checkups.get(&primary) {
+            Some(checkup) if checkup.closed_ports.contains(&replica) => Reach::Closed,
+            Some(checkup) if !checkup.open_ports.contains(&replica) => Reach::Untried,
+            _ => Reach::Open,
+        }
     }
 
     /// A node that has joined late may not know a lost primary. The report of its replica then names it.
@@ -113,6 +146,7 @@ fn progress(now: Monotonic, node: &NodeFacts, entry: Option<&Entry>) -> Progress
         needs_lost_members: work.quorum == Standing::NeedsMembers,
         lacks_partner: work.quorum == Standing::LacksPartner,
         stays_replica: node.flags.has(NodeFlags::NO_FAILOVER),
+        ..Progress::default()
     }
 }
 

@@ -1,8 +1,11 @@
 //! The formats. The simulator of healing tests the behaviour of whole clusters.
 
 use super::charter::{Change, Charter, Size};
-use super::message::{Event, FoundingMessage, Message, Order, Report, Standing, State, Status, Task, Work};
+use super::message::{
+    Checkup, Event, FoundingMessage, Message, Order, Report, Standing, State, Status, Task, Work,
+};
 use super::record::Record;
+use super::{Condition, Level, Unfitness};
 use crate::NodeId;
 
 const SIZE: Size = Size { shards: 3, replicas: 2 };
@@ -32,6 +35,18 @@ fn every_message_survives_a_round_trip() {
             is_down: true,
             quorum: Standing::LacksPartner,
         },
+        checkup: Some(Checkup {
+            condition: Condition {
+                level: Level::Replicated,
+                has_disk: true,
+                is_steady: false,
+                limit_bytes: 1,
+                needed_bytes: 2,
+                sync_ms: 3,
+            },
+            open_ports: vec![id(b'a'), id(b'b')],
+            closed_ports: Vec::new(),
+        }),
         line: SIZE,
         is_line_new: true,
         gap: "finds no address for a.".to_owned(),
@@ -39,12 +54,22 @@ fn every_message_survives_a_round_trip() {
         trouble: String::new(),
         charter: Some(charter()),
     };
-    let status =
-        Status { state: State::Paused, detail: "A b.".to_owned(), lacks_members: true, charter: None };
+    let status = Status {
+        state: State::Paused,
+        detail: "A b.".to_owned(),
+        lacks_members: true,
+        unfit: Unfitness::ALL.map(|reason| (id(b'a'), reason)).into(),
+        charter: None,
+    };
     for message in [
         Message::Report(report),
         Message::Status(status),
-        Message::Event(Event { node: id(b'a'), what: "a b".to_owned(), why: "c d".to_owned() }),
+        Message::Event(Event {
+            node: id(b'a'),
+            what: "a b".to_owned(),
+            why: "c d".to_owned(),
+            is_promotion: true,
+        }),
         order(Task::Replicate(id(b'a'))),
         Message::Change(charter()),
         order(Task::Release),

@@ -145,8 +145,10 @@ fn successor(state: &State) -> Option<NodeKey> {
 
 /// The number of agreeing replicas that come before this one.
 fn rank(state: &State, status: &NodeStatus) -> u64 {
-    let own = (Reverse(status.replication_offset), state.config().replica_priority, state.me().id);
-    let is_before = |node: &Node| (Reverse(node.replication_offset), node.replica_priority, node.id) < own;
+    let me = state.me();
+    let own = (me.is_unfit, Reverse(status.replication_offset), state.config().replica_priority, me.id);
+    let is_before =
+        |node: &Node| (node.is_unfit, Reverse(node.replication_offset), node.replica_priority, node.id) < own;
     let siblings = state.nodes().replicas_of(state.nodes().my_shard()).map(|(_, node)| node);
     siblings
         .filter(|node| node.wants_relief && node.is_up() && node.may_take_over() && is_before(node))

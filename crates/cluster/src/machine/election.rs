@@ -662,6 +662,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_unfit_replica_lets_a_fit_one_ask_first() {
+        for (unfit, rank) in [(4, 1), (5, 0)] {
+            let mut state = state(4);
+            state.nodes_mut().set_primary(NodeKey(5), Some(NodeKey(1)));
+            state.node_mut(NodeKey(5)).unwrap().replication_offset = if unfit == 5 { 101 } else { 99 };
+            ranking::record_unfit(&mut state, &[id(unfit)]);
+            assert_eq!(ranking::rank(&state, &just_cut_off(100)), rank);
+        }
+    }
+
     /// An attempt between two others would take the epoch of one of the three.
     #[test]
     fn a_repeated_election_starts_after_all_waiting_ones() {

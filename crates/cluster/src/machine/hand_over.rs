@@ -46,14 +46,18 @@ struct Pause {
 }
 
 impl HandOver {
-    /// Asks the replica with the most data to take over. The replica starts a manual failover, as with CLUSTER FAILOVER. Returns
+    /// Asks the fit replica with the most data to take over. The replica starts a manual failover, as with CLUSTER FAILOVER. Returns
     /// `None` if no replica is suitable.
     pub fn ask_best(&mut self, state: &mut State) -> Option<Effect> {
         let can_follow = |node: &Node| node.is_shoal && node.may_take_over() && !node.is_suspected();
-        let replicas = state.nodes().replicas_of(state.myself());
-        let (replica, node) = replicas
+        let replicas = || state.nodes().replicas_of(state.myself());
+        // A replica without `durability` would end the promise to the other members.
+        let has_members =
+            state.config().is_durable && replicas().any(|(_, node)| node.is_durable == Some(true));
+        let (replica, node) = replicas()
+            .filter(|(_, node)| !has_members || node.is_durable != Some(false))
             .filter(|(_, node)| state.me().votes() && can_follow(node) && node.is_link_open)
-            .max_by_key(|(_, node)| (node.replication_offset, std::cmp::Reverse(node.id)))?;
+            .max_by_key(|(_, node)| (!node.is_unfit, node.replication_offset, std::cmp::Reverse(node.id)))?;
         state.log(LogLevel::Notice, format!("Asking replica {} to take over.", node.id));
         Some(self.ask(state, replica))
     }
@@ -163,6 +167,23 @@ mod tests {
             hand_over.cron(&mut state);
             assert_eq!(hand_over.pause_ms_for(NodeKey(3)), is_pausing.then_some(9000));
         }
+    }
+
+    #[test]
+    fn a_fit_member_takes_over_before_replicas_with_more_data() {
+        let mut state = state(0);
+        state.replace_config(crate::ClusterConfig { is_durable: true, ..config() }.into());
+        for (key, is_durable, is_unfit) in [(3, true, false), (4, true, true), (5, false, false)] {
+            state.nodes_mut().set_primary(NodeKey(key), Some(NodeKey(0)));
+            let node = state.node_mut(NodeKey(key)).unwrap();
+            (node.is_durable, node.is_unfit, node.replication_offset) =
+                (Some(is_durable), is_unfit, key.into());
+        }
+        for heir in [3, 4] {
+            assert_eq!(HandOver::default().ask_best(&mut state), Some(Effect::Ping(NodeKey(heir))));
+            fail(&mut state, heir);
+        }
+        assert_eq!(HandOver::default().ask_best(&mut state), None);
     }
 
     #[test]

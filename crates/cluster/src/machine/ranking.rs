@@ -2,13 +2,13 @@
 //! failed together.
 //!
 //! Redis ranks replicas only by their data. If all replicas run Shoal, they know each other's `replica-priority` and agree
-//! on one order. Replicas without data come last. Then the lower priority comes first, then more data, and then the smaller
-//! name. With `durability`, more data come before the priority.
+//! on one order. Replicas without data come last, and unfit ones before them. Then the lower priority comes first, then more
+//! data, and then the smaller name. With `durability`, more data come before the priority.
 
 use super::state::State;
 use crate::tables::Node;
 use crate::view::NodeKey;
-use crate::{NodeFlags, NodeStatus};
+use crate::{NodeFlags, NodeId, NodeStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -16,7 +16,12 @@ use std::collections::BTreeSet;
 const RECENT_TIMEOUTS: u64 = 4;
 
 /// The sort key of a replica. The smallest key comes first.
-type Standing = (bool, Option<Reverse<u64>>, u32, Reverse<u64>);
+type Standing = (bool, bool, Option<Reverse<u64>>, u32, Reverse<u64>);
+
+/// See [`crate::NodeMessage::Unfit`].
+pub(super) fn record_unfit(state: &mut State, unfit: &[NodeId]) {
+    state.nodes_mut().iter_mut().for_each(|(_, node)| node.is_unfit = unfit.contains(&node.id));
+}
 
 /// Returns the number of replicas of the same primary that come before this one. Only those that may start an election
 /// count.
@@ -90,14 +95,20 @@ fn siblings(state: &State, primary: NodeKey) -> impl Iterator<Item = &Node> {
 }
 
 fn own_standing(state: &State, status: &NodeStatus) -> Standing {
-    standing_of(state, status.replication_offset, state.config().replica_priority)
+    standing_of(state, state.me(), status.replication_offset, state.config().replica_priority)
 }
 
 fn standing(state: &State, node: &Node) -> Standing {
-    standing_of(state, node.replication_offset, node.replica_priority)
+    standing_of(state, node, node.replication_offset, node.replica_priority)
 }
 
 /// Returns the sort key of a replica. A replica without data comes last, whatever its priority.
-fn standing_of(state: &State, offset: u64, priority: u32) -> Standing {
-    (offset == 0, state.config().is_durable.then_some(Reverse(offset)), priority, Reverse(offset))
+fn standing_of(state: &State, node: &Node, offset: u64, priority: u32) -> Standing {
+    (
+        offset == 0,
+        node.is_unfit,
+        state.config().is_durable.then_some(Reverse(offset)),
+        priority,
+        Reverse(offset),
+    )
 }

@@ -102,6 +102,8 @@ pub struct Node {
     pub process: u64,
     /// `cluster-join` has begun this handshake, not an operator.
     pub is_sought: bool,
+    /// See [`crate::NodeMessage::Unfit`].
+    pub is_unfit: bool,
 }
 
 impl Node {
@@ -148,6 +150,7 @@ impl Node {
             is_provisional: false,
             process: 0,
             is_sought: false,
+            is_unfit: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
             takes_slots: false,
             lacks_spans: false,

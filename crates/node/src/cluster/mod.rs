@@ -125,6 +125,13 @@ impl ClusterState {
         self.configure(below);
     }
 
+    /// Records the end of an attempt to connect to another member, which may be a probe of its port.
+    pub fn record_member_port(&mut self, below: &Below<'_>, ticket: u64, is_open: bool) {
+        if let Some(healing) = &mut self.healing {
+            healing.port_probes.record(below.now.monotonic, ticket, is_open);
+        }
+    }
+
     /// Handles a message from the cluster state machine.
     pub fn receive(
         &mut self,

@@ -5,7 +5,7 @@ use crate::context::NodeContext;
 use crate::host::BusTraffic;
 use crate::node::Parts;
 use shoal_cluster::command::{NodeName, SetSlotAction};
-use shoal_cluster::coordination::{Coordination, Work};
+use shoal_cluster::coordination::Coordination;
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{
     ClientNetwork, ClusterCommand, ClusterView, CommandReply, EndpointKind, FailoverKind, NodeFlags,
@@ -228,7 +228,7 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::Reset { kind, database_is_empty })?;
     let Parts { below, cluster, .. } = &mut context.parts();
-    cluster.healing.as_mut().and_then(|healing| healing.turn(below, Work::default(), Coordination::reset));
+    cluster.healing.as_mut().and_then(|healing| healing.turn(below, Default::default(), Coordination::reset));
     context.node.replication.quorum.start_again(context.now.monotonic);
     Ok(())
 }

@@ -151,7 +151,7 @@ mod tests {
             manual_failover: false,
             key_moves: Default::default(),
             restart: shoal_cluster::view::RestartStage::Settled,
-            mark: None,
+            identity: Default::default(),
             config: Arc::new(ClusterConfig::default()),
         };
         MachineMessage::View { view: Arc::new(view), orders: Vec::new() }

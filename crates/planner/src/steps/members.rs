@@ -1,9 +1,11 @@
 //! The steps that change the members of shards.
 
-use super::shards::{Shard, Shards};
-use super::{Cause, Next, Step};
+use super::shards::{Shard, Shards, lacks_disk};
+use super::{Cause, Next, Obstacle, Step};
+use crate::fitness::Unfitness;
 use crate::layout::Node;
 use crate::spread::{closeness, crowding};
+use std::cmp::Reverse;
 
 /// With fewer replicas, an exchange would leave the data on one node for a time.
 const REPLICAS_FOR_EXCHANGE: usize = 2;
@@ -12,18 +14,39 @@ const REPLICAS_FOR_EXCHANGE: usize = 2;
 pub(super) fn repair<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     // A shard that ends needs no successors for its leaving members.
     let count = |shard: &Shard<'_>, is_wanted: bool| {
-        shard.nodes().filter(|node| shards.has_place(node) && (!is_wanted || shards.stays(node))).count()
+        let placed = shard.nodes().filter(|node| shards.has_place(node) && !shard.has_written_off(node));
+        placed.filter(|node| !is_wanted || shards.stays(node)).count()
     };
     let wanted = shards.wanted.iter().map(|shard| (shard, count(shard, true)));
     let extra = shards.extra.iter().map(|shard| (shard, count(shard, false)));
-    let (shard, _) = (wanted.chain(extra))
+    let mut needy: Vec<_> = (wanted.chain(extra))
         .filter(|(shard, count)| {
             shard.primary.has_slots() && shard.is_at_rest() && *count < shards.goal.members()
         })
-        .min_by_key(|(shard, count)| (shard.running().count(), *count))?;
-    let cause =
-        if count(shard, false) < shards.goal.members() { Cause::MissingMember } else { Cause::Leaving };
-    fill(shards, shard, cause)
+        .collect();
+    needy.sort_by_key(|(shard, count)| (shard.running().count(), *count));
+    needy.into_iter().find_map(|(shard, _)| {
+        let cause = match shard.running().find(|node| shard.has_written_off(node)) {
+            Some(_) => Cause::FaultyMember,
+            None if count(shard, false) < shards.goal.members() => Cause::MissingMember,
+            None => Cause::Leaving,
+        };
+        fill(shards, shard, cause)
+    })
+}
+
+/// Promotes a fit replica of a primary that endangers or slows its shard.
+pub(super) fn relieve<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
+    shards.owners().filter(|shard| !shard.primary.is_lost()).find_map(|shard| {
+        let is_due =
+            |unfitness: &Unfitness| *unfitness == Unfitness::Slow || shard.has_written_off(shard.primary);
+        let unfitness = shard.unfitness(shard.primary).filter(is_due)?;
+        let heirs = heirs(shards, shard).filter(|node| shard.unfitness(node).is_none());
+        // The heir is busy while it takes over, and no second one may begin meanwhile.
+        let is_ready = |node: &&Node| !node.progress.is_silent && node.progress.busy_for_ms.is_none();
+        let heir = heirs.min_by_key(|heir| closeness(heir, shards.layout.owners())).filter(is_ready)?;
+        Some(Next::Step(Step::Promote(heir), Cause::UnfitPrimary(unfitness)))
+    })
 }
 
 /// Promotes a replica of a leaving primary whose shard stays.
@@ -31,12 +54,17 @@ pub(super) fn hand_over<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let primaries =
         || shards.wanted.iter().map(|shard| shard.primary).filter(|primary| shards.stays(primary));
     let leaving = shards.wanted.iter().filter(|shard| !shards.stays(shard.primary));
-    let heirs = leaving.flat_map(|shard| shards.staying(shard)).filter(|node| !node.progress.stays_replica);
-    let heir = heirs.min_by_key(|heir| closeness(heir, primaries()))?;
-    Some(Next::Step(Step::Promote(heir), Cause::Leaving))
+    let heirs = leaving.flat_map(|shard| heirs(shards, shard).map(|heir| (heir, shard.unfitness(heir))));
+    let able = heirs.filter(|(_, unfitness)| !unfitness.is_some_and(Unfitness::is_grave));
+    let (heir, unfitness) =
+        able.min_by_key(|(heir, unfitness)| (unfitness.map(Reverse), closeness(heir, primaries())))?;
+    Some(match unfitness {
+        Some(unfitness @ Unfitness::Untried) => Next::Wait(Obstacle::Unfit(heir, unfitness)),
+        _ => Next::Step(Step::Promote(heir), Cause::Leaving),
+    })
 }
 
-/// Makes a spare of a replica that leaves, or whose shard has ended.
+/// Makes a spare of a replica that leaves, that is faulty and replaced, or whose shard has ended.
 pub(super) fn release<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let goal = shards.goal;
     let orphan = shards.orphans.first().map(|&orphan| (orphan, Cause::LostPrimary));
@@ -45,13 +73,20 @@ pub(super) fn release<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
         ended.flat_map(|shard| shard.running().skip(1)).next().map(|replica| (replica, Cause::ExtraShard))
     };
     let leaving = || {
-        let can_spare = |shard: &&Shard<'_>| {
-            !shard.primary.has_slots() || shards.staying(shard).count() >= goal.members()
-        };
+        let can_spare =
+            |shard: &&Shard<'_>| !shard.primary.has_slots() || shards.sound_count(shard) >= goal.members();
         let mut replicas = shards.wanted.iter().filter(can_spare).flat_map(|shard| shard.running().skip(1));
         replicas.find(|replica| !shards.stays(replica)).map(|replica| (replica, Cause::Leaving))
     };
-    let (replica, cause) = orphan.or_else(of_ended_shard).or_else(leaving)?;
+    // A member without a disk cannot save a new role. It resigns by itself.
+    let replaced = || {
+        let mut whole = shards.wanted.iter().filter(|shard| shards.sound_count(shard) >= goal.members());
+        let is_replaced = |shard: &Shard<'_>, node: &Node| shard.has_written_off(node) && !lacks_disk(node);
+        let replica =
+            whole.find_map(|shard| shard.running().skip(1).find(|node| is_replaced(shard, node)))?;
+        Some((replica, Cause::FaultyMember))
+    };
+    let (replica, cause) = orphan.or_else(of_ended_shard).or_else(leaving).or_else(replaced)?;
     Some(Next::Step(Step::Release(replica), cause))
 }
 
@@ -60,7 +95,10 @@ pub(super) fn trim<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let needs_spare = shards.wanted.len() < shards.goal.shards && shards.spares.is_empty();
     let mut full = shards.wanted.iter().filter(|shard| has_extra_member(shards, shard));
     let shard = full.next().filter(|_| !shards.goal.uses_all_nodes || needs_spare)?;
-    let replica = staying_replicas(shards, shard).max_by_key(|replica| burden(shards, shard, replica))?;
+    let is_unsuited = |replica: &Node| shard.unfitness(replica).is_some_and(Unfitness::is_grave);
+    let replica = staying_replicas(shards, shard)
+        .filter(|replica| !lacks_disk(replica))
+        .max_by_key(|replica| (is_unsuited(replica), burden(shards, shard, replica)))?;
     Some(Next::Step(Step::Release(replica), Cause::ExtraMember))
 }
 
@@ -93,14 +131,18 @@ pub(super) fn spread<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let crowded = || whole().filter(|shard| crowding(shard.running()) > 0);
     let members = || crowded().flat_map(|shard| shard.running().skip(1).map(move |old| (shard, old)));
     let by_spare = members().find_map(|(shard, old)| {
-        let spare = shards.spares.iter().copied().find(|spare| gain(shard, old, spare) > 0)?;
+        let spare =
+            shards.spares.iter().copied().find(|spare| gain(shard, old, spare) > 0 && suits(shard, spare))?;
         Some(Step::Replicate { replica: spare, primary: shard.primary })
     });
     let by_exchange = || {
         members().find_map(|(shard, old)| {
             let mut lenders = whole().filter(may_lend).filter(|other| other.primary.id != shard.primary.id);
             let is_better = |other: &Shard<'_>, new: &Node| {
-                new.place != old.place && gain(shard, old, new) + gain(other, new, old) > 0
+                new.place != old.place
+                    && gain(shard, old, new) + gain(other, new, old) > 0
+                    && suits(shard, new)
+                    && suits(other, old)
             };
             let replica =
                 lenders.find_map(|other| other.running().skip(1).find(|new| is_better(other, new)))?;
@@ -121,7 +163,14 @@ pub(super) fn use_extra_node<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
 
 /// Chooses the best placed node for a shard: a spare, an extra member, or the member of a shard without slots.
 fn fill<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>, cause: Cause) -> Option<Next<'a>> {
-    let may_give = |other: &&Shard<'_>| other.is_at_rest() && !other.primary.progress.has_open_slots;
+    let may_give = |other: &&Shard<'_>| {
+        other.is_at_rest()
+            && !other.primary.progress.has_open_slots
+            && other.running().all(|node| !node.progress.is_silent)
+    };
+    let is_short = shards.staying(shard).count() < shards.goal.members();
+    // A copy with a weaker durability is better than none.
+    let may_join = |(node, _): &(&Node, u64)| !shard.is_faulty(node) || is_short && !lacks_disk(node);
     let others = || shards.all().filter(|other| other.primary.id != shard.primary.id).filter(may_give);
     let spares = shards.spares.iter().filter(|spare| spare.id != shard.primary.id).map(|&spare| (spare, 0));
     // A shard that gives up a well placed member keeps a badly placed one.
@@ -131,18 +180,37 @@ fn fill<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>, cause: Cause) -> Option<
         staying_replicas(shards, other).map(move |node| (node, worst - burden(shards, other, node)))
     });
     let cost = |&(node, loss): &(&Node, u64)| {
-        (closeness(node, shards.staying(shard)) + loss, node.primary().is_some(), shards.rarity(node))
+        let crowding = closeness(node, shards.staying(shard)) + loss;
+        // A new shard takes its share of the unsuited nodes, so that the last one does not get them all.
+        let is_unsuited = shard.primary.has_slots() && shard.unfitness(node).is_some_and(Unfitness::is_grave);
+        (is_unsuited, crowding, node.primary().is_some(), shards.rarity(node))
     };
     let of_empty_shard = || {
-        let empty = others().filter(|other| shard.primary.has_slots() && !other.primary.has_slots());
-        empty.flat_map(|other| staying_replicas(shards, other)).map(|node| (node, 0)).min_by_key(cost)
+        let empty =
+            others().filter(|other| shard.primary.has_slots() && is_short && !other.primary.has_slots());
+        empty
+            .flat_map(|other| staying_replicas(shards, other))
+            .map(|node| (node, 0))
+            .filter(may_join)
+            .min_by_key(cost)
     };
-    let (replica, _) = spares.chain(extra_members).min_by_key(cost).or_else(of_empty_shard)?;
+    let (replica, _) =
+        spares.chain(extra_members).filter(may_join).min_by_key(cost).or_else(of_empty_shard)?;
     Some(Next::Step(Step::Replicate { replica, primary: shard.primary }, cause))
 }
 
-fn has_extra_member(shards: &Shards<'_, '_>, shard: &Shard<'_>) -> bool {
-    shard.running().filter(|node| shards.stays(node)).count() > shards.goal.members()
+fn has_extra_member<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>) -> bool {
+    shards.sound_count(shard) > shards.goal.members()
+}
+
+/// Whether a voluntary step may make a node a member.
+fn suits(shard: &Shard<'_>, node: &Node) -> bool {
+    shard.unfitness(node).is_none_or(|unfitness| unfitness >= Unfitness::Unstable)
+}
+
+/// The replicas that may take over without a command.
+fn heirs<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>) -> impl Iterator<Item = &'a Node> {
+    staying_replicas(shards, shard).filter(|node| !node.progress.stays_replica)
 }
 
 fn staying_replicas<'a>(shards: &Shards<'_, 'a>, shard: &Shard<'a>) -> impl Iterator<Item = &'a Node> {

@@ -1,5 +1,6 @@
 //! Sorts the nodes of a layout into the shards that stay, those that end, and spares.
 
+use crate::fitness::{Level, Unfitness, unfitness};
 use crate::goal::Goal;
 use crate::layout::{Layout, Node};
 use crate::spread::closeness;
@@ -13,7 +14,7 @@ pub(super) struct Shards<'goal, 'a> {
     pub wanted: Vec<Shard<'a>>,
     /// The other shards. They give up their slots, and then their members.
     pub extra: Vec<Shard<'a>>,
-    /// The running nodes without slots, replicas and keys, except those that leave.
+    /// The running nodes without slots, replicas and keys, except those that leave, are silent or have no disk.
     pub spares: Vec<&'a Node>,
     /// The running primaries that have keys or import some, but own no slots.
     pub strays: Vec<&'a Node>,
@@ -36,8 +37,30 @@ impl<'a> Shard<'a> {
         self.nodes().filter(|node| !node.is_lost())
     }
 
+    /// Judges a member, or a node that would become one.
+    pub fn unfitness(&self, node: &Node) -> Option<Unfitness> {
+        unfitness(node, self.running())
+    }
+
+    pub fn is_faulty(&self, node: &Node) -> bool {
+        self.unfitness(node).is_some_and(Unfitness::is_fault)
+    }
+
+    /// Whether a fault of a member has lasted so long that another node takes its place.
+    pub fn has_written_off(&self, node: &Node) -> bool {
+        let is_steady = |node: &Node| node.progress.condition.is_none_or(|condition| condition.is_steady);
+        self.is_faulty(node) && is_steady(node) && is_steady(self.primary)
+    }
+
+    /// The members whose work can end. A faulty replica may never get in step.
+    pub fn able(&self) -> impl Iterator<Item = &'a Node> + Clone {
+        self.running().filter(|node| node.id == self.primary.id || !self.is_faulty(node))
+    }
+
     pub fn is_at_rest(&self) -> bool {
-        !self.primary.is_lost() && self.running().all(|node| node.progress.busy_for_ms.is_none())
+        !self.primary.is_lost()
+            && !self.primary.progress.is_silent
+            && self.able().all(|node| node.progress.busy_for_ms.is_none())
     }
 }
 
@@ -91,6 +114,11 @@ impl<'goal, 'a> Shards<'goal, 'a> {
         shard.running().filter(|node| self.stays(node))
     }
 
+    /// The number of staying members that count as copies of the data.
+    pub fn sound_count(&self, shard: &Shard<'a>) -> usize {
+        self.staying(shard).filter(|node| !shard.is_faulty(node)).count()
+    }
+
     /// The nodes whose work must end before the next step.
     pub fn busy_nodes(&self) -> impl Iterator<Item = &'a Node> {
         self.able_nodes().filter(|node| node.progress.busy_for_ms.is_some())
@@ -102,7 +130,7 @@ impl<'goal, 'a> Shards<'goal, 'a> {
 
     /// The nodes that can end their work. The replicas of a lost primary cannot.
     fn able_nodes(&self) -> impl Iterator<Item = &'a Node> {
-        let members = self.all().filter(|shard| !shard.primary.is_lost()).flat_map(Shard::running);
+        let members = self.all().filter(|shard| !shard.primary.is_lost()).flat_map(Shard::able);
         let others = self.spares.iter().chain(&self.strays).copied();
         members.chain(others)
     }
@@ -110,7 +138,9 @@ impl<'goal, 'a> Shards<'goal, 'a> {
     /// Chooses the spare that is the primary of the next shard.
     pub fn next_primary(&self) -> Option<&'a Node> {
         let primaries = || self.wanted.iter().map(|shard| shard.primary);
-        self.spares.iter().copied().min_by_key(|spare| (closeness(spare, primaries()), self.rarity(spare)))
+        let level = |spare: &Node| Reverse(spare.progress.condition.map_or(Level::Disk, |own| own.level));
+        let cost = |spare: &&Node| (level(spare), closeness(spare, primaries()), self.rarity(spare));
+        self.spares.iter().copied().min_by_key(cost)
     }
 
     /// Orders spares so that the place with the most of them is used first. Later shards then still have a choice.
@@ -127,7 +157,7 @@ impl<'goal, 'a> Shards<'goal, 'a> {
             self.extra.push(shard);
         } else if primary.progress.has_keys || primary.progress.has_open_slots {
             self.strays.push(primary);
-        } else if self.stays(primary) {
+        } else if self.stays(primary) && !primary.progress.is_silent && !lacks_disk(primary) {
             self.spares.push(primary);
         }
     }
@@ -153,4 +183,9 @@ impl<'goal, 'a> Shards<'goal, 'a> {
             self.wanted.push(Shard { primary, replicas: Vec::new() });
         }
     }
+}
+
+/// Such a node cannot save a new role, so its reports differ from the layout.
+pub(super) fn lacks_disk(node: &Node) -> bool {
+    node.progress.condition.is_some_and(|condition| !condition.has_disk)
 }

@@ -1,6 +1,9 @@
 //! Walks from layouts to goals, step by step.
 
 use super::*;
+use crate::fitness::tests::FIT;
+use crate::fitness::{Condition, Level, Reach};
+use crate::goal::Progress;
 use crate::layout::{Place, Role};
 use crate::spread::crowding;
 use std::collections::BTreeSet;
@@ -319,4 +322,97 @@ fn a_durable_pair_forgets_its_lost_member_when_the_successor_has_the_data() {
     assert!(
         matches!(next(&goal, &layout), Next::Step(Step::Forget(node), Cause::Replaced) if node.id == lost)
     );
+}
+
+/// A durable cluster on the machines a, b and c, in which c has lost its primary and has returned.
+fn returned(change: impl Fn(&mut Progress)) -> Layout {
+    let mut layout = founded("aaabbbccc", &goal(3, 2));
+    lose(&mut layout, "c", 0);
+    for node in &mut layout.nodes {
+        (node.lost_for_ms, node.progress.condition) = (None, Some(FIT));
+        if node.place.machine == "c" {
+            change(&mut node.progress);
+        }
+    }
+    layout
+}
+
+#[test]
+fn only_a_fit_replica_is_promoted_to_spread_the_primaries() {
+    type Change = fn(&mut Progress);
+    assert_eq!(walk(&goal(3, 2), &mut returned(|_| ())).len(), 1);
+    let cases: [(Change, _); 7] = [
+        (|own| own.condition = Some(Condition { level: Level::Async, ..FIT }), Some(Unfitness::NotDurable)),
+        (|own| own.condition = Some(Condition { has_disk: false, ..FIT }), Some(Unfitness::NoDisk)),
+        (|own| own.condition = Some(Condition { limit_bytes: 1, ..FIT }), None),
+        (|own| own.condition = Some(Condition { sync_ms: 900, ..FIT }), Some(Unfitness::Slow)),
+        (|own| own.reach = Reach::Closed, Some(Unfitness::Unreachable)),
+        (|own| own.reach = Reach::Untried, Some(Unfitness::Untried)),
+        (|own| own.is_unstable = true, Some(Unfitness::Unstable)),
+    ];
+    for (change, expected) in cases {
+        match next(&goal(3, 2), &returned(change)) {
+            Next::Wait(Obstacle::Unfit(_, unfitness)) => assert_eq!(Some(unfitness), expected),
+            next => assert_eq!((next, expected), (Next::Reached, None)),
+        }
+    }
+}
+
+#[test]
+fn spares_replace_faulty_members_when_the_fault_has_lasted() {
+    for (fault, steps) in
+        [(Condition { level: Level::Async, ..FIT }, 7), (Condition { has_disk: false, ..FIT }, 4)]
+    {
+        let mut layout = returned(|own| own.condition = Some(Condition { is_steady: false, ..fault }));
+        start(&mut layout, "ddd");
+        assert_eq!(walk(&goal(3, 2), &mut layout), [""; 0]);
+        for node in layout.nodes.iter_mut().filter(|node| node.place.machine == "c") {
+            (node.progress.condition, node.progress.busy_for_ms) =
+                (Some(fault), Some(0).filter(|_| !fault.has_disk));
+        }
+        assert_eq!(walk(&goal(3, 2), &mut layout).len(), steps);
+        assert_eq!(next(&goal(3, 2), &layout), Next::Reached);
+        assert_eq!(crowding(layout.owners()), 0);
+    }
+}
+
+#[test]
+fn an_unfit_primary_hands_over_although_it_is_silent() {
+    for condition in [Condition { level: Level::Async, ..FIT }, Condition { sync_ms: 900, ..FIT }] {
+        let mut layout = returned(|_| ());
+        walk(&goal(3, 2), &mut layout);
+        let primary = layout.owners().next().unwrap().id.clone();
+        node(&mut layout, &primary).progress =
+            Progress { condition: Some(condition), is_silent: true, ..Progress::default() };
+        assert_eq!(walk(&goal(3, 2), &mut layout).len(), 1);
+        assert!(!node(&mut layout, &primary).has_slots());
+    }
+}
+
+#[test]
+fn a_weaker_machine_leads_no_new_shard() {
+    let mut layout = Layout::default();
+    start(&mut layout, "cccaaabbb");
+    for node in &mut layout.nodes {
+        let level = if node.place.machine == "c" { Level::Async } else { Level::Disk };
+        node.progress.condition = Some(Condition { level, ..FIT });
+    }
+    walk(&goal(3, 2), &mut layout);
+    assert_eq!(layout.owners().filter(|owner| owner.place.machine != "c").count(), 3);
+    assert!(matches!(next(&goal(3, 2), &layout), Next::Wait(Obstacle::Unfit(_, Unfitness::NotDurable))));
+}
+
+#[test]
+fn a_node_that_stays_silent_stops_no_repair() {
+    let mut layout = founded("abcd", &goal(2, 1));
+    start(&mut layout, "ef");
+    let replica = layout.nodes.iter().find(|node| node.primary().is_some()).unwrap().id.clone();
+    node(&mut layout, &replica).lost_for_ms = Some(REPLACE_MS);
+    node(&mut layout, "e0").progress.is_silent = true;
+    assert_eq!(walk(&goal(2, 1), &mut layout), [""; 0]);
+    node(&mut layout, "e0").progress.stays_silent = true;
+    assert!(
+        matches!(&walk(&goal(2, 1), &mut layout)[..], [step] if step.starts_with("f0 becomes a replica"))
+    );
+    assert!(matches!(next(&goal(3, 1), &layout), Next::Wait(Obstacle::Silent(_))));
 }

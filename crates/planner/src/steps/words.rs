@@ -1,6 +1,7 @@
 //! The texts of steps, causes and obstacles, for logs, events and `status`.
 
 use super::{Cause, Obstacle, Step};
+use crate::fitness::Unfitness;
 use std::fmt;
 
 impl fmt::Display for Step<'_> {
@@ -37,6 +38,12 @@ impl fmt::Display for Cause {
             Self::Replaced => "it is lost, and its shard has a successor for it",
             Self::CrowdedMembers => "members of the shard share a zone or machine",
             Self::CrowdedPrimaries => "too many primaries share a zone or machine",
+            Self::FaultyMember => "a member of the shard lacks its durability or its disk",
+            Self::UnfitPrimary(Unfitness::NotDurable) => {
+                "the primary has a weaker durability than its replicas"
+            }
+            Self::UnfitPrimary(Unfitness::NoDisk) => "the primary cannot write to its disk",
+            Self::UnfitPrimary(_) => "the primary has a much slower disk than its replicas",
         })
     }
 }
@@ -52,6 +59,7 @@ impl fmt::Display for Obstacle<'_> {
             Self::Busy(node) => {
                 write!(formatter, "{} is loading, catching up, or has slots that move or are open.", node.address)
             }
+            Self::Unfit(node, unfitness) => write!(formatter, "{} {unfitness}", node.address),
             Self::Lost(node) => write!(formatter, "{} is lost, and may still return.", node.address),
             Self::NeedsMembers(primary) => {
                 write!(

@@ -102,6 +102,10 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         lines.field("cluster_goal_shards", healing.size(config).shards);
         lines.field("cluster_goal_replicas", healing.size(config).replicas);
         lines.field("cluster_goal_placed", u8::from(healing.coordination.is_placed()));
+        let id = view.and_then(|view| view.my_facts()).map(|facts| facts.id);
+        if let Some(unfitness) = id.and_then(|id| healing.coordination.unfitness(facts.now.monotonic, id)) {
+            lines.field("cluster_unfit", format!("This node {unfitness}"));
+        }
     }
     if let Some(shared) = &facts.node.cluster.shared {
         lines.field("shared_settings_informed", u8::from(shared.knowledge() == Knowledge::Informed));

@@ -24,6 +24,7 @@ mod damage_tests;
 mod files;
 mod load;
 mod rewrites;
+mod sync_times;
 #[cfg(test)]
 mod tests;
 mod torn_end;
@@ -79,6 +80,7 @@ pub(crate) struct Aof {
     last_copied_bytes: u64,
     /// The number of writes that had to wait for the disk.
     delayed_syncs: u64,
+    sync_times: sync_times::SyncTimes,
 
     /// Written data has not reached the disk yet.
     is_sync_pending: bool,
@@ -99,6 +101,11 @@ impl Aof {
     /// Whether the first base is being written.
     pub fn is_writing_first_base(&self) -> bool {
         self.state == AofState::Starting && self.rewrites.is_running()
+    }
+
+    /// The time that each of the recent writes has waited for the disk at least.
+    pub fn sync_ms(&self) -> u64 {
+        self.sync_times.shortest_ms()
     }
 
     pub fn write_error(&self) -> Option<&str> {
@@ -218,7 +225,11 @@ impl Aof {
 
     fn pass_on(&mut self, below: &mut Below<'_>, policy: AppendFsync) {
         let bytes = below.changes.aof.take();
+        let began_at = (policy == AppendFsync::Always).then(|| below.host.now().monotonic);
         let health = below.host.aof_files().append(&bytes, policy);
+        if let Some(began_at) = began_at {
+            self.sync_times.record(began_at, below.host.now().monotonic, health.synced_bytes);
+        }
         self.current_size += bytes.len() as u64;
         self.increment_size += bytes.len() as u64;
         below.changes.aof.written(bytes, &health);

@@ -197,6 +197,16 @@ impl Quorum {
         }
     }
 
+    pub fn has_disk(&self) -> bool {
+        self.has_disk
+    }
+
+    /// The number of other members that the primary of this replica has announced.
+    pub fn fellow_count(&self) -> usize {
+        let members = self.notice().and_then(Notice::lead).into_iter().flat_map(|lead| &lead.members.current);
+        members.filter(|member| self.own.as_ref().is_some_and(|own| own.seat.id() != member.id)).count()
+    }
+
     pub fn is_candidate(&self) -> bool {
         matches!(self.role, Role::Candidate(_))
     }

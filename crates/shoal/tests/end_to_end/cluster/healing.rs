@@ -227,3 +227,17 @@ fn the_spare_of_a_durable_pair_does_not_replace_the_survivor() {
     fleet.assert_keys();
     fleet.write_keys();
 }
+
+#[test]
+fn a_member_without_durability_is_not_promoted_and_is_replaced() {
+    let mut fleet = Fleet::start(3, "cluster-shards 1\ncluster-replicas 2\ndurability disk");
+    let odd = (fleet.cluster.owner("key:0") + 1) % 3;
+    assert_eq!(fleet.call(odd, "CONFIG SET durability async"), "OK");
+    fleet.wait_for_detail(0, &format!("{} has a weaker durability", fleet.cluster.nodes[odd].address()));
+    wait_for("the warning", LATER, || fleet.cluster.nodes[odd].info("cluster", "cluster_unfit").is_some());
+    fleet.add_node();
+    fleet.wait_for_goal();
+    assert_eq!([fleet.cluster.role(odd).unwrap(), fleet.cluster.role(3).unwrap()], ["master", "slave"]);
+    assert_eq!(fleet.call(odd, "DBSIZE"), "0");
+    fleet.assert_keys();
+}

@@ -1,10 +1,17 @@
 //! The node's side of `cluster-join`. It gives [`Coordination`] the facts of this node, and carries out its outputs.
 
+mod condition;
+mod port_probes;
+
 use super::ClusterState;
 use crate::base::Below;
 use crate::persistence::Persistence;
 use crate::replication::Replication;
-use shoal_cluster::coordination::{Action, Change, Coordination, Output, Seed, Settings, Size, Turn, Work};
+use condition::ConditionWatch;
+use port_probes::PortProbes;
+use shoal_cluster::coordination::{
+    Action, Change, Checkup, Coordination, Output, Seed, Settings, Size, Turn, Work,
+};
 use shoal_cluster::slot_migration::{JobName, Outcome};
 use shoal_cluster::view::{NodeKey, RestartStage, ViewRole};
 use shoal_cluster::{
@@ -24,6 +31,8 @@ const RESIGNATION_MS: u64 = 5000;
 #[derive(Debug)]
 pub(crate) struct Healing {
     pub coordination: Coordination,
+    pub port_probes: PortProbes,
+    condition: ConditionWatch,
     /// The move of slots that the last order has begun.
     export: Option<JobName>,
     lacks_members_since: Option<Monotonic>,
@@ -55,6 +64,8 @@ impl Healing {
         let coordination = Coordination::new(seeds, file.as_deref());
         Some(Box::new(Self {
             coordination,
+            port_probes: PortProbes::default(),
+            condition: ConditionWatch::default(),
             export: None,
             lacks_members_since: None,
             departure: None,
@@ -66,7 +77,7 @@ impl Healing {
     pub fn turn<R>(
         &mut self,
         below: &mut Below<'_>,
-        work: Work,
+        (work, checkup): (Work, Option<Checkup>),
         input: impl FnOnce(&mut Coordination, &mut Turn<'_>) -> R,
     ) -> Option<(R, Vec<Output>)> {
         let view = below.view()?.clone();
@@ -83,6 +94,7 @@ impl Healing {
             me: view.my_facts()?,
             settings,
             work,
+            checkup,
             rng: &mut below.base.rng,
             disk: &mut |text| below.host.configuration().write(&path, text.as_bytes()),
             outputs: Vec::new(),
@@ -92,7 +104,8 @@ impl Healing {
 
     /// Changes the goal, and sends it to the other nodes.
     pub fn change(&mut self, below: &mut Below<'_>, change: Change) -> Result<(), ErrorReply> {
-        let turn = self.turn(below, Work::default(), |coordination, turn| coordination.change(turn, change));
+        let turn =
+            self.turn(below, Default::default(), |coordination, turn| coordination.change(turn, change));
         let (result, outputs) = turn.ok_or(errors::CLUSTER_DOWN)?;
         for output in outputs {
             if let Output::Send { to, text } = output {
@@ -123,6 +136,21 @@ impl Healing {
             return Some(Output::Act(departure.action));
         }
         None
+    }
+
+    fn check_up(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &Persistence,
+        replication: &Replication,
+        view: &ClusterView,
+    ) -> Checkup {
+        self.port_probes.tick(below, view, !replication.is_replica());
+        Checkup {
+            condition: self.condition.see(below, persistence, replication),
+            open_ports: self.port_probes.replicas(true),
+            closed_ports: self.port_probes.replicas(false),
+        }
     }
 
     fn report_membership(&mut self, below: &mut Below<'_>, is_member: bool) {
@@ -177,23 +205,46 @@ pub(crate) fn heal(
         healing.export = None;
     }
     healing.coordination.look_up(|name| below.host.remote().addresses(name));
-    let outputs = healing.turn(below, work, Coordination::tick).map(|((), outputs)| outputs);
+    let checkup = healing.check_up(below, persistence, replication, &view);
+    // A member that confirms nothing only makes the majority larger.
+    let is_replaced = !checkup.condition.has_disk
+        && replication.quorum.fellow_count() > usize::from(healing.size(&below.core.config).replicas);
+    let outputs = healing.turn(below, (work, Some(checkup)), Coordination::tick).map(|((), outputs)| outputs);
     let departure = healing.review_departure(below.now.monotonic, replication, &view);
-    replication.quorum.set_resigning(healing.departure.is_some() || departure.is_some());
-    for output in outputs.into_iter().flatten().chain(departure) {
+    replication.quorum.set_resigning(is_replaced || healing.departure.is_some() || departure.is_some());
+    carry_out(
+        below,
+        cluster,
+        persistence,
+        replication,
+        &view,
+        outputs.into_iter().flatten().chain(departure),
+    );
+}
+
+fn carry_out(
+    below: &mut Below<'_>,
+    cluster: &mut ClusterState,
+    persistence: &mut Persistence,
+    replication: &mut Replication,
+    view: &ClusterView,
+    outputs: impl Iterator<Item = Output>,
+) {
+    for output in outputs {
         match output {
             Output::Send { to, text } => send(below, to, &text),
             Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
             Output::Mark(mark) => below.host.cluster_bus().notify(NodeMessage::Mark(mark)),
+            Output::Unfit(nodes) => below.host.cluster_bus().notify(NodeMessage::Unfit(nodes)),
             Output::Event(event) => {
                 cluster.events.add(below.now, ("step", event.node, event.what, event.why));
             }
             Output::Log(LogLevel::Warning, text) => below.warn(&text),
             Output::Log(LogLevel::Notice, text) => below.notice(&text),
             Output::Log(_, text) => below.host.log(shoal_config::LogLevel::Verbose, &text),
-            Output::Act(action) if must_resign(&action, replication, &view) => {
+            Output::Act(action) if must_resign(&action, replication, view) => {
                 let Some(healing) = &mut cluster.healing else { return };
-                let primary = primary_of(&view);
+                let primary = primary_of(view);
                 healing.departure = Some(Departure { action, primary, began_at: below.now.monotonic });
             }
             Output::Act(action) => {

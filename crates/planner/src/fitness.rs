@@ -1,0 +1,205 @@
+//! The one rule that decides whether a node is fit to lead its shard.
+//!
+//! An unfit replica is not promoted to spread the primaries, and comes last in a failover. A *faulty* one does not even
+//! count as a copy of the data, so a spare replaces it. A primary that is faulty or slow hands over to a fit replica.
+
+use crate::layout::Node;
+use std::fmt;
+
+/// A sync that takes less is never slow.
+pub const SLOW_SYNC_MS: u64 = 100;
+/// A disk is slow if most members of the shard sync this many times faster.
+const SLOW_FACTOR: u64 = 4;
+
+/// The facts about a node that its fitness depends on, as the node itself reports them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Condition {
+    pub level: Level,
+    /// The node can write its files.
+    pub has_disk: bool,
+    /// The two facts above are older than `cluster-replace-after`. So they are not a part of a short change.
+    pub is_steady: bool,
+    /// The most memory that the node may use for data. 0 if there is no limit.
+    pub limit_bytes: u64,
+    /// The memory that a successor needs for the data of this node.
+    pub needed_bytes: u64,
+    /// The shortest of the recent syncs, for which writes have waited. 0 if it is not known or short.
+    pub sync_ms: u64,
+}
+
+/// The values of `durability`, from the weakest to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    Async,
+    Replicated,
+    Disk,
+}
+
+/// Whether the primary of a replica can connect to its port for clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reach {
+    /// It can, or it does not try.
+    #[default]
+    Open,
+    Untried,
+    Closed,
+}
+
+/// The reasons why a node should not lead, from the gravest to the mildest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unfitness {
+    NotDurable,
+    NoDisk,
+    TooSmall,
+    Unreachable,
+    Slow,
+    /// The node has failed or was promoted several times, a short time ago.
+    Unstable,
+    Untried,
+}
+
+/// Judges a node as a member of a shard. `members` are its running nodes, and the primary is the first.
+pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clone) -> Option<Unfitness> {
+    let by_condition = || {
+        let own = node.progress.condition?;
+        let primary = members.clone().next()?.progress.condition;
+        let conditions = || members.clone().filter_map(|member| member.progress.condition);
+        let is_most = |count: usize| 2 * count > members.clone().count();
+        let is_weaker = primary.is_some_and(|primary| own.level < primary.level)
+            || is_most(conditions().filter(|other| own.level < other.level).count());
+        let is_small =
+            own.limit_bytes > 0 && primary.is_some_and(|primary| own.limit_bytes < primary.needed_bytes);
+        let faster = conditions().filter(|other| other.sync_ms.saturating_mul(SLOW_FACTOR) <= own.sync_ms);
+        let faults = [
+            (is_weaker, Unfitness::NotDurable),
+            (!own.has_disk, Unfitness::NoDisk),
+            (is_small, Unfitness::TooSmall),
+            (own.sync_ms >= SLOW_SYNC_MS && is_most(faster.count()), Unfitness::Slow),
+        ];
+        faults.into_iter().find_map(|(applies, unfitness)| applies.then_some(unfitness))
+    };
+    let by_reach = match node.progress.reach {
+        Reach::Open => None,
+        Reach::Untried => Some(Unfitness::Untried),
+        Reach::Closed => Some(Unfitness::Unreachable),
+    };
+    let by_history = node.progress.is_unstable.then_some(Unfitness::Unstable);
+    [by_condition(), by_reach, by_history].into_iter().flatten().min()
+}
+
+impl Level {
+    pub const ALL: [Self; 3] = [Self::Async, Self::Replicated, Self::Disk];
+
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Async => "async",
+            Self::Replicated => "replicated",
+            Self::Disk => "disk",
+        }
+    }
+}
+
+impl Unfitness {
+    pub const ALL: [Self; 7] = [
+        Self::NotDurable,
+        Self::NoDisk,
+        Self::TooSmall,
+        Self::Unreachable,
+        Self::Slow,
+        Self::Unstable,
+        Self::Untried,
+    ];
+
+    /// Whether the node does not count as a copy of the data.
+    pub fn is_fault(self) -> bool {
+        self <= Self::NoDisk
+    }
+
+    /// Whether the node could lose data or serve no client as a primary. Otherwise it is only the worse choice.
+    pub fn is_grave(self) -> bool {
+        self <= Self::Unreachable
+    }
+
+    /// The name in messages between nodes.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::NotDurable => "not-durable",
+            Self::NoDisk => "no-disk",
+            Self::TooSmall => "too-small",
+            Self::Unreachable => "unreachable",
+            Self::Slow => "slow",
+            Self::Unstable => "unstable",
+            Self::Untried => "untried",
+        }
+    }
+}
+
+/// The text follows the name of the node.
+impl fmt::Display for Unfitness {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::NotDurable => {
+                "has a weaker durability than its shard, and does not count as a member. Start it with the same \
+                 durability, or add a spare that has it."
+            }
+            Self::NoDisk => "cannot write to its disk, and does not count as a member. Free the disk, or add a spare.",
+            Self::TooSmall => "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory.",
+            Self::Unreachable => {
+                "does not answer its primary at its port for clients, and is not promoted. Check its firewall."
+            }
+            Self::Slow => "has a much slower disk than the other members, and is not promoted. Check that disk.",
+            Self::Unstable => "has failed repeatedly, and is promoted only after it has been stable for a while.",
+            Self::Untried => "is promoted when its primary has tried its port for clients.",
+        })
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::goal::Progress;
+
+    pub const FIT: Condition = Condition {
+        level: Level::Disk,
+        has_disk: true,
+        is_steady: true,
+        limit_bytes: 100,
+        needed_bytes: 50,
+        sync_ms: 0,
+    };
+
+    /// Judges each node of a shard.
+    fn judge<const N: usize>(conditions: [Condition; N]) -> [Option<Unfitness>; N] {
+        let nodes = conditions.map(|condition| Node {
+            progress: Progress { condition: Some(condition), ..Progress::default() },
+            ..Node::default()
+        });
+        nodes.each_ref().map(|node| unfitness(node, nodes.iter()))
+    }
+
+    #[test]
+    fn the_primary_or_most_members_set_the_level() {
+        let (weak, fault) = (Condition { level: Level::Replicated, ..FIT }, Some(Unfitness::NotDurable));
+        assert_eq!(judge([FIT, weak, weak]), [None, fault, fault]);
+        assert_eq!(judge([weak, FIT, FIT]), [fault, None, None]);
+        assert_eq!(judge([weak, FIT]), [None, None]);
+    }
+
+    #[test]
+    fn a_smaller_limit_counts_only_if_the_data_do_not_fit() {
+        let limited = |limit_bytes| Condition { limit_bytes, ..FIT };
+        assert_eq!(
+            judge([FIT, limited(49), limited(50), limited(0)]),
+            [None, Some(Unfitness::TooSmall), None, None]
+        );
+    }
+
+    #[test]
+    fn a_disk_is_slow_only_beside_a_faster_majority() {
+        let syncing = |sync_ms| Condition { sync_ms, ..FIT };
+        assert_eq!(judge([900, 225, 0].map(syncing)), [Some(Unfitness::Slow), None, None]);
+        for times in [[900, 226, 0], [900, 900, 900], [99, 0, 0]] {
+            assert_eq!(judge(times.map(syncing)), [None; 3], "{times:?}");
+        }
+    }
+}
