@@ -93,7 +93,7 @@ impl Bus {
 
     /// Runs one turn of the thread. `is_in_command` tells that the executor is busy, but alive.
     pub fn turn(&mut self, outside: &mut Outside<'_>, is_in_command: bool) {
-        let (now, actor) = (outside.network.now(), Actor::Bus(self.node));
+        let (now, actor) = (outside.network.now(self.node), Actor::Bus(self.node));
         while let Some(input) = self.from_executor.receive(now.monotonic.0) {
             self.give(outside, input);
         }
@@ -180,7 +180,7 @@ impl Bus {
 
     fn give(&mut self, outside: &mut Outside<'_>, input: Input) {
         let mut outputs = Vec::new();
-        self.machine.handle(outside.network.now(), input, &mut outputs);
+        self.machine.handle(outside.network.now(self.node), input, &mut outputs);
         outputs.into_iter().for_each(|output| self.carry_out(outside, output));
     }
 

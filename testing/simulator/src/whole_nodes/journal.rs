@@ -46,8 +46,16 @@ const NUMBERS: &[&str] = &[
     "removed nodes",
 ];
 
-const NUMBERS_OF_HEALING: &[&str] =
-    &["foundings", "steps", "changes of the goal", "destroyed nodes", "lost zones"];
+const NUMBERS_OF_HEALING: &[&str] = &[
+    "foundings",
+    "steps",
+    "changes of the goal",
+    "destroyed nodes",
+    "lost zones",
+    "copied nodes",
+    "odd members",
+    "wrong clocks",
+];
 
 /// Beginnings of log lines of a node, and the numbers that count them.
 const COUNTED_LINES: [(&str, &str); 8] = [

@@ -74,6 +74,10 @@ pub(super) struct Network {
     pub quality: Quality,
     pub partitions: Partitions,
     pub slow_nodes: BTreeSet<usize>,
+    /// The nodes whose firewalls drop new connections of other nodes to the port for clients.
+    pub closed_ports: BTreeSet<usize>,
+    /// The errors of the wall clocks of nodes.
+    pub clock_offsets_us: BTreeMap<usize, i64>,
     now_us: u64,
     agenda: BTreeSet<(u64, Actor)>,
     ends: Vec<End>,
@@ -99,6 +103,8 @@ impl Network {
             quality: Quality::good(),
             partitions: Partitions::default(),
             slow_nodes: BTreeSet::new(),
+            closed_ports: BTreeSet::new(),
+            clock_offsets_us: BTreeMap::new(),
             now_us: START_US,
             agenda: BTreeSet::new(),
             ends: Vec::new(),
@@ -112,8 +118,10 @@ impl Network {
         self.now_us
     }
 
-    pub fn now(&self) -> Now {
-        Now::new(Monotonic(self.now_us), START_UNIX_US + self.now_us)
+    /// The clocks of a node.
+    pub fn now(&self, node: usize) -> Now {
+        let offset_us = self.clock_offsets_us.get(&node).copied().unwrap_or(0);
+        Now::new(Monotonic(self.now_us), (START_UNIX_US + self.now_us).saturating_add_signed(offset_us))
     }
 
     pub fn wake(&mut self, actor: Actor, at_us: u64) {
@@ -147,7 +155,8 @@ impl Network {
         let there_us = self.arrival_us();
         let back_us = there_us + self.quality.delay_us(&mut self.rng);
         let is_dark = self.dark_until_us.get(&to.place()).is_some_and(|&until_us| until_us > self.now_us);
-        let is_silent = is_dark || self.is_blocked(from, to) || self.is_blocked(to, from);
+        let is_dropped = matches!((from, to), (Actor::Executor(_), Actor::Executor(node)) if self.closed_ports.contains(&node));
+        let is_silent = is_dark || is_dropped || self.is_blocked(from, to) || self.is_blocked(to, from);
         if let Some(backlog) = self.backlogs.get_mut(&to).filter(|_| !is_silent) {
             let there_us = backlog.send(there_us, near.peer());
             self.wake(to, there_us);

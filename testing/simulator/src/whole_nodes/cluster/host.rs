@@ -100,7 +100,12 @@ impl CoreHost for Cluster {
     }
 
     fn now(&mut self) -> Now {
-        self.network.now()
+        // The executor has waited for its disk since it has last read the clock.
+        let waited_us = std::mem::take(&mut self.files().owed_us);
+        if waited_us > 0 {
+            self.block(self.network.now_us() + waited_us, |_, _| None::<()>);
+        }
+        self.network.now(self.node())
     }
 
     fn log(&mut self, _: LogLevel, text: &str) {

@@ -153,6 +153,18 @@ impl Cluster {
         node
     }
 
+    /// Starts a node with a copy of the files of another one, at a new address. Returns its index.
+    pub fn add_copy(&mut self, original: usize, configuration: String) -> usize {
+        let (node, files) = (self.add_empty(String::new(), 0), self.members[original].files.copy());
+        self.members[node].files = files;
+        self.configure(node, configuration);
+        node
+    }
+
+    pub fn set_sync_time(&mut self, node: usize, sync_us: u64) {
+        self.members[node].files.sync_us = sync_us;
+    }
+
     /// Replaces the configuration file of a node.
     pub fn configure(&mut self, node: usize, text: String) {
         self.members[node].files.host.files.insert(CONFIGURATION_FILE.to_owned(), text.into_bytes());
@@ -350,7 +362,7 @@ impl Cluster {
     }
 
     fn start(&mut self, node: usize) -> Result<(), String> {
-        let (now, rng) = (self.network.now(), &mut self.network.rng);
+        let (now, rng) = (self.network.now(node), &mut self.network.rng);
         let member = &mut self.members[node];
         let (program, bus) = if let Some(state) = &member.files.sentinel {
             (Program::Sentinel(Box::new(Watcher::new(State::clone(state), now, rng)?)), None)

@@ -35,6 +35,9 @@ pub(super) struct Files {
     pub is_damaged: bool,
     /// The most memory that the encoder of the running snapshot needs.
     pub encoder_bytes: u64,
+    /// The time that a sync of the append-only file takes, and the time of the syncs that has not passed yet.
+    pub sync_us: u64,
+    pub owed_us: u64,
     /// Bytes of the append-only file that wait for space.
     unwritten: Vec<u8>,
     backup: Option<Backup>,
@@ -57,6 +60,15 @@ struct Backup {
 impl Files {
     pub fn new(nodes_conf: Option<NodesConf>) -> Self {
         Self { nodes_conf: nodes_conf.map(Arc::new), ..Self::default() }
+    }
+
+    /// A copy of the directory, as a snapshot of the disk has it.
+    pub fn copy(&self) -> Self {
+        let mut copy = Self { nodes_conf: self.nodes_conf.clone(), ..Self::default() };
+        copy.host.snapshot_file.clone_from(&self.host.snapshot_file);
+        copy.host.aof.files.clone_from(&self.host.aof.files);
+        copy.host.files.clone_from(&self.host.files);
+        copy
     }
 
     /// Reads nodes.conf from its text, as a starting process does.

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 pub(super) const ZONES: usize = 3;
 const COMMON_NAME: &str = "nodes.test";
+const NAME_OF_COPIES: &str = "copies.test";
 const DIRECTIVES: &str = "cluster-secret a-secret-of-20-bytes\ncluster-replace-after 2\ncluster-forget-after 4\ncluster-blacklist-ttl 5\n";
 
 pub(super) struct Fleet {
@@ -64,9 +65,26 @@ impl Fleet {
     /// Changes the numbers with which the nodes start from now on.
     pub fn change_line(&mut self, cluster: &mut Cluster, line: Size) {
         self.line = line;
-        for seat in &self.seats {
-            cluster.configure(seat.node, self.configuration(cluster, seat.zone, seat.name));
+        self.reconfigure(cluster, &self.nodes(), "");
+    }
+
+    /// Gives nodes the usual configuration and these further lines, for their next start.
+    pub fn reconfigure(&self, cluster: &mut Cluster, nodes: &[usize], lines: &str) {
+        for seat in self.seats.iter().filter(|seat| nodes.contains(&seat.node)) {
+            cluster.configure(seat.node, self.configuration(cluster, seat.zone, seat.name) + lines);
         }
+    }
+
+    /// Starts copies of nodes, which do not belong to the fleet. Returns their indexes.
+    pub fn copy(&self, cluster: &mut Cluster, nodes: &[usize], has_own_list: bool) -> Vec<usize> {
+        let list = if has_own_list { format!("cluster-join {NAME_OF_COPIES}\n") } else { String::new() };
+        let copy = |seat: &Seat| {
+            cluster.add_copy(seat.node, self.configuration(cluster, seat.zone, seat.name) + &list)
+        };
+        let copies: Vec<usize> =
+            self.seats.iter().filter(|seat| nodes.contains(&seat.node)).map(copy).collect();
+        cluster.names.records.insert(NAME_OF_COPIES.to_owned(), copies.clone());
+        copies
     }
 
     pub fn choose(&self, cluster: &mut Cluster, victims: Victims) -> Vec<usize> {

@@ -7,9 +7,11 @@
 //! 2. With `durability`, all histories are linearizable. Without it, only an episode with a fault may lose a write.
 //! 3. After each episode the goal is reached, as [`goal`] judges it from the views of the nodes.
 //! 4. No step follows the goal, or happens during a pause.
+//! 5. In the last episode, a copy never passes for its original, and an unfit node is not promoted. See [`mistakes`].
 
 mod fleet;
 mod goal;
+mod mistakes;
 mod plan;
 
 use super::ballast::{Ballast, check_evictions};
@@ -23,6 +25,7 @@ use super::plan::Fault;
 use crate::report::{Failure, Report};
 use fleet::Fleet;
 use goal::Shards;
+use mistakes::Scene;
 use plan::{Deed, Episode, Plan};
 use shoal_cluster::coordination::Size;
 use shoal_state_machine::Rng;
@@ -173,6 +176,9 @@ impl World {
             }
             Deed::RestartWith(size) => self.restart_with(size)?,
             Deed::Retire => self.retire_one()?,
+            Deed::Mistake(mistake) => {
+                Scene { cluster, operator: &mut self.operator, fleet, size: self.size }.play(mistake)?;
+            }
             Deed::Pause { for_us } => self.pause(for_us)?,
         }
         Ok(())

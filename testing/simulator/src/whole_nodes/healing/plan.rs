@@ -1,12 +1,13 @@
 //! The settings and the episodes that a seed chooses for a cluster that heals itself.
 
+use super::mistakes::Mistake;
 use crate::whole_nodes::clients::Clients;
 use crate::whole_nodes::history::Promise;
 use crate::whole_nodes::plan::{self, Durability, Fault, Settings, Storage, Topology, Values, pick};
 use shoal_cluster::coordination::{REPLICAS_MAX, Size};
 use shoal_state_machine::Rng;
 
-/// The episodes after the founding.
+/// The episodes between the founding and the mistake.
 const EPISODES: usize = 2;
 const SHARDS_MAX: u16 = 4;
 /// The nodes start within this time.
@@ -50,6 +51,7 @@ pub(super) enum Deed {
     RestartWith(Size),
     /// A node gets a successor, leaves by CLUSTER GOAL, and then stops.
     Retire,
+    Mistake(Mistake),
     Pause {
         for_us: u64,
     },
@@ -80,7 +82,10 @@ impl Deed {
     }
 
     pub fn is_fault(self) -> bool {
-        matches!(self, Self::Disturb { .. } | Self::Destroy { .. })
+        match self {
+            Self::Mistake(mistake) => mistake.is_fault(),
+            _ => matches!(self, Self::Disturb { .. } | Self::Destroy { .. }),
+        }
     }
 }
 
@@ -109,10 +114,13 @@ impl Plan {
         for episode in &mut episodes {
             episode.deeds.sort_by_key(|(at_us, _)| *at_us);
         }
+        let last_size = dice.size;
         let has_one_name = rng.chance(2, 3);
         if rng.chance(1, 3) {
             settings.values = Values::NearLimit;
         }
+        episodes
+            .push(Episode { deeds: vec![(0, Deed::Mistake(Mistake::random(rng, durability, last_size)))] });
         Self { settings, promise, size, has_one_name, episodes }
     }
 }
