@@ -61,3 +61,47 @@ tests:
           - {value: 1, labels: '{alertname="ShoalConnectionsRejected",instance="crowded"}'}
           - {value: 1, labels: '{alertname="ShoalNodeRestarts",instance="crashing"}'}
           - {value: 1, labels: '{alertname="ShoalBackupBehind",instance="unsaved"}'}
+
+  # Faults that last longer than each range in the rules.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="cache",instance="lost"}', values: 1 0+0x200}
+      - {series: 'redis_up{job="cache",instance="lost"}', values: 1 stale}
+      - {series: 'up{job="cache",instance="lost-backup"}', values: 1 0+0x200}
+      - {series: 'shoal_backup_age_seconds{job="cache",instance="lost-backup"}', values: 1 stale}
+      - {series: 'up{job="a/b-shoal",instance="never-started",container="shoal"}', values: 0+0x200}
+      - {series: 'up{job="a/b-shoal",instance="wrong-key",container="backup"}', values: 0+0x200}
+      - {series: 'up{job="cache",instance="restarting"}', values: 1+0x200}
+      - {series: 'shoal_backup_age_seconds{job="cache",instance="restarting"}', values: 60+0x200}
+      - {series: 'shoal_backup_newest_timestamp_seconds{job="cache",instance="restarting"}', values: 0+0x200}
+
+      - {series: 'up{job="a/b-shoal",instance="returned",container="shoal"}', values: 0+0x170 1+0x29}
+      - {series: 'up{job="cache",instance="removed"}', values: 1 0+0x170 stale}
+      - {series: 'redis_up{job="cache",instance="removed"}', values: 1 stale}
+      - {series: 'up{job="cache",instance="first-snapshot"}', values: _x172 1+0x20}
+      - {series: 'shoal_backup_newest_timestamp_seconds{job="cache",instance="first-snapshot"}', values: _x172 0+0x20}
+      - {series: 'up{job="shoal/another-program",instance="other",container="backup"}', values: 0+0x200}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 180m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ShoalNodeDown",instance="lost"}'}
+          - {value: 1, labels: '{alertname="ShoalNodeDown",instance="never-started"}'}
+          - {value: 1, labels: '{alertname="ShoalBackupBehind",instance="lost-backup"}'}
+          - {value: 1, labels: '{alertname="ShoalBackupBehind",instance="wrong-key"}'}
+          - {value: 1, labels: '{alertname="ShoalBackupBehind",instance="restarting"}'}
+
+  # Pods that are pending.
+  - interval: 1m
+    input_series:
+      - {series: 'shoal:pods:wanted{job="well",container="shoal"}', values: 1+0x20}
+      - {series: 'up{job="well",instance="a",container="shoal"}', values: 1+0x20}
+      - {series: 'shoal:pods:wanted{job="pending",container="shoal"}', values: 2+0x20}
+      - {series: 'up{job="pending",instance="a",container="shoal"}', values: 1+0x20}
+      - {series: 'shoal:pods:wanted{job="pending",container="backup"}', values: 1+0x20}
+    promql_expr_test:
+      - expr: count by (alertname, job, container) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ShoalPodsMissing",job="pending",container="shoal"}'}
+          - {value: 1, labels: '{alertname="ShoalPodsMissing",job="pending",container="backup"}'}

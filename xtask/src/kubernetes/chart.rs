@@ -44,8 +44,21 @@ const RENDERED: &[(&str, &[&str])] = &[
     ("forwarding.enabled=false", &["!forwarding", "!cluster-databases"]),
     (
         "metrics.podMonitor=true,metrics.prometheusRule=true,metrics.labels.team=x",
-        &["kind: PodMonitor", "kind: PrometheusRule", "- alert: ShoalNodeDown", "team: x"],
+        &[
+            "kind: PodMonitor",
+            "kind: PrometheusRule",
+            "- alert: ShoalNodeDown",
+            "team: x",
+            "expr: vector(9)",
+            "labels: {job: b/a-shoal, container: shoal}",
+            "!container: backup",
+        ],
     ),
+    (
+        "metrics.podMonitor=true,metrics.prometheusRule=true,backup.target=s3://b/p",
+        &["expr: vector(1)", "labels: {job: b/a-shoal, container: backup}"],
+    ),
+    ("metrics.prometheusRule=true", &["kind: PrometheusRule", "!record:"]),
     ("maxmemory=2000000000,resources.limits=null,config=hz 20", &["maxmemory 2000000000", "hz 20"]),
     (
         "backup.target=s3://b/p,backup.existingSecret=keys,tls.existingSecret=own",

@@ -1,9 +1,17 @@
 # Alert rules for Prometheus. They use the figures of `metrics-port`.
+#
+# A target that does not answer has only the series `up`. It counts as Shoal's if the name of its job contains `shoal`, or if it has
+# answered in the last hour. From then on, its own alert keeps it known, however long the fault lasts.
 groups:
   - name: shoal
     rules:
       - alert: ShoalNodeDown
-        expr: redis_up == 0 or (up == 0 and on (job, instance) max_over_time(redis_up[1h]) == 1)
+        # The job of a PodMonitor is NAMESPACE/NAME.
+        expr: >-
+          redis_up == 0
+          or up{job=~".*shoal[^/]*", container!="backup"} == 0
+          or (up == 0 and on (job, instance) max_over_time(redis_up[1h]) == 1)
+          or (up == 0 and on (job, instance) max_over_time(ALERTS{alertname="ShoalNodeDown"}[1h]))
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -74,10 +82,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has restarted more than twice in 30 minutes."
       - alert: ShoalBackupBehind
+        # Before the first snapshots, the age counts from the start. So only the last line finds a backup that restarts often.
         expr: >-
           shoal_backup_age_seconds > 300
+          or up{job=~".*shoal[^/]*", container="backup"} == 0
           or (up == 0 and on (job, instance) max_over_time(shoal_backup_age_seconds[1h]))
+          or (up == 0 and on (job, instance) max_over_time(ALERTS{alertname="ShoalBackupBehind"}[1h]))
+          or (up and up offset 5m and max_over_time(shoal_backup_newest_timestamp_seconds[10m]) == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has stored no backup of the last minutes."
+      - alert: ShoalPodsMissing
+        # A pod without an address is not a target. The Helm chart records the wanted numbers.
+        expr: shoal:pods:wanted unless on (job, container) (count by (job, container) (up) >= on (job, container) shoal:pods:wanted)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} lacks a pod with the container {{ $labels.container }}. It may wait for a machine or a volume."

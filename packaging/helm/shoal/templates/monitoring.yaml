@@ -20,5 +20,16 @@ kind: PrometheusRule
 metadata:
   name: {{ include "shoal.name" . }}
   labels: {{- toYaml $labels | nindent 4 }}
-spec: {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
+spec: {{- .Files.Get "files/alerts.yaml" | trim | nindent 2 }}
+    {{- if .Values.metrics.podMonitor }}
+    - name: shoal-size
+      rules:
+        {{- $wanted := dict "shoal" (include "shoal.pods" .) }}
+        {{- if .Values.backup.target }}{{ $_ := set $wanted "backup" 1 }}{{ end }}
+        {{- range $container, $pods := $wanted }}
+        - record: shoal:pods:wanted
+          expr: vector({{ $pods }})
+          labels: {job: {{ $.Release.Namespace }}/{{ include "shoal.name" $ }}, container: {{ $container }}}
+        {{- end }}
+    {{- end }}
 {{- end }}
