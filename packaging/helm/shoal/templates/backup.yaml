@@ -36,11 +36,13 @@ spec:
             - --snapshot-every={{ $backup.snapshotEvery }}
             - --spool=/tmp
             - --metrics-port=9121
-            - --metrics-bind=0.0.0.0
+            - --metrics-bind=$(POD_IP)
             {{- if .Values.tls.existingSecret }}
             {{- list "--tls" "--cacert" "/tls/ca.crt" "--cert" "/tls/tls.crt" "--key" "/tls/tls.key" | toYaml | nindent 12 }}
             {{- end }}
           env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: REDISCLI_AUTH
               valueFrom: {secretKeyRef: {name: {{ include "shoal.secret" . }}, key: password}}
           {{- with $backup.existingSecret }}
