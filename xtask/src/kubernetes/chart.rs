@@ -66,6 +66,7 @@ const RENDERED: &[(&str, &[&str])] = &[
             "name: a-shoal-backup",
             "- \"s3://b/p\"",
             "- --keep=7d",
+            "httpGet: {path: /health, port: metrics}",
             "- --metrics-bind=$(POD_IP)",
             "- secretRef: {name: \"keys\"}",
             "!claimName",

@@ -51,6 +51,16 @@ spec:
           {{- end }}
           ports:
             - {name: metrics, containerPort: 9121}
+          readinessProbe:
+            httpGet: {path: /health, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 3
+          # Not /health, because a restart would discard a long snapshot, or the changes that wait for the target.
+          livenessProbe:
+            httpGet: {path: /live, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
           resources: {{- toYaml $backup.resources | nindent 12 }}
           volumeMounts:
             - {name: spool, mountPath: /tmp}
