@@ -79,6 +79,8 @@ spread:
 resizeTimeoutSeconds: 3600
 # The time for a handover and the last snapshot.
 terminationGracePeriodSeconds: 300
+# The time for which the name of a pod can lead to its old address. No pod is ready earlier after its start.
+dnsCacheSeconds: 30
 clusterDomain: cluster.local
 # OpenShift assigns these three numbers itself, and needs null for each.
 podSecurityContext:

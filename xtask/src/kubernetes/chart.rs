@@ -23,6 +23,8 @@ const RENDERED: &[(&str, &[&str])] = &[
             "cluster-join a-shoal-nodes.b.svc.cluster.local:6379",
             "publishNotReadyAddresses: true",
             "maxUnavailable: 1",
+            "initialDelaySeconds: 30",
+            "sleep: {seconds: 5}",
             "runAsNonRoot: true",
             "kind: Secret",
             "name: a-shoal-forwarding",
@@ -41,6 +43,9 @@ const RENDERED: &[(&str, &[&str])] = &[
         "tls.existingSecret=own,tls.requireClientCertificates=true",
         &["port 0", "tls-auth-clients yes", "- --tls", "secret: {secretName: \"own\"}"],
     ),
+    ("dnsCacheSeconds=0", &["initialDelaySeconds: 0"]),
+    // `helm upgrade --reuse-values` lacks the defaults of values that are newer than the installed chart.
+    ("dnsCacheSeconds=null", &["initialDelaySeconds: 30"]),
     ("forwarding.enabled=false", &["!forwarding", "!cluster-databases"]),
     (
         "metrics.podMonitor=true,metrics.prometheusRule=true,metrics.labels.team=x",
@@ -116,6 +121,8 @@ pub fn check() -> Outcome<String> {
             return Err(format!("the chart does not refuse {values} with {message:?}"));
         }
     }
+    // This release refuses a pod with the action `sleep`.
+    compare(&output(&helm, &["template", "a", PATH, "--kube-version", "1.29.0"])?, &["!preStop"])?;
     tools::require(&["prometheus"])?;
     let promtool = PathBuf::from("promtool");
     output(&promtool, &["check", "rules", ALERTS])?;

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 const LIMIT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// One small machine must hold all pods.
+/// One small machine must hold all pods. Its name server has no cache.
 const VALUES: &str = "image.pullPolicy=Never,resources.requests.cpu=100m,resources.requests.memory=32Mi,\
-                      resources.limits.memory=400Mi,resizeTimeoutSeconds=400";
+                      resources.limits.memory=400Mi,resizeTimeoutSeconds=400,dnsCacheSeconds=0";
 /// 75 % of that limit.
 const MAXMEMORY_BYTES: &str = "314572800";
 const MEMBERS: usize = 3;

@@ -87,8 +87,17 @@ spec:
             {{- if .Values.forwarding.enabled }}
             - {name: forwarding, containerPort: 7379}
             {{- end }}
+          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # The Services need a moment until they send no new clients here.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          {{- end }}
           readinessProbe:
             httpGet: {path: /ready, port: metrics}
+            # The next pod may hand over to this one, so clients must get its new address first. `minReadySeconds` cannot
+            # ensure that: a drain ignores it, and so do older releases of Kubernetes with the policy `Parallel`.
+            initialDelaySeconds: {{ dig "dnsCacheSeconds" 30 .Values.AsMap | int }}
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
