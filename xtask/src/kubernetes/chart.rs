@@ -8,6 +8,7 @@ use std::time::Duration;
 pub const PATH: &str = "packaging/helm/shoal";
 pub const ALERTS: &str = "packaging/helm/shoal/files/alerts.yaml";
 const ALERT_TESTS: &str = "tests/kubernetes/alerts.yaml";
+const PARENT: &str = "tests/kubernetes/parent";
 pub const HELM: conda::Package = conda::Package { name: "kubernetes-helm", version: "4.2.0" };
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -99,6 +100,20 @@ const REFUSED: &[(&str, &str)] = &[
     ("tls.requireClientCertificates=true", "needs tls.existingSecret"),
 ];
 
+/// Like [`RENDERED`], for the chart [`PARENT`].
+const RENDERED_IN_PARENT: &[(&str, &[&str])] = &[
+    (
+        "",
+        &[
+            "kind: StatefulSet",
+            "name: a-shoal",
+            "replicas: 9",
+            "cluster-join a-shoal-nodes.default.svc.cluster.local:6379",
+        ],
+    ),
+    ("shoal.enabled=false", &["!kind:"]),
+];
+
 pub fn helm() -> Outcome<PathBuf> {
     Ok(HELM.program()?.with_file_name("helm"))
 }
@@ -123,11 +138,26 @@ pub fn check() -> Outcome<String> {
     }
     // This release refuses a pod with the action `sleep`.
     compare(&output(&helm, &["template", "a", PATH, "--kube-version", "1.29.0"])?, &["!preStop"])?;
+    check_in_parent(&helm)?;
     tools::require(&["prometheus"])?;
     let promtool = PathBuf::from("promtool");
     output(&promtool, &["check", "rules", ALERTS])?;
     output(&promtool, &["test", "rules", ALERT_TESTS])?;
     Ok(format!("{} sets of values are rendered, and {} refused", RENDERED.len(), REFUSED.len()))
+}
+
+fn check_in_parent(helm: &Path) -> Outcome<()> {
+    let work = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let parent = format!("{}/parent", work.path().display());
+    let charts = format!("{parent}/charts");
+    output(Path::new("cp"), &["-R", PARENT, &parent])?;
+    std::fs::create_dir(&charts).map_err(|error| error.to_string())?;
+    output(Path::new("cp"), &["-R", PATH, &charts])?;
+    let render = |values: &str| output(helm, &["template", "a", &parent, "--set", values]);
+    for (values, expected) in RENDERED_IN_PARENT {
+        compare(&render(values)?, expected).map_err(|error| format!("with {values:?}, {error}"))?;
+    }
+    Ok(())
 }
 
 fn compare(text: &str, expected: &[&str]) -> Outcome<()> {
