@@ -58,6 +58,7 @@ backup:
       cpu: 50m
       memory: 256Mi
 
+# A change needs the steps under "Grow the volumes" in docs/kubernetes.md.
 persistence:
   size: 8Gi
   # The default is the default class of the cluster.

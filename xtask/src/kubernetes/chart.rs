@@ -112,6 +112,16 @@ const RENDERED_IN_PARENT: &[(&str, &[&str])] = &[
         ],
     ),
     ("shoal.enabled=false", &["!kind:"]),
+    (
+        "global.installed.pods=9,global.installed.size=1536Mi,shoal.persistence.size=1.5Gi",
+        &["storage: \"1.5Gi\""],
+    ),
+];
+
+/// Like [`REFUSED`], for upgrades. `global.installed` describes the release that [`PARENT`] pretends to find.
+const REFUSED_IN_PARENT: &[(&str, &str)] = &[
+    ("global.installed.pods=9,shoal.persistence.size=16Gi", "--cascade=orphan"),
+    ("global.installed.pods=9,shoal.persistence.storageClass=fast", "cannot change `persistence`"),
 ];
 
 pub fn helm() -> Outcome<PathBuf> {
@@ -126,16 +136,12 @@ pub fn check() -> Outcome<String> {
     let helm = helm()?;
     let version = format!("appVersion: \"{}\"", env!("CARGO_PKG_VERSION"));
     compare(&workspace::text(&format!("{PATH}/Chart.yaml"))?.unwrap_or_default(), &[&version])?;
-    let render = |values| output(&helm, &["template", "a", PATH, "--namespace", "b", "--set", values]);
+    let render = |values: &str| output(&helm, &["template", "a", PATH, "--namespace", "b", "--set", values]);
     for (values, expected) in RENDERED {
         output(&helm, &["lint", "--strict", PATH, "--set", values])?;
         compare(&render(values)?, expected).map_err(|error| format!("with {values:?}, {error}"))?;
     }
-    for (values, message) in REFUSED {
-        if !render(values).is_err_and(|error| error.contains(message)) {
-            return Err(format!("the chart does not refuse {values} with {message:?}"));
-        }
-    }
+    check_refusals(REFUSED, render)?;
     // This release refuses a pod with the action `sleep`.
     compare(&output(&helm, &["template", "a", PATH, "--kube-version", "1.29.0"])?, &["!preStop"])?;
     check_in_parent(&helm)?;
@@ -143,7 +149,9 @@ pub fn check() -> Outcome<String> {
     let promtool = PathBuf::from("promtool");
     output(&promtool, &["check", "rules", ALERTS])?;
     output(&promtool, &["test", "rules", ALERT_TESTS])?;
-    Ok(format!("{} sets of values are rendered, and {} refused", RENDERED.len(), REFUSED.len()))
+    let rendered = RENDERED.len() + RENDERED_IN_PARENT.len();
+    let refused = REFUSED.len() + REFUSED_IN_PARENT.len();
+    Ok(format!("{rendered} sets of values are rendered, and {refused} refused"))
 }
 
 fn check_in_parent(helm: &Path) -> Outcome<()> {
@@ -156,6 +164,15 @@ fn check_in_parent(helm: &Path) -> Outcome<()> {
     let render = |values: &str| output(helm, &["template", "a", &parent, "--set", values]);
     for (values, expected) in RENDERED_IN_PARENT {
         compare(&render(values)?, expected).map_err(|error| format!("with {values:?}, {error}"))?;
+    }
+    check_refusals(REFUSED_IN_PARENT, render)
+}
+
+fn check_refusals(cases: &[(&str, &str)], render: impl Fn(&str) -> Outcome<String>) -> Outcome<()> {
+    for &(values, message) in cases {
+        if !render(values).is_err_and(|error| error.contains(message)) {
+            return Err(format!("the chart does not refuse {values} with {message:?}"));
+        }
     }
     Ok(())
 }

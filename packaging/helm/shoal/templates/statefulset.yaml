@@ -4,6 +4,7 @@
 {{- if and .Values.tls.requireClientCertificates (not .Values.tls.existingSecret) }}
 {{- fail "tls.requireClientCertificates needs tls.existingSecret." }}
 {{- end }}
+{{- include "shoal.refuseOtherVolumes" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
