@@ -78,6 +78,8 @@ spread:
 
 # The time that `helm upgrade` waits for moving slots. Its option --timeout must be longer.
 resizeTimeoutSeconds: 3600
+# `helm upgrade` refuses to restart the pods while one is down. This value allows it for one revision, which the message names.
+forceRevision: 0
 # The time for a handover and the last snapshot.
 terminationGracePeriodSeconds: 300
 # The time for which the name of a pod can lead to its old address. No pod is ready earlier after its start.

@@ -46,7 +46,7 @@ const RENDERED: &[(&str, &[&str])] = &[
     ),
     ("dnsCacheSeconds=0", &["initialDelaySeconds: 0"]),
     // `helm upgrade --reuse-values` lacks the defaults of values that are newer than the installed chart.
-    ("dnsCacheSeconds=null", &["initialDelaySeconds: 30"]),
+    ("dnsCacheSeconds=null,forceRevision=null", &["initialDelaySeconds: 30"]),
     ("forwarding.enabled=false", &["!forwarding", "!cluster-databases"]),
     (
         "metrics.podMonitor=true,metrics.prometheusRule=true,metrics.labels.team=x",
@@ -112,6 +112,15 @@ const RENDERED_IN_PARENT: &[(&str, &[&str])] = &[
         ],
     ),
     ("shoal.enabled=false", &["!kind:"]),
+    ("global.installed.pods=9,global.installed.down={a-shoal-7,a-shoal-8}", &["kind: StatefulSet"]),
+    (
+        "global.installed.pods=9,global.installed.down={a-shoal-0},global.installed.hasSamePods=true",
+        &["kind: StatefulSet"],
+    ),
+    (
+        "global.installed.pods=9,global.installed.down={a-shoal-0},shoal.forceRevision=1",
+        &["kind: StatefulSet"],
+    ),
     (
         "global.installed.pods=9,global.installed.size=1536Mi,shoal.persistence.size=1.5Gi",
         &["storage: \"1.5Gi\""],
@@ -122,6 +131,8 @@ const RENDERED_IN_PARENT: &[(&str, &[&str])] = &[
 const REFUSED_IN_PARENT: &[(&str, &str)] = &[
     ("global.installed.pods=9,shoal.persistence.size=16Gi", "--cascade=orphan"),
     ("global.installed.pods=9,shoal.persistence.storageClass=fast", "cannot change `persistence`"),
+    ("global.installed.pods=9,global.installed.down={a-shoal-0}", "not ready: a-shoal-0."),
+    ("global.installed.pods=9,global.installed.down={a-shoal-7},shoal.forceRevision=2", "forceRevision=1"),
 ];
 
 pub fn helm() -> Outcome<PathBuf> {

@@ -26,3 +26,32 @@
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/*
+A rollout restarts the pods from the highest number down. With the policy `Parallel`, it ignores lower pods that are down, and the
+disruption budget. A pod that is down above all ready ones is replaced first, so an upgrade can still repair a rollout that has stopped.
+*/}}
+{{- define "shoal.refuseSecondPodDown" -}}
+{{- $name := include "shoal.name" . }}
+{{- $installed := include "shoal.installed" (list . "apps/v1" "StatefulSet" $name) | fromJson }}
+{{- $pods := dig "spec" "replicas" 0 $installed | int }}
+{{- $restarts := ne (dig "metadata" "annotations" "checksum/pods" "" $installed) (include "shoal.node" . | sha256sum) }}
+{{- $isForced := eq (int .Values.forceRevision) .Release.Revision }}
+{{- if and $restarts (not $isForced) (lt (dig "status" "readyReplicas" 0 $installed | int) $pods) }}
+{{- $down := list }}
+{{- range until $pods }}
+{{- $pod := printf "%s-%d" $name . }}
+{{- $isReady := false }}
+{{- range include "shoal.installed" (list $ "v1" "Pod" $pod) | fromJson | dig "status" "conditions" list }}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- if not $isReady }}
+{{- $down = append $down $pod }}
+{{- else if $down }}
+{{- fail (print
+  "This upgrade restarts all pods, but these are not ready: " (join ", " $down) ". Their shards could lose the majority. "
+  "Wait for them. To upgrade anyway, set forceRevision=" $.Release.Revision ".") }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -5,11 +5,14 @@
 {{- fail "tls.requireClientCertificates needs tls.existingSecret." }}
 {{- end }}
 {{- include "shoal.refuseOtherVolumes" . }}
+{{- include "shoal.refuseSecondPodDown" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "shoal.name" . }}
   labels: {{- include "shoal.labels" . | nindent 4 }}
+  annotations:
+    checksum/pods: {{ include "shoal.node" . | sha256sum | quote }}
 spec:
   replicas: {{ include "shoal.pods" . }}
   serviceName: {{ include "shoal.name" . }}-nodes
