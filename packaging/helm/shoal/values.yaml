@@ -10,6 +10,11 @@ maxmemory: 75%
 # Further directives, one in each line.
 config: ""
 
+# Nodes with different names never join each other. The volumes keep the first name that they get.
+clusterName: ""
+# Turns volumes that were copied from another cluster into a new cluster, which is named `clusterName`.
+clusterFork: false
+
 image:
   # No registry has the image. This is its name after `docker load`; push it to your own registry, and name that here.
   repository: shoal

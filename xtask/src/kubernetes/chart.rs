@@ -30,6 +30,8 @@ const RENDERED: &[(&str, &[&str])] = &[
             "kind: Secret",
             "name: a-shoal-forwarding",
             "helm.sh/hook: post-upgrade,post-rollback",
+            "!cluster-name",
+            "!cluster-fork",
             "!tls",
             "!backup",
             "!monitoring.coreos.com",
@@ -44,9 +46,14 @@ const RENDERED: &[(&str, &[&str])] = &[
         "tls.existingSecret=own,tls.requireClientCertificates=true",
         &["port 0", "tls-auth-clients yes", "- --tls", "secret: {secretName: \"own\"}"],
     ),
+    ("clusterName=eu-1.main_a", &["cluster-name eu-1.main_a", "!cluster-fork"]),
+    ("clusterName=staging,clusterFork=true", &["cluster-name staging", "cluster-fork yes"]),
     ("dnsCacheSeconds=0", &["initialDelaySeconds: 0"]),
     // `helm upgrade --reuse-values` lacks the defaults of values that are newer than the installed chart.
-    ("dnsCacheSeconds=null,forceRevision=null", &["initialDelaySeconds: 30"]),
+    (
+        "dnsCacheSeconds=null,forceRevision=null,clusterName=null,clusterFork=null",
+        &["initialDelaySeconds: 30"],
+    ),
     ("forwarding.enabled=false", &["!forwarding", "!cluster-databases"]),
     (
         "metrics.podMonitor=true,metrics.prometheusRule=true,metrics.labels.team=x",
@@ -91,6 +98,8 @@ const REFUSED: &[(&str, &str)] = &[
     ("shards=0", "shards"),
     ("replicas=9", "replicas"),
     ("shard=4", "shard"),
+    ("clusterName=two words", "clusterName"),
+    ("clusterFork=true", "needs clusterName"),
     ("durability=always", "durability"),
     ("maxmemory=101%", "maxmemory"),
     ("persistence.size=8GB", "size"),

@@ -73,6 +73,12 @@ maxmemory {{ kindIs "string" $maxmemory | ternary $maxmemory (int64 $maxmemory) 
 durability {{ .Values.durability }}
 metrics-port 9121
 cluster-join {{ include "shoal.domain" . }}:6379
+{{- with .Values.clusterName }}
+cluster-name {{ . }}
+{{- end }}
+{{- if .Values.clusterFork }}
+cluster-fork yes
+{{- end }}
 cluster-preferred-endpoint-type hostname
 cluster-shared-settings yes
 {{- if .Values.forwarding.enabled }}

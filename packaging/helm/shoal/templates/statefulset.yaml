@@ -4,6 +4,9 @@
 {{- if and .Values.tls.requireClientCertificates (not .Values.tls.existingSecret) }}
 {{- fail "tls.requireClientCertificates needs tls.existingSecret." }}
 {{- end }}
+{{- if and .Values.clusterFork (not .Values.clusterName) }}
+{{- fail "clusterFork needs clusterName, the name of the new cluster." }}
+{{- end }}
 {{- include "shoal.refuseOtherVolumes" . }}
 {{- include "shoal.refuseSecondPodDown" . }}
 apiVersion: apps/v1
