@@ -67,7 +67,11 @@ pub fn check(binary: &Path) -> Outcome<String> {
 fn check_units(work: &Path) -> Outcome<()> {
     for service in debian::SERVICES {
         let path = work.join(format!("{service}.service"));
-        std::fs::write(&path, debian::unit(service)?).map_err(|error| error.to_string())?;
+        let unit = debian::unit(service)?;
+        if !unit.lines().any(|line| line == "OOMPolicy=continue") {
+            return Err(format!("{service} stops when the kernel kills one of its processes"));
+        }
+        std::fs::write(&path, unit).map_err(|error| error.to_string())?;
         let mut analyze = Command::new("systemd-analyze");
         analyze.args(["security", "--offline=yes", "--no-pager", &format!("--threshold={EXPOSURE_MAX}")]);
         let finished = caught(analyze.arg(&path), LIMIT)?;
