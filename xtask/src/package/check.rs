@@ -56,6 +56,10 @@ pub fn check(binary: &Path) -> Outcome<String> {
         return Err(format!("the upgrade has lost a key: {answer:?}"));
     }
     root.dpkg(&["--purge", "shoal"])?;
+    let users = std::fs::read_to_string(root.0.join("etc/passwd")).map_err(|error| error.to_string())?;
+    if !users.lines().any(|line| line.starts_with("shoal:")) {
+        return Err("the purge has removed the user, so another one can get its backups".to_owned());
+    }
     let left: Vec<String> = root.files()?.into_iter().filter(|file| !before.contains(file)).collect();
     if left.is_empty() {
         Ok(String::new())
