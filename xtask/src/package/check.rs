@@ -14,6 +14,8 @@ const EXPOSURE_MAX: &str = "20";
 const LIMIT: Duration = Duration::from_secs(20);
 /// What dpkg itself needs and leaves.
 const BARE: [&str; 4] = ["etc", "usr/bin", "var/lib/dpkg/info", "var/log"];
+/// Modes and paths that the program needs in the image, as `tar` lists them.
+const IN_IMAGE: &[(&str, &str)] = &[("drwxrwxrwt", "tmp/")];
 
 /// Whether [`check`] can run on this machine.
 ///
@@ -45,6 +47,7 @@ pub fn check(binary: &Path) -> Outcome<String> {
             return Err(format!("{} lacks {wanted}: {list}", file.display()));
         }
     }
+    check_image(image, work.path())?;
     check_units(work.path())?;
     let root = Root::new(work.path().join("root"))?;
     let before = root.files()?;
@@ -66,6 +69,26 @@ pub fn check(binary: &Path) -> Outcome<String> {
     } else {
         Err(format!("left after the removal: {}", left.join(" ")))
     }
+}
+
+fn check_image(image: &Path, work: &Path) -> Outcome<()> {
+    output(
+        Command::new("tar")
+            .arg("--extract")
+            .arg("--file")
+            .arg(image)
+            .arg("--directory")
+            .arg(work)
+            .arg("./layer.tar"),
+    )?;
+    let list =
+        output(Command::new("tar").args(["--list", "--verbose", "--file"]).arg(work.join("layer.tar")))?;
+    for (mode, path) in IN_IMAGE {
+        if !list.lines().any(|line| line.starts_with(mode) && line.ends_with(path)) {
+            return Err(format!("the image lacks {path} with the mode {mode}"));
+        }
+    }
+    Ok(())
 }
 
 fn check_units(work: &Path) -> Outcome<()> {

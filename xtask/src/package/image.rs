@@ -37,13 +37,15 @@ pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<P
     )?;
     // The Sentinel needs a file for its state.
     layer.write("data/sentinel.conf", "", 0o644)?;
+    // A restore, and a backup to S3, keep temporary files here.
+    process::run(Command::new("mkdir").args(["-m", "1777"]).arg(layer.0.join("tmp")))?;
     let image = Tree(work.path().join("image"));
     image.write("repositories", "{}", 0o644)?;
     let layer_tar = image.0.join("layer.tar");
     let mut pack = Command::new("tar");
     pack.args(["--create", "--sort=name", "--mtime=@0", "--numeric-owner", "--owner=999", "--group=999"]);
     let library_roots = libraries.iter().filter_map(|library| library.split('/').nth(1));
-    let roots: BTreeSet<&str> = library_roots.chain(["data", "etc", "usr"]).collect();
+    let roots: BTreeSet<&str> = library_roots.chain(["data", "etc", "tmp", "usr"]).collect();
     process::run(pack.arg("--file").arg(&layer_tar).arg("--directory").arg(&layer.0).args(roots))?;
     let digest = digest_of(&layer_tar)?;
     let configuration = json!({
