@@ -32,7 +32,7 @@ jobs:
         run: |
           dpkg --add-architecture arm64
           apt-get update
-          apt-get install --yes --no-install-recommends ca-certificates dpkg-dev ${{ matrix.tools }}
+          apt-get install --yes --no-install-recommends ca-certificates dpkg-dev tzdata ${{ matrix.tools }}
           rustup target add "$ARCHITECTURE-unknown-linux-gnu" "$ARCHITECTURE-unknown-linux-musl"
       - name: Check the tag, and make the packages
         run: cargo xtask package --tag "$GITHUB_REF_NAME" --architecture "$ARCHITECTURE" --output target/packages

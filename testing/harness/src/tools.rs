@@ -31,6 +31,7 @@ const TOOLS: &[Tool] = &[
     Tool { probe: &["chromium", "--version"], package: "chromium" },
     Tool { probe: &["chromedriver", "--version"], package: "chromium-driver" },
     Tool { probe: &["test", "-d", "/usr/share/ca-certificates/mozilla"], package: "ca-certificates" },
+    Tool { probe: &["test", "-e", "/usr/share/zoneinfo/Etc/UTC"], package: "tzdata" },
     Tool { probe: &["envsubst", "--version"], package: "gettext-base" },
     Tool { probe: &["ip", "-V"], package: "iproute2" },
     Tool { probe: &["netstat", "--version"], package: "net-tools" },
