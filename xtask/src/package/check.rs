@@ -15,7 +15,8 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// What dpkg itself needs and leaves.
 const BARE: [&str; 4] = ["etc", "usr/bin", "var/lib/dpkg/info", "var/log"];
 /// Modes and paths that the program needs in the image, as `tar` lists them.
-const IN_IMAGE: &[(&str, &str)] = &[("drwxrwxrwt", "tmp/")];
+const IN_IMAGE: &[(&str, &str)] =
+    &[("drwxrwxrwt", "tmp/"), ("-rw-r--r--", "usr/share/zoneinfo/Europe/Berlin")];
 
 /// Whether [`check`] can run on this machine.
 ///

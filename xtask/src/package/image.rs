@@ -1,4 +1,5 @@
-//! A container image with nothing but the program, its licences and the public authorities for S3. `docker load` and `podman load` read it.
+//! A container image with nothing but the program, its licences, the time zones and the public authorities for S3.
+//! `docker load` and `podman load` read it.
 
 use super::{Contents, Tree, licences, tar};
 use serde_json::json;
@@ -35,6 +36,7 @@ pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<P
         "usr/share/doc/ca-certificates/copyright",
         0o644,
     )?;
+    copy_time_zones(&layer)?;
     // The Sentinel needs a file for its state.
     layer.write("data/sentinel.conf", "", 0o644)?;
     // A restore, and a backup to S3, keep temporary files here.
@@ -75,6 +77,17 @@ pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<P
     let path = output.join(format!("shoal-{}{suffix}-image.tar", contents.version));
     tar(&image.0, ".", &path)?;
     Ok(path)
+}
+
+/// `shoal restore --at` reads a local time in the zone that `TZ` names.
+fn copy_time_zones(layer: &Tree) -> Outcome<()> {
+    layer.copy(Path::new("/usr/share/doc/tzdata/copyright"), "usr/share/doc/tzdata/copyright", 0o644)?;
+    process::run(Command::new("cp").args(["-a", "/usr/share/zoneinfo"]).arg(layer.0.join("usr/share")))?;
+    // The two directories repeat all zones, and the link leads to the zone of this machine.
+    let mut remove = Command::new("rm");
+    process::run(
+        remove.args(["-rf", "posix", "right", "localtime"]).current_dir(layer.0.join("usr/share/zoneinfo")),
+    )
 }
 
 fn digest_of(path: &Path) -> Outcome<String> {

@@ -87,7 +87,12 @@ pub fn runnable_image(binary: Option<PathBuf>, output: &Path) -> Outcome<PathBuf
 
 /// The tools that pack a program of this architecture.
 fn packing_tools(architecture: Architecture) -> Vec<Tool> {
-    let common = [("dpkg-deb", "dpkg"), ("dpkg-shlibdeps", "dpkg-dev"), ("strip", "binutils")];
+    let common = [
+        ("dpkg-deb", "dpkg"),
+        ("dpkg-shlibdeps", "dpkg-dev"),
+        ("strip", "binutils"),
+        ("/usr/share/zoneinfo/Etc/UTC", "tzdata"),
+    ];
     let common = common.map(|(name, package)| Tool(name.to_owned(), package.to_owned()));
     common.into_iter().chain(architecture.cross_tools()).collect()
 }
