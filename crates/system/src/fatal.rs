@@ -65,7 +65,7 @@ extern "C" fn on_signal(number: libc::c_int, info: *mut libc::siginfo_t, _contex
     let signal = unsafe {
         libc::alarm(HANDLER_TIMEOUT_SECONDS);
         let code = (*info).si_code;
-        let origin = if code == crate::processes::SI_USER {
+        let origin = if crate::processes::names_sender(number, code) {
             Origin::Process { id: (*info).si_pid(), user: (*info).si_uid() }
         } else if number == libc::SIGSEGV || number == libc::SIGBUS {
             Origin::Access { address: (*info).si_addr().addr() }

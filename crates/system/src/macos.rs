@@ -8,8 +8,6 @@ use std::mem::MaybeUninit;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-/// The code of a signal from `kill`, as in `<sys/signal.h>`. The crate `libc` lacks it.
-pub(crate) const SI_USER: c_int = 0x10001;
 /// The argument with which `PROC_PIDTBSDINFO` also finds a process that has begun to end.
 const WITH_ZOMBIES: u64 = 1;
 
@@ -56,6 +54,14 @@ pub fn is_zombie(process: u32) -> bool {
 /// The kernel closes the files of a process before it makes it a zombie.
 pub fn is_ending(process: i32) -> bool {
     working_directory(process).is_none() && status(process).is_some_and(|status| status != libc::SZOMB)
+}
+
+/// Whether a fatal signal with this `si_code` names the process that has sent it.
+///
+/// XNU gives a signal from `kill` the code 0, and not the `SI_USER` of its headers (`bsd/kern/kern_sig.c`). Its `sendsig` treats the
+/// other four fatal signals as faults of the processor. They have no sender, and their code can be 0 too.
+pub(crate) fn names_sender(signal: c_int, code: c_int) -> bool {
+    signal == libc::SIGABRT && code == 0
 }
 
 /// `None` if the process does not exist, or belongs to another user.

@@ -3,7 +3,10 @@
 use crate::facts::{bytes_in, read};
 use std::path::PathBuf;
 
-pub(crate) use libc::SI_USER;
+/// Whether a fatal signal with this `si_code` names the process that has sent it.
+pub(crate) fn names_sender(_signal: libc::c_int, code: libc::c_int) -> bool {
+    code == libc::SI_USER
+}
 
 /// The memory that the process has in RAM.
 pub fn resident_bytes() -> u64 {
