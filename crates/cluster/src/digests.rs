@@ -17,3 +17,15 @@ pub(crate) fn forked_mark(mark: Option<u64>, name: &str) -> u64 {
 fn digest(text: &str) -> u64 {
     Sha256::digest(text).iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The numbers are the first bytes from `sha256sum`.
+    #[test]
+    fn the_digests_never_change() {
+        assert_eq!([join_digest("B:1, a"), join_digest("")], [Some(0xd585_7a61_6af4_afba), None]);
+        assert_eq!(forked_mark(Some(7), "staging"), 0x92ce_8a8f_c696_af08);
+    }
+}

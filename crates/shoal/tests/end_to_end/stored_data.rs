@@ -249,6 +249,19 @@ fn joined_nodes_start_again_with_their_saved_goal() {
     assert_eq!(launched.get(0, "a"), "1");
 }
 
+#[test]
+fn a_named_node_opens_under_its_name_or_as_a_fork() {
+    let join =
+        "cluster-join 127.0.0.1\ncluster-shards 1\ncluster-replicas 0\ncluster-secret a-secret-of-20-bytes";
+    for (lines, name) in [("", "production"), ("cluster-name staging\ncluster-fork yes", "staging")] {
+        let mut server = server(&source("stored/format-14/named"), &format!("{join}\n{lines}"));
+        server.start();
+        server.wait_for_info("cluster", "cluster_goal_state", "reached");
+        assert_eq!(server.info("cluster", "cluster_name").unwrap(), name);
+        assert_eq!(server.call(&["GET", "a"]), "1");
+    }
+}
+
 /// The node has no slots, so it cannot end the records by itself.
 #[test]
 fn records_of_transactions_across_shards_open() {
