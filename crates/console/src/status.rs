@@ -1,13 +1,14 @@
 //! The command `shoal status ADDRESS`. It prints one picture of the survey.
 
 use crate::options::StatusOptions;
-use crate::survey::{Finding, Form, Level, Picture, Row, Watch, state};
+use crate::survey::{Form, Level, Picture, Row, Watch};
 use crate::text::escape;
 use shoal_client::{io_error_text, wait_for};
 use shoal_planner::facts::Facts;
 use shoal_planner::findings::domains;
 use shoal_planner::plans::step::shown_bytes;
-use shoal_planner::{Layout, Versions};
+use shoal_planner::verdict::Remark;
+use shoal_planner::{Layout, Verdict, Versions};
 use std::io::{Write, stdout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,20 +33,16 @@ pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
     let survey = watch.survey();
     let picture = survey.picture();
     let layout = picture.layout();
-    let findings = picture.findings(&layout);
-    let text = match (options.json, findings.first()) {
+    let verdict = picture.verdict(&layout);
+    let text = match (options.json, verdict.remarks.first()) {
         (true, _) => format!("{:#}\n", picture.to_json()),
-        (false, Some(Finding { text, advice, .. })) if picture.rows.is_empty() => {
+        (false, Some(Remark { text, advice, .. })) if picture.rows.is_empty() => {
             return Err(printable(&format!("{text} {advice}")));
         }
-        (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), verdict(&layout, &findings)),
+        (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), describe(&layout, &verdict)),
     };
     let _ = stdout().write_all(text.as_bytes());
-    Ok(i32::from(has_fault(&findings)))
-}
-
-fn has_fault(findings: &[Finding]) -> bool {
-    state(findings.iter().filter(|finding| !finding.is_about_places)) != Level::Well
+    Ok(i32::from(verdict.fault().is_some()))
 }
 
 /// Keeps the texts of servers from controlling the terminal.
@@ -111,16 +108,16 @@ fn outlook(layout: &Layout) -> String {
     lines.chain(Versions::of(layout).lines()).map(|line| printable(&line) + "\n").collect()
 }
 
-fn verdict(layout: &Layout, findings: &[Finding]) -> String {
+fn describe(layout: &Layout, verdict: &Verdict) -> String {
     let has_goal_ahead = layout.goal().is_some_and(|goal| goal.state != "reached");
-    let headline = match state(findings) {
+    let headline = match verdict.state() {
         Level::Well if has_goal_ahead => "All nodes work, but the cluster has not reached its goal.\n",
         Level::Well => "All is well.\n",
-        _ if has_fault(findings) => "Not all is well.\n",
+        _ if verdict.fault().is_some() => "Not all is well.\n",
         _ => "All nodes work, but they are not spread well.\n",
     };
-    let describe = |Finding { level, text, advice, .. }: &Finding| {
+    let describe = |Remark { level, text, advice, .. }: &Remark| {
         format!("{}: {}\n  {}\n", level.name(), printable(text), printable(advice))
     };
-    headline.to_owned() + &findings.iter().map(describe).collect::<String>()
+    headline.to_owned() + &verdict.remarks.iter().map(describe).collect::<String>()
 }

@@ -7,7 +7,7 @@ use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
-use shoal_planner::{Durability, Layout, Node};
+use shoal_planner::{Durability, Layout, Node, Verdict};
 use shoal_protocol::cluster_nodes;
 use std::collections::BTreeSet;
 
@@ -256,6 +256,14 @@ pub fn domains_json(layout: &Layout) -> Json {
         })
     };
     domains::losses(layout).into_iter().chain(lost).map(describe).collect()
+}
+
+/// The remarks of a verdict, as all programs print them in the field `findings`.
+pub fn remarks_json(verdict: &Verdict) -> Json {
+    let remarks = verdict.remarks.iter();
+    remarks
+        .map(|remark| json!({"level": remark.level.name(), "text": remark.text, "advice": remark.advice}))
+        .collect()
 }
 
 /// One entry for each version that the nodes run.

@@ -65,7 +65,7 @@ pub use access::Access;
 pub use change::{Change, Plan};
 pub use control::Control;
 pub use error::{Error, ErrorKind, Step};
-pub use health::{domains_json, goal_json, versions_json};
+pub use health::{domains_json, goal_json, remarks_json, versions_json};
 pub use operator::Operator;
 pub use options::{GoalChange, Leaving, ManagerStyle, Options};
 pub use progress::Progress;

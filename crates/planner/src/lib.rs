@@ -12,6 +12,7 @@ mod node_fault;
 pub mod plans;
 pub mod spread;
 pub mod steps;
+pub mod verdict;
 mod versions;
 
 pub use durability::Durability;
@@ -20,4 +21,5 @@ pub use goal::{Goal, Progress};
 pub use layout::{Layout, Node, Observation, Place, Role, Standing};
 pub use node_fault::NodeFault;
 pub use steps::{Cause, Next, Obstacle, Step, next};
+pub use verdict::Verdict;
 pub use versions::{Version, Versions};

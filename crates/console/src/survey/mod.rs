@@ -1,13 +1,12 @@
 //! Follows a cluster, the groups of a Sentinel, or a server with its replicas.
 //!
 //! ```text
-//!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ findings
+//!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ Verdict
 //! ```
 //! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the answering node with
 //! the greatest [rank](Facts::rank). So it needs the first address only until that node has answered once.
 
 mod events;
-mod health;
 mod load;
 mod picture;
 mod probe;
@@ -16,7 +15,6 @@ mod tests;
 mod topology;
 mod watch;
 
-pub(crate) use health::{Finding, state};
 pub(crate) use load::is_request;
 pub(crate) use picture::{Picture, Row};
 pub(crate) use shoal_planner::facts::Form;

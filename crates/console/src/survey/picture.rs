@@ -1,15 +1,14 @@
 //! The state of all members at one moment. The page and `shoal status` both show it.
 
-use super::health::{self, Finding};
 use super::load::Load;
 use super::topology::{Member, Role};
 use super::{Observed, Survey};
 use crate::nodes::Peer;
 use serde_json::{Value as Json, json};
-use shoal_manager::{domains_json, goal_json};
+use shoal_manager::{domains_json, goal_json, remarks_json};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::domains;
-use shoal_planner::{Layout, Node, Observation, Standing};
+use shoal_planner::{Layout, Node, Observation, Standing, Verdict};
 
 pub(crate) struct Picture<'a> {
     /// The address that the user gave.
@@ -69,11 +68,11 @@ impl<'a> Picture<'a> {
         }
     }
 
-    /// The problems and remarks about the [layout](Self::layout), the worst first.
-    pub fn findings(&self, layout: &Layout) -> Vec<Finding> {
+    /// The verdict on the [layout](Self::layout).
+    pub fn verdict(&self, layout: &Layout) -> Verdict {
         match self.rows.is_empty() {
-            true => vec![health::of_seed(self.seed, self.seed_problem)],
-            false => health::of_layout(layout),
+            true => Verdict::of_seed(self.seed, self.seed_problem),
+            false => Verdict::of(layout),
         }
     }
 
@@ -108,12 +107,12 @@ impl<'a> Picture<'a> {
 
     pub fn to_json(&self) -> Json {
         let layout = self.layout();
-        let findings = self.findings(&layout);
+        let verdict = self.verdict(&layout);
         json!({
             "address": self.seed,
             "form": (!self.rows.is_empty()).then(|| self.form.name()),
-            "state": health::state(&findings).name(),
-            "findings": findings.iter().map(Finding::to_json).collect::<Json>(),
+            "state": verdict.state().name(),
+            "findings": remarks_json(&verdict),
             "domains": domains_json(&layout),
             "losses": domains::answers(&layout),
             "goal": layout.goal().map(goal_json),

@@ -1,64 +1,13 @@
-//! Puts the planner's findings into the words of the console and of `shoal status ADDRESS`.
+//! Puts findings into words.
 
-use serde_json::{Value as Json, json};
-use shoal_planner::facts::Form;
-use shoal_planner::findings::{self, Level, Problem, Weakness};
-use shoal_planner::plans::step::shown_bytes;
-use shoal_planner::{Layout, Node, NodeFault};
-use std::collections::BTreeSet;
-
-#[derive(Debug)]
-pub(crate) struct Finding {
-    pub level: Level,
-    pub text: String,
-    /// What to do.
-    pub advice: String,
-    /// Whether nothing has failed, and the finding is only about the places of the nodes.
-    pub is_about_places: bool,
-}
-
-impl Finding {
-    pub fn to_json(&self) -> Json {
-        json!({"level": self.level.name(), "text": self.text, "advice": self.advice})
-    }
-}
-
-/// The state of the whole. Notes do not count.
-pub(crate) fn state<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Level {
-    let levels = findings.into_iter().map(|finding| finding.level);
-    levels.filter(|level| *level > Level::Note).max().unwrap_or(Level::Well)
-}
-
-/// The only finding while no member is known.
-pub(super) fn of_seed(address: &str, problem: Option<&str>) -> Finding {
-    let (text, advice) = match problem {
-        Some(cause) => (format!("{address} does not answer. {cause}."), remedy(cause)),
-        None => (format!("{address} has not named its nodes yet."), "Wait. It may be loading its data."),
-    };
-    Finding { level: Level::Critical, text, advice: advice.to_owned(), is_about_places: false }
-}
-
-/// Returns the findings, the worst first. A shard gets at most one about its promise.
-pub(super) fn of_layout(layout: &Layout) -> Vec<Finding> {
-    let mut weakened = BTreeSet::new();
-    let mut worded = Vec::new();
-    for findings::Finding { level, problem } in findings::findings(layout) {
-        let Some((text, advice)) = words(layout, &problem) else { continue };
-        if !matches!(problem, Problem::Promise(primary, _) if !weakened.insert(&primary.id)) {
-            worded.push(Finding {
-                level,
-                text,
-                advice,
-                is_about_places: matches!(problem, Problem::WeakDomain(..)),
-            });
-        }
-    }
-    worded.sort_by_key(|finding| std::cmp::Reverse(finding.level));
-    worded
-}
+use crate::facts::Form;
+use crate::findings::{Problem, Weakness};
+use crate::layout::{Layout, Node};
+use crate::node_fault::NodeFault;
+use crate::plans::step::shown_bytes;
 
 /// The text and the advice. `None` for a problem that passes in a moment, or that another one implies.
-fn words(layout: &Layout, problem: &Problem<'_>) -> Option<(String, String)> {
+pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(String, String)> {
     let (text, advice) = match problem {
         Problem::Absent(node) => return Some(absence(layout, node)),
         Problem::Replaced(node) => {
@@ -80,7 +29,7 @@ fn words(layout: &Layout, problem: &Problem<'_>) -> Option<(String, String)> {
 }
 
 /// The advice for the cause of a failed request.
-fn remedy(cause: &str) -> &'static str {
+pub(super) fn remedy(cause: &str) -> &'static str {
     const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
     const REMEDIES: [(&str, &str); 9] = [
         ("No route to host", NETWORK),
