@@ -2,11 +2,11 @@
 
 use crate::options::StatusOptions;
 use crate::survey::{Form, Level, Picture, Row, Watch};
-use crate::text::escape;
 use shoal_client::{io_error_text, wait_for};
 use shoal_planner::facts::Facts;
 use shoal_planner::findings::domains;
 use shoal_planner::plans::step::shown_bytes;
+use shoal_planner::text::printable;
 use shoal_planner::verdict::Remark;
 use shoal_planner::{Layout, Verdict, Versions};
 use std::io::{Write, stdout};
@@ -43,11 +43,6 @@ pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
     };
     let _ = stdout().write_all(text.as_bytes());
     Ok(i32::from(verdict.fault().is_some()))
-}
-
-/// Keeps the texts of servers from controlling the terminal.
-fn printable(text: &str) -> String {
-    escape(text.as_bytes(), false)
 }
 
 fn table(picture: &Picture<'_>) -> String {

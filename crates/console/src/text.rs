@@ -1,6 +1,7 @@
 //! Converts between the bytes of servers and the text of the page.
 
 use serde::{Deserialize, Serialize};
+use shoal_planner::text::is_hidden;
 use shoal_protocol::value::Value;
 use std::fmt::Write;
 
@@ -78,12 +79,12 @@ pub(crate) fn escape(bytes: &[u8], keeps_lines: bool) -> String {
     };
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
-            let is_hidden = character.is_control()
-                || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}');
             match character {
                 '\\' => text.push_str("\\\\"),
                 '\n' | '\t' if keeps_lines => text.push(character),
-                _ if is_hidden => add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),
+                _ if is_hidden(character) => {
+                    add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes())
+                }
                 _ => text.push(character),
             }
         }

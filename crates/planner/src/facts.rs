@@ -2,6 +2,7 @@
 
 use crate::durability::Durability;
 use crate::node_fault::{NodeFault, counted_memory_bytes};
+use crate::text::printable;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{database_sizes, info_count, info_field, info_number, numbered_fields, property};
 use shoal_protocol::value::Value;
@@ -25,7 +26,7 @@ pub struct Facts {
     /// The commit of the program. Shoal has it since version 0.2.0, if its build has found one.
     pub commit: Option<String>,
     pub is_shoal: bool,
-    /// The value of `availability-zone`.
+    /// The value of `availability-zone`, with hidden characters escaped.
     pub zone: String,
     /// Changes with each start of the process.
     pub run_id: String,
@@ -108,7 +109,7 @@ impl GoalReport {
             shards: info_number(info, "cluster_goal_shards"),
             replicas: info_number(info, "cluster_goal_replicas"),
             state: info_field(info, "cluster_goal_state")?.to_owned(),
-            detail: info_field(info, "cluster_goal_detail").unwrap_or_default().to_owned(),
+            detail: printable(info_field(info, "cluster_goal_detail").unwrap_or_default()),
         })
     }
 }
@@ -170,7 +171,7 @@ impl Facts {
             software: software.unwrap_or_default(),
             commit: info_field(info, "shoal_commit").filter(|commit| *commit != "unknown").map(str::to_owned),
             is_shoal: !text("shoal_version").is_empty(),
-            zone: text("availability_zone").to_owned(),
+            zone: printable(text("availability_zone")),
             run_id: text("run_id").to_owned(),
             clock_ms: number("server_time_usec") / 1000,
             uptime_s: number("uptime_in_seconds"),
@@ -230,6 +231,6 @@ pub fn zones_in(shards: &Value) -> BTreeMap<String, String> {
         .unwrap_or_default()
         .iter()
         .filter_map(|shard| shard.field("nodes")?.as_elements());
-    let text = |node: &Value, name| Some(node.field(name)?.as_text()?.into_owned());
+    let text = |node: &Value, name| Some(printable(&node.field(name)?.as_text()?));
     lists.flatten().filter_map(|node| Some((text(node, "id")?, text(node, "availability-zone")?))).collect()
 }

@@ -12,6 +12,7 @@ mod node_fault;
 pub mod plans;
 pub mod spread;
 pub mod steps;
+pub mod text;
 pub mod verdict;
 mod versions;
 

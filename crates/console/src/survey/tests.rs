@@ -204,3 +204,14 @@ fn a_node_with_other_shared_settings_is_named() {
         ["The shared users, functions or directives differ at h:2."]
     );
 }
+
+#[test]
+fn the_name_of_a_zone_stays_text() {
+    let mut survey = cluster();
+    for (address, role, zone) in [("h:1", "", "a\u{202e}\x1b"), ("h:2", "", "b"), ("h:3", REPLICA, "b")] {
+        let info = format!("{role}availability_zone:{zone}\n");
+        give(&mut survey, address, Ok(of_cluster(&info, WELL, NODES)), 0);
+    }
+    assert_eq!(column(&survey, "domains", "name"), [r"a\xe2\x80\xae\x1b", "b"]);
+    assert!(!survey.overview(0).to_string().contains('\u{202e}'));
+}
