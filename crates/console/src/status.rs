@@ -1,14 +1,13 @@
 //! The command `shoal status ADDRESS`. It prints one picture of the survey.
 
 use crate::options::StatusOptions;
-use crate::survey::{Form, Level, Picture, Row, Watch};
+use crate::survey::{Form, Picture, Row, Watch};
 use shoal_client::{io_error_text, wait_for};
+use shoal_planner::Verdict;
 use shoal_planner::facts::Facts;
-use shoal_planner::findings::domains;
 use shoal_planner::plans::step::shown_bytes;
 use shoal_planner::text::printable;
-use shoal_planner::verdict::Remark;
-use shoal_planner::{Layout, Verdict, Versions};
+use shoal_planner::verdict::{Remark, outlook};
 use std::io::{Write, stdout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,9 +36,9 @@ pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
     let text = match (options.json, verdict.remarks.first()) {
         (true, _) => format!("{:#}\n", picture.to_json()),
         (false, Some(Remark { text, advice, .. })) if picture.rows.is_empty() => {
-            return Err(printable(&format!("{text} {advice}")));
+            return Err(format!("{text} {advice}"));
         }
-        (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), describe(&layout, &verdict)),
+        (false, _) => format!("{}\n{}{}", table(&picture), outlook(&layout), describe(&verdict)),
     };
     let _ = stdout().write_all(text.as_bytes());
     Ok(i32::from(verdict.fault().is_some()))
@@ -97,22 +96,6 @@ fn role(row: &Row<'_>) -> String {
     }
 }
 
-/// The lines about the goal, the machines and zones that the cluster can lose, and mixed versions.
-fn outlook(layout: &Layout) -> String {
-    let lines = layout.goal().map(ToString::to_string).into_iter().chain(domains::answers(layout));
-    lines.chain(Versions::of(layout).lines()).map(|line| printable(&line) + "\n").collect()
-}
-
-fn describe(layout: &Layout, verdict: &Verdict) -> String {
-    let has_goal_ahead = layout.goal().is_some_and(|goal| goal.state != "reached");
-    let headline = match verdict.state() {
-        Level::Well if has_goal_ahead => "All nodes work, but the cluster has not reached its goal.\n",
-        Level::Well => "All is well.\n",
-        _ if verdict.fault().is_some() => "Not all is well.\n",
-        _ => "All nodes work, but they are not spread well.\n",
-    };
-    let describe = |Remark { level, text, advice, .. }: &Remark| {
-        format!("{}: {}\n  {}\n", level.name(), printable(text), printable(advice))
-    };
-    headline.to_owned() + &verdict.remarks.iter().map(describe).collect::<String>()
+fn describe(verdict: &Verdict) -> String {
+    format!("{}\n", verdict.headline()) + &verdict.remarks.iter().map(Remark::to_string).collect::<String>()
 }

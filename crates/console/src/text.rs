@@ -83,7 +83,7 @@ pub(crate) fn escape(bytes: &[u8], keeps_lines: bool) -> String {
                 '\\' => text.push_str("\\\\"),
                 '\n' | '\t' if keeps_lines => text.push(character),
                 _ if is_hidden(character) => {
-                    add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes())
+                    add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes());
                 }
                 _ => text.push(character),
             }

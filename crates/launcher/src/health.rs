@@ -1,11 +1,12 @@
-//! Describes the nodes for the planner, and puts the first of its findings into the words of the launcher.
+//! Describes the nodes for the planner. Its verdict is that of `shoal status`, and its findings say what a start waits for.
 
 use super::group;
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport, Role};
 use shoal_planner::facts::Form;
-use shoal_planner::findings::{Problem, Weakness, domains, unfolded};
-use shoal_planner::{Layout, Node, NodeFault, Observation, Place, Versions};
+use shoal_planner::findings::{Level, Problem, Weakness, unfolded};
+use shoal_planner::verdict::{self, Remark, Topic};
+use shoal_planner::{Layout, Node, NodeFault, Observation, Place, Verdict};
 use shoal_protocol::cluster_nodes::{self, ranges};
 use shoal_protocol::slot::SLOT_COUNT;
 
@@ -31,23 +32,48 @@ pub(super) fn readiness(plan: &Plan, reports: &[NodeReport]) -> Result<(), Strin
         .map_or(Ok(()), |(_, text)| Err(text))
 }
 
-/// Checks whether all is well. The error is the first problem.
-pub(super) fn verdict(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
-    first_problem(plan, reports).map_or(Ok(()), |(_, text)| Err(text))
+/// The planner's verdict, and the differences from the plan.
+pub(super) fn verdict(plan: &Plan, reports: &[NodeReport]) -> Verdict {
+    let mut layout = layout(plan, reports);
+    if !plan.is_cluster() {
+        assign_group_roles(plan, reports, &mut layout);
+    }
+    let mut verdict = Verdict::of(&layout);
+    if let Some((_, text)) = unfinished(plan, reports).next().filter(|_| verdict.fault().is_none()) {
+        let text = format!("The nodes differ from those of `shoal up`: {text}.");
+        verdict.add(Remark::new(Level::Warning, &text, "If this lasts, restart the nodes."));
+    }
+    verdict
 }
 
-/// The lines about the goal, the machines and zones, and mixed versions. A cluster on one machine has none
-/// about machines.
+/// The short reason for a fault of this verdict.
+pub(super) fn reason(plan: &Plan, reports: &[NodeReport], verdict: &Verdict) -> Option<String> {
+    let worst = verdict.fault()?.text.trim_end_matches('.');
+    Some(first_problem(plan, reports).map_or_else(|| worst.to_owned(), |(_, text)| text))
+}
+
+/// The lines of [`verdict::outlook`], and the warnings about places. A cluster on one machine has none about machines.
 pub(super) fn outlook(layout: &Layout) -> String {
-    let warning = |finding: shoal_planner::findings::Finding<'_>| match finding.problem {
-        Problem::WeakDomain(domain, harm) => {
-            Some(format!("Warning:  {}. {}", domain.risk(harm), harm.advice()))
+    let remarks = Verdict::of(layout).remarks.into_iter().filter(|remark| remark.topic == Topic::Places);
+    let warnings: String =
+        remarks.map(|remark| format!("Warning:  {} {}\n", remark.text, remark.advice)).collect();
+    verdict::outlook(layout) + &warnings
+}
+
+/// Separates the Sentinels from the servers. While a primary answers, the silent servers count as its replicas.
+fn assign_group_roles(plan: &Plan, reports: &[NodeReport], layout: &mut Layout) {
+    let primary =
+        reports.iter().flat_map(|report| &report.answer).find(|answer| answer.role == Role::Primary);
+    for (mut node, report) in std::mem::take(&mut layout.nodes).into_iter().zip(reports) {
+        if report.is_sentinel() || report.added_host.is_none() && plan.is_sentinel(report.port) {
+            layout.sentinels.push(node);
+            continue;
         }
-        _ => None,
-    };
-    let warnings = shoal_planner::findings(layout).into_iter().filter_map(warning);
-    let lines = layout.goal().map(ToString::to_string).into_iter().chain(domains::answers(layout));
-    lines.chain(warnings).chain(Versions::of(layout).lines()).map(|line| line + "\n").collect()
+        if node.is_unreachable() {
+            node.role = shoal_planner::Role::following(primary.map(|answer| answer.id.as_str()));
+        }
+        layout.nodes.push(node);
+    }
 }
 
 /// The reported nodes in their order, and then the working nodes that only they know.
@@ -122,18 +148,19 @@ fn first_problem(plan: &Plan, reports: &[NodeReport]) -> Option<(Stage, String)>
     let orphans = layout.nodes.iter().filter(|node| node.facts().is_some());
     let orphans = orphans.filter(|node| node.primary().is_some_and(|id| layout.node(id).is_none()));
     let found = found.chain(orphans.filter_map(|replica| words(&layout, &Problem::Unfed(replica))));
-    let of_group = (!plan.is_cluster()).then(|| group::health(plan, reports).err()).flatten();
-    let own = unfinished(plan, reports).chain(of_group.map(|text| (Stage::Whole, text)));
-    found.chain(own).min_by_key(|(stage, _)| *stage)
+    found.chain(unfinished(plan, reports)).min_by_key(|(stage, _)| *stage)
 }
 
 /// The differences from the plan, which the planner does not know.
 fn unfinished<'a>(plan: &'a Plan, reports: &'a [NodeReport]) -> impl Iterator<Item = (Stage, String)> + 'a {
-    reports.iter().enumerate().filter(|_| plan.is_cluster()).filter_map(|(index, report)| {
-        let known = report.answer.as_ref().ok()?.facts.known_nodes;
-        let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
-        (known < reports.len()).then_some((Stage::Node(index, 0), text))
-    })
+    let of_group = (!plan.is_cluster()).then(|| group::health(plan, reports).err()).flatten();
+    let of_cluster =
+        reports.iter().enumerate().filter(|_| plan.is_cluster()).filter_map(|(index, report)| {
+            let known = report.answer.as_ref().ok()?.facts.known_nodes;
+            let text = format!("{} knows {known} of {} nodes", report.address(), reports.len());
+            (known < reports.len()).then_some((Stage::Node(index, 0), text))
+        });
+    of_cluster.chain(of_group.map(|text| (Stage::Whole, text)))
 }
 
 fn words(layout: &Layout, problem: &Problem<'_>) -> Option<(Stage, String)> {
@@ -190,7 +217,7 @@ fn promise(weakness: &Weakness<'_>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::survey::read;
+    use super::super::survey::tests::read;
     use super::*;
 
     const WELL: &str = "cluster_state:ok\ncluster_known_nodes:99\n";

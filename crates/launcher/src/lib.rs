@@ -353,9 +353,9 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
         show(plan, &reports);
         say(&report::services(directory, plan));
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
-        let health = health::verdict(plan, &reports);
-        if health.is_err() {
-            say(&report::summary(directory, &reports, &health));
+        let verdict = health::verdict(plan, &reports);
+        if verdict.fault().is_some() {
+            say(&report::summary(directory, plan, &reports, &verdict));
         }
         return Ok(0);
     }
@@ -456,14 +456,14 @@ fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     if !state.is_formed && reports.iter().all(|report| report.process.is_none()) {
         return Err(half_made(&directory));
     }
-    let health = health::verdict(&plan, &reports);
+    let verdict = health::verdict(&plan, &reports);
     if options.json {
-        say(&report::json(&directory, &plan, &reports, &health));
+        say(&report::json(&directory, &plan, &reports, &verdict));
     } else {
         show(&plan, &reports);
         say(&report::services(&directory, &plan));
-        say(&report::summary(&directory, &reports, &health));
+        say(&report::summary(&directory, &plan, &reports, &verdict));
         say(&resize::reminder(&directory, &plan));
     }
-    Ok(i32::from(health.is_err()))
+    Ok(i32::from(verdict.fault().is_some()))
 }

@@ -7,10 +7,14 @@ use serde_json::{Value, json};
 use super::console;
 use super::directory::DataDirectory;
 use super::group::NAME;
+use super::health;
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport};
-use shoal_manager::{domains_json, goal_json, versions_json};
-use shoal_planner::Versions;
+use shoal_manager::{domains_json, goal_json, remarks_json, versions_json};
+use shoal_planner::findings::Level;
+use shoal_planner::text::printable;
+use shoal_planner::verdict::Topic;
+use shoal_planner::{Verdict, Versions};
 use shoal_protocol::cluster_nodes::range_texts;
 
 /// The columns that only a cluster has: the slots and the id.
@@ -83,33 +87,42 @@ pub(super) fn services(directory: &DataDirectory, plan: &Plan) -> String {
     text
 }
 
-/// Describes the health of the cluster in one sentence.
+/// Describes the health of the cluster. The last line has the verdict.
 pub(super) fn summary(
     directory: &DataDirectory,
+    plan: &Plan,
     reports: &[NodeReport],
-    health: &Result<(), String>,
+    verdict: &Verdict,
 ) -> String {
     let running = reports.iter().filter(|report| report.process.is_some()).count();
     let option = directory.option();
+    if is_stopped(reports) {
+        return format!("No node is running. `shoal up{option}` starts them.\n");
+    }
     let is_apart = |answer: &Answer| !answer.cluster_state.is_empty() && answer.facts.known_nodes < running;
-    match health {
-        Ok(()) if reports.iter().any(NodeReport::is_sentinel) => {
-            "All is well: every replica is connected, and every Sentinel knows the primary.\n".into()
+    let last = match health::reason(plan, reports, verdict) {
+        None if verdict.state() != Level::Well => verdict.headline().to_owned(),
+        None if plan.is_cluster() => {
+            "All is well: every slot is served and every replica is connected.".into()
         }
-        Ok(()) => "All is well: every slot is served and every replica is connected.\n".into(),
-        Err(_) if running == 0 && reports.iter().all(|report| report.answer.is_err()) => {
-            format!("No node is running. `shoal up{option}` starts them.\n")
-        }
-        Err(reason) if running < reports.iter().filter(|report| report.added_host.is_none()).count() => {
+        None => "All is well: every replica is connected, and every Sentinel knows the primary.".into(),
+        Some(reason) if running < reports.iter().filter(|report| report.added_host.is_none()).count() => {
             format!(
-                "Not all is well: {reason}. `shoal up --detach{option}` starts the nodes that do not run.\n"
+                "Not all is well: {reason}. `shoal up --detach{option}` starts the nodes that do not run."
             )
         }
-        Err(reason) if reports.iter().flat_map(|report| &report.answer).any(is_apart) => format!(
-            "Not all is well: {reason}. `shoal down{option}` and `shoal up{option}` bring the nodes together.\n"
+        Some(reason) if reports.iter().flat_map(|report| &report.answer).any(is_apart) => format!(
+            "Not all is well: {reason}. `shoal down{option}` and `shoal up{option}` bring the nodes together."
         ),
-        Err(reason) => format!("Not all is well: {reason}.\n"),
-    }
+        Some(reason) => format!("Not all is well: {reason}."),
+    };
+    // The outlook has the remarks about places.
+    let remarks = verdict.remarks.iter().filter(|remark| remark.topic != Topic::Places);
+    remarks.map(ToString::to_string).collect::<String>() + &printable(&last) + "\n"
+}
+
+fn is_stopped(reports: &[NodeReport]) -> bool {
+    reports.iter().all(|report| report.process.is_none() && report.answer.is_err())
 }
 
 /// The status as JSON, for programs.
@@ -117,20 +130,21 @@ pub(super) fn json(
     directory: &DataDirectory,
     plan: &Plan,
     reports: &[NodeReport],
-    health: &Result<(), String>,
+    verdict: &Verdict,
 ) -> String {
-    let running = reports.iter().filter(|report| report.process.is_some()).count();
-    let state = match health {
-        Ok(()) => "ok",
-        Err(_) if running == 0 && reports.iter().all(|report| report.answer.is_err()) => "stopped",
-        Err(_) => "degraded",
+    let state = match verdict.fault() {
+        None => "ok",
+        Some(_) if is_stopped(reports) => "stopped",
+        Some(_) => "degraded",
     };
     let nodes: Vec<Value> = reports.iter().map(node).collect();
-    let layout = super::health::layout(plan, reports);
+    let layout = health::layout(plan, reports);
     let status = json!({
         "directory": directory.shown().to_string(),
         "state": state,
-        "reason": health.as_ref().err(),
+        "reason": health::reason(plan, reports, verdict),
+        "findings": remarks_json(verdict),
+        "name": layout.name(),
         "nodes": nodes,
         "domains": domains_json(&layout),
         "goal": layout.goal().map(goal_json),

@@ -11,8 +11,7 @@ use super::progress::{Interrupt, Progress};
 use super::{Failure, connect, health, repair};
 use shoal_client::{Client, ClientError};
 use shoal_planner::facts::{Facts, zones_in};
-use shoal_protocol::cluster_nodes::{Node, parse_nodes};
-use shoal_protocol::info::info_field;
+use shoal_protocol::cluster_nodes::Node;
 
 /// A problem that lasts this long will not pass by itself, unless replicas are copying data.
 const STUCK_LIMIT: Duration = Duration::from_secs(10);
@@ -169,30 +168,29 @@ pub(super) fn nodes_when_loaded(client: &mut Client) -> Result<String, ClientErr
 }
 
 fn ask(mut client: Client) -> Result<Answer, ClientError> {
-    let nodes = nodes_when_loaded(&mut client)?;
-    let cluster = client.text(&["CLUSTER", "INFO"])?;
-    let info = client.text(&["INFO"])?;
-    let mut answer = read(&nodes, &cluster, &info).ok_or(ClientError::UnexpectedReply)?;
+    nodes_when_loaded(&mut client)?;
+    let (facts, view) = shoal_manager::examine(|words| client.text(words))?;
+    if facts.known_nodes == 0 {
+        return Err(ClientError::UnexpectedReply);
+    }
+    let mut answer = read(facts, view).ok_or(ClientError::UnexpectedReply)?;
     if !answer.facts.zone.is_empty() {
         answer.zones = zones_in(&client.call(&["CLUSTER", "SHARDS"])?);
     }
     Ok(answer)
 }
 
-/// Parses the replies of one node.
-pub(super) fn read(nodes: &str, cluster: &str, info: &str) -> Option<Answer> {
-    let nodes = parse_nodes(nodes)?;
+/// Combines the facts of a node with the nodes that it knows.
+pub(super) fn read(facts: Facts, nodes: Vec<Node>) -> Option<Answer> {
     let myself = nodes.iter().find(|node| node.has_flag("myself"))?;
     let primary = nodes.iter().find(|node| Some(&node.id) == myself.primary_id.as_ref());
-    let mut facts = Facts::read(info, cluster);
-    facts.add_view(&nodes);
     Some(Answer {
         id: myself.id.clone(),
         role: if myself.has_flag("master") { Role::Primary } else { Role::Replica },
         replica_of: primary.map(Node::address),
         primary_id: myself.primary_id.clone(),
         slots: myself.slots.clone(),
-        cluster_state: info_field(cluster, "cluster_state")?.into(),
+        cluster_state: if facts.is_cluster_down { "fail" } else { "ok" }.into(),
         facts,
         view: nodes,
         ..Answer::default()
@@ -200,8 +198,15 @@ pub(super) fn read(nodes: &str, cluster: &str, info: &str) -> Option<Answer> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
+
+    /// The answer of a node with these replies.
+    pub(crate) fn read(nodes: &str, cluster: &str, info: &str) -> Option<Answer> {
+        let mut replies = [info, cluster, nodes].into_iter();
+        let (facts, view) = shoal_manager::examine(|_| replies.next().map(str::to_owned).ok_or(())).ok()?;
+        super::read(facts, view)
+    }
 
     const NODES: &str = "\
 aa 127.0.0.1:30001@40001 master - 0 1 1 connected 0-5460
@@ -225,6 +230,5 @@ cc 127.0.0.1:30002@40002 master - 0 1 2 connected 5461-16383 [5461->-aa]
         let followers = read(&primary, CLUSTER, info).unwrap().facts.followers;
         assert_eq!(Vec::from_iter(followers.iter().map(|follower| follower.is_online)), [true, false]);
         assert_eq!(read("", CLUSTER, ""), None);
-        assert_eq!(read(NODES, "", ""), None);
     }
 }

@@ -1,5 +1,7 @@
 //! Puts the planner's findings into the words of `--cluster check`.
 //!
+//! The check keeps its own lines and its exit code, and adds the rest of the planner's verdict.
+//!
 //! These findings do not stop other commands, because a repair often needs `add-node`, `del-node` or
 //! `rebalance`.
 
@@ -7,6 +9,7 @@ use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
+use shoal_planner::verdict::Remark;
 use shoal_planner::{Durability, Layout, Node, Verdict};
 use shoal_protocol::cluster_nodes;
 use std::collections::BTreeSet;
@@ -48,12 +51,42 @@ impl<'a> Health<'a> {
         }
     }
 
+    /// Prints the remarks of the verdict for which the check has no lines of its own, and then its headline. A healthy
+    /// cluster gets only the lines of `redis-cli`, and so does one with a fault of its slots.
+    pub(crate) fn print_verdict(&self, are_slots_clean: bool) {
+        let is_due = |finding: &&Finding<'_>| match finding.problem {
+            Problem::Down(_) | Problem::NoReplica(_) => are_slots_clean && finding.level > Level::Note,
+            Problem::Identity(..)
+            | Problem::Unfit(..)
+            | Problem::NoBusLink(..)
+            | Problem::OtherClock { .. }
+            | Problem::OtherSettings(_)
+            | Problem::DiskFull(_)
+            | Problem::MemoryNear(..)
+            | Problem::ClientsNear(..)
+            | Problem::Behind(..) => true,
+            _ => false,
+        };
+        let remarks =
+            self.findings.iter().filter(is_due).filter_map(|finding| Remark::of(self.layout, finding));
+        for Remark { text, advice, .. } in remarks {
+            log!(Warning, "[WARNING] {text} {advice}\n");
+        }
+        let verdict = Verdict::of(self.layout);
+        if are_slots_clean && verdict.state() != Level::Well {
+            out!("{}\n", verdict.headline());
+        }
+    }
+
     pub(crate) fn add_json(&self, report: &mut Json) {
         let fault = |finding: &Finding<'_>| {
             let (node, text) = self.node_fault(&finding.problem)?;
             Some(json!({"node": node, "text": text, "error": is_error(finding)}))
         };
         report["node_faults"] = unfolded(&self.findings).filter_map(fault).collect();
+        let verdict = Verdict::of(self.layout);
+        report["state"] = verdict.state().name().into();
+        report["findings"] = remarks_json(&verdict);
         report["domains"] = domains_json(self.layout);
         if self.is_durable() {
             report["durability"] = self.durability_json();

@@ -5,6 +5,7 @@ use crate::client;
 use crate::error::Step;
 use crate::health::Health;
 use crate::info::KeyCounts;
+use crate::layout;
 use crate::operator;
 use crate::options::{ManagerStyle, Options};
 
@@ -13,7 +14,7 @@ pub fn check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let mut cluster = client::load(arguments, options)?;
     let keys = KeyCounts::collect(&mut cluster)?;
     let multiple_owners = options.search_multiple_owners;
-    let findings = if options.is_json {
+    let mut findings = if options.is_json {
         check::check_quietly(&mut cluster, multiple_owners)?
     } else {
         if options.style == ManagerStyle::Cli {
@@ -21,6 +22,7 @@ pub fn check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         }
         check::check(&mut cluster, multiple_owners)?
     };
+    layout::complete(&mut cluster, &mut findings.layout);
     let health = Health::new(&findings.layout, &cluster.unreachable);
     let is_well = findings.is_clean() && !health.has_error();
     if options.is_json {
@@ -31,6 +33,7 @@ pub fn check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         operator::answer(report);
     } else {
         health.print();
+        health.print_verdict(findings.is_clean());
     }
     Ok(i32::from(!is_well))
 }

@@ -1,10 +1,39 @@
 //! Collects the facts of all nodes for the planner.
 
-use crate::client::{Cluster, Member};
-use crate::node::{Node, ranges};
+use crate::client::{CallError, Cluster, Member};
+use crate::node::{Node, parse_nodes, ranges};
 use shoal_planner::facts::{Facts, zones_in};
 use shoal_planner::{Layout, Observation, Place, Progress, Role};
 use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Asks a cluster node for all that a verdict needs. Also returns the nodes that it knows. `ask` sends one command.
+///
+/// # Errors
+/// The node does not answer INFO.
+pub fn examine<E>(mut ask: impl FnMut(&[&str]) -> Result<String, E>) -> Result<(Facts, Vec<Node>), E> {
+    let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
+    let asked_ms = now_ms();
+    let info = ask(&["INFO"])?;
+    let answered_ms = now_ms();
+    // A node that loads its data may refuse these commands.
+    let [cluster, nodes] = ["INFO", "NODES"].map(|word| ask(&["CLUSTER", word]).unwrap_or_default());
+    let (mut facts, nodes) = (Facts::read(&info, &cluster), parse_nodes(&nodes).unwrap_or_default());
+    facts.note_times(asked_ms, answered_ms);
+    facts.add_view(&nodes);
+    Ok((facts, nodes))
+}
+
+/// Adds the facts that only a verdict needs to the result of [`collect`].
+pub(crate) fn complete(cluster: &mut Cluster, layout: &mut Layout) {
+    for (member, node) in cluster.members.iter_mut().zip(&mut layout.nodes) {
+        let ask =
+            |words: &[&str]| Ok::<_, CallError>(member.call(words)?.as_text().unwrap_or_default().into());
+        if let Ok((facts, _)) = examine(ask) {
+            node.observed = Observation::of(Ok(facts));
+        }
+    }
+}
 
 /// Asks all members. They come first in the layout, with their indexes.
 pub(crate) fn collect(cluster: &mut Cluster) -> Layout {

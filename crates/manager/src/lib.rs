@@ -66,6 +66,7 @@ pub use change::{Change, Plan};
 pub use control::Control;
 pub use error::{Error, ErrorKind, Step};
 pub use health::{domains_json, goal_json, remarks_json, versions_json};
+pub use layout::examine;
 pub use operator::Operator;
 pub use options::{GoalChange, Leaving, ManagerStyle, Options};
 pub use progress::Progress;

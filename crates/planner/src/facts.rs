@@ -9,6 +9,9 @@ use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// A disk with less free space counts as full.
+const DISK_FREE_MIN_BYTES: u64 = 1 << 20;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Form {
     /// One server, perhaps with replicas.
@@ -32,6 +35,8 @@ pub struct Facts {
     pub run_id: String,
     /// The node's own clock, in milliseconds since 1970.
     pub clock_ms: u64,
+    /// The least and the most time by which that clock is ahead of the observer's. See [`Self::note_times`].
+    pub clock_lead_ms: Option<(i64, i64)>,
     pub uptime_s: u64,
     pub is_loading: bool,
     /// The link to the primary. Only a replica has one.
@@ -46,12 +51,23 @@ pub struct Facts {
     pub counted_memory_bytes: u64,
     /// 0 means no limit.
     pub memory_max_bytes: u64,
+    /// The value of `maxmemory-policy`. Empty for a Sentinel.
+    pub memory_policy: String,
     pub evicts: bool,
     pub clients: u64,
     pub clients_max: u64,
     pub durability: Option<Durability>,
     pub has_append_only_file: bool,
+    /// The free space of the disk with the node's files.
+    pub disk_free_bytes: Option<u64>,
+    pub has_forwarding: bool,
     pub faults: Vec<NodeFault>,
+    /// The name of the cluster, if it has one.
+    pub cluster_name: Option<String>,
+    /// The node's sentence about a second process with the identity of a member, or about another cluster.
+    pub identity_fault: Option<String>,
+    /// The node's sentence about why it should not be a primary.
+    pub unfit: Option<String>,
     /// Whether the node says `cluster_state:fail`.
     pub is_cluster_down: bool,
     /// The digest of the shared settings, if the node has any.
@@ -59,6 +75,8 @@ pub struct Facts {
     /// The number of nodes that a cluster node knows, with itself.
     pub known_nodes: usize,
     pub goal: Option<GoalReport>,
+    /// Whether the node has `cluster-join`, and has not got its role yet.
+    pub awaits_role: bool,
     /// The IDs of the nodes that this one cannot reach on the bus. INFO does not have them.
     pub suspects: Vec<String>,
     /// The id of a cluster node. INFO does not have it.
@@ -144,6 +162,7 @@ impl Facts {
     pub fn read(info: &str, cluster: &str) -> Self {
         let text = |name| info_field(info, name).unwrap_or_default();
         let number = |name| info_count(info, name);
+        let words = |name| info_field(info, name).filter(|text| !text.is_empty()).map(printable);
         let programs = [("Shoal", "shoal_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
         let software =
             programs.iter().find_map(|(name, field)| Some(format!("{name} {}", info_field(info, field)?)));
@@ -174,6 +193,7 @@ impl Facts {
             zone: printable(text("availability_zone")),
             run_id: text("run_id").to_owned(),
             clock_ms: number("server_time_usec") / 1000,
+            clock_lead_ms: None,
             uptime_s: number("uptime_in_seconds"),
             is_loading: number("loading") == 1,
             offset: number(if link.is_some() { "slave_repl_offset" } else { "master_repl_offset" }),
@@ -183,16 +203,23 @@ impl Facts {
             memory_bytes: number("used_memory"),
             counted_memory_bytes: counted_memory_bytes(info),
             memory_max_bytes: number("maxmemory"),
+            memory_policy: text("maxmemory_policy").to_owned(),
             evicts: text("maxmemory_policy") != "noeviction",
             clients: number("connected_clients"),
             clients_max: number("maxclients"),
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
+            disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
+            has_forwarding: info_field(info, "forwarded_requests").is_some(),
             faults: NodeFault::find_all(info),
+            cluster_name: words("cluster_name"),
+            identity_fault: words("cluster_identity_fault"),
+            unfit: words("cluster_unfit"),
             is_cluster_down: state == Some("fail"),
             settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
             known_nodes: usize::try_from(info_number(cluster, "cluster_known_nodes")).unwrap_or(0),
             goal: GoalReport::read(info),
+            awaits_role: text("cluster_goal_placed") == "0",
             suspects: Vec::new(),
             id: None,
             open_slots: 0,
@@ -207,6 +234,24 @@ impl Facts {
         self.open_slots = myself.map_or(0, |myself| myself.migrating.len() + myself.importing.len());
         let suspects = nodes.iter().filter(|node| node.has_flag("fail") || node.has_flag("fail?"));
         self.suspects = suspects.map(|node| node.id.clone()).collect();
+    }
+
+    /// Compares the node's clock with the observer's times before the request for INFO and after its reply.
+    pub fn note_times(&mut self, asked_ms: u64, answered_ms: u64) {
+        let lead = |own_ms| i64::try_from(i128::from(self.clock_ms) - i128::from(own_ms)).ok();
+        self.clock_lead_ms = lead(answered_ms).zip(lead(asked_ms)).filter(|_| self.clock_ms > 0);
+    }
+
+    /// The part of the replication stream that a linked replica at this address lacks.
+    pub fn lag_bytes(&self, address: &str, primary: &Self) -> Option<u64> {
+        self.link.as_ref().filter(|link| link.is_up)?;
+        // A replica confirms its offset only once a second. Its own reading is often newer, so the greater offset counts.
+        let follower = primary.followers.iter().find(|follower| follower.address == address);
+        Some(primary.offset.saturating_sub(self.offset.max(follower.map_or(0, |follower| follower.offset))))
+    }
+
+    pub fn has_full_disk(&self) -> bool {
+        self.disk_free_bytes.is_some_and(|bytes| bytes < DISK_FREE_MIN_BYTES)
     }
 
     pub fn keys(&self) -> u64 {

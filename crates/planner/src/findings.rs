@@ -1,8 +1,8 @@
 //! The judge of health. It turns a [`Layout`] into findings.
 //!
-//! The manager, the launcher and the console collect the facts, and choose the findings and the words for
-//! their users.
+//! The manager, the launcher and the console collect the facts. [`crate::Verdict`] puts the findings into words.
 
+mod differences;
 pub mod domains;
 mod promise;
 #[cfg(test)]
@@ -10,13 +10,13 @@ pub(crate) mod tests;
 
 pub use promise::{Weakness, level_name};
 
-use crate::facts::{Facts, Form, Link};
+use crate::facts::{Facts, Form, GoalReport, Link};
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use domains::{Domain, Harm};
 use shoal_protocol::address::split_address;
 use shoal_protocol::slot::SLOT_COUNT;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A limit of memory or clients is near when this share of it is used, in percent.
 const NEAR_PERCENT: u64 = 90;
@@ -60,6 +60,24 @@ pub enum Problem<'a> {
     /// The replica lacks this number of bytes.
     Behind(&'a Node, u64),
     Fault(&'a Node, NodeFault),
+    /// The node has noticed a second process with the identity of a member, or another cluster.
+    Identity(&'a Node, &'a str),
+    /// The node should not be a primary, for this reason.
+    Unfit(&'a Node, &'a str),
+    /// The disk is full, but no write has failed yet.
+    DiskFull(&'a Node),
+    /// The disk has this number of free bytes, which is less than the node's data.
+    DiskNear(&'a Node, u64),
+    /// The clock of a node's machine is this far ahead of that of a usual node.
+    OtherClock {
+        node: &'a Node,
+        usual: &'a Node,
+        lead_ms: i64,
+    },
+    /// The nodes of each value of this directive.
+    OtherOption(&'static str, BTreeMap<String, Vec<&'a Node>>),
+    /// A node reports that the cluster has not reached its goal.
+    GoalAhead(&'a GoalReport),
     /// The node uses this percentage of `maxmemory`, and evicts no keys.
     MemoryNear(&'a Node, u64),
     /// The node uses this percentage of `maxclients`.
@@ -70,7 +88,7 @@ pub enum Problem<'a> {
     MixedLevels(BTreeMap<&'a str, Vec<&'a Node>>),
     /// This number of slots has no owner.
     Unowned(usize),
-    /// The first node cannot reach the second on the bus, although both answer the observer.
+    /// The first node cannot reach the second on the bus, although neither is lost. It appears once for two machines.
     NoBusLink(&'a Node, &'a Node),
     /// These nodes say `cluster_state:fail`.
     Down(Vec<&'a Node>),
@@ -139,7 +157,8 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
         let running = |owner| layout.replicas(owner).filter(|replica| !replica.is_lost()).count() as i64;
         layout.owners().all(|owner| !owner.is_lost() && running(owner) >= goal.replicas)
     });
-    let mut found = Vec::new();
+    // These faults cause others, so they come first.
+    let mut found: Vec<_> = layout.nodes.iter().filter_map(identity).collect();
     for node in layout.nodes.iter().chain(&layout.sentinels) {
         if node.is_lost() && is_at_goal && !node.refuses_login() {
             found.push(Problem::Replaced(node).at(Level::Note));
@@ -148,19 +167,32 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
         }
         if let Some(facts) = node.facts() {
             found.extend(replication(layout, node, facts).map(|problem| problem.at(Level::Warning)));
-            found.extend(promise::of_shard(layout, node, facts));
             found.extend(resources(node, facts));
+            found.extend(promise::of_shard(layout, node, facts));
         }
     }
+    found.extend(differences::clocks(layout));
     found.extend(promise::mixed_levels(layout));
+    found.extend(differences::options(layout));
     found.extend(layout.nodes.iter().filter_map(|primary| quorum(layout, primary)));
     if layout.form == Form::Cluster {
-        found.extend(cluster(layout));
+        // Before a cluster is founded, the state of its goal says all.
+        let is_founding = layout.goal().is_some() && layout.owners().next().is_none();
+        let ahead = goal_ahead(layout).map(|problem| problem.at(Level::critical_if(is_founding)));
+        if !is_founding || ahead.is_none() {
+            found.extend(cluster(layout));
+        }
         found.extend(bus_links(layout));
+        found.extend(ahead);
         found.extend(weak_domains(layout));
         gather_lost_domains(layout, &mut found);
     }
     found
+}
+
+/// The findings that need only the answer of one node.
+pub(crate) fn of_node_alone(node: &Node) -> impl Iterator<Item = Finding<'_>> {
+    identity(node).into_iter().chain(node.facts().into_iter().flat_map(|facts| resources(node, facts)))
 }
 
 /// The findings, with the effects of each lost machine or zone in its place.
@@ -171,8 +203,23 @@ pub fn unfolded<'a, 'b>(findings: &'b [Finding<'a>]) -> impl Iterator<Item = &'b
     })
 }
 
+fn identity(node: &Node) -> Option<Finding<'_>> {
+    let facts = node.facts()?;
+    let problem = Problem::Identity(node, facts.identity_fault.as_deref()?);
+    Some(problem.at(Level::critical_if(facts.is_cluster_down)))
+}
+
+/// A node that has just returned can know less than the others, so each running node counts.
+fn goal_ahead(layout: &Layout) -> Option<Problem<'_>> {
+    let running = layout.owners().chain(&layout.nodes).filter(|node| !node.is_lost());
+    let mut goals = running.filter_map(|node| node.facts()?.goal.as_ref());
+    goals.find(|goal| goal.state != "reached").map(Problem::GoalAhead)
+}
+
 fn replication<'a>(layout: &Layout, node: &'a Node, facts: &'a Facts) -> Option<Problem<'a>> {
-    let lag_bytes = node.observed.lag_bytes.filter(|lag| *lag > LAG_BYTES_MAX);
+    let primary = node.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
+    let lag_bytes = primary.and_then(|primary| facts.lag_bytes(&node.address, primary));
+    let lag_bytes = lag_bytes.filter(|lag| *lag > LAG_BYTES_MAX);
     match &facts.link {
         Some(link) if link.is_copying => Some(Problem::Copying(node, link)),
         _ if facts.is_loading => Some(Problem::Loading(node)),
@@ -202,7 +249,18 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     let memory = percent(facts.counted_memory_bytes, facts.memory_max_bytes).filter(|_| can_fill_up);
     let memory = memory.map(|share| Problem::MemoryNear(node, share).at(Level::critical_if(share >= 100)));
     let clients = percent(facts.clients, facts.clients_max);
-    faults.chain(memory).chain(clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning)))
+    let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
+    let unfit = facts.unfit.as_deref().map(|reason| Problem::Unfit(node, reason).at(Level::Warning));
+    faults.chain(disk_space(node, facts)).chain(memory).chain(clients).chain(unfit)
+}
+
+fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {
+    let has_failed = facts.faults.iter().any(|fault| matches!(fault, NodeFault::Disk { .. }));
+    let free_bytes = facts.disk_free_bytes.filter(|_| !has_failed)?;
+    if facts.has_full_disk() {
+        return Some(Problem::DiskFull(node).at(Level::Warning));
+    }
+    (free_bytes < facts.counted_memory_bytes).then(|| Problem::DiskNear(node, free_bytes).at(Level::Note))
 }
 
 fn quorum<'a>(layout: &Layout, primary: &'a Node) -> Option<Finding<'a>> {
@@ -252,17 +310,27 @@ fn usual_digests(layout: &Layout) -> Vec<(&str, &str)> {
     most.map(|equal| equal[0]).collect()
 }
 
-fn bus_links(layout: &Layout) -> impl Iterator<Item = Finding<'_>> {
-    layout.nodes.iter().filter_map(|node| {
-        let mut suspects = node.facts()?.suspects.iter().filter_map(|id| layout.node(id));
-        let other = suspects.find(|other| other.facts().is_some())?;
-        Some(Problem::NoBusLink(node, other).at(Level::Warning))
-    })
+fn bus_links(layout: &Layout) -> Vec<Finding<'_>> {
+    let works = |node: &&Node| node.facts().is_some() && !node.is_lost();
+    let (mut found, mut named) = (Vec::new(), BTreeSet::new());
+    for node in layout.nodes.iter().filter(works) {
+        let suspects = node.facts().into_iter().flat_map(|facts| &facts.suspects);
+        for other in suspects.filter_map(|id| layout.node(id)).filter(works) {
+            let (own, its) = (&node.place.machine, &other.place.machine);
+            if named.insert((own.min(its), own.max(its))) {
+                found.push(Problem::NoBusLink(node, other).at(Level::Warning));
+            }
+        }
+    }
+    found
 }
 
-/// While a node is absent, or without any replica, other findings name the risk.
+/// While a node is absent or impaired, or without any replica, other findings name the risk.
 fn weak_domains(layout: &Layout) -> Vec<Finding<'_>> {
-    if !layout.has_replicas() || layout.nodes.iter().any(Node::is_lost) {
+    let is_impaired = |node: &Node| {
+        !domains::can_serve(node) || node.facts().is_some_and(|facts| !facts.suspects.is_empty())
+    };
+    if !layout.has_replicas() || layout.nodes.iter().any(is_impaired) {
         return Vec::new();
     }
     let losses = domains::losses(layout).into_iter().filter(|(domain, _)| !domain.is_whole_zone);

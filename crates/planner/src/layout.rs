@@ -4,6 +4,7 @@ use crate::durability::Durability;
 use crate::facts::{Facts, Form, GoalReport};
 use crate::goal::Progress;
 use shoal_protocol::address::host_of;
+use shoal_protocol::cluster_nodes::{self, ranges};
 
 /// A cluster as one observer sees it. Findings also accept a server with its replicas, and the groups of
 /// Sentinels.
@@ -36,8 +37,6 @@ pub struct Observation {
     /// The node's facts, or the reason why it gave none. `None` if it was not asked.
     pub answer: Option<Result<Box<Facts>, String>>,
     pub standing: Standing,
-    /// The part of the replication stream that a linked replica lacks.
-    pub lag_bytes: Option<u64>,
     /// The name and the quorum of the group of a primary that Sentinels watch.
     pub group: Option<(String, u64)>,
 }
@@ -132,6 +131,11 @@ impl Layout {
         }
     }
 
+    /// The name of the cluster, if it has one.
+    pub fn name(&self) -> Option<&str> {
+        self.owners().chain(&self.nodes).find_map(|node| node.facts()?.cluster_name.as_deref())
+    }
+
     /// The goal that the nodes report, preferably a primary with slots.
     pub fn goal(&self) -> Option<&GoalReport> {
         self.owners().chain(&self.nodes).find_map(|node| node.facts()?.goal.as_ref())
@@ -143,8 +147,30 @@ impl Node {
     pub fn observe(id: &str, address: &str, observed: Observation) -> Self {
         let mut node = Self { id: id.to_owned(), address: address.to_owned(), observed, ..Self::default() };
         node.place = Place::new(node.facts().map_or("", |facts| &facts.zone), host_of(address));
-        let is_lost = node.is_unreachable() || node.observed.standing != Standing::Trusted;
+        let is_lost = match node.observed.standing {
+            Standing::Trusted => node.is_unreachable(),
+            // In a cluster, one node's suspicion of a node that answers is a cut link.
+            Standing::Suspected => node.facts().is_none_or(|facts| facts.form != Form::Cluster),
+            Standing::Failed => true,
+        };
         Self { lost_for_ms: is_lost.then_some(0), ..node }
+    }
+
+    /// Creates a node from its line in another node's CLUSTER NODES, and from its own answer, if it was asked.
+    pub fn of_line(line: &cluster_nodes::Node, answer: Option<Result<Facts, String>>) -> Self {
+        let standing = Standing::of(line.has_flag("fail?"), line.has_flag("fail"));
+        let observed = Observation { standing, ..answer.map(Observation::of).unwrap_or_default() };
+        Self {
+            role: Role::following(line.primary_id.as_deref()),
+            slots: ranges(&line.slots),
+            ..Self::observe(&line.id, &line.address(), observed)
+        }
+    }
+
+    /// Whether neither node has reported that it cannot reach the other on the bus.
+    pub fn reaches(&self, other: &Self) -> bool {
+        let suspects = |one: &Self, id| one.facts().is_some_and(|facts| facts.suspects.contains(id));
+        !suspects(self, &other.id) && !suspects(other, &self.id)
     }
 
     pub fn facts(&self) -> Option<&Facts> {

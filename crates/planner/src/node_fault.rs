@@ -2,10 +2,12 @@
 
 use shoal_protocol::info::{info_field, info_number};
 
-const DISK_WORK: [(&str, &str); 3] = [
-    ("aof_last_write_status", "write its append-only file"),
-    ("rdb_last_bgsave_status", "save a snapshot"),
-    ("aof_last_bgrewrite_status", "rewrite its append-only file"),
+/// A field, its value after a failure, and the work that fails.
+const DISK_WORK: [(&str, &str, &str); 4] = [
+    ("aof_last_write_status", "err", "write its append-only file"),
+    ("durability_state", "cannot_save", "save its files"),
+    ("rdb_last_bgsave_status", "err", "save a snapshot"),
+    ("aof_last_bgrewrite_status", "err", "rewrite its append-only file"),
 ];
 
 /// A fault of a node that answers. Its text continues a sentence that starts with the node's address.
@@ -26,8 +28,8 @@ impl NodeFault {
             Some(codes) => codes.split(',').collect(),
             None => likely_refusals(info),
         };
-        let failing = DISK_WORK.iter().find(|(field, _)| info_field(info, field) == Some("err"));
-        let disk = failing.map(|(_, work)| Self::Disk { work, stops_writes: refusals.contains(&"MISCONF") });
+        let failing = DISK_WORK.iter().find(|(field, value, _)| info_field(info, field) == Some(value));
+        let disk = failing.map(|(.., work)| Self::Disk { work, stops_writes: refusals.contains(&"MISCONF") });
         let full = refusals.contains(&"OOM").then_some(Self::Full);
         let lonely = refusals.contains(&"NOREPLICAS").then_some(Self::TooFewReplicas);
         [disk, full, lonely].into_iter().flatten().collect()

@@ -1,10 +1,18 @@
 //! The verdict on the health of a [`Layout`]: its state, and the findings in words.
+//!
+//! Both forms of `shoal status`, `--cluster check`, the console and `/ready` print this verdict. A tool adds a remark only
+//! for a fact that the nodes cannot know, such as the end of `shoal up`.
 
+#[cfg(test)]
+mod tests;
 mod words;
 
-use crate::findings::{Level, Problem, findings};
+use crate::findings::{Finding, Level, Problem, domains, findings};
 use crate::layout::Layout;
+use crate::text::printable;
+use crate::versions::Versions;
 use std::collections::BTreeSet;
+use std::fmt;
 
 /// The remarks about a layout, the worst first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,31 +20,37 @@ pub struct Verdict {
     pub remarks: Vec<Remark>,
 }
 
-/// A finding in words.
+/// A finding in words. Its texts have no hidden characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remark {
     pub level: Level,
     pub text: String,
     /// What to do.
     pub advice: String,
-    /// Whether nothing has failed, and the remark is only about the places of the nodes.
-    pub is_about_places: bool,
+    pub topic: Topic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    Nodes,
+    /// The cluster has not reached its goal.
+    Goal,
+    /// Nothing has failed, but the cluster could not lose a machine or zone.
+    Places,
 }
 
 impl Verdict {
     /// Judges a layout. A shard gets at most one remark about its promise.
     pub fn of(layout: &Layout) -> Self {
         let mut weakened = BTreeSet::new();
-        let mut remarks = Vec::new();
+        let mut verdict = Self::default();
         for finding in findings(layout) {
-            let Some((text, advice)) = words::of_problem(layout, &finding.problem) else { continue };
+            let Some(remark) = Remark::of(layout, &finding) else { continue };
             if !matches!(finding.problem, Problem::Promise(primary, _) if !weakened.insert(&primary.id)) {
-                let is_about_places = matches!(finding.problem, Problem::WeakDomain(..));
-                remarks.push(Remark { level: finding.level, text, advice, is_about_places });
+                verdict.add(remark);
             }
         }
-        remarks.sort_by_key(|remark| std::cmp::Reverse(remark.level));
-        Self { remarks }
+        verdict
     }
 
     /// The verdict while no member is known. `problem` says why the first address does not answer.
@@ -45,8 +59,13 @@ impl Verdict {
             Some(cause) => (format!("{address} does not answer. {cause}."), words::remedy(cause)),
             None => (format!("{address} has not named its nodes yet."), "Wait. It may be loading its data."),
         };
-        let advice = advice.to_owned();
-        Self { remarks: vec![Remark { level: Level::Critical, text, advice, is_about_places: false }] }
+        Self { remarks: vec![Remark::new(Level::Critical, &text, advice)] }
+    }
+
+    /// Adds a remark behind those that are at least as bad.
+    pub fn add(&mut self, remark: Remark) {
+        let place = self.remarks.partition_point(|other| other.level >= remark.level);
+        self.remarks.insert(place, remark);
     }
 
     /// The state of the whole. Notes do not count.
@@ -57,6 +76,54 @@ impl Verdict {
 
     /// The worst remark that makes `shoal status` exit with 1.
     pub fn fault(&self) -> Option<&Remark> {
-        self.remarks.iter().find(|remark| remark.level > Level::Note && !remark.is_about_places)
+        self.remarks.iter().find(|remark| remark.level > Level::Note && remark.topic != Topic::Places)
     }
+
+    /// The verdict in one sentence.
+    pub fn headline(&self) -> &'static str {
+        let has =
+            |topic| self.remarks.iter().any(|remark| remark.level > Level::Note && remark.topic == topic);
+        if has(Topic::Nodes) || self.state() == Level::Critical {
+            "Not all is well."
+        } else if has(Topic::Goal) {
+            "All nodes work, but the cluster has not reached its goal."
+        } else if has(Topic::Places) {
+            "All nodes work, but they are not spread well."
+        } else {
+            "All is well."
+        }
+    }
+}
+
+impl Remark {
+    /// Creates a remark about nodes.
+    pub fn new(level: Level, text: &str, advice: &str) -> Self {
+        Self { level, text: printable(text), advice: printable(advice), topic: Topic::Nodes }
+    }
+
+    /// Puts a finding into words. `None` for one that passes in a moment, or that another one implies.
+    pub fn of(layout: &Layout, finding: &Finding<'_>) -> Option<Self> {
+        let (text, advice) = words::of_problem(layout, &finding.problem)?;
+        let topic = match finding.problem {
+            Problem::WeakDomain(..) => Topic::Places,
+            Problem::GoalAhead(_) => Topic::Goal,
+            _ => Topic::Nodes,
+        };
+        Some(Self { topic, ..Self::new(finding.level, &text, &advice) })
+    }
+}
+
+/// Two lines, each with its end.
+impl fmt::Display for Remark {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(formatter, "{}: {}\n  {}", self.level.name(), self.text, self.advice)
+    }
+}
+
+/// The lines about the name, the goal, the machines and zones that the cluster can lose, and mixed versions.
+pub fn outlook(layout: &Layout) -> String {
+    let name = layout.name().map(|name| format!("Cluster: {name}"));
+    let lines =
+        name.into_iter().chain(layout.goal().map(ToString::to_string)).chain(domains::answers(layout));
+    lines.chain(Versions::of(layout).lines()).map(|line| printable(&line) + "\n").collect()
 }

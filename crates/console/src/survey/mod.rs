@@ -99,7 +99,13 @@ impl Survey {
 
     fn wanted(&self) -> impl Iterator<Item = &String> {
         let members = self.topology.members.iter().map(|member| &member.address);
-        members.chain(self.topology.members.is_empty().then_some(&self.seed))
+        let needs_seed = self.topology.members.is_empty() || self.doubtful_seed().is_some();
+        members.chain(needs_seed.then_some(&self.seed))
+    }
+
+    /// The facts of the first address, if its node doubts its identity. A copy names the nodes of the original.
+    fn doubtful_seed(&self) -> Option<&Facts> {
+        self.nodes.get(&self.seed)?.facts().filter(|facts| facts.identity_fault.is_some())
     }
 
     fn is_witness(&self, address: &str) -> bool {

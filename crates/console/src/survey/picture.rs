@@ -15,6 +15,8 @@ pub(crate) struct Picture<'a> {
     pub seed: &'a str,
     /// Why that address does not answer, while no member is known.
     pub seed_problem: Option<&'a str>,
+    /// The node at that address, if it is kept out of the cluster that it names.
+    outsider: Option<&'a Facts>,
     pub form: Form,
     /// Each primary with its replicas, in the order of the slots. The Sentinels come last.
     pub rows: Vec<Row<'a>>,
@@ -44,14 +46,18 @@ impl<'a> Picture<'a> {
             let head = primary.filter(|primary| primary.role == Role::Primary).unwrap_or(member);
             let mut row = Row::new(member, &head.id, survey.nodes.get(&member.address));
             let of_primary = primary.and_then(|primary| survey.nodes.get(&primary.address)?.facts());
-            row.lag_bytes = of_primary.and_then(|primary| row.lag_behind(primary));
+            row.lag_bytes = of_primary.and_then(|primary| row.facts?.lag_bytes(&member.address, primary));
             // Shorter addresses come first, so that port 9999 precedes port 10000.
             let place = |member: &'a Member| (member.role, member.address.len(), &member.address, &member.id);
             ((head.slots.first().map_or(u16::MAX, |range| range.0), place(head), place(member)), row)
         };
         let mut rows: Vec<_> = topology.members.iter().map(row).collect();
         rows.sort_by_key(|(place, _)| *place);
+        let is_member = |own: &Facts| {
+            rows.iter().any(|(_, row)| row.facts.is_some_and(|facts| facts.run_id == own.run_id))
+        };
         Self {
+            outsider: survey.doubtful_seed().filter(|facts| !is_member(facts)),
             seed: &survey.seed,
             seed_problem: survey.nodes.get(&survey.seed).and_then(problem_of),
             form: topology.form,
@@ -61,8 +67,11 @@ impl<'a> Picture<'a> {
 
     pub fn layout(&self) -> Layout {
         let sentinels = self.rows.iter().filter(|row| row.member.role == Role::Sentinel);
+        let outsider = self
+            .outsider
+            .map(|facts| Node::observe(self.seed, self.seed, Observation::of(Ok(facts.clone()))));
         Layout {
-            nodes: self.servers().map(Row::to_node).collect(),
+            nodes: self.servers().map(Row::to_node).chain(outsider).collect(),
             form: self.form,
             sentinels: sentinels.map(Row::to_node).collect(),
         }
@@ -111,6 +120,7 @@ impl<'a> Picture<'a> {
         json!({
             "address": self.seed,
             "form": (!self.rows.is_empty()).then(|| self.form.name()),
+            "name": layout.name(),
             "state": verdict.state().name(),
             "findings": remarks_json(&verdict),
             "domains": domains_json(&layout),
@@ -142,11 +152,10 @@ impl<'a> Row<'a> {
     }
 
     fn to_node(&self) -> Node {
-        let Self { member, facts, problem, lag_bytes, .. } = *self;
+        let Self { member, facts, problem, .. } = *self;
         let answer =
             facts.map(|facts| Ok(Box::new(facts.clone()))).or(problem.map(|cause| Err(cause.into())));
-        let observed =
-            Observation { answer, standing: member.standing, lag_bytes, group: member.group.clone() };
+        let observed = Observation { answer, standing: member.standing, group: member.group.clone() };
         let mut node = Node::observe(&member.id, &member.address, observed);
         node.role = shoal_planner::Role::following(member.primary.as_deref());
         node.slots.clone_from(&member.slots);
@@ -167,13 +176,6 @@ impl<'a> Row<'a> {
             _ if link.is_some_and(|link| !link.is_up) => "unlinked",
             _ => "up",
         }
-    }
-
-    /// A replica confirms its offset only once a second. Its own reading is often newer, so the greater offset counts.
-    fn lag_behind(&self, primary: &Facts) -> Option<u64> {
-        let own = self.facts.filter(|facts| facts.link.as_ref().is_some_and(|link| link.is_up))?;
-        let follower = primary.followers.iter().find(|follower| follower.address == self.member.address);
-        Some(primary.offset.saturating_sub(own.offset.max(follower.map_or(0, |follower| follower.offset))))
     }
 
     fn to_json(&self) -> Json {

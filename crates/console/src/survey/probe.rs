@@ -3,10 +3,11 @@
 use super::events::Logged;
 use super::load::Load;
 use super::topology::{Member, Role, Topology};
+use super::watch::now_ms;
 use crate::text::{bytes_of, count, elements};
 use shoal_client::{Client, ClientError};
 use shoal_planner::facts::{Facts, Form, zones_in};
-use shoal_protocol::cluster_nodes::parse_nodes;
+use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 
 /// A node that is not a witness is asked for CLUSTER NODES after a change, and after this number of readings. That reply grows
 /// with the cluster, so asking all nodes each time would cost the square of their number.
@@ -35,14 +36,14 @@ pub(crate) struct Probe {
     summary: String,
     /// The number of readings since the last CLUSTER NODES.
     view_age: u32,
-    /// The id and the number of open slots, from the last CLUSTER NODES.
-    myself: Option<(String, usize)>,
+    /// The lines of the last CLUSTER NODES about the node itself, and about those that it cannot reach.
+    lines: Vec<Node>,
 }
 
 impl Probe {
     pub fn new(client: Client, address: &str) -> Self {
         let address = address.to_owned();
-        Self { client, address, has_histograms: true, summary: String::new(), view_age: 0, myself: None }
+        Self { client, address, has_histograms: true, summary: String::new(), view_age: 0, lines: Vec::new() }
     }
 
     /// Asks the node. A witness also reports its view of the cluster and its events.
@@ -50,11 +51,14 @@ impl Probe {
     /// # Errors
     /// The connection cannot be used again.
     pub fn read(&mut self, is_witness: bool) -> Result<Reading, ClientError> {
+        let asked_ms = now_ms();
         let info = self.client.text(&["INFO"])?;
+        let answered_ms = now_ms();
         let form = Form::of(&info);
         let cluster =
             if form == Form::Cluster { self.optional_text(&["CLUSTER", "INFO"])? } else { String::new() };
         let mut reading = Reading { facts: Facts::read(&info, &cluster), ..Reading::default() };
+        reading.facts.note_times(asked_ms, answered_ms);
         match form {
             Form::Sentinel => return self.read_groups(reading),
             Form::Server => reading.view = Some(Topology::of_server(&self.address, &reading.facts)),
@@ -77,22 +81,22 @@ impl Probe {
         is_witness: bool,
     ) -> Result<(), ClientError> {
         let summary: String = info.lines().filter(|line| !line.contains("_stats_")).collect();
-        let has_open_slots = self.myself.as_ref().is_none_or(|(_, open)| *open > 0);
+        reading.facts.add_view(&self.lines);
+        let Facts { id, open_slots, suspects, .. } = &reading.facts;
+        let is_unsettled = id.is_none() || *open_slots > 0 || !suspects.is_empty();
         self.view_age += 1;
-        if is_witness || has_open_slots || summary != self.summary || self.view_age >= VIEW_PERIOD {
+        if is_witness || is_unsettled || summary != self.summary || self.view_age >= VIEW_PERIOD {
             let nodes =
                 parse_nodes(&self.client.text(&["CLUSTER", "NODES"])?).ok_or(ClientError::UnexpectedReply)?;
-            let myself =
-                nodes.iter().find(|node| node.has_flag("myself")).ok_or(ClientError::UnexpectedReply)?;
-            self.myself = Some((myself.id.clone(), myself.migrating.len() + myself.importing.len()));
+            reading.facts.add_view(&nodes);
+            reading.facts.id.as_ref().ok_or(ClientError::UnexpectedReply)?;
             (self.summary, self.view_age) = (summary, 0);
             let has_zone = !reading.facts.zone.is_empty();
             let shards = has_zone.then(|| self.client.call(&["CLUSTER", "SHARDS"])).transpose()?;
             let zones = shards.as_ref().map(zones_in).unwrap_or_default();
             reading.view = Some(Topology::of_cluster(&self.address, &nodes, &zones));
-        }
-        if let Some((id, open_slots)) = self.myself.clone() {
-            (reading.facts.id, reading.facts.open_slots) = (Some(id), open_slots);
+            let is_kept = |node: &Node| node.has_flag("myself") || reading.facts.suspects.contains(&node.id);
+            self.lines = nodes.into_iter().filter(is_kept).collect();
         }
         if is_witness && reading.facts.is_shoal {
             let reply = self.client.call(&["CLUSTER", "EVENTS", "COUNT", EVENTS_ASKED])?;

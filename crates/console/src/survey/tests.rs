@@ -215,3 +215,27 @@ fn the_name_of_a_zone_stays_text() {
     assert_eq!(column(&survey, "domains", "name"), [r"a\xe2\x80\xae\x1b", "b"]);
     assert!(!survey.overview(0).to_string().contains('\u{202e}'));
 }
+
+#[test]
+fn a_cut_link_gives_one_verdict_whichever_node_leads() {
+    for suspected in [NODES.to_owned(), NODES.replace("h:2@12 master", "h:2@12 master,fail?")] {
+        let mut survey = cluster();
+        give(&mut survey, "h:1", Ok(of_cluster("", WELL, &suspected)), 0);
+        let mut reading = of_cluster("", WELL, NODES);
+        reading.facts.suspects = vec!["a".to_owned()];
+        give(&mut survey, "h:2", Ok(reading), 0);
+        assert_eq!(column(&survey, "findings", "text"), ["h:2 cannot reach h:1 on the bus."]);
+    }
+}
+
+#[test]
+fn a_copy_is_not_judged_by_the_nodes_of_its_original() {
+    let mut survey = Survey::new("copy:1".to_owned());
+    let info = "run_id:copy\ncluster_identity_fault:This disk is a copy.\n";
+    give(&mut survey, "copy:1", Ok(of_cluster(info, WELL, NODES)), 0);
+    assert!(!survey.release("copy:1"));
+    for (address, info) in [("h:1", ""), ("h:2", ""), ("h:3", REPLICA), ("h:4", REPLICA)] {
+        give(&mut survey, address, Ok(of_cluster(info, WELL, NODES)), 0);
+    }
+    assert_eq!(column(&survey, "findings", "text")[0], "copy:1 reports: This disk is a copy.");
+}

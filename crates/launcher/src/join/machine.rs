@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
-use shoal_client::{Address, Client, Timeouts, wait_for};
-use shoal_protocol::quoting::split_arguments;
+use shoal_client::{Address, Client, ClientError, Timeouts, wait_for};
+use shoal_planner::facts::Facts;
+use shoal_protocol::cluster_nodes::Node;
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
+use super::common::{COMMON_FILE, Common};
 use super::options::JoinOptions;
 use crate::Failure;
 use crate::directory::Lock;
 
 const MARK_FILE: &str = "shoal.join";
 const MARK_VERSION: u64 = 1;
-const COMMON_FILE: &str = "shoal.conf";
 const SUPERVISOR_FILE: &str = "shoal.pid";
 /// The state file of a cluster on one machine.
 const LOCAL_CLUSTER_FILE: &str = "shoal.json";
@@ -143,22 +144,21 @@ impl Machine {
         (shoal_system::working_directory(process)? == own).then_some(process)
     }
 
-    /// The lines of INFO, CLUSTER INFO and CLUSTER NODES of a node, or the reason why they are missing.
-    pub(super) fn info(&self, port: u16) -> Result<String, String> {
+    /// Connects to a running node. The socket in a copied directory could lead to the original.
+    pub(super) fn connect(&self, port: u16) -> Result<Client, String> {
+        self.process(port).ok_or("is not running")?;
         let socket = Address::Unix(format!("{port}/socket").into());
         let mut client =
             Client::connect(&socket, Timeouts::all(NODE_TIMEOUT)).map_err(|_| "does not answer")?;
-        let variable = std::env::var_os("REDISCLI_AUTH").map(std::ffi::OsString::into_encoded_bytes);
-        for password in [variable, saved_password()].into_iter().flatten() {
-            if client.run(&[b"AUTH".as_slice(), &password]).is_ok() {
-                break;
-            }
-        }
-        let info = client.text(&["INFO"]).map_err(|error| format!("does not answer ({error})"))?;
-        // A node that loads its data may refuse these commands.
-        Ok(["INFO", "NODES"]
-            .iter()
-            .fold(info, |text, word| text + &client.text(&["CLUSTER", word]).unwrap_or_default()))
+        log_in(&mut client, &Common::read()).map_err(|_| "does not answer")?;
+        Ok(client)
+    }
+
+    /// The facts of a node and the nodes that it knows, or the reason why they are missing.
+    pub(super) fn examine(&self, port: u16) -> Result<(Facts, Vec<Node>), String> {
+        let mut client = self.connect(port)?;
+        shoal_manager::examine(|words| client.text(words))
+            .map_err(|error| format!("does not answer ({error})"))
     }
 
     /// The end of the log of a node, with its path.
@@ -179,11 +179,12 @@ impl Machine {
     }
 }
 
-/// The password with which the nodes have started.
-fn saved_password() -> Option<Vec<u8>> {
-    let text = fs::read(COMMON_FILE).ok()?;
-    let mut lines = text.split(|byte| *byte == b'\n').filter_map(|line| split_arguments(line).ok());
-    let words =
-        lines.rfind(|words| words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"requirepass")));
-    words?.into_iter().nth(1)
+/// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started. A refusal shows in later replies.
+pub(super) fn log_in(client: &mut Client, common: &Common) -> Result<(), ClientError> {
+    for password in [crate::password(), common.value("requirepass")].into_iter().flatten() {
+        if !client.call(&[b"AUTH".as_slice(), &password])?.is_error() {
+            break;
+        }
+    }
+    Ok(())
 }

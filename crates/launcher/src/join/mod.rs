@@ -10,8 +10,10 @@
 //! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes running.
 //! All its commands work inside the directory, because the path of a socket must be short.
 
+mod common;
 mod machine;
 mod options;
+mod others;
 mod report;
 mod supervisor;
 
@@ -62,7 +64,7 @@ fn detach(options: &JoinOptions) -> Result<i32, Failure> {
     command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
     let mut child = command.spawn().map_err(failed)?;
     let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {
-        Ok(None) => options.ports().all(|port| machine.info(port).is_ok()).then_some(true),
+        Ok(None) => options.ports().all(|port| machine.examine(port).is_ok()).then_some(true),
         _ => Some(false),
     });
     if has_started == Ok(false) {
@@ -71,7 +73,8 @@ fn detach(options: &JoinOptions) -> Result<i32, Failure> {
         return Err(reason.trim_end().to_owned());
     }
     say(&options.remarks(&machine.ports()));
-    say(&Report::of(&machine).text(&machine));
+    let report = Report::of_cluster(&machine);
+    say(&report.text(&machine, &report.verdict()));
     Ok(i32::from(has_started.is_err()))
 }
 
@@ -88,12 +91,13 @@ pub(crate) fn down(directory: &Path) -> Result<i32, Failure> {
     supervisor::stop(&machine, |port| machine.process(port))
 }
 
-/// Shows the nodes of this machine, and the progress of their cluster.
+/// Shows the nodes of this machine, and the verdict on their cluster.
 pub(crate) fn status(directory: &Path, is_json: bool) -> Result<i32, Failure> {
     let machine = Machine::open(directory)?;
-    let report = Report::of(&machine);
-    say(&if is_json { report.json(&machine) } else { report.text(&machine) });
-    Ok(i32::from(report.problem().is_some()))
+    let report = Report::of_cluster(&machine);
+    let verdict = report.verdict();
+    say(&if is_json { report.json(&machine, &verdict) } else { report.text(&machine, &verdict) });
+    Ok(i32::from(verdict.fault().is_some()))
 }
 
 /// The error of a `shoal up` without `--join` in such a directory.

@@ -1,43 +1,58 @@
-//! The state of the nodes of this machine, as text and as JSON.
+//! The state of the nodes of this machine and the verdict on their cluster, as text and as JSON.
 
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use shoal_manager::versions_json;
-use shoal_planner::Versions;
+use shoal_manager::{domains_json, goal_json, remarks_json, versions_json};
 use shoal_planner::facts::Facts;
-use shoal_protocol::info::info_field;
+use shoal_planner::findings::Level;
+use shoal_planner::verdict::{Remark, outlook};
+use shoal_planner::{Layout, Observation, Verdict, Versions};
+use shoal_protocol::cluster_nodes;
 
 use super::machine::Machine;
+use super::others::{self, Answers};
 
 pub(super) struct Report {
     nodes: Vec<Node>,
     is_supervised: bool,
+    /// The answers of the nodes of other machines.
+    others: Answers,
 }
 
 struct Node {
     port: u16,
     process: Option<i32>,
-    /// The text of INFO, or the reason why it is missing.
-    info: Result<String, String>,
+    /// The facts and the known nodes, or the reason why they are missing.
+    answer: Result<(Facts, Vec<cluster_nodes::Node>), String>,
 }
 
 impl Report {
-    pub(super) fn of(machine: &Machine) -> Self {
-        let node = |port| {
-            let process = machine.process(port);
-            let info = if process.is_some() { machine.info(port) } else { Err("is not running".to_owned()) };
-            Node { port, process, info }
-        };
+    /// Asks the nodes of this machine. The others are judged by what these say about them.
+    pub(super) fn of_machine(machine: &Machine) -> Self {
+        let node = |port| Node { port, process: machine.process(port), answer: machine.examine(port) };
         Self {
             nodes: machine.ports().into_iter().map(node).collect(),
             is_supervised: machine.supervisor().is_some(),
+            others: Answers::new(),
         }
     }
 
-    /// Whether any node has answered.
-    pub(super) fn has_answer(&self) -> bool {
-        self.nodes.iter().any(|node| node.info.is_ok())
+    /// Asks all nodes of the cluster.
+    pub(super) fn of_cluster(machine: &Machine) -> Self {
+        let report = Self::of_machine(machine);
+        // A copy knows the nodes of its original, and must leave them alone.
+        if report.facts().any(|facts| facts.identity_fault.is_some()) {
+            return report;
+        }
+        let is_asked = |line: &&cluster_nodes::Node| report.own(line).is_none() && !line.has_flag("fail");
+        let others = others::ask(&report.view().filter(is_asked).collect::<Vec<_>>());
+        Self { others, ..report }
+    }
+
+    /// The facts of the nodes of this machine that answer.
+    pub(super) fn facts(&self) -> impl Iterator<Item = &Facts> {
+        self.nodes.iter().filter_map(Node::facts)
     }
 
     /// The ports of all nodes, with those of the primaries last.
@@ -46,62 +61,129 @@ impl Report {
         self.nodes.iter().map(|node| node.port).collect()
     }
 
-    /// The first reason why the cluster is not as it should be.
-    pub(super) fn problem(&self) -> Option<String> {
-        let unsupervised = || "`shoal up` has ended, so a node that ends is not restarted.".to_owned();
-        let of_nodes = || self.nodes.iter().find_map(Node::problem);
-        let of_cluster = || self.nodes.iter().find_map(Node::progress);
-        of_nodes().or_else(of_cluster).or_else(|| (!self.is_supervised).then(unsupervised))
+    /// The planner's verdict, and the facts that only this machine knows.
+    pub(super) fn verdict(&self) -> Verdict {
+        let mut verdict = Verdict::default();
+        for Node { port, answer, .. } in &self.nodes {
+            if let Err(reason) = answer {
+                let text = format!("The node on port {port} {reason}.");
+                verdict.add(Remark::new(Level::Warning, &text, "If this lasts, its log names the reason."));
+            }
+        }
+        if self.facts().next().is_some() {
+            Verdict::of(&self.layout()).remarks.into_iter().for_each(|remark| verdict.add(remark));
+        }
+        if !self.is_supervised {
+            let text = "`shoal up` has ended, so a node that ends is not restarted.";
+            verdict.add(Remark::new(
+                Level::Warning,
+                text,
+                "Start `shoal up` again. It takes over the nodes.",
+            ));
+        }
+        if let Some(reason) = self.others.values().find_map(|answer| answer.as_ref().err()?.refusal()) {
+            let text = format!("Only gossip describes some nodes of other machines. {reason}.");
+            verdict.add(Remark::new(Level::Note, &text, "`shoal status ADDRESS` takes other credentials."));
+        }
+        verdict
     }
 
-    /// One sentence about the cluster.
-    pub(super) fn summary(&self) -> String {
-        self.problem().unwrap_or_else(|| {
-            let goal = |name| self.nodes.first().map_or("", |node| node.field(name));
-            let shards = goal("cluster_goal_shards");
-            let replicas = goal("cluster_goal_replicas");
-            format!("All is well: the cluster has its goal (shards: {shards}, replicas of each: {replicas}).")
-        })
-    }
-
-    pub(super) fn text(&self, machine: &Machine) -> String {
+    pub(super) fn text(&self, machine: &Machine, verdict: &Verdict) -> String {
         if self.is_stopped() {
             return format!("No node in {} is running.\n", machine.shown.display());
         }
         let mut text = format!("\n{:<7}{:<11}{:<9}REPLICA OF\n", "PORT", "ROLE", "PID");
         for node in &self.nodes {
             let process = node.process.map_or_else(|| "-".to_owned(), |process| process.to_string());
-            let primary = node.primary().unwrap_or_else(|| "-".to_owned());
-            let _ = writeln!(text, "{:<7}{:<11}{process:<9}{primary}", node.port, node.role());
+            let _ = writeln!(
+                text,
+                "{:<7}{:<11}{process:<9}{}",
+                node.port,
+                node.role(),
+                node.primary().unwrap_or("-")
+            );
         }
-        let versions: String = self.versions().lines().into_iter().map(|line| line + "\n").collect();
-        format!("{text}\n{versions}{}\n", self.summary())
+        let layout = self.layout();
+        let remarks: String = verdict.remarks.iter().map(Remark::to_string).collect();
+        let last = match (verdict.fault(), layout.goal().filter(|_| verdict.state() == Level::Well)) {
+            (Some(fault), _) => format!("{} {}", verdict.headline(), fault.text),
+            (None, Some(goal)) => format!(
+                "All is well: the cluster has its goal (shards: {}, replicas of each: {}).",
+                goal.shards, goal.replicas
+            ),
+            (None, None) => verdict.headline().to_owned(),
+        };
+        format!("{text}\n{}{remarks}{last}\n", outlook(&layout))
     }
 
-    pub(super) fn json(&self, machine: &Machine) -> String {
-        let problem = self.problem();
-        let state = match problem {
+    pub(super) fn json(&self, machine: &Machine, verdict: &Verdict) -> String {
+        let state = match verdict.fault() {
             None => "ok",
             Some(_) if self.is_stopped() => "stopped",
             Some(_) => "degraded",
         };
+        let layout = self.layout();
         let status = json!({
             "directory": machine.shown.display().to_string(),
+            "name": layout.name(),
             "state": state,
-            "reason": problem,
+            "reason": verdict.fault().map(|fault| &fault.text),
+            "findings": remarks_json(verdict),
             "nodes": self.nodes.iter().map(Node::json).collect::<Vec<_>>(),
+            "domains": domains_json(&layout),
+            "goal": layout.goal().map(goal_json),
             "versions": versions_json(&self.versions()),
         });
         format!("{status:#}\n")
     }
 
+    /// The cluster as the best informed node of this machine knows it, and the nodes of this machine outside it.
+    fn layout(&self) -> Layout {
+        let member = |line: &cluster_nodes::Node| {
+            let answer = match self.own(line) {
+                Some(node) => node.facts().cloned().map(Ok),
+                None => self.others.get(&line.id).and_then(others::for_planner),
+            };
+            shoal_planner::Node::of_line(line, answer)
+        };
+        let mut nodes: Vec<_> = self.view().map(member).collect();
+        let myself = self.view().find(|line| line.has_flag("myself"));
+        let host = myself.map(|line| line.host.as_str()).filter(|host| !host.is_empty());
+        for (node, facts) in self.nodes.iter().filter_map(|node| Some((node, node.facts()?))) {
+            // A node that has met no other does not know its address.
+            let address = format!("{}:{}", host.unwrap_or("127.0.0.1"), node.port);
+            let id = facts.id.as_deref().unwrap_or(&address);
+            match nodes.iter_mut().find(|known| known.id == id) {
+                Some(known) if known.address.starts_with(':') => known.address = address,
+                Some(_) => {}
+                None => {
+                    nodes.push(shoal_planner::Node::observe(
+                        id,
+                        &address,
+                        Observation::of(Ok(facts.clone())),
+                    ));
+                }
+            }
+        }
+        Layout { nodes, ..Layout::default() }
+    }
+
+    fn view(&self) -> impl Iterator<Item = &cluster_nodes::Node> {
+        let answers = self.nodes.iter().flat_map(|node| &node.answer);
+        let lead = answers.max_by_key(|(facts, view)| (!view.is_empty(), facts.rank, view.len()));
+        lead.into_iter().flat_map(|(_, view)| view).filter(|line| !line.has_flag("handshake"))
+    }
+
+    /// The node of this machine that has answered with the ID of this line.
+    fn own(&self, line: &cluster_nodes::Node) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.facts().is_some_and(|facts| facts.id.as_ref() == Some(&line.id)))
+    }
+
     /// A node that has restarted since an upgrade runs the new program already.
     fn versions(&self) -> Versions {
         let mut versions = Versions::default();
-        for node in &self.nodes {
-            if let Ok(info) = &node.info {
-                versions.add(&format!("127.0.0.1:{}", node.port), &Facts::read(info, ""));
-            }
+        for (node, facts) in self.nodes.iter().filter_map(|node| Some((node, node.facts()?))) {
+            versions.add(&format!("127.0.0.1:{}", node.port), facts);
         }
         versions
     }
@@ -112,68 +194,34 @@ impl Report {
 }
 
 impl Node {
-    /// A field of INFO, or an empty text.
-    fn field(&self, name: &str) -> &str {
-        self.info.iter().find_map(|info| info_field(info, name)).unwrap_or_default()
+    fn facts(&self) -> Option<&Facts> {
+        self.answer.as_ref().ok().map(|(facts, _)| facts)
     }
 
     fn role(&self) -> &'static str {
-        match self.field("role") {
-            "master" if self.field("cluster_goal_placed") == "0" => "waiting",
-            "master" if !self.has_slots() => "spare",
-            "master" => "primary",
-            "slave" => "replica",
-            _ => "-",
+        let Ok((facts, view)) = &self.answer else { return "-" };
+        match facts.link {
+            Some(_) => "replica",
+            None if facts.awaits_role => "waiting",
+            None if view.iter().any(|line| line.has_flag("myself") && !line.slots.is_empty()) => "primary",
+            None => "spare",
         }
     }
 
-    fn has_slots(&self) -> bool {
-        // The slots follow the eight fixed columns of CLUSTER NODES.
-        let own = self.info.iter().flat_map(|info| info.lines()).find(|line| line.contains(" myself,"));
-        own.is_some_and(|line| line.split_whitespace().count() > 8)
-    }
-
-    fn primary(&self) -> Option<String> {
-        (self.role() == "replica")
-            .then(|| format!("{}:{}", self.field("master_host"), self.field("master_port")))
-    }
-
-    /// A fault of this node.
-    fn problem(&self) -> Option<String> {
-        let fault = match &self.info {
-            Err(reason) => reason,
-            Ok(_) if self.field("loading") == "1" => "loads its data",
-            Ok(_) => return None,
-        };
-        Some(format!("The node on port {} {fault}.", self.port))
-    }
-
-    /// The thing that the cluster waits for, as this node sees it.
-    fn progress(&self) -> Option<String> {
-        let state = self.field("cluster_goal_state");
-        if state != "reached" {
-            Some(format!("The cluster is {state}: {}", self.field("cluster_goal_detail")))
-        } else if self.field("cluster_state") != "ok" {
-            Some(format!("The node on port {} sees no working cluster.", self.port))
-        } else if self.field("master_link_status") == "down" {
-            Some(format!("The node on port {} has no link to its primary.", self.port))
-        } else {
-            let reason = self.field("durability_reason");
-            let is_broken = !reason.is_empty() && self.role() != "spare";
-            is_broken.then(|| format!("The node on port {} is not durable. {reason}", self.port))
-        }
+    fn primary(&self) -> Option<&str> {
+        Some(&self.facts()?.link.as_ref()?.primary)
     }
 
     fn json(&self) -> Value {
-        match &self.info {
+        match &self.answer {
             Err(reason) => json!({"port": self.port, "pid": self.process, "error": reason}),
-            Ok(_) => json!({
+            Ok((facts, _)) => json!({
                 "port": self.port,
                 "pid": self.process,
                 "role": self.role(),
                 "replica_of": self.primary(),
-                "cluster_state": self.field("cluster_state"),
-                "goal_state": self.field("cluster_goal_state"),
+                "cluster_state": if facts.is_cluster_down { "fail" } else { "ok" },
+                "goal_state": facts.goal.as_ref().map_or("", |goal| &goal.state),
             }),
         }
     }

@@ -25,6 +25,8 @@ const DELAY_MIN: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(30);
 /// A node that has run for this time gets the shortest delay again.
 const STABLE_TIME: Duration = Duration::from_secs(60);
+/// The supervisor does not ask the nodes of other machines, so it cannot say that all is well.
+const WORKING: &str = "The nodes of this machine work, and the cluster has its goal.";
 const STANDARD_OUTPUT: i32 = 1;
 
 struct Supervisor<'a> {
@@ -84,7 +86,7 @@ pub(super) fn run(machine: &Machine, options: &JoinOptions, ports: &[u16]) -> Re
 /// process of a running node.
 pub(super) fn stop(machine: &Machine, mut process: impl FnMut(u16) -> Option<i32>) -> Result<i32, Failure> {
     let mut failures = Vec::new();
-    for port in Report::of(machine).primaries_last() {
+    for port in Report::of_machine(machine).primaries_last() {
         let Some(id) = process(port) else { continue };
         say(&format!("Stopping the node on port {port}…\n"));
         signal(id, Signal::TERM);
@@ -132,12 +134,13 @@ impl Supervisor<'_> {
 
     /// Prints the state of the cluster when it has changed.
     fn report(&mut self) {
-        let report = Report::of(self.machine);
-        self.has_worked |= report.has_answer();
-        let summary = report.summary();
+        let report = Report::of_machine(self.machine);
+        self.has_worked |= report.facts().next().is_some();
+        let verdict = report.verdict();
+        let summary = verdict.fault().map_or(WORKING, |fault| &fault.text);
         if summary != self.summary {
             say(&format!("{summary}\n"));
-            self.summary = summary;
+            summary.clone_into(&mut self.summary);
         }
     }
 

@@ -1,12 +1,15 @@
 //! Answers which machine or zone a cluster can lose. All programs use the same words for this.
 
-use crate::facts::Form;
+use crate::facts::{Facts, Form};
 use crate::layout::{Layout, Node};
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// A list in a sentence has at most this many names.
 const NAMED_MAX: usize = 6;
+
+/// Tells whether a node is among those that leave.
+pub type Leaves<'a> = &'a dyn Fn(&Node) -> bool;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -138,17 +141,31 @@ pub fn domains(layout: &Layout) -> Vec<Domain<'_>> {
 
 /// Each zone and machine that still works, with the harm that its loss would do now. Empty before any node
 /// has slots, and while a node refuses the login.
-pub fn losses(layout: &Layout) -> Vec<(Domain<'_>, Option<Harm<'_>>)> {
+pub fn losses<'a>(layout: &'a Layout) -> Vec<(Domain<'a>, Option<Harm<'a>>)> {
     if layout.nodes.iter().any(Node::refuses_login) {
         return Vec::new();
     }
     let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
     let working = domains(layout).into_iter().filter(|domain| !domain.is_lost() && !shards.is_empty());
-    let with_harm = |domain| {
-        let harm = harm(&shards, &domain);
+    let with_harm = |domain: Domain<'a>| {
+        let harm = harm(&shards, &|node| domain.has(node), false);
         (domain, harm)
     };
     working.map(with_harm).collect()
+}
+
+/// The harm of an orderly stop of some nodes, in which their primaries hand over to other members.
+pub fn harm_of_stop<'a>(layout: &'a Layout, stops: Leaves<'_>) -> Option<Harm<'a>> {
+    let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();
+    harm(&shards, stops, true).filter(|_| !shards.is_empty())
+}
+
+/// Whether a node could serve its shard now. One that was not asked counts as working.
+pub(super) fn can_serve(node: &Node) -> bool {
+    let is_copying = |facts: &Facts| facts.link.as_ref().is_some_and(|link| link.is_copying);
+    !node.is_lost()
+        && !node.facts().is_some_and(|facts| facts.is_loading || is_copying(facts))
+        && node.durability().is_none_or(|report| report.state != "cannot_save")
 }
 
 /// One sentence about the zones and one about the machines, if the cluster has several.
@@ -179,34 +196,60 @@ struct Shard<'a> {
 impl<'a> Shard<'a> {
     fn new(layout: &'a Layout, primary: &'a Node) -> Self {
         let voters = layout.shard(primary).find_map(Node::facts).and_then(|facts| facts.durability.as_ref());
-        let working = layout.shard(primary).filter(|node| !node.is_lost()).collect();
+        let working = layout.shard(primary).filter(|node| can_serve(node)).collect();
         Self { primary, working, voters: voters.map(|report| report.members) }
     }
 
-    fn harm(&self, domain: &Domain<'_>) -> Option<Harm<'a>> {
-        self.working.iter().find(|node| domain.has(node))?;
-        let left = self.working.iter().filter(|node| !domain.has(node));
-        if left.clone().next().is_none() {
+    fn harm(&self, leaves: Leaves<'_>) -> Option<Harm<'a>> {
+        self.working.iter().find(|node| leaves(node))?;
+        let mut left: Vec<&Node> = self.working.iter().copied().filter(|node| !leaves(node)).collect();
+        if left.is_empty() {
             return Some(Harm::WholeShard(self.primary));
         }
-        let votes = left.filter(|node| node.durability().is_some()).count();
-        (2 * votes <= self.voters?).then_some(Harm::ShardMajority(self.primary))
+        left.retain(|node| may_vote(node));
+        (2 * most_in_contact(&left) <= self.voters?).then_some(Harm::ShardMajority(self.primary))
     }
 
     /// Whether the shard fails over and serves without most primaries.
     fn is_independent(&self) -> bool {
-        self.voters.is_some() && self.working.iter().all(|node| node.durability().is_some())
+        self.voters.is_some() && self.working.iter().all(|node| may_vote(node))
+    }
+
+    /// The node that would vote for this shard among the primaries.
+    fn deputy(&self, leaves: Leaves<'_>, hands_over: bool) -> Option<&'a Node> {
+        match self.primary {
+            primary if primary.is_lost() => None,
+            primary if !leaves(primary) => Some(primary),
+            _ => self.working.iter().copied().find(|node| hands_over && !leaves(node)),
+        }
     }
 }
 
-fn harm<'a>(shards: &[Shard<'a>], domain: &Domain<'_>) -> Option<Harm<'a>> {
-    shards.iter().find_map(|shard| shard.harm(domain)).or_else(|| {
-        let all = shards.len();
-        let left =
-            shards.iter().filter(|shard| !shard.primary.is_lost() && !domain.has(shard.primary)).count();
+fn harm<'a>(shards: &[Shard<'a>], leaves: Leaves<'_>, hands_over: bool) -> Option<Harm<'a>> {
+    shards.iter().find_map(|shard| shard.harm(leaves)).or_else(|| {
+        let deputies: Vec<&Node> =
+            shards.iter().filter_map(|shard| shard.deputy(leaves, hands_over)).collect();
+        let (left, all) = (most_in_contact(&deputies), shards.len());
         (2 * left <= all && !shards.iter().all(Shard::is_independent))
             .then_some(Harm::Primaries { left, all })
     })
+}
+
+fn may_vote(member: &Node) -> bool {
+    member.facts().is_none_or(|facts| facts.durability.is_some())
+}
+
+/// The greatest number of these nodes that one of them reaches, with itself.
+fn most_in_contact(nodes: &[&Node]) -> usize {
+    let mut most = 0;
+    for node in nodes {
+        most = most.max(nodes.iter().filter(|other| node.reaches(other)).count());
+        // Without a cut link, the first node ends the search.
+        if most == nodes.len() {
+            break;
+        }
+    }
+    most
 }
 
 fn listed(names: &[&str]) -> String {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::layout::{Observation, Role};
 
-const DURABLE: &str = "durability:disk\ndurability_holds:1\ndurability_state:ok\ndurability_members:3\n\
+pub(crate) const DURABLE: &str = "durability:disk\ndurability_holds:1\ndurability_state:ok\ndurability_members:3\n\
                        durability_members_in_step:3\n";
 
 /// One word per shard, and in it one letter per node: its machine. The first node is the primary. The nodes
@@ -33,6 +33,10 @@ pub(crate) fn layout(text: &str, info: &str) -> Layout {
         }
     }
     Layout { nodes, ..Layout::default() }
+}
+
+pub(crate) fn facts_of(node: &mut Node) -> &mut Facts {
+    node.observed.answer.as_mut().unwrap().as_mut().unwrap()
 }
 
 /// Puts each machine into the zone that follows it in `pairs`.
@@ -146,4 +150,17 @@ fn a_lost_node_is_a_note_once_it_is_replaced() {
 fn empty_primaries_are_spares_of_a_goal() {
     assert_eq!(texts(&layout("aa -a", "")), ["Empty"]);
     assert_eq!(texts(&layout("aa -a", "cluster_goal_state:reached\n")), [""; 0]);
+}
+
+#[test]
+fn an_orderly_stop_does_harm_only_without_enough_other_members() {
+    let harm = |text, info| {
+        let layout = layout(text, info);
+        domains::harm_of_stop(&layout, &|node| node.place.machine == "a").map(|harm| harm.to_string())
+    };
+    for (text, info) in [("abc bca cab", DURABLE), ("ab ac bc", ""), ("-a -b", "")] {
+        assert_eq!(harm(text, info), None, "{text}");
+    }
+    assert_eq!(harm("abC bCa", DURABLE).unwrap(), "the durable shard of a:00 would have no majority");
+    assert_eq!(harm("bc aC", "").unwrap(), "no member of the shard of a:10 would be left");
 }

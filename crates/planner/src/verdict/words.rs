@@ -1,12 +1,14 @@
 //! Puts findings into words.
 
-use crate::facts::Form;
+use crate::facts::{Facts, Form};
 use crate::findings::{Problem, Weakness};
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use crate::plans::step::shown_bytes;
 
-/// The text and the advice. `None` for a problem that passes in a moment, or that another one implies.
+const FREE_SPACE: &str = "Free disk space, or enlarge the disk.";
+
+/// The text and the advice.
 pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(String, String)> {
     let (text, advice) = match problem {
         Problem::Absent(node) => return Some(absence(layout, node)),
@@ -23,7 +25,7 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
             format!("A failover of {group} needs {needed} Sentinels, and the console reaches {running}"),
             "Start the missing Sentinels.",
         ),
-        _ => of_node(problem).or_else(|| of_cluster(layout, problem))?,
+        _ => of_node(problem).or_else(|| difference(problem)).or_else(|| of_cluster(layout, problem))?,
     };
     Some((format!("{}.", text.trim_end_matches('.')), advice.to_owned()))
 }
@@ -31,19 +33,24 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
 /// The advice for the cause of a failed request.
 pub(super) fn remedy(cause: &str) -> &'static str {
     const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
-    const REMEDIES: [(&str, &str); 9] = [
+    const START: &str = "Start the server. If it has crashed, its log names the reason.";
+    const REMEDIES: [(&str, &str); 10] = [
         ("No route to host", NETWORK),
         ("is unreachable", NETWORK),
         ("NOAUTH", "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user."),
         ("WRONGPASS", "Check the user and the password."),
-        ("AUTH", "The server has no password. Leave it out."),
+        (
+            "AUTH",
+            "The user default takes no password there. Name your user with --user, or leave the password out.",
+        ),
         ("NOPERM", "Give the user the right to run this command."),
         ("BUSY", "Wait for the script, or end it with SCRIPT KILL."),
         (
             "Timeout",
             "Check whether its process is stopped or runs a slow command, and whether the network is up.",
         ),
-        ("refused", "Start the server. If it has crashed, its log names the reason."),
+        ("refused", START),
+        ("not running", START),
     ];
     let found = REMEDIES.iter().find(|(sign, _)| cause.contains(sign));
     found.map_or("Check its address, its log, and whether it needs --tls.", |(_, advice)| advice)
@@ -119,6 +126,26 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             format!("The replica {address} is {} behind its primary", shown_bytes(*bytes)),
             "Check its load and the network. A failover now can lose these writes.",
         ),
+        Problem::Fault(node, fault @ NodeFault::Disk { .. })
+            if node.facts().is_some_and(Facts::has_full_disk) =>
+        {
+            (format!("{} {fault}, because its disk is full", node.address), FREE_SPACE)
+        }
+        Problem::DiskFull(Node { address, .. }) => (format!("The disk of {address} is full"), FREE_SPACE),
+        Problem::DiskNear(Node { address, .. }, bytes) => (
+            format!(
+                "The disk of {address} has {} free, so its next snapshot may not fit",
+                shown_bytes(*bytes)
+            ),
+            FREE_SPACE,
+        ),
+        Problem::Identity(Node { address, .. }, sentence) => {
+            (format!("{address} reports: {sentence}"), "Check which cluster its directory belongs to.")
+        }
+        Problem::Unfit(Node { address, .. }, sentence) => (
+            format!("{address} should not be a primary. {sentence}"),
+            "Remove the cause, or replace the node.",
+        ),
         Problem::Fault(Node { address, .. }, fault) => (format!("{address} {fault}"), fault.advice()),
         Problem::MemoryNear(Node { address, .. }, share) => (
             format!("{address} uses {share} % of maxmemory, and refuses writes at the limit"),
@@ -126,6 +153,38 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
         ),
         Problem::ClientsNear(Node { address, .. }, share) => {
             (format!("{address} has {share} % of maxclients"), "Close idle clients, or increase maxclients.")
+        }
+        _ => return None,
+    })
+}
+
+fn difference(problem: &Problem<'_>) -> Option<(String, &'static str)> {
+    let differ = |name: &str, values: Vec<(&str, &Vec<&Node>)>| {
+        let lists: Vec<_> =
+            values.iter().map(|(value, nodes)| format!("{value} at {}", named(nodes))).collect();
+        let text = format!("The nodes differ in {name}: {}", lists.join("; "));
+        (
+            text,
+            "Unless this is intended, give all nodes the same value. A failover can change it for clients.",
+        )
+    };
+    Some(match problem {
+        Problem::MixedLevels(levels) => {
+            differ("durability", levels.iter().map(|(level, nodes)| (*level, nodes)).collect())
+        }
+        Problem::OtherOption(name, values) => {
+            differ(name, values.iter().map(|(value, nodes)| (value.as_str(), nodes)).collect())
+        }
+        Problem::OtherClock { node, usual, lead_ms } => {
+            let gap = match lead_ms.unsigned_abs() / 1000 {
+                seconds @ ..120 => format!("{seconds} s"),
+                seconds => format!("{} min", (seconds + 30) / 60),
+            };
+            let side = if *lead_ms > 0 { "ahead of" } else { "behind" };
+            (
+                format!("The clock of {} is {gap} {side} that of {}", node.address, usual.address),
+                "Set the clocks of all machines, for example with NTP. Keys expire by the clock of their primary.",
+            )
         }
         _ => return None,
     })
@@ -159,6 +218,17 @@ fn of_cluster(layout: &Layout, problem: &Problem<'_>) -> Option<(String, &'stati
                     "`shoal cli --cluster create` forms a new cluster, and `--cluster fix` repairs an existing one."
                 }
             },
+        ),
+        Problem::GoalAhead(goal) => (
+            format!("The cluster is {}: {}", goal.state, goal.detail),
+            match &*goal.state {
+                "paused" => "CLUSTER GOAL RESUME continues its steps.",
+                _ => "The nodes continue by themselves when nothing is in their way.",
+            },
+        ),
+        Problem::NoBusLink(node, other) => (
+            format!("{} cannot reach {} on the bus", node.address, other.address),
+            "Both nodes run. If this lasts, check the network and the firewalls between them.",
         ),
         Problem::Down(nodes) => (
             format!("The cluster is down for the clients of {}", named(nodes)),

@@ -120,6 +120,7 @@ fn status_says_what_the_cluster_waits_for() {
         let detail = field(&place.cli(0, "info cluster"), "cluster_goal_detail").unwrap();
         text(&place.run("status").stdout).contains(&format!("The cluster is waiting: {detail}\n"))
     });
+    assert_eq!(place.run(&format!("status 127.0.0.1:{}", place.port)).status.code(), Some(1));
     assert!(refusal(&mut place.command("up")).contains("Repeat the command with --join"));
 }
 
@@ -138,4 +139,31 @@ fn wrong_settings_end_the_command() {
     let mut other_port = place.command("up --join 127.0.0.1 --port 1");
     let reason = refusal(other_port.env("SHOAL_CLUSTER_SECRET", "the secret of this test"));
     assert!(reason.contains(&format!("Use --port {}.", place.port)), "{reason}");
+}
+
+#[test]
+fn all_tools_have_the_same_findings() {
+    let place = Place::with_ports("", 2);
+    succeed(&mut up(&place, 2, "--detach"));
+    wait_until_well(&place);
+    let address = format!("127.0.0.1:{}", place.port);
+    let judges = ["status".to_owned(), format!("status {address}"), format!("cli --cluster check {address}")];
+    for (fault, remedy, wanted) in [
+        ("cluster goal pause", "cluster goal resume", "The cluster is paused"),
+        ("config set maxmemory 1", "config set maxmemory 0", "of maxmemory"),
+    ] {
+        assert_eq!(place.cli(0, fault), "OK");
+        wait_for(wanted, LATER, || {
+            let findings = judges.each_ref().map(|judge| {
+                let report: Value =
+                    serde_json::from_slice(&place.run(&format!("{judge} --json")).stdout).unwrap();
+                // The percentage of memory changes between the readings.
+                report["findings"].to_string().replace(char::is_numeric, "")
+            });
+            findings.iter().all(|found| found.contains(wanted) && *found == findings[0])
+        });
+        assert!(judges[..2].iter().all(|judge| place.run(judge).status.code() == Some(1)), "{fault}");
+        assert_eq!(place.cli(0, remedy), "OK");
+        wait_until_well(&place);
+    }
 }

@@ -1,0 +1,114 @@
+//! Asks the nodes of other machines, with the password and the certificates of the nodes of this machine.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_planner::facts::Facts;
+use shoal_protocol::cluster_nodes::Node;
+use shoal_tls::{Identity, Settings, Tls, Trust};
+
+use super::common::Common;
+use super::machine::log_in;
+
+/// The time limit for a connection and for a reply.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of nodes that are asked at a time.
+const PARALLEL_MAX: usize = 128;
+
+/// The outcome for each node ID.
+pub(super) type Answers = BTreeMap<String, Result<Facts, NoAnswer>>;
+
+#[derive(Clone, Debug)]
+pub(super) enum NoAnswer {
+    /// Clients and replicas would not reach the node either.
+    Absent(String),
+    /// The node may be well, but does not talk to this program. Protected mode is one cause.
+    Refused(String),
+}
+
+pub(super) fn ask(lines: &[&Node]) -> Answers {
+    let common = Common::read();
+    let prepared = use_certificates(&common).map_err(NoAnswer::Refused);
+    let ask = |line: &Node| prepared.clone().and_then(|()| examine(line, &common));
+    let mut answers = Answers::new();
+    for group in lines.chunks(PARALLEL_MAX) {
+        std::thread::scope(|scope| {
+            // Without a thread, a node is not asked.
+            let spawn = |line| std::thread::Builder::new().spawn_scoped(scope, move || ask(line)).ok();
+            let threads: Vec<_> = group.iter().filter_map(|line| Some((line, spawn(*line)?))).collect();
+            let join = |(line, thread): (&&Node, std::thread::ScopedJoinHandle<'_, _>)| {
+                Some((line.id.clone(), thread.join().ok()?))
+            };
+            answers.extend(threads.into_iter().filter_map(join));
+        });
+    }
+    answers
+}
+
+/// An outcome as the answer of a node in a layout. A node that has refused counts as not asked.
+pub(super) fn for_planner(outcome: &Result<Facts, NoAnswer>) -> Option<Result<Facts, String>> {
+    match outcome {
+        Ok(facts) => Some(Ok(facts.clone())),
+        Err(NoAnswer::Absent(cause)) => Some(Err(cause.clone())),
+        Err(NoAnswer::Refused(_)) => None,
+    }
+}
+
+impl NoAnswer {
+    pub(super) fn refusal(&self) -> Option<&str> {
+        match self {
+            Self::Absent(_) => None,
+            Self::Refused(cause) => Some(cause),
+        }
+    }
+}
+
+impl From<ClientError> for NoAnswer {
+    fn from(error: ClientError) -> Self {
+        use ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
+        let text = error.to_string();
+        match error {
+            _ if error.is_timeout() => Self::Absent(format!("Timeout after {} s", TIMEOUT.as_secs())),
+            ClientError::Io(error)
+                if [ConnectionRefused, HostUnreachable, NetworkUnreachable].contains(&error.kind()) =>
+            {
+                Self::Absent(text)
+            }
+            ClientError::Refused(_) if text.starts_with("BUSY") => Self::Absent(text),
+            // The text of protected mode is very long.
+            _ => Self::Refused(text.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned()),
+        }
+    }
+}
+
+fn examine(line: &Node, common: &Common) -> Result<Facts, NoAnswer> {
+    let address = Address::Tcp { host: line.host.clone(), port: line.port };
+    let mut client = Client::connect(&address, Timeouts::all(TIMEOUT)).map_err(ClientError::from)?;
+    log_in(&mut client, common)?;
+    let (facts, _) = shoal_manager::examine(|words| client.text(words))?;
+    match &facts.id {
+        Some(id) if *id != line.id => {
+            Err(NoAnswer::Absent("A node with another id answers at its address".into()))
+        }
+        _ => Ok(facts),
+    }
+}
+
+/// Makes the TCP connections of this program use TLS, if the links between the nodes do.
+fn use_certificates(common: &Common) -> Result<(), String> {
+    let text = |name| String::from_utf8_lossy(&common.value(name).unwrap_or_default()).into_owned();
+    if !text("tls-cluster").eq_ignore_ascii_case("yes") {
+        return Ok(());
+    }
+    let client = Some(Identity {
+        certificate_file: text("tls-cert-file"),
+        key_file: text("tls-key-file"),
+        key_password: text("tls-key-file-pass"),
+    });
+    let trust = Trust::Files { file: text("tls-ca-cert-file"), directory: text("tls-ca-cert-dir") };
+    shoal_client::use_tls(Arc::new(Tls::load(&Settings { client, trust, ..Settings::default() })?), None);
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! The verdicts on small layouts.
+
+use super::*;
+use crate::facts::Facts;
+use crate::findings::tests::{DURABLE, facts_of, layout};
+
+const SPREAD: &str = "abc bca cab";
+
+fn texts(layout: &Layout) -> Vec<String> {
+    let text = |remark: Remark| format!("{}: {}", remark.level.name(), remark.text);
+    Verdict::of(layout).remarks.into_iter().map(text).collect()
+}
+
+/// A healthy durable cluster in which each node of the machine `c` is changed.
+fn with_change(info: &str, change: impl Fn(&mut Facts)) -> Layout {
+    let mut layout = layout(SPREAD, &format!("{DURABLE}{info}"));
+    layout.nodes.iter_mut().filter(|node| node.place.machine == "c").map(facts_of).for_each(change);
+    layout
+}
+
+#[test]
+fn a_goal_that_is_not_reached_is_a_fault() {
+    let with = |shards, state: &str| {
+        layout(shards, &format!("cluster_goal_state:{state}\ncluster_goal_detail:Why.\n"))
+    };
+    assert_eq!(Verdict::of(&with("aa", "reached")).headline(), "All is well.");
+    for state in ["waiting", "working", "paused"] {
+        let verdict = Verdict::of(&with("aa", state));
+        assert_eq!(verdict.fault().unwrap().text, format!("The cluster is {state}: Why."));
+        assert_eq!(verdict.headline(), "All nodes work, but the cluster has not reached its goal.");
+    }
+    assert_eq!(texts(&with("-a -a", "waiting")), ["critical: The cluster is waiting: Why."]);
+}
+
+#[test]
+fn the_sentences_of_a_node_about_itself_are_shown() {
+    let with = |info: &str| texts(&layout("a", info));
+    assert_eq!(with("cluster_identity_fault:\ncluster_unfit:\n"), with(""));
+    let found = with("cluster_unfit:Its disk is slow.\ncluster_identity_fault:h:1 is a copy\x1b.\n");
+    let expected = [
+        r"warning: a:00 reports: h:1 is a copy\x1b.",
+        "warning: a:00 should not be a primary. Its disk is slow.",
+    ];
+    assert_eq!(found[..2], expected);
+}
+
+#[test]
+fn a_node_that_is_kept_out_is_named_before_the_effects() {
+    let layout = with_change("", |facts| {
+        (facts.is_cluster_down, facts.identity_fault) = (true, Some("It is a copy.".to_owned()));
+    });
+    assert_eq!(texts(&layout)[0], "critical: c:02 reports: It is a copy.");
+}
+
+#[test]
+fn a_clock_is_wrong_only_beyond_the_time_of_the_reply() {
+    let with = |asked_ms, answered_ms| {
+        let mut layout = layout(SPREAD, &format!("{DURABLE}server_time_usec:9000000000000\n"));
+        for node in &mut layout.nodes {
+            let times = if node.place.machine == "c" { (asked_ms, answered_ms) } else { (0, 0) };
+            facts_of(node).note_times(times.0 + 9_000_000_000, times.1 + 9_000_000_000);
+        }
+        texts(&layout)
+    };
+    assert!(with(2000, 2000).is_empty() && with(0, 60_000).is_empty());
+    assert_eq!(with(2001, 2500), ["warning: The clock of c:02 is 2 s behind that of b:01."]);
+    let mut ahead = layout(SPREAD, DURABLE);
+    for node in &mut ahead.nodes {
+        let lead_ms = if node.place.machine == "a" { 7_199_990 } else { 0 };
+        facts_of(node).clock_lead_ms = Some((lead_ms, lead_ms));
+    }
+    assert_eq!(texts(&ahead), ["warning: The clock of a:00 is 120 min ahead of that of c:20."]);
+}
+
+#[test]
+fn other_options_are_notes() {
+    let usual = "maxmemory:104857600\nmaxmemory_policy:allkeys-lru\n";
+    assert!(texts(&with_change(usual, |facts| facts.memory_max_bytes -= 1 << 20)).is_empty());
+    let layout = with_change(usual, |facts| {
+        (facts.memory_max_bytes, facts.memory_policy) = (0, "noeviction".to_owned());
+    });
+    let expected = [
+        "note: The nodes differ in maxmemory: 100.0 MiB at a:00 and 5 other nodes; no limit at c:02 and 2 other nodes.",
+        "note: The nodes differ in maxmemory-policy: allkeys-lru at a:00 and 5 other nodes; noeviction at c:02 and 2 other nodes.",
+    ];
+    assert_eq!(texts(&layout), expected);
+    assert_eq!(Verdict::of(&layout).fault(), None);
+    let mixed = texts(&with_change("", |facts| facts.durability = None));
+    assert!(mixed.iter().any(|text| text.contains("differ in durability: async at c:02")), "{mixed:?}");
+}
+
+#[test]
+fn a_full_disk_is_named_before_and_after_a_failed_write() {
+    let first = |info: &str| texts(&layout("aa", info)).into_iter().next();
+    assert_eq!(first("disk_free_bytes:9000000\nused_memory:9000000\n"), None);
+    assert!(first("disk_free_bytes:9000000\nused_memory:9000001\n").unwrap().starts_with("note: "));
+    assert_eq!(first("disk_free_bytes:4096\n").unwrap(), "warning: The disk of a:00 is full.");
+    let failed = "durability:disk\ndurability_state:cannot_save\ndisk_free_bytes:0\n";
+    assert!(
+        texts(&layout("aa", failed))
+            .contains(&"critical: a:01 cannot save its files, because its disk is full.".into())
+    );
+}
+
+#[test]
+fn a_cut_link_is_a_fault_and_makes_the_third_machine_necessary() {
+    for info in [DURABLE, ""] {
+        let mut layout = layout(SPREAD, info);
+        // One direction is enough.
+        let ids = ["n00", "n12", "n21"].map(str::to_owned);
+        for node in layout.nodes.iter_mut().filter(|node| node.place.machine == "c") {
+            facts_of(node).suspects = ids.to_vec();
+        }
+        assert_eq!(texts(&layout), ["warning: c:02 cannot reach a:00 on the bus."]);
+        assert_eq!(domains::answers(&layout), ["The cluster can lose any one machine except b."]);
+    }
+}
+
+#[test]
+fn a_member_that_cannot_save_has_no_vote() {
+    let layout = with_change("", |facts| facts.durability.as_mut().unwrap().state = "cannot_save".into());
+    assert_eq!(domains::answers(&layout), ["The cluster can lose any one machine except a and b."]);
+}
+
+#[test]
+fn a_password_without_a_user_gets_advice_about_the_user() {
+    let cause = "ERR AUTH <password> called without any password configured for the default user";
+    assert!(Verdict::of_seed("h:1", Some(cause)).remarks[0].advice.contains("--user"));
+}
+
+#[test]
+fn the_outlook_has_the_name_of_the_cluster() {
+    assert_eq!(outlook(&layout("aa", "cluster_name:staging\n")), "Cluster: staging\n");
+    assert_eq!(outlook(&layout("aa", "cluster_name:\n")), "");
+}
