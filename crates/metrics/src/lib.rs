@@ -8,20 +8,20 @@ mod convert;
 pub mod http;
 mod names;
 pub mod port;
-mod readiness;
 
 pub use convert::label;
 
 use http::{Answer, FORBIDDEN, OK, Pages, UNAVAILABLE};
-use readiness::Readiness;
 use shoal_config::Config;
 use shoal_event_loop::{Asker, Listeners, ServerState};
+use shoal_planner::verdict::Readiness;
 use shoal_process::log_line;
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// How long a server can be busy before it counts as down.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const READY: &str = "The server is ready.\n";
 const SILENT: &str = "The server does not answer.\n";
 
 /// Opens `metrics-port`, if it is set, at the addresses of `bind`.
@@ -98,7 +98,10 @@ impl Pages for ServerPages {
     fn ready(&mut self, client: IpAddr) -> Answer {
         let Some(state) = self.asker.ask(ANSWER_LIMIT) else { return (UNAVAILABLE, SILENT.to_owned()) };
         match self.readiness.judge(&state.info) {
-            Ok(()) => (OK, "The server is ready.\n".to_owned()),
+            Ok(_) if is_hidden(&state, client) => (OK, READY.to_owned()),
+            Ok(remarks) => {
+                (OK, remarks.iter().fold(READY.to_owned(), |text, remark| text + &remark.to_string()))
+            }
             Err(_) if is_hidden(&state, client) => (UNAVAILABLE, "The server is not ready.\n".to_owned()),
             Err(reason) => (UNAVAILABLE, format!("{reason}\n")),
         }

@@ -3,9 +3,12 @@
 //! Both forms of `shoal status`, `--cluster check`, the console and `/ready` print this verdict. A tool adds a remark only
 //! for a fact that the nodes cannot know, such as the end of `shoal up`.
 
+mod readiness;
 #[cfg(test)]
 mod tests;
 mod words;
+
+pub use readiness::Readiness;
 
 use crate::findings::{Finding, Level, Problem, domains, findings};
 use crate::layout::Layout;
