@@ -14,6 +14,13 @@ pub fn private_dirty_bytes() -> Option<u64> {
     bytes_in("/proc/self/smaps_rollup", "Private_Dirty:")
 }
 
+/// The bytes that an ordinary user can still write to the disk of this directory. 0 if the disk has no inode left.
+pub fn disk_free_bytes(directory: &Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(directory).ok().filter(|disk| disk.f_blocks > 0)?;
+    let has_inodes = disk.f_files == 0 || disk.f_favail > 0;
+    Some(if has_inodes { disk.f_bavail.saturating_mul(disk.f_frsize) } else { 0 })
+}
+
 /// The RAM of the machine.
 pub fn total_bytes() -> u64 {
     static TOTAL: OnceLock<u64> = OnceLock::new();

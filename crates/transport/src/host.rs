@@ -353,6 +353,10 @@ impl Process for ShellHost {
         ProcessStats { cluster_link_bytes, pending_objects, exchange_connections, ..facts }
     }
 
+    fn disk_free_bytes(&mut self) -> Option<u64> {
+        shoal_system::facts::disk_free_bytes(Path::new("."))
+    }
+
     fn pages(&mut self) -> Pages {
         process_stats::pages()
     }

@@ -617,6 +617,11 @@ pub trait Process {
 
     fn stats(&mut self) -> ProcessStats;
 
+    /// The free space of the disk with the working directory, if it is known.
+    fn disk_free_bytes(&mut self) -> Option<u64> {
+        None
+    }
+
     /// The certificates for TLS. Empty without TLS.
     fn certificates(&mut self) -> Vec<CertificateInfo> {
         Vec::new()

@@ -17,6 +17,11 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
         "slot_migration_fork_in_progress",
         u8::from(node.base.snapshots().is_writing(SnapshotTarget::Slots)),
     );
+    let config = node.config();
+    let writes_files = config.appendonly || !config.save.0.is_empty() || config.cluster_enabled;
+    if let Some(bytes) = writes_files.then(|| host.process().disk_free_bytes()).flatten() {
+        lines.field("disk_free_bytes", bytes);
+    }
     let at_start = node.persistence.startup_load().as_ref().map(StartupLoad::progress);
     if let Some(progress) = at_start.or_else(|| node.replication.upstream()?.load_progress()) {
         lines.field("loading_start_time", progress.began_unix_s);

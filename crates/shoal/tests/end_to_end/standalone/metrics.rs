@@ -120,3 +120,12 @@ fn a_sentinel_has_metrics() {
         text.contains("redis_sentinel_masters 1\n") && text.contains("master_status=\"ok\"} 1\n")
     });
 }
+
+#[test]
+fn a_server_that_writes_files_shows_its_free_disk_space() {
+    let server = Server::shoal("save 3600 1");
+    let free_bytes: u64 = server.info("persistence", "disk_free_bytes").unwrap().parse().unwrap();
+    assert!(free_bytes > 0);
+    assert_eq!(server.call(&["CONFIG", "SET", "save", ""]), "OK");
+    assert_eq!(server.info("persistence", "disk_free_bytes"), None);
+}
