@@ -102,6 +102,7 @@ impl Server {
 #[derive(Clone, Debug, Default)]
 pub struct ServerReport {
     pub name: String,
+    pub address: String,
     /// `None` for independent servers.
     pub role: Option<Role>,
     /// The name of the group, or the id of the primary.

@@ -6,7 +6,7 @@ use shoal_protocol::{OutputBuffer, Reply};
 use shoal_server_core::info::{Lines, cpu_info, is_wanted};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::Answer;
-use shoal_upstream::{Call, Expected, Shape};
+use shoal_upstream::{Call, Expected, Role, Shape};
 
 /// The present state of the process, for INFO.
 #[derive(Clone, Debug, Default)]
@@ -92,6 +92,17 @@ impl ProxyServer {
         if is_wanted(&wanted, "cpu", true) {
             lines.section("CPU");
             cpu_info([process.system_us, 0, 0], [process.user_us, 0, 0], &mut lines);
+        }
+        if is_wanted(&wanted, "proxy", true) {
+            lines.section("Proxy");
+            lines.field("proxy_servers", report.servers.len());
+            for (index, server) in report.servers.iter().enumerate() {
+                let role =
+                    if server.role.is_none_or(|role| role == Role::Primary) { "primary" } else { "replica" };
+                let value =
+                    format!("address={},role={role},away={}", server.address, u8::from(server.is_away));
+                lines.field(&format!("proxy_server{index}"), value);
+            }
         }
         if is_wanted(&wanted, "commandstats", false) {
             lines.section("Commandstats");

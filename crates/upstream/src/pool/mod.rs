@@ -271,6 +271,7 @@ impl Pool {
     pub(crate) fn report(&self, index: usize) -> ServerReport {
         let server = &self.servers[index];
         let mut report = ServerReport { is_away: server.is_away(), ..server.report.clone() };
+        report.address = server.address.to_string();
         if let Kind::Shards(shards) = &self.kind {
             report.role = Some(server.role);
             report.shard =
