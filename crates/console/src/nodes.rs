@@ -1,9 +1,9 @@
 //! The connections of the console to the nodes.
 
 use serde_json::{Value as Json, json};
-use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_client::{Client, ClientError, Timeouts};
 use shoal_manager::Access;
-use shoal_protocol::cluster_nodes::parse_address;
+use shoal_manager::entrance::address_of;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -52,8 +52,7 @@ pub(crate) struct Answers<T> {
 }
 
 pub(crate) fn connect(access: &Access, address: &str) -> Result<Client, ClientError> {
-    let (host, port, _) = parse_address(address).unwrap_or_default();
-    let mut client = access.connect(&Address::Tcp { host, port }, Timeouts::all(TIMEOUT))?;
+    let mut client = access.connect(&address_of(address), Timeouts::all(TIMEOUT))?;
     client.set_reply_bytes_max(REPLY_BYTES_MAX);
     // A user without the right to set a name can still use the console.
     client.call(&["CLIENT", "SETNAME", CLIENT_NAME])?;

@@ -18,6 +18,9 @@ use std::time::Duration;
 /// The time for a reply of a node that the cluster suspects of a failure.
 const SUSPECT_REPLY_LIMIT: Duration = Duration::from_secs(1);
 
+/// The end of the error for a server without cluster mode.
+pub(crate) const NOT_A_NODE: &str = "is not configured as a cluster node.";
+
 /// A node and the connection to it.
 pub(crate) struct Member {
     pub node: Node,
@@ -263,7 +266,7 @@ impl Member {
             Ok(info) if info_number(&info.as_text().unwrap_or_default(), "cluster_enabled") == 1 => {
                 return Ok(());
             }
-            Ok(_) => CallError::Refused("is not configured as a cluster node.".to_owned()),
+            Ok(_) => CallError::Refused(NOT_A_NODE.to_owned()),
             Err(error) => error,
         };
         let text = format!("[ERR] Node {} {error}", self.node.address());
@@ -351,13 +354,19 @@ impl Member {
 
 /// Loads the cluster of the node named by `host:port`, or by host and port in two words.
 pub(crate) fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
+    let (host, port) = named_address(arguments)?;
+    Cluster::load(&host, port, options)
+}
+
+/// The host and the port in the arguments of [`load`].
+pub(crate) fn named_address(arguments: &[Vec<u8>]) -> Step<(String, i64)> {
     let address = match arguments {
         [address] => parse_address(&String::from_utf8_lossy(address)).map(|(host, port, _)| (host, port)),
         [host, port, ..] => Some((String::from_utf8_lossy(host).into_owned(), leading_integer(port))),
         [] => None,
     };
     match address {
-        Some((host, port)) if !host.is_empty() && port != 0 => Cluster::load(&host, port, options),
+        Some((host, port)) if !host.is_empty() && port != 0 => Ok((host, port)),
         _ => fail!(
             "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space \
              separated IP and port (ie. 120.0.0.1 7000)"

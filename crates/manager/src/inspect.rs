@@ -1,17 +1,20 @@
 //! The commands `--cluster check` and `--cluster info`. They change nothing.
 
+use crate::access::Access;
 use crate::check;
-use crate::client;
+use crate::client::{self, Cluster};
 use crate::error::Step;
 use crate::health::Health;
 use crate::info::KeyCounts;
 use crate::layout;
 use crate::operator;
 use crate::options::{ManagerStyle, Options};
+use crate::timeouts::milliseconds;
+use shoal_client::{Address, Timeouts};
 
 /// Returns the exit code 1 if the cluster has a fault.
 pub fn check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = client::load(arguments, options)?;
+    let mut cluster = load(arguments, options)?;
     let keys = KeyCounts::collect(&mut cluster)?;
     let multiple_owners = options.search_multiple_owners;
     let mut findings = if options.is_json {
@@ -40,7 +43,7 @@ pub fn check(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 
 /// Shows the keys, slots and replicas of each primary.
 pub fn info(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = client::load(arguments, options)?;
+    let mut cluster = load(arguments, options)?;
     let keys = KeyCounts::collect(&mut cluster)?;
     if options.is_json {
         operator::answer(keys.to_json(&cluster));
@@ -48,4 +51,17 @@ pub fn info(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         keys.print(&cluster);
     }
     Ok(0)
+}
+
+/// Loads the cluster of a node, or the one behind a forwarding port or a proxy.
+fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
+    let (host, port) = client::named_address(arguments)?;
+    Cluster::load(&host, port, options).or_else(|error| {
+        let timeouts = Timeouts::all(milliseconds(options.connect_timeout_ms));
+        let behind = || Access::new(options.clone()).node_behind(&Address::Tcp { host, port }, timeouts);
+        match error.to_string().contains(client::NOT_A_NODE).then(behind).flatten() {
+            Some(Address::Tcp { host, port }) => Cluster::load(&host, port, options),
+            _ => Err(error),
+        }
+    })
 }

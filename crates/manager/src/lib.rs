@@ -27,6 +27,7 @@ mod costs;
 pub mod create;
 mod databases;
 pub mod drain;
+pub mod entrance;
 mod equipment;
 mod error;
 mod failover;

@@ -5,6 +5,7 @@
 //! ```
 //! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the answering node with
 //! the greatest [rank](Facts::rank). So it needs the first address only until that node has answered once.
+//! A proxy is not a member. It names the servers to ask, and their own topology counts if they are a cluster.
 
 mod events;
 mod load;
@@ -25,6 +26,7 @@ use events::{Events, Logged, SAME_EVENT_MS};
 use load::Load;
 use probe::Reading;
 use serde_json::{Value as Json, json};
+use shoal_manager::entrance::PoolServer;
 use shoal_planner::facts::{Facts, Link};
 use shoal_protocol::address::split_address;
 use std::collections::{BTreeMap, VecDeque};
@@ -71,9 +73,10 @@ struct Observed {
 }
 
 impl Observed {
-    /// The facts of a node that answers.
+    /// The facts of a node that answers, unless it is a proxy.
     fn facts(&self) -> Option<&Facts> {
-        self.last.as_ref().filter(|_| self.problem.is_none()).map(|(reading, _)| &reading.facts)
+        let (reading, _) = self.last.as_ref()?;
+        (self.problem.is_none() && reading.pool.is_none()).then_some(&reading.facts)
     }
 }
 
@@ -99,8 +102,14 @@ impl Survey {
 
     fn wanted(&self) -> impl Iterator<Item = &String> {
         let members = self.topology.members.iter().map(|member| &member.address);
-        let needs_seed = self.topology.members.is_empty() || self.doubtful_seed().is_some();
+        let needs_seed =
+            self.topology.members.is_empty() || self.doubtful_seed().is_some() || self.pool().is_some();
         members.chain(needs_seed.then_some(&self.seed))
+    }
+
+    /// The servers behind the first address, if that is a proxy.
+    fn pool(&self) -> Option<&[PoolServer]> {
+        self.nodes.get(&self.seed)?.last.as_ref()?.0.pool.as_deref()
     }
 
     /// The facts of the first address, if its node doubts its identity. A copy names the nodes of the original.
@@ -133,7 +142,9 @@ impl Survey {
             }
         };
         self.choose_witnesses(now_ms);
-        self.adopt_view(now_ms);
+        if !self.adopt_pool() {
+            self.adopt_view(now_ms);
+        }
         for (at_ms, event) in logged {
             self.events.add_logged(at_ms, &event, address, &self.topology);
         }
@@ -209,6 +220,19 @@ impl Survey {
         }
         ranked.sort_unstable();
         self.witnesses = ranked.into_iter().take(WITNESSES).map(|(.., address)| address.clone()).collect();
+    }
+
+    /// Takes the members from the pool of a proxy, unless they are a cluster. Returns whether it has done so.
+    fn adopt_pool(&mut self) -> bool {
+        let facts_of = |address: &str| self.nodes.get(address)?.facts();
+        let lead = self.lead().and_then(facts_of);
+        let is_cluster =
+            self.topology.form == Form::Cluster || lead.is_some_and(|lead| lead.form == Form::Cluster);
+        let Some(pool) = self.pool().filter(|_| !is_cluster) else { return false };
+        let mut view = Topology::of_pool(pool, facts_of);
+        view.members.truncate(MEMBERS_MAX);
+        self.topology = view;
+        true
     }
 
     fn adopt_view(&mut self, now_ms: u64) {

@@ -5,18 +5,22 @@ use super::topology::{Member, Role};
 use super::{Observed, Survey};
 use crate::nodes::Peer;
 use serde_json::{Value as Json, json};
+use shoal_manager::entrance::PoolServer;
 use shoal_manager::{domains_json, goal_json, remarks_json};
 use shoal_planner::facts::{Facts, Form};
-use shoal_planner::findings::domains;
+use shoal_planner::findings::{Level, domains};
+use shoal_planner::verdict::Remark;
 use shoal_planner::{Layout, Node, Observation, Standing, Verdict};
 
 pub(crate) struct Picture<'a> {
     /// The address that the user gave.
     pub seed: &'a str,
-    /// Why that address does not answer, while no member is known.
+    /// Why that address does not answer, while the survey needs it.
     pub seed_problem: Option<&'a str>,
     /// The node at that address, if it is kept out of the cluster that it names.
     outsider: Option<&'a Facts>,
+    /// The servers behind that address, if it is a proxy.
+    pool: Option<&'a [PoolServer]>,
     pub form: Form,
     /// Each primary with its replicas, in the order of the slots. The Sentinels come last.
     pub rows: Vec<Row<'a>>,
@@ -58,6 +62,7 @@ impl<'a> Picture<'a> {
         };
         Self {
             outsider: survey.doubtful_seed().filter(|facts| !is_member(facts)),
+            pool: survey.pool(),
             seed: &survey.seed,
             seed_problem: survey.nodes.get(&survey.seed).and_then(problem_of),
             form: topology.form,
@@ -79,14 +84,39 @@ impl<'a> Picture<'a> {
 
     /// The verdict on the [layout](Self::layout).
     pub fn verdict(&self, layout: &Layout) -> Verdict {
-        match self.rows.is_empty() {
-            true => Verdict::of_seed(self.seed, self.seed_problem),
-            false => Verdict::of(layout),
+        let (seed, problem) = (self.seed, self.seed_problem);
+        let Some(pool) = self.pool.filter(|_| problem.is_none()) else {
+            let needs_seed = self.rows.is_empty() || self.pool.is_some();
+            return if needs_seed { Verdict::of_seed(seed, problem) } else { Verdict::of(layout) };
+        };
+        let mut verdict = Verdict::of(layout);
+        if self.rows.is_empty() {
+            let text = format!("{seed} is a proxy, and names no servers.");
+            verdict.add(Remark::new(Level::Critical, &text, "Give the address of a server behind it."));
         }
+        let answers = |address| layout.nodes.iter().any(|node| node.address == address && !node.is_lost());
+        for server in pool.iter().filter(|server| server.is_away && answers(&*server.address)) {
+            let text = format!("The proxy {seed} avoids {}, although that server answers.", server.address);
+            verdict.add(Remark::new(
+                Level::Warning,
+                &text,
+                "If this lasts, the log of the proxy names the reason.",
+            ));
+        }
+        verdict
     }
 
-    /// The servers that hold data.
+    /// The servers that hold data. Among independent servers, only their proxy knows the place of a key.
     pub fn peers(&self) -> Vec<Peer> {
+        if self.pool.is_some() && self.form != Form::Cluster {
+            let problem = self.seed_problem.map(str::to_owned);
+            return vec![Peer {
+                address: self.seed.to_owned(),
+                is_primary: true,
+                problem,
+                ..Peer::default()
+            }];
+        }
         let peer = |row: &Row<'_>| Peer {
             address: row.member.address.clone(),
             is_primary: row.member.role == Role::Primary && (self.form != Form::Cluster || row.has_slots()),

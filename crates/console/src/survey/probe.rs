@@ -4,8 +4,11 @@ use super::events::Logged;
 use super::load::Load;
 use super::topology::{Member, Role, Topology};
 use super::watch::now_ms;
+use crate::nodes::{TIMEOUT, connect};
 use crate::text::{bytes_of, count, elements};
-use shoal_client::{Client, ClientError};
+use shoal_client::{Client, ClientError, Timeouts};
+use shoal_manager::Access;
+use shoal_manager::entrance::{PoolServer, address_of, pool_of};
 use shoal_planner::facts::{Facts, Form, zones_in};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 
@@ -25,6 +28,8 @@ pub(crate) struct Reading {
     pub view: Option<Topology>,
     /// The newest events of a Shoal cluster node, the oldest first. `None` if the node has none or was not asked.
     pub events: Option<Vec<Logged>>,
+    /// The servers behind a proxy. `None` for all other programs.
+    pub pool: Option<Vec<PoolServer>>,
 }
 
 pub(crate) struct Probe {
@@ -41,9 +46,23 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    pub fn new(client: Client, address: &str) -> Self {
-        let address = address.to_owned();
-        Self { client, address, has_histograms: true, summary: String::new(), view_age: 0, lines: Vec::new() }
+    /// Connects to a node. A forwarding port leads to the ordinary port of its node.
+    pub fn open(access: &Access, address: &str) -> Result<Self, ClientError> {
+        let (mut client, mut address) = (connect(access, address)?, address.to_owned());
+        let info = client.text(&["INFO"])?;
+        let given = (&address_of(&address), &mut client);
+        if let Some(ordinary) = access.ordinary_port(given, &info, Timeouts::all(TIMEOUT))? {
+            address = ordinary.to_string();
+            client = connect(access, &address)?;
+        }
+        Ok(Self {
+            client,
+            address,
+            has_histograms: true,
+            summary: String::new(),
+            view_age: 0,
+            lines: Vec::new(),
+        })
     }
 
     /// Asks the node. A witness also reports its view of the cluster and its events.
@@ -54,6 +73,9 @@ impl Probe {
         let asked_ms = now_ms();
         let info = self.client.text(&["INFO"])?;
         let answered_ms = now_ms();
+        if let pool @ Some(_) = pool_of(&info) {
+            return Ok(Reading { pool, ..Reading::default() });
+        }
         let form = Form::of(&info);
         let cluster =
             if form == Form::Cluster { self.optional_text(&["CLUSTER", "INFO"])? } else { String::new() };

@@ -239,3 +239,40 @@ fn a_copy_is_not_judged_by_the_nodes_of_its_original() {
     }
     assert_eq!(column(&survey, "findings", "text")[0], "copy:1 reports: This disk is a copy.");
 }
+
+fn of_proxy(servers: &[(&str, bool)]) -> Reading {
+    let server = |&(address, is_away): &(&str, bool)| PoolServer {
+        address: address.into(),
+        is_replica: false,
+        is_away,
+    };
+    Reading { pool: Some(servers.iter().map(server).collect()), ..Reading::default() }
+}
+
+#[test]
+fn a_proxy_shows_its_servers() {
+    let mut survey = Survey::new("p:1".to_owned());
+    give(&mut survey, "p:1", Ok(of_proxy(&[])), 0);
+    assert_eq!(column(&survey, "findings", "text"), ["p:1 is a proxy, and names no servers."]);
+    give(&mut survey, "p:1", Ok(of_proxy(&[("h:1", true), ("h:2", true)])), 0);
+    give(&mut survey, "h:1", Ok(of_server("h:1", "db0:keys=3")), 0);
+    give(&mut survey, "h:2", Err("Connection refused"), 0);
+    let expected = [
+        "The primary h:2 does not answer. Connection refused.",
+        "The proxy p:1 avoids h:1, although that server answers.",
+    ];
+    assert_eq!(column(&survey, "findings", "text"), expected);
+    assert_eq!(survey.overview(0)["totals"]["keys"], 3);
+    assert_eq!(survey.picture().peers()[0].address, "p:1");
+    give(&mut survey, "p:1", Err("Connection refused"), 0);
+    assert_eq!(column(&survey, "findings", "text"), ["p:1 does not answer. Connection refused."]);
+}
+
+#[test]
+fn a_proxy_leads_to_its_cluster() {
+    let mut survey = Survey::new("p:1".to_owned());
+    give(&mut survey, "p:1", Ok(of_proxy(&[("h:1", false)])), 0);
+    give(&mut survey, "h:1", Ok(of_cluster("", WELL, NODES)), 0);
+    give(&mut survey, "p:1", Ok(of_proxy(&[("h:1", false)])), 0);
+    assert_eq!(column(&survey, "nodes", "address"), ["h:1", "h:3", "h:2", "h:4"]);
+}

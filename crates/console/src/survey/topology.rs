@@ -1,6 +1,7 @@
 //! The members of a cluster, of Sentinel groups or of a replicated server, in the view of one node.
 
 use crate::text::{count, field_text};
+use shoal_manager::entrance::PoolServer;
 use shoal_planner::Standing;
 use shoal_planner::facts::{Facts, Form};
 use shoal_protocol::cluster_nodes::{Node, ranges};
@@ -97,6 +98,21 @@ impl Topology {
         let mut topology =
             Self { form: Form::Server, members: vec![Member::at(primary, Role::Primary, None)] };
         replicas.iter().for_each(|replica| topology.add(Member::at(replica, Role::Replica, Some(primary))));
+        topology
+    }
+
+    /// The servers of a proxy's pool, with their replicas. `facts_of` has those that answer.
+    pub fn of_pool<'a>(pool: &[PoolServer], facts_of: impl Fn(&str) -> Option<&'a Facts>) -> Self {
+        let mut topology = Self::default();
+        let answering = pool.iter().filter_map(|server| Some((&server.address, facts_of(&server.address)?)));
+        for (address, facts) in answering.filter(|(_, facts)| facts.link.is_none()) {
+            Self::of_server(address, facts).members.into_iter().for_each(|member| topology.add(member));
+        }
+        for PoolServer { address, is_replica, .. } in pool {
+            let link = facts_of(address).and_then(|facts| facts.link.as_ref());
+            let primary = link.map(|link| link.primary.as_str()).or(is_replica.then_some(""));
+            topology.add(Member::at(address, primary.map_or(Role::Primary, |_| Role::Replica), primary));
+        }
         topology
     }
 

@@ -2,7 +2,7 @@
 
 use super::Survey;
 use super::probe::{Probe, Reading};
-use crate::nodes::{cause, connect};
+use crate::nodes::cause;
 use shoal_client::{ClientError, io_error_text};
 use shoal_manager::Access;
 use std::io;
@@ -83,7 +83,7 @@ impl Watch {
             match earlier.filter(|outcome| !outcome.as_ref().is_err_and(ClientError::is_disconnect)) {
                 Some(outcome) => outcome?,
                 None => {
-                    let mut probe = Probe::new(connect(&self.access, address)?, address);
+                    let mut probe = Probe::open(&self.access, address)?;
                     probe.read(is_witness).map(|reading| (probe, reading))?
                 }
             };

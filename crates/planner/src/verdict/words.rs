@@ -34,7 +34,8 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
 pub(super) fn remedy(cause: &str) -> &'static str {
     const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
     const START: &str = "Start the server. If it has crashed, its log names the reason.";
-    const REMEDIES: [(&str, &str); 10] = [
+    const REMEDIES: [(&str, &str); 11] = [
+        ("forwarding port", "Give the ordinary port of a node. Only that one shows the cluster."),
         ("No route to host", NETWORK),
         ("is unreachable", NETWORK),
         ("NOAUTH", "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user."),

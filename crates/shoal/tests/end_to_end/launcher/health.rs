@@ -4,7 +4,9 @@ use std::fs;
 
 use serde_json::Value;
 
+use super::services::place_with_forwarding;
 use super::{Place, succeed, text};
+use crate::proxy::pool::{Program, Proxy};
 use crate::support::{LATER, signal, wait_for};
 
 /// This key is in slot 0, which belongs to the first node.
@@ -86,4 +88,23 @@ fn status_names_the_remedy_for_a_node_that_is_alone() {
     place.succeed("down");
     succeed(&mut place.up(""));
     wait_until_well(&place);
+}
+
+#[test]
+fn every_port_gives_the_verdict_of_the_cluster() {
+    let place = place_with_forwarding("--nodes 3 --replicas 0 --forwarding --no-console --detach", 3);
+    succeed(&mut place.up(""));
+    let proxy = Proxy::start(Program::Shoal, 1, |ports| {
+        let (listen, node) = (ports[0].number(), place.port);
+        format!("[pools.a]\nlisten = '127.0.0.1:{listen}'\ncluster = ['127.0.0.1:{node}']\n")
+    });
+    let at_port = |port| ["status", "cli --cluster check"].map(|judge| format!("{judge} 127.0.0.1:{port}"));
+    let judges = [place.port + 1000, proxy.port()].map(at_port).concat();
+    wait_for("all is well", LATER, || judges.iter().all(|judge| place.run(judge).status.success()));
+    assert_eq!(place.cli(2, "config set min-replicas-to-write 1"), "OK");
+    for judge in judges {
+        let output = place.run(&judge);
+        let wanted = format!("127.0.0.1:{} has fewer replicas", place.port + 2);
+        assert!(output.status.code() == Some(1) && text(&output.stdout).contains(&wanted), "{output:?}");
+    }
 }

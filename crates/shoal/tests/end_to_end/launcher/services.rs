@@ -13,7 +13,7 @@ use crate::support::{Connection, LATER, Port, SHOAL, signal};
 const ATTEMPTS_MAX: usize = 100;
 
 /// Returns a place whose ports for plain clients are reserved too.
-fn place_with_forwarding(options: &'static str, count: u16) -> Place {
+pub(super) fn place_with_forwarding(options: &'static str, count: u16) -> Place {
     let attempt = |_| {
         let mut place = Place::with_ports(options, count);
         let plain: Option<Vec<Port>> =
