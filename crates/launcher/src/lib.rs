@@ -32,6 +32,7 @@ mod report;
 mod resize;
 mod settings;
 mod steps;
+mod stopping;
 mod survey;
 
 use std::ffi::OsString;
@@ -374,7 +375,7 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
         // A launcher in another terminal can add and remove nodes.
         plan = directory.existing().and_then(|state| state.plan()).unwrap_or(plan);
         if is_interrupted {
-            return finish(directory, &plan, Some(nodes));
+            return finish(directory, &plan, Some(nodes), false);
         }
         if nodes::running(directory, &plan).is_empty() {
             console::stop(directory);
@@ -399,7 +400,7 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
 
 fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
     if join::owns(&options.directory) {
-        return join::down(&options.directory);
+        return join::down(&options.directory, options.force);
     }
     let directory = DataDirectory::new(&options.directory)?;
     let plan = directory.existing()?.plan()?;
@@ -413,16 +414,16 @@ fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
         say(&format!("No node {whose} in {} is running.\n{others}", directory.shown()));
         return Ok(0);
     }
-    Ok(finish(&directory, &plan, None))
+    Ok(finish(&directory, &plan, None, options.force))
 }
 
 /// Stops the console and all nodes, prints the result and returns the exit code.
-fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>) -> i32 {
+fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>, force: bool) -> i32 {
     let running = nodes::running(directory, plan);
     say(&format!("\nStopping {} nodes…\n", running.len()));
     console::stop(directory);
     let added = added::find(directory, plan);
-    let left = nodes::stop(directory, plan, &plan.ports().collect::<Vec<_>>(), nodes);
+    let left = nodes::stop(directory, plan, &plan.ports().collect::<Vec<_>>(), nodes, force);
     if left.is_empty() {
         let others = added::still_running(&added);
         let which = if others.is_empty() { "All nodes" } else { "The nodes of `shoal up`" };
@@ -433,12 +434,17 @@ fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>) -> 
         ));
         return 0;
     }
-    for (port, process) in left {
-        let _ = writeln!(
-            io::stderr(),
-            "Node 127.0.0.1:{port} (pid {process}) does not stop; see {}. `kill -9 {process}` ends it without saving.",
-            directory.log_path(port).display()
-        );
+    for nodes::Left { port, process, refusal } in left {
+        let log = directory.log_path(port);
+        let reason = match refusal {
+            Some(reason) => format!(
+                ", because {reason}; see {}. {}",
+                log.display(),
+                stopping::advice(&directory.option())
+            ),
+            None => format!("; see {}. `kill -9 {process}` ends it without saving.", log.display()),
+        };
+        let _ = writeln!(io::stderr(), "Node 127.0.0.1:{port} (pid {process}) does not stop{reason}");
     }
     1
 }

@@ -1,5 +1,6 @@
 //! The processes of the nodes: start, search and stop.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -12,7 +13,8 @@ use super::directory::DataDirectory;
 use super::options::UpOptions;
 use super::plan::Plan;
 use super::progress::{Interrupt, Progress};
-use super::{Failure, connect, ports, settings};
+use super::stopping::{self, News, Stopping};
+use super::{Failure, connect, ports, say, settings};
 use rustix::process::Pid;
 use shoal_client::ClientError;
 use shoal_protocol::info::info_field;
@@ -80,8 +82,16 @@ fn confirmed(directory: &DataDirectory, port: u16, process: i32) -> Option<i32> 
     (works_in == directory.node_path(port).canonicalize().ok()?).then_some(process)
 }
 
+/// A node that has not stopped.
+pub(super) struct Left {
+    pub port: u16,
+    pub process: i32,
+    /// The reason, if the node has cancelled its shutdown.
+    pub refusal: Option<String>,
+}
+
 /// Stops the nodes on these ports and waits for their end. Returns the nodes that did not stop in time. `nodes` contains the
-/// child processes, whose exit status the launcher must collect.
+/// child processes, whose exit status the launcher must collect. With `force`, nodes that cannot save stop too.
 ///
 /// Stops Sentinels first, because they would replace a primary that stops.
 pub(super) fn stop(
@@ -89,10 +99,11 @@ pub(super) fn stop(
     plan: &Plan,
     ports: &[u16],
     mut nodes: Option<&mut Nodes<'_>>,
-) -> Vec<(u16, i32)> {
+    force: bool,
+) -> Vec<Left> {
     let (sentinels, servers): (Vec<u16>, Vec<u16>) = ports.iter().partition(|port| plan.is_sentinel(**port));
-    let mut left = stop_together(directory, &sentinels, nodes.as_deref_mut());
-    left.extend(stop_together(directory, &servers, nodes));
+    let mut left = stop_together(directory, &sentinels, nodes.as_deref_mut(), force);
+    left.extend(stop_together(directory, &servers, nodes, force));
     left
 }
 
@@ -100,27 +111,37 @@ fn stop_together(
     directory: &DataDirectory,
     ports: &[u16],
     mut nodes: Option<&mut Nodes<'_>>,
-) -> Vec<(u16, i32)> {
+    force: bool,
+) -> Vec<Left> {
     let find = |nodes: Option<&Nodes<'_>>| -> Vec<(u16, i32)> {
         // A node that has just started may not have written its process id yet.
         let process = |port| process_of(directory, port).or_else(|| nodes?.child(port));
         ports.iter().filter_map(|port| Some((*port, process(*port)?))).collect()
     };
-    let (start, mut interrupted) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let (mut interrupted, mut refusals) = (BTreeMap::<i32, Stopping>::new(), BTreeMap::new());
     loop {
         if let Some(nodes) = nodes.as_deref_mut() {
             nodes.reap();
         }
         let left = find(nodes.as_deref());
-        let have_ended = left.is_empty() && !interrupted.iter().copied().any(shoal_system::facts::is_ending);
+        let have_ended = left.iter().all(|(port, _)| refusals.contains_key(port))
+            && !interrupted.keys().copied().any(shoal_system::facts::is_ending);
         if have_ended || start.elapsed() > STOP_TIMEOUT {
-            return left;
+            let describe = |(port, process)| Left { port, process, refusal: refusals.remove(&port) };
+            return left.into_iter().map(describe).collect();
         }
-        // Each process gets one signal. After a second one, Redis would end without its last snapshot.
-        for (_, process) in left {
-            if !interrupted.contains(&process) {
-                interrupted.push(process);
+        for (port, process) in left {
+            // Each process gets one signal. After a second one, Redis would end without its last snapshot.
+            let stopping = interrupted.entry(process).or_insert_with(|| {
                 interrupt(process);
+                Stopping::default()
+            });
+            match stopping.review(start.elapsed(), || connect(port).ok()) {
+                Some(News::Works(work)) => say(&format!("Node 127.0.0.1:{port} {work}…\n")),
+                Some(News::Refuses(_)) if force && stopping::force(connect(port).ok()) => {}
+                Some(News::Refuses(reason)) => drop(refusals.insert(port, reason)),
+                None => {}
             }
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -321,12 +342,12 @@ impl<'a> Nodes<'a> {
         let started = self.missing.clone();
         let directory = self.directory;
         let plan = self.plan;
-        stop(directory, &plan, &started, Some(self));
+        stop(directory, &plan, &started, Some(self), false);
     }
 
     /// Stops a node that leaves the cluster. [`Self::reap`] does not report it.
     pub(super) fn dismiss(&mut self, port: u16) -> Result<(), Failure> {
-        if !stop_together(self.directory, &[port], None).is_empty() {
+        if !stop_together(self.directory, &[port], None, false).is_empty() {
             return Err(format!("node 127.0.0.1:{port} does not stop"));
         }
         for (_, mut child) in self.children.extract_if(.., |(own, _)| *own == port) {

@@ -52,6 +52,8 @@ pub(super) struct ConsoleOptions {
 pub(super) struct DirectoryOptions {
     pub directory: PathBuf,
     pub json: bool,
+    /// Whether nodes that cannot save must stop too.
+    pub force: bool,
 }
 
 impl UpOptions {
@@ -161,9 +163,15 @@ fn up_command() -> Command {
 pub(super) fn down(arguments: Vec<OsString>) -> Result<DirectoryOptions, i32> {
     let command = Command::new("shoal down")
         .about("Stops the cluster in the directory; its data stays")
-        .arg(directory_option());
+        .arg(directory_option())
+        .arg(
+            Arg::new("force")
+                .long("force")
+                .action(ArgAction::SetTrue)
+                .help("Also stops nodes that cannot save their data"),
+        );
     let matches = parse(command, arguments)?;
-    Ok(DirectoryOptions { directory: directory_of(&matches), json: false })
+    Ok(DirectoryOptions { directory: directory_of(&matches), json: false, force: matches.get_flag("force") })
 }
 
 /// Parses the options of `shoal status`.
@@ -174,7 +182,7 @@ pub(super) fn status(arguments: Vec<OsString>) -> Result<DirectoryOptions, i32> 
         .arg(directory_option())
         .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Answers in JSON"));
     let matches = parse(command, arguments)?;
-    Ok(DirectoryOptions { directory: directory_of(&matches), json: matches.get_flag("json") })
+    Ok(DirectoryOptions { directory: directory_of(&matches), json: matches.get_flag("json"), force: false })
 }
 
 fn directory_option() -> Arg {

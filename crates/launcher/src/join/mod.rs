@@ -15,6 +15,7 @@ mod machine;
 mod options;
 mod others;
 mod report;
+mod stop;
 mod supervisor;
 
 use std::fs::File;
@@ -26,7 +27,6 @@ use crate::{Failure, say};
 use machine::Machine;
 use options::{DETACHED_VARIABLE, JoinOptions};
 use report::Report;
-use rustix::process::Signal;
 use shoal_client::wait_for;
 
 pub(crate) use machine::is_marked as owns;
@@ -78,17 +78,13 @@ fn detach(options: &JoinOptions) -> Result<i32, Failure> {
     Ok(i32::from(has_started.is_err()))
 }
 
-/// Stops the nodes with a handover.
-pub(crate) fn down(directory: &Path) -> Result<i32, Failure> {
+/// Stops the nodes with a handover. With `force`, nodes that cannot save stop too.
+pub(crate) fn down(directory: &Path, force: bool) -> Result<i32, Failure> {
     let machine = Machine::open(directory)?;
-    if let Some(process) = machine.supervisor() {
-        machine::signal(process, Signal::TERM);
-        let nodes = u32::try_from(machine.ports().len()).unwrap_or(u32::MAX);
-        let limit = supervisor::STOP_TIMEOUT.saturating_mul(nodes.saturating_add(1));
-        wait_for("the end of `shoal up`", limit, || machine.supervisor().is_none())?;
-    }
-    // Nodes outlive a supervisor that was killed.
-    supervisor::stop(&machine, |port| machine.process(port))
+    stop::warn(&Report::of_cluster(&machine));
+    stop::supervisor(&machine)?;
+    // Nodes outlive a supervisor that was killed, or that could not stop them.
+    stop::nodes(&machine, force, |port| machine.process(port))
 }
 
 /// Shows the nodes of this machine, and the verdict on their cluster.

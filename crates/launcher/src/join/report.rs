@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use shoal_manager::{domains_json, goal_json, remarks_json, versions_json};
 use shoal_planner::facts::Facts;
-use shoal_planner::findings::Level;
+use shoal_planner::findings::{Level, domains};
 use shoal_planner::verdict::{Remark, outlook};
 use shoal_planner::{Layout, Observation, Verdict, Versions};
 use shoal_protocol::cluster_nodes;
@@ -59,6 +59,15 @@ impl Report {
     pub(super) fn primaries_last(mut self) -> Vec<u16> {
         self.nodes.sort_by_key(|node| node.role() == "primary");
         self.nodes.iter().map(|node| node.port).collect()
+    }
+
+    /// Why the other machines could not serve all keys without this one. `None` also if there are no others.
+    pub(super) fn harm_of_stop(&self) -> Option<String> {
+        let layout = self.layout();
+        let is_own =
+            |node: &shoal_planner::Node| self.facts().any(|facts| facts.id.as_ref() == Some(&node.id));
+        layout.nodes.iter().find(|node| !is_own(node))?;
+        domains::harm_of_stop(&layout, &is_own).map(|harm| harm.to_string())
     }
 
     /// The planner's verdict, and the facts that only this machine knows.

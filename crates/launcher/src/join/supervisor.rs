@@ -8,16 +8,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use shoal_client::wait_for;
 use shoal_system::signals::Signals;
 
 use super::machine::{Machine, signal};
 use super::options::{JoinOptions, SECRET_VARIABLE};
 use super::report::Report;
+use super::stop;
 use crate::{Failure, say};
 
-/// The time limit for one node to hand over and to save its data.
-pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before a restart doubles between these bounds.
@@ -79,28 +77,8 @@ pub(super) fn run(machine: &Machine, options: &JoinOptions, ports: &[u16]) -> Re
         }
         std::thread::sleep(WATCH_INTERVAL);
     }
-    stop(machine, |port| supervisor.process(port))
-}
-
-/// Stops the nodes one after another, because each handover needs the votes of the other primaries. `process` finds the
-/// process of a running node.
-pub(super) fn stop(machine: &Machine, mut process: impl FnMut(u16) -> Option<i32>) -> Result<i32, Failure> {
-    let mut failures = Vec::new();
-    for port in Report::of_machine(machine).primaries_last() {
-        let Some(id) = process(port) else { continue };
-        say(&format!("Stopping the node on port {port}…\n"));
-        signal(id, Signal::TERM);
-        let has_ended = || process(port).is_none() && !shoal_system::facts::is_ending(id);
-        if wait_for("the end of a node", STOP_TIMEOUT, has_ended).is_err() {
-            failures
-                .push(format!("the node on port {port} (pid {id}) does not stop. {}", machine.log_end(port)));
-        }
-    }
-    if !failures.is_empty() {
-        return Err(failures.join("\n"));
-    }
-    say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", machine.shown.display()));
-    Ok(0)
+    stop::warn(&Report::of_machine(machine));
+    stop::nodes(machine, false, |port| supervisor.process(port))
 }
 
 impl Supervisor<'_> {

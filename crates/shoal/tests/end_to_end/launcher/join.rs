@@ -167,3 +167,42 @@ fn all_tools_have_the_same_findings() {
         wait_until_well(&place);
     }
 }
+
+#[test]
+fn down_says_why_a_node_continues_and_can_force_it() {
+    let (joined, local) =
+        (Place::with_ports("", 2), Place::new("--nodes 3 --replicas 0 --no-console --detach"));
+    succeed(&mut up(&joined, 2, "--detach"));
+    wait_until_well(&joined);
+    succeed(&mut local.up(""));
+    for place in [joined, local] {
+        let snapshot = place.directory.path().join(format!("shoal-data/{}/dump.rdb", place.port));
+        wait_for("an obstacle", LATER, || {
+            let _ = fs::remove_file(&snapshot);
+            fs::create_dir_all(snapshot.join("content")).is_ok()
+        });
+        let reason = refusal(&mut place.command("down"));
+        assert!(reason.contains("because it cannot save") && reason.contains("--force"), "{reason}");
+        assert_eq!(place.cli(0, "ping"), "PONG");
+        place.succeed("down --force");
+        assert_eq!(place.status()["state"], "stopped");
+    }
+}
+
+#[test]
+fn down_warns_only_if_it_stops_a_shard() {
+    for (options, is_harmful) in [("--durable", true), ("", false)] {
+        let places = [Place::with_ports("", 1), Place::with_ports("", 1)];
+        let names = format!("--join 127.0.0.1:{},127.0.0.1:{}", places[0].port, places[1].port);
+        for place in &places {
+            let mut command =
+                place.up(&format!("{names} --address 127.0.0.1 --shards 1 --replicas 1 --detach {options}"));
+            succeed(command.env("SHOAL_CLUSTER_SECRET", "the secret of this test"));
+        }
+        places.iter().for_each(|place| drop(wait_until_well(place)));
+        let output = places[0].run("down");
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(text(&output.stderr).contains("would have no majority"), is_harmful, "{output:?}");
+        assert_eq!(output.stderr.is_empty(), !is_harmful, "{output:?}");
+    }
+}

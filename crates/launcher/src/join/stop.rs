@@ -1,0 +1,96 @@
+//! Stops the supervisor and the nodes of this machine, and says what that waits for.
+
+use std::io::{self, Write as _};
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use shoal_client::wait_for;
+
+use super::machine::{Machine, signal};
+use super::report::Report;
+use crate::stopping::{self, News, Stopping};
+use crate::{Failure, say};
+
+/// The time limit for one node to hand over and to save its data.
+const STOP_TIMEOUT: Duration = Duration::from_secs(300);
+/// The interval between two lines about the wait for the supervisor.
+const NEWS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Warns if the cluster cannot do without this machine. It is not a refusal, because scripts stop all machines in turn.
+pub(super) fn warn(report: &Report) {
+    if let Some(harm) = report.harm_of_stop() {
+        let _ = writeln!(
+            io::stderr(),
+            "Warning: The cluster cannot serve all keys without this machine, because {harm}. Requests fail until \
+             enough nodes run again."
+        );
+    }
+}
+
+/// Ends the supervisor, which first tries to stop its nodes.
+pub(super) fn supervisor(machine: &Machine) -> Result<(), Failure> {
+    let Some(process) = machine.supervisor() else { return Ok(()) };
+    say("Stopping the nodes one after another. Each primary hands over first…\n");
+    signal(process, Signal::TERM);
+    let nodes = u32::try_from(machine.ports().len()).unwrap_or(u32::MAX);
+    let (start, limit) = (Instant::now(), STOP_TIMEOUT.saturating_mul(nodes.saturating_add(1)));
+    while wait_for("the end of `shoal up`", NEWS_INTERVAL, || machine.supervisor().is_none()).is_err() {
+        if start.elapsed() > limit {
+            return Err(format!("`shoal up` (pid {process}) does not end. Kill it, and repeat the command."));
+        }
+        let running = machine.ports().into_iter().filter(|port| machine.process(*port).is_some());
+        let ports: Vec<String> = running.map(|port| port.to_string()).collect();
+        say(&match &ports[..] {
+            [] => format!("Waiting for the end of `shoal up` (pid {process})…\n"),
+            _ => format!(
+                "Waiting for the nodes on these ports to hand over and to save: {}…\n",
+                ports.join(", ")
+            ),
+        });
+    }
+    Ok(())
+}
+
+/// Stops the nodes one after another, because each handover needs the votes of the other primaries. `process` finds the
+/// process of a running node. With `force`, nodes that cannot save stop too.
+pub(super) fn nodes(
+    machine: &Machine,
+    force: bool,
+    mut process: impl FnMut(u16) -> Option<i32>,
+) -> Result<i32, Failure> {
+    let mut failures = Vec::new();
+    let mut has_refusal = false;
+    for port in Report::of_machine(machine).primaries_last() {
+        let Some(id) = process(port) else { continue };
+        say(&format!("Stopping the node on port {port}…\n"));
+        signal(id, Signal::TERM);
+        let (start, mut stopping) = (Instant::now(), Stopping::default());
+        let outcome = wait_for("the end of a node", STOP_TIMEOUT, || {
+            if process(port).is_none() {
+                return (!shoal_system::facts::is_ending(id)).then_some(Ok(()));
+            }
+            match stopping.review(start.elapsed(), || machine.connect(port).ok())? {
+                News::Works(work) => say(&format!("The node on port {port} {work}…\n")),
+                News::Refuses(_) if force && stopping::force(machine.connect(port).ok()) => {}
+                News::Refuses(reason) => return Some(Err(reason)),
+            }
+            None
+        });
+        let node = format!("the node on port {port} (pid {id}) does not stop");
+        match outcome {
+            Ok(Ok(())) => {}
+            Ok(Err(reason)) => {
+                has_refusal = true;
+                failures.push(format!("{node}, because {reason}."));
+            }
+            Err(_) => failures.push(format!("{node}. {}", machine.log_end(port))),
+        }
+    }
+    if !failures.is_empty() {
+        failures
+            .extend(has_refusal.then(|| stopping::advice(&format!(" --dir {}", machine.shown.display()))));
+        return Err(failures.join("\n"));
+    }
+    say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", machine.shown.display()));
+    Ok(0)
+}
