@@ -469,7 +469,7 @@ directives! {
     /// How many keys are compared to find one to evict. The server uses 2 to 64.
     maxmemory_samples: u32 = 5, "maxmemory-samples", integer(1, INT), [];
     /// The number of servers that divide a percentage of `maxmemory` among them. Only Shoal has this directive.
-    maxmemory_servers: u16 = 1, "maxmemory-servers", integer(1, 1000), [IMMUTABLE NEWER];
+    maxmemory_servers: u16 = 1, "maxmemory-servers", integer(1, 1000), [NEWER] => memory_limit;
     section "Threads and periodic work";
     /// Whether tables are rehashed between commands.
     activerehashing: bool = true, "activerehashing", Kind::Bool, [];
