@@ -14,6 +14,7 @@ use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::common::{COMMON_FILE, Common};
 use super::options::JoinOptions;
+use super::share::{self, Held};
 use crate::Failure;
 use crate::directory::Lock;
 
@@ -99,11 +100,25 @@ impl Machine {
             fs::create_dir_all(&name).map_err(|error| self.cannot_write(&name, &error))?;
         }
         let ports = self.ports();
-        let count = format!("maxmemory-servers {}\n", ports.len());
-        let text = [b"# `shoal up` replaces this file.\n", directives, count.as_bytes()].concat();
-        replace_private(&SystemDisk, &Path::new(".").join(COMMON_FILE), &text)
-            .map_err(|error| self.cannot_write(COMMON_FILE, &error))?;
+        let shares = Held::of(&Common::read(), ports.len()).map_or(ports.len(), |held| held.shares);
+        self.save_common(&[b"# `shoal up` replaces this file.\n", directives].concat(), shares)?;
         Ok(ports)
+    }
+
+    /// Changes the number of shares of memory for later starts of nodes.
+    pub(super) fn save_shares(&self, shares: usize) -> Result<(), Failure> {
+        let text = fs::read(COMMON_FILE).map_err(|error| self.cannot_write(COMMON_FILE, &error))?;
+        let is_kept = |line: &&[u8]| !line.starts_with(share::DIRECTIVE.as_bytes());
+        self.save_common(
+            &Vec::from_iter(text.split_inclusive(|byte| *byte == b'\n').filter(is_kept)).concat(),
+            shares,
+        )
+    }
+
+    fn save_common(&self, directives: &[u8], shares: usize) -> Result<(), Failure> {
+        let text = [directives, format!("{} {shares}\n", share::DIRECTIVE).as_bytes()].concat();
+        replace_private(&SystemDisk, &Path::new(".").join(COMMON_FILE), &text)
+            .map_err(|error| self.cannot_write(COMMON_FILE, &error))
     }
 
     /// Gives a node its directory and its own configuration, also after they were deleted. Returns its arguments, except the ports.

@@ -15,6 +15,7 @@ mod machine;
 mod options;
 mod others;
 mod report;
+mod share;
 mod stop;
 mod supervisor;
 

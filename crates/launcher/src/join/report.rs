@@ -10,14 +10,17 @@ use shoal_planner::verdict::{Remark, outlook};
 use shoal_planner::{Layout, Observation, Verdict, Versions};
 use shoal_protocol::cluster_nodes;
 
+use super::common::Common;
 use super::machine::Machine;
 use super::others::{self, Answers};
+use super::share::Held;
 
 pub(super) struct Report {
     nodes: Vec<Node>,
     is_supervised: bool,
     /// The answers of the nodes of other machines.
     others: Answers,
+    pub held: Option<Held>,
 }
 
 struct Node {
@@ -31,8 +34,10 @@ impl Report {
     /// Asks the nodes of this machine. The others are judged by what these say about them.
     pub(super) fn of_machine(machine: &Machine) -> Self {
         let node = |port| Node { port, process: machine.process(port), answer: machine.examine(port) };
+        let ports = machine.ports();
         Self {
-            nodes: machine.ports().into_iter().map(node).collect(),
+            held: Held::of(&Common::read(), ports.len()),
+            nodes: ports.into_iter().map(node).collect(),
             is_supervised: machine.supervisor().is_some(),
             others: Answers::new(),
         }
@@ -53,6 +58,11 @@ impl Report {
     /// The facts of the nodes of this machine that answer.
     pub(super) fn facts(&self) -> impl Iterator<Item = &Facts> {
         self.nodes.iter().filter_map(Node::facts)
+    }
+
+    /// The number of nodes of this machine that belong to a shard.
+    pub(super) fn in_use(&self) -> usize {
+        self.nodes.iter().filter(|node| matches!(node.role(), "primary" | "replica")).count()
     }
 
     /// The ports of all nodes, with those of the primaries last.
@@ -90,6 +100,7 @@ impl Report {
                 "Start `shoal up` again. It takes over the nodes.",
             ));
         }
+        self.held.into_iter().for_each(|held| verdict.add(held.remark()));
         if let Some(reason) = self.others.values().find_map(|answer| answer.as_ref().err()?.refusal()) {
             let text = format!("Only gossip describes some nodes of other machines. {reason}.");
             verdict.add(Remark::new(Level::Note, &text, "`shoal status ADDRESS` takes other credentials."));

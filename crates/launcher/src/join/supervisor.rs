@@ -110,10 +110,11 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Prints the state of the cluster when it has changed.
+    /// Prints the state of the cluster when it has changed, and reviews the shares of memory.
     fn report(&mut self) {
         let report = Report::of_machine(self.machine);
         self.has_worked |= report.facts().next().is_some();
+        report.held.into_iter().for_each(|held| held.review(self.machine, &report));
         let verdict = report.verdict();
         let summary = verdict.fault().map_or(WORKING, |fault| &fault.text);
         if summary != self.summary {

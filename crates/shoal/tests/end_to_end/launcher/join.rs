@@ -206,3 +206,22 @@ fn down_warns_only_if_it_stops_a_shard() {
         assert_eq!(output.stderr.is_empty(), !is_harmful, "{output:?}");
     }
 }
+
+#[test]
+fn a_further_node_lowers_the_limits_only_after_its_cluster_works() {
+    let place = Place::with_ports("", 3);
+    let shares = || place.cli(0, "config get maxmemory-servers");
+    let limit = || field(&place.cli(0, "info memory"), "maxmemory").unwrap().parse::<u64>().unwrap();
+    succeed(&mut up(&place, 2, "--maxmemory 60% --detach"));
+    wait_until_well(&place);
+    let before = limit();
+    assert_eq!(place.cli(0, "cluster goal pause"), "OK");
+    wait_for("the pause", LATER, || place.cli(1, "cluster goal").contains("paused"));
+    place.succeed("down");
+    succeed(&mut up(&place, 3, "--maxmemory 60% --detach"));
+    assert_eq!((shares().as_str(), limit()), ("maxmemory-servers\n2", before));
+    wait_for("a resumed goal", LATER, || place.cli(0, "cluster goal resume") == "OK");
+    let saved = || fs::read_to_string(place.directory.path().join("shoal-data/shoal.conf")).unwrap();
+    wait_for("three shares", LATER, || saved().ends_with("maxmemory-servers 3\n"));
+    assert!(limit() < before && saved().matches("maxmemory-servers").count() == 1);
+}
