@@ -1,5 +1,7 @@
 //! Reads `shoal.conf`, the directives of all nodes of this machine.
 
+use std::collections::BTreeSet;
+
 use shoal_protocol::quoting::split_arguments;
 
 pub(super) const COMMON_FILE: &str = "shoal.conf";
@@ -23,8 +25,31 @@ impl Common {
         Self(text.split(|byte| *byte == b'\n').filter_map(directive).collect())
     }
 
+    /// The names of the directives whose lines differ.
+    pub(super) fn differences(&self, other: &Self) -> BTreeSet<String> {
+        let names = self.0.iter().chain(&other.0).map(|words| &words[0]);
+        let differs = |name: &&Vec<u8>| self.lines(name).ne(other.lines(name));
+        names.filter(differs).map(|name| String::from_utf8_lossy(name).into_owned()).collect()
+    }
+
     /// The first argument of the last line with this name.
     pub(super) fn value(&self, name: &str) -> Option<Vec<u8>> {
-        self.0.iter().rfind(|words| words[0] == name.as_bytes())?.get(1).cloned()
+        self.lines(name.as_bytes()).last()?.get(1).cloned()
+    }
+
+    fn lines<'a>(&'a self, name: &'a [u8]) -> impl Iterator<Item = &'a Vec<Vec<u8>>> {
+        self.0.iter().filter(move |words| words[0] == name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_changed_directives_differ() {
+        let old = Common::parse(b"# a\nsave 1 1\nSAVE 2 2\nmaxmemory 1\nbind a\n");
+        let new = Common::parse(b"maxmemory \"2\"\r\nsave 1 1\nsave  2 2\n# it's b\ndurability disk\n");
+        assert_eq!(Vec::from_iter(old.differences(&new)), ["bind", "durability", "maxmemory"]);
     }
 }

@@ -1,5 +1,6 @@
 //! The files and the processes of the nodes of this machine. The working directory is their data directory.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -21,6 +22,8 @@ use crate::directory::Lock;
 const MARK_FILE: &str = "shoal.join";
 const MARK_VERSION: u64 = 1;
 const SUPERVISOR_FILE: &str = "shoal.pid";
+/// The process ID of a node, and the names of the directives that have changed since its start.
+const OUTDATED_FILE: &str = "shoal.outdated";
 /// The state file of a cluster on one machine.
 const LOCAL_CLUSTER_FILE: &str = "shoal.json";
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -100,9 +103,30 @@ impl Machine {
             fs::create_dir_all(&name).map_err(|error| self.cannot_write(&name, &error))?;
         }
         let ports = self.ports();
-        let shares = Held::of(&Common::read(), ports.len()).map_or(ports.len(), |held| held.shares);
+        let saved = Common::read();
+        let mut changed = saved.differences(&Common::parse(directives));
+        changed.remove(share::DIRECTIVE);
+        ports.iter().try_for_each(|port| self.mark_outdated(*port, &changed))?;
+        let shares = Held::of(&saved, ports.len()).map_or(ports.len(), |held| held.shares);
         self.save_common(&[b"# `shoal up` replaces this file.\n", directives].concat(), shares)?;
         Ok(ports)
+    }
+
+    /// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these directives.
+    fn mark_outdated(&self, port: u16, changed: &BTreeSet<String>) -> Result<(), Failure> {
+        let Some(process) = self.process(port).filter(|_| !changed.is_empty()) else { return Ok(()) };
+        let names = Vec::from_iter(changed | &self.outdated(port)).join(" ");
+        let file = format!("{port}/{OUTDATED_FILE}");
+        fs::write(&file, format!("{process} {names}\n")).map_err(|error| self.cannot_write(&file, &error))
+    }
+
+    /// The directives that have changed since a running node has started.
+    pub(super) fn outdated(&self, port: u16) -> BTreeSet<String> {
+        let text = fs::read_to_string(format!("{port}/{OUTDATED_FILE}")).unwrap_or_default();
+        let mut words = text.split_whitespace();
+        let process = words.next().and_then(|word| word.parse().ok());
+        let is_current = process.is_some() && process == self.process(port);
+        words.filter(|_| is_current).map(str::to_owned).collect()
     }
 
     /// Changes the number of shares of memory for later starts of nodes.
@@ -124,6 +148,7 @@ impl Machine {
     /// Gives a node its directory and its own configuration, also after they were deleted. Returns its arguments, except the ports.
     pub(super) fn prepare_node(&self, port: u16) -> io::Result<Vec<String>> {
         fs::create_dir_all(port.to_string())?;
+        let _ = fs::remove_file(format!("{port}/{OUTDATED_FILE}"));
         let own = PathBuf::from(format!("{port}/redis.conf"));
         if !own.exists() {
             let text = "# The directives of this node alone. The options of `shoal up` win over them.\n";

@@ -5,7 +5,7 @@
 //! shoal-data/shoal.conf   the directives of all nodes, with secret and password
 //! shoal-data/shoal.pid    the supervisor, which also locks this file
 //! shoal-data/shoal.log    its output after --detach
-//! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket and its data
+//! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket, shoal.outdated and its data
 //! ```
 //! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes running.
 //! All its commands work inside the directory, because the path of a socket must be short.
@@ -40,7 +40,7 @@ const OUTPUT_FILE: &str = "shoal.log";
 pub(crate) fn up(options: &JoinOptions) -> Result<i32, Failure> {
     let directives = options.directives()?;
     if options.detach {
-        return detach(options);
+        return detach(options, &directives);
     }
     if std::env::var_os(DETACHED_VARIABLE).is_some() {
         // The end of the terminal must not reach this process.
@@ -54,18 +54,23 @@ pub(crate) fn up(options: &JoinOptions) -> Result<i32, Failure> {
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.
-fn detach(options: &JoinOptions) -> Result<i32, Failure> {
+fn detach(options: &JoinOptions, directives: &[u8]) -> Result<i32, Failure> {
     let failed = |error| format!("cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
     let machine = Machine::create(&options.directory, options.port)?;
-    drop(machine.lock()?);
+    // Nodes of an earlier supervisor answer at once, so the report must not depend on the new process.
+    let lock = machine.lock()?;
+    machine.prepare(options, directives)?;
+    drop(lock);
     let output = File::create(OUTPUT_FILE).map_err(failed)?;
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
     command.arg("up").args(&options.arguments).env(DETACHED_VARIABLE, "1").current_dir(origin);
     command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
     let mut child = command.spawn().map_err(failed)?;
+    // An earlier password can keep an outdated node from answering.
+    let runs = |port| machine.examine(port).is_ok() || !machine.outdated(port).is_empty();
     let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {
-        Ok(None) => options.ports().all(|port| machine.examine(port).is_ok()).then_some(true),
+        Ok(None) => (machine.supervisor().is_some() && options.ports().all(runs)).then_some(true),
         _ => Some(false),
     });
     if has_started == Ok(false) {

@@ -218,6 +218,8 @@ impl JoinOptions {
         lines.extend(self.address.map(|ip| format!("bind {ip}\nbind-source-addr {ip}\n")));
         lines.extend(self.zone.as_deref().map(|zone| format!("availability-zone {}\n", text(zone))));
         lines.extend(self.maxmemory.as_deref().map(|size| format!("maxmemory {}\n", text(size))));
+        // The arguments of each node override this line. A later start finds a change through it.
+        lines.extend(self.metrics_port.map(|port| format!("metrics-port {port}\n")));
         lines.extend(self.durable.then_some("durability disk\n"));
         let forwarding = "cluster-forwarding yes\ncluster-shared-settings yes\ncluster-databases 16\n";
         lines.extend(self.forwarding.then_some(forwarding));

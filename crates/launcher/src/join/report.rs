@@ -1,5 +1,6 @@
 //! The state of the nodes of this machine and the verdict on their cluster, as text and as JSON.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
@@ -21,6 +22,8 @@ pub(super) struct Report {
     /// The answers of the nodes of other machines.
     others: Answers,
     pub held: Option<Held>,
+    /// The directives of which running nodes have earlier values.
+    outdated: BTreeSet<String>,
 }
 
 struct Node {
@@ -37,6 +40,7 @@ impl Report {
         let ports = machine.ports();
         Self {
             held: Held::of(&Common::read(), ports.len()),
+            outdated: ports.iter().flat_map(|port| machine.outdated(*port)).collect(),
             nodes: ports.into_iter().map(node).collect(),
             is_supervised: machine.supervisor().is_some(),
             others: Answers::new(),
@@ -83,6 +87,12 @@ impl Report {
     /// The planner's verdict, and the facts that only this machine knows.
     pub(super) fn verdict(&self) -> Verdict {
         let mut verdict = Verdict::default();
+        if !self.outdated.is_empty() {
+            let names = Vec::from_iter(self.outdated.iter().map(String::as_str)).join(", ");
+            let text = format!("Nodes of this machine still run with earlier options: {names}.");
+            let advice = "Run `shoal down`, and then `shoal up` again, to apply the new options.";
+            verdict.add(Remark::new(Level::Warning, &text, advice));
+        }
         for Node { port, answer, .. } in &self.nodes {
             if let Err(reason) = answer {
                 let text = format!("The node on port {port} {reason}.");

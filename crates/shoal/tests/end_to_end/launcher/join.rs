@@ -225,3 +225,17 @@ fn a_further_node_lowers_the_limits_only_after_its_cluster_works() {
     wait_for("three shares", LATER, || saved().ends_with("maxmemory-servers 3\n"));
     assert!(limit() < before && saved().matches("maxmemory-servers").count() == 1);
 }
+
+#[test]
+fn a_new_supervisor_names_the_options_that_running_nodes_lack() {
+    let place = Place::with_ports("", 2);
+    let supervisor = start(&place, "--maxmemory 50mb");
+    signal(supervisor.id(), "KILL");
+    end(supervisor);
+    let (options, wanted) = ("--maxmemory 100mb --detach", "earlier options: maxmemory.");
+    assert!(succeed(&mut up(&place, 2, options)).contains(wanted));
+    assert!(place.status()["findings"].to_string().contains(wanted));
+    place.succeed("down");
+    succeed(&mut up(&place, 2, options));
+    wait_until_well(&place);
+}
