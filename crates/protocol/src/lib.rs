@@ -19,6 +19,7 @@ pub mod redirection;
 pub mod reply;
 pub mod request;
 pub mod scanner;
+pub mod secret_text;
 pub mod secrets;
 mod size_class;
 pub mod slot;

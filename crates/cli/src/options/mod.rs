@@ -232,6 +232,10 @@ impl Options {
         };
         if self.server.password.is_none() {
             self.server.password = variable("AUTH").map(OsStringExt::into_vec);
+            let password = self.server.password.as_deref().unwrap_or_default();
+            if let Some(warning) = shoal_protocol::secret_text::warning_about("REDISCLI_AUTH", password) {
+                err!("{warning}");
+            }
         }
         for text in [&mut self.cluster.from_user, &mut self.cluster.from_password] {
             text.take_if(|text| text.is_empty());

@@ -15,6 +15,7 @@ use rustyline::Editor;
 use rustyline::error::ReadlineError;
 use rustyline::history::MemHistory;
 use shoal_protocol::quoting::split_arguments;
+use shoal_protocol::secret_text::SecretText;
 use std::io::BufRead;
 use std::time::{Duration, Instant};
 
@@ -98,11 +99,19 @@ fn holds_password(line: &[u8]) -> bool {
 /// Asks for a password on the terminal and shows stars. If the input is not a terminal, reads a plain line.
 pub(crate) fn ask_password(prompt: &str) -> Step<Vec<u8>> {
     if !console::is_input_terminal() {
-        return Ok(read_plain_line().unwrap_or_default());
+        return Ok(password_in(&read_plain_line().unwrap_or_default()));
     }
     let line =
         new_editor(Assistant { hints: false, masked: true }).and_then(|mut editor| editor.readline(prompt));
     line.map(String::into_bytes).map_err(|_| Exit(1))
+}
+
+/// Decodes the line of a file that was saved on Windows. Other lines keep their spaces.
+fn password_in(line: &[u8]) -> Vec<u8> {
+    // In UTF-16, the line end is a part of the last character.
+    let text = SecretText::read(&[line, b"\n"].concat());
+    let plain = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+    if text.undecoded.is_some() { text.secret } else { plain.strip_suffix(b"\r").unwrap_or(plain).to_vec() }
 }
 
 fn read_plain_line() -> Option<Vec<u8>> {
@@ -277,5 +286,13 @@ mod tests {
         for line in ["", "get auth", "set a \"x", "3"] {
             assert!(!holds_password(line.as_bytes()), "{line}");
         }
+    }
+
+    #[test]
+    fn a_password_from_a_windows_file_is_read() {
+        for line in [&b"a b\r"[..], b"\xef\xbb\xbfa b", b"\xff\xfea\0 \0b\0\r\0", b"\xfe\xff\0a\0 \0b\0"] {
+            assert_eq!(password_in(line), b"a b", "{line:?}");
+        }
+        assert_eq!(password_in(b" a "), b" a ");
     }
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use shoal_protocol::quoting::quote;
+use shoal_protocol::secret_text::{SecretText, warning_about};
 
 use crate::Failure;
 
@@ -161,7 +162,7 @@ impl JoinOptions {
     /// The directives of all nodes. Reads the files that the options name.
     pub(super) fn directives(&self) -> Result<Vec<u8>, Failure> {
         self.check_ports()?;
-        let secret = confidential(self.secret_file.as_deref(), SECRET_VARIABLE)?;
+        let SecretText { secret, undecoded } = confidential(self.secret_file.as_deref(), SECRET_VARIABLE)?;
         if secret.len() < SECRET_MIN_BYTES {
             return Err(format!(
                 "the nodes need a secret of at least {SECRET_MIN_BYTES} characters, equal on all machines. Put \
@@ -170,13 +171,16 @@ impl JoinOptions {
         }
         let mut lines = self.cluster_lines();
         let _ = writeln!(lines, "cluster-secret {}", quote(&secret));
-        let password = confidential(self.password_file.as_deref(), PASSWORD_VARIABLE)?;
+        let password = confidential(self.password_file.as_deref(), PASSWORD_VARIABLE)?.secret;
         if !password.is_empty() {
             let _ = writeln!(lines, "requirepass {}", quote(&password));
         }
         lines += &self.tls_lines()?;
-        let defaults = if self.tls_files.is_empty() { "" } else { TLS_DEFAULTS };
+        let mut defaults = if self.tls_files.is_empty() { "" } else { TLS_DEFAULTS }.to_owned();
+        // Earlier releases take the bytes of the file as the secret, and must stay in the cluster during an upgrade.
+        defaults.extend(undecoded.map(|bytes| format!("cluster-secret-previous {}\n", quote(&bytes))));
         let further = self.config.as_deref().map(read).transpose()?.unwrap_or_default();
+        let further = SecretText::read(&further).secret;
         Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
     }
 
@@ -237,7 +241,13 @@ impl JoinOptions {
                 self.directory.display()
             );
         }
-        let has_variable = std::env::var_os(PASSWORD_VARIABLE).is_some_and(|password| !password.is_empty());
+        for (file, variable) in
+            [(&self.secret_file, SECRET_VARIABLE), (&self.password_file, PASSWORD_VARIABLE)]
+        {
+            let warning = warning_about(variable, &value_of(variable)).filter(|_| file.is_none());
+            text.extend(warning.map(|warning| warning + "\n"));
+        }
+        let has_variable = !value_of(PASSWORD_VARIABLE).is_empty();
         if self.password_file.is_none() && !has_variable && self.config.is_none() {
             text += "Without a password, only clients of this machine can connect. Set one with --password-file.\n";
         }
@@ -256,15 +266,21 @@ fn with_port(name: &str, port: u16) -> String {
     }
 }
 
-/// The text of a file, or else of a variable of the environment. Empty without both.
-fn confidential(file: Option<&Path>, variable: &str) -> Result<Vec<u8>, Failure> {
+/// The text of a file in any usual encoding, or else of a variable of the environment. Empty without both.
+fn confidential(file: Option<&Path>, variable: &str) -> Result<SecretText, Failure> {
     let Some(file) = file else {
-        return Ok(std::env::var_os(variable).unwrap_or_default().into_encoded_bytes());
+        return Ok(SecretText { secret: value_of(variable), undecoded: None });
     };
-    match read(file)?.trim_ascii() {
-        [] => Err(format!("{} is empty.", file.display())),
-        text => Ok(text.to_vec()),
+    let bytes = read(file)?;
+    let SecretText { secret, .. } = SecretText::read(&bytes);
+    if secret.is_empty() {
+        return Err(format!("{} is empty.", file.display()));
     }
+    Ok(SecretText { undecoded: Some(bytes.trim_ascii().to_vec()).filter(|bytes| *bytes != secret), secret })
+}
+
+fn value_of(variable: &str) -> Vec<u8> {
+    std::env::var_os(variable).unwrap_or_default().into_encoded_bytes()
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, Failure> {
@@ -273,6 +289,7 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::common::Common;
     use super::*;
 
     fn parsed(line: &str) -> Result<JoinOptions, i32> {
@@ -286,6 +303,42 @@ mod tests {
                         cluster-replicas 2\ndurability disk\n";
         assert_eq!(options.cluster_lines(), expected);
         assert_eq!(options.ports(), 7000..=7003);
+    }
+
+    /// The directives for these options. `FILE` in them is a file with these bytes.
+    fn directives(options: &str, bytes: &[u8]) -> Result<Common, Failure> {
+        let scratch = tempfile::tempdir().unwrap();
+        let [secret, file] = ["secret", "file"].map(|name| scratch.path().join(name).display().to_string());
+        std::fs::write(&secret, "a secret of the test").and_then(|()| std::fs::write(&file, bytes)).unwrap();
+        let usual = if options.contains("--secret-file") {
+            String::new()
+        } else {
+            format!(" --secret-file {secret}")
+        };
+        let line = format!("--join a {}{usual}", options.replace("FILE", &file));
+        parsed(&line).unwrap().directives().map(|text| Common::parse(&text))
+    }
+
+    #[test]
+    fn files_from_windows_are_read() {
+        let forms = |text: &str| {
+            let marked = format!("\u{feff}{text}\r\n");
+            [marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.into_bytes()]
+        };
+        for bytes in forms("0123456789abcdef") {
+            let found = directives("--secret-file FILE --password-file FILE", &bytes).unwrap();
+            for name in ["cluster-secret", "requirepass"] {
+                assert_eq!(found.value(name).unwrap(), b"0123456789abcdef", "{name}");
+            }
+            assert_eq!(found.value("cluster-secret-previous").unwrap(), bytes.trim_ascii());
+        }
+        for bytes in forms("hz 7") {
+            let found = directives("--config FILE", &bytes).unwrap();
+            assert_eq!(
+                (found.value("hz").unwrap(), found.value("cluster-secret-previous")),
+                (b"7".into(), None)
+            );
+        }
     }
 
     #[test]
