@@ -17,6 +17,8 @@ const PASSWORD_VARIABLE: &str = "SHOAL_PASSWORD";
 /// Marks the process that `--detach` has started.
 pub(super) const DETACHED_VARIABLE: &str = "SHOAL_UP_DETACHED";
 const SECRET_MIN_BYTES: usize = 16;
+/// The limit of `cluster-name`.
+const NAME_MAX_BYTES: usize = 64;
 /// More nodes would reach the forwarding ports, which begin 1000 above the first port.
 const NODES_MAX: i64 = 1000;
 /// The bus port is 10000 above the port for clients.
@@ -38,6 +40,8 @@ pub(crate) struct JoinOptions {
     pub(super) port: u16,
     address: Option<IpAddr>,
     zone: Option<String>,
+    cluster_name: Option<String>,
+    fork: bool,
     secret_file: Option<PathBuf>,
     password_file: Option<PathBuf>,
     /// The files for TLS, each with its directive. Empty without TLS.
@@ -79,6 +83,8 @@ pub(crate) fn parse(arguments: Vec<OsString>) -> Result<JoinOptions, i32> {
         port: value(&matches, "port").unwrap_or_default(),
         address: value(&matches, "address"),
         zone: value(&matches, "zone"),
+        cluster_name: value(&matches, "name"),
+        fork: matches.get_flag("fork"),
         secret_file: value(&matches, "secret-file"),
         password_file: value(&matches, "password-file"),
         tls_files: tls_files.collect(),
@@ -122,6 +128,12 @@ fn command() -> Command {
                 .help("The only address that the nodes use [default: all]"),
         )
         .arg(option("zone", "NAME").help("The availability zone of this machine"))
+        .arg(option("name", "NAME").value_parser(check_name).help("The name of the cluster"))
+        .arg(
+            flag("fork")
+                .requires("name")
+                .help("Turns a copied directory into a part of a new cluster with that name"),
+        )
         .arg(path("secret-file", "FILE").help("The secret of all nodes [default: $SHOAL_CLUSTER_SECRET]"))
         .arg(path("password-file", "FILE").help("The password for clients [default: $SHOAL_PASSWORD]"))
         .arg(path("cert", "FILE").requires("key").help("Encrypts all connections, with this certificate"))
@@ -221,6 +233,8 @@ impl JoinOptions {
         );
         lines.extend(self.address.map(|ip| format!("bind {ip}\nbind-source-addr {ip}\n")));
         lines.extend(self.zone.as_deref().map(|zone| format!("availability-zone {}\n", text(zone))));
+        lines.extend(self.cluster_name.as_deref().map(|name| format!("cluster-name {name}\n")));
+        lines.extend(self.fork.then_some("cluster-fork yes\n"));
         lines.extend(self.maxmemory.as_deref().map(|size| format!("maxmemory {}\n", text(size))));
         // The arguments of each node override this line. A later start finds a change through it.
         lines.extend(self.metrics_port.map(|port| format!("metrics-port {port}\n")));
@@ -253,6 +267,14 @@ impl JoinOptions {
         }
         text
     }
+}
+
+fn check_name(name: &str) -> Result<String, String> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if is_plain && (1..=NAME_MAX_BYTES).contains(&name.len()) {
+        return Ok(name.to_owned());
+    }
+    Err(format!("use 1 to {NAME_MAX_BYTES} letters, digits, `-`, `_` and `.`"))
 }
 
 /// Adds the first port to a name without one. Otherwise each node would meet only the nodes with its own port.
@@ -338,6 +360,19 @@ mod tests {
                 (found.value("hz").unwrap(), found.value("cluster-secret-previous")),
                 (b"7".into(), None)
             );
+        }
+    }
+
+    #[test]
+    fn a_fork_needs_a_valid_name() {
+        let lines =
+            |options: &str| parsed(&format!("--join a {options}")).map(|options| options.cluster_lines());
+        assert!(lines("--name Stage-1_a.b").unwrap().ends_with("replicas 2\ncluster-name Stage-1_a.b\n"));
+        assert!(lines("--name b --fork").unwrap().ends_with("cluster-name b\ncluster-fork yes\n"));
+        for options in
+            ["--fork", "--name=", "--name a\nb", "--name \u{e4}", &format!("--name {}", "a".repeat(65))]
+        {
+            assert_eq!(lines(options), Err(2), "{options}");
         }
     }
 
