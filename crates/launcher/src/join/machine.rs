@@ -1,8 +1,10 @@
 //! The files and the processes of the nodes of this machine. The working directory is their data directory.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -154,6 +156,7 @@ impl Machine {
             let text = "# The directives of this node alone. The options of `shoal up` win over them.\n";
             replace_private(&SystemDisk, &own, text.as_bytes())?;
         }
+        forget_original(&own)?;
         let line = format!(
             "server redis.conf --include ../{COMMON_FILE} --daemonize no --pidfile redis.pid --logfile log \
              --unixsocket socket --unixsocketperm 600"
@@ -174,7 +177,10 @@ impl Machine {
     pub(super) fn supervisor(&self) -> Option<i32> {
         let is_locked =
             matches!(File::open(SUPERVISOR_FILE).ok()?.try_lock_shared(), Err(TryLockError::WouldBlock));
-        fs::read_to_string(SUPERVISOR_FILE).ok()?.trim().parse().ok().filter(|_| is_locked)
+        let process = fs::read_to_string(SUPERVISOR_FILE).ok()?.trim().parse().ok().filter(|_| is_locked)?;
+        // A copy with hard links shares the lock of its original.
+        let works_in = shoal_system::working_directory(process);
+        works_in.is_none_or(|path| fs::canonicalize(".").is_ok_and(|own| own == path)).then_some(process)
     }
 
     /// The process of a node, if it runs. The system may have given the saved id to a process in another directory.
@@ -217,6 +223,23 @@ impl Machine {
     fn cannot_write(&self, name: &str, error: &io::Error) -> Failure {
         format!("cannot write {}/{name}: {error}", self.shown.display())
     }
+}
+
+/// Removes the `dir` that CONFIG REWRITE has saved before the directory was copied. The node would use the files of the original.
+fn forget_original(config: &Path) -> io::Result<()> {
+    let (text, own) = (fs::read(config)?, fs::canonicalize(config.with_file_name(""))?);
+    let is_original = |line: &[u8]| {
+        let Some(path) = Common::parse(line).value("dir") else { return false };
+        let path = Path::new(OsStr::from_bytes(&path));
+        path.file_name() == own.file_name() && !fs::canonicalize(path).is_ok_and(|path| path == own)
+    };
+    let kept = Vec::from_iter(text.split_inclusive(|byte| *byte == b'\n').filter(|line| !is_original(line)))
+        .concat();
+    // Without its identity here, the node really keeps its files in the other directory.
+    if kept == text || !own.join("nodes.conf").exists() {
+        return Ok(());
+    }
+    replace_private(&SystemDisk, config, &kept)
 }
 
 /// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started. A refusal shows in later replies.

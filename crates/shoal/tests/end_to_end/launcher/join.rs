@@ -239,3 +239,30 @@ fn a_new_supervisor_names_the_options_that_running_nodes_lack() {
     succeed(&mut up(&place, 2, options));
     wait_until_well(&place);
 }
+
+#[test]
+fn a_copy_on_the_same_machine_leaves_the_original_alone() {
+    let (original, copy) = (Place::with_ports("", 1), Place::with_ports("", 1));
+    let command = |place: &Place, address: &str| {
+        let options =
+            format!("--join {address} --address {address} --port {} --shards 1 --replicas 0", original.port);
+        let mut command = place.command(&format!("up {options} --detach"));
+        succeed(command.env("SHOAL_CLUSTER_SECRET", "the secret of this test"));
+    };
+    command(&original, "127.0.0.1");
+    wait_until_well(&original);
+    assert_eq!(original.cli(0, "config rewrite"), "OK");
+    let [from, to] = [&original, &copy].map(|place| place.directory.path().join("shoal-data"));
+    succeed(Command::new("cp").arg("-a").args([&from, &to]));
+    let process = original.pid(0);
+    assert_eq!(copy.status()["state"], "stopped");
+    copy.succeed("down");
+    // Only Linux has further loopback addresses.
+    if cfg!(target_os = "linux") {
+        command(&copy, "127.0.0.2");
+        let directory = original.cli(0, "-h 127.0.0.2 config get dir");
+        assert!(directory.contains(to.canonicalize().unwrap().to_str().unwrap()), "{directory}");
+        copy.succeed("down");
+    }
+    assert_eq!((original.pid(0), original.cli(0, "ping").as_str()), (process, "PONG"));
+}
