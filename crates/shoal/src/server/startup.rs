@@ -153,6 +153,7 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
         read_shared_settings(&mut config).map_err(log_error)?;
     } else if config.cluster_enabled && Path::new(&config.shared_settings_file()).exists() {
         let name = config.shared_settings_file();
+        refuse_without_launcher(&config).map_err(log_error)?;
         log_line!(
             Warning,
             "WARNING The users and passwords in {name} are not in force without cluster-shared-settings."
@@ -176,6 +177,18 @@ fn read_secret(config: &mut Config) -> Result<(), String> {
     };
     config.cluster_secret = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text).trim_ascii().to_vec();
     config.file.given.insert("cluster-secret");
+    Ok(())
+}
+
+/// Release 0.1.0 of `shoal up --forwarding` gave its nodes the shared settings as arguments. From its `redis.conf` alone,
+/// such a node would start without its passwords.
+fn refuse_without_launcher(config: &Config) -> Result<(), String> {
+    let state = std::fs::read_to_string("../shoal.json").unwrap_or_default();
+    if state.contains("\"forwarding\": true") && !config.file.given.contains("cluster-shared-settings") {
+        return Err("This node of `shoal up --forwarding` has shared users and passwords, but its configuration does not \
+                    use them. Start it with `shoal up --detach`, which completes the configuration."
+            .to_owned());
+    }
     Ok(())
 }
 

@@ -186,3 +186,20 @@ fn the_console_runs_as_long_as_the_cluster() {
 
     assert!(!succeed(&mut place.up("--detach --no-console")).contains("Console:"));
 }
+
+#[test]
+fn a_node_does_not_start_without_its_shared_settings() {
+    let place = place_with_forwarding("--nodes 3 --replicas 0 --forwarding --no-console --detach", 3);
+    succeed(&mut place.up(""));
+    assert_eq!(place.cli(0, "cluster config set timeout 7"), "OK");
+    place.succeed("down");
+    // Release 0.1.0 has no such line.
+    let config = format!("shoal-data/{}/redis.conf", place.port);
+    let path = place.directory.path().join(&config);
+    std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace("include ../shoal.conf", ""))
+        .unwrap();
+    let output = place.run(&format!("server {config} --daemonize yes"));
+    assert!(!output.status.success(), "{output:?}");
+    succeed(&mut place.up(""));
+    assert_eq!(place.cli(0, "config get timeout"), "timeout\n7");
+}
