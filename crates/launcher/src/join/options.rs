@@ -10,6 +10,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::{SecretText, warning_about};
 
+use super::common::Common;
 use crate::Failure;
 
 pub(super) const SECRET_VARIABLE: &str = "SHOAL_CLUSTER_SECRET";
@@ -193,6 +194,7 @@ impl JoinOptions {
         defaults.extend(undecoded.map(|bytes| format!("cluster-secret-previous {}\n", quote(&bytes))));
         let further = self.config.as_deref().map(read).transpose()?.unwrap_or_default();
         let further = SecretText::read(&further).secret;
+        self.check_directory(&Common::parse(&further))?;
         Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
     }
 
@@ -206,6 +208,18 @@ impl JoinOptions {
         }
         lines.extend((!self.tls_files.is_empty()).then_some("tls-cluster yes\ntls-replication yes\n"));
         Ok(lines)
+    }
+
+    /// Refuses a `dir` in the file of `--config` that leads all nodes into one directory.
+    fn check_directory(&self, further: &Common) -> Result<(), Failure> {
+        match further.value("dir") {
+            Some(path) if self.nodes > 1 && (path.starts_with(b"/") || path.starts_with(b"..")) => Err(
+                "the file of --config sets dir, but each node needs its own directory. Remove that line, and choose \
+                 the place of the data with --dir."
+                    .to_owned(),
+            ),
+            _ => Ok(()),
+        }
     }
 
     fn check_ports(&self) -> Result<(), Failure> {
@@ -311,7 +325,6 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::common::Common;
     use super::*;
 
     fn parsed(line: &str) -> Result<JoinOptions, i32> {
@@ -360,6 +373,16 @@ mod tests {
                 (found.value("hz").unwrap(), found.value("cluster-secret-previous")),
                 (b"7".into(), None)
             );
+        }
+    }
+
+    #[test]
+    fn the_nodes_cannot_share_a_directory() {
+        for (text, is_refused) in
+            [("DIR /var/lib/redis", true), ("dir \"../a\"", true), ("dir ./\n# dir /a", false)]
+        {
+            let outcome = directives("--config FILE", text.as_bytes());
+            assert_eq!(outcome.is_err_and(|reason| reason.contains("sets dir")), is_refused, "{text}");
         }
     }
 
