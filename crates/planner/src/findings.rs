@@ -159,6 +159,7 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
     });
     // These faults cause others, so they come first.
     let mut found: Vec<_> = layout.nodes.iter().filter_map(identity).collect();
+    found.extend(bus_links(layout));
     for node in layout.nodes.iter().chain(&layout.sentinels) {
         if node.is_lost() && is_at_goal && !node.refuses_login() {
             found.push(Problem::Replaced(node).at(Level::Note));
@@ -182,7 +183,6 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
         if !is_founding || ahead.is_none() {
             found.extend(cluster(layout));
         }
-        found.extend(bus_links(layout));
         found.extend(ahead);
         found.extend(weak_domains(layout));
         gather_lost_domains(layout, &mut found);
