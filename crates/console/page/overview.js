@@ -36,7 +36,7 @@ export function render(overview) {
  * Says whether all is well, and if not, what to do.
  * @param {Overview} overview
  */
-export function health({ state, findings, nodes, totals, form, address }) {
+export function health({ state, findings, nodes, totals, form, address, name }) {
   const problems = findings.filter(({ level }) => level !== 'note').length;
   const headline =
     nodes.length === 0
@@ -58,7 +58,7 @@ export function health({ state, findings, nodes, totals, form, address }) {
       h(
         'div.headline',
         h('h1', headline),
-        form && h('p.muted', [`${FORMS[form]} at ${address}`, ...programs].join(' · ')),
+        form && h('p.muted', [`${FORMS[form]} ${name ? `${name} ` : ''}at ${address}`, ...programs].join(' · ')),
       ),
       form &&
         h(

@@ -41,6 +41,7 @@ type Cursors = Record<string, string>;
 
 interface Overview {
   address: string;
+  name: string | null;
   form: 'cluster' | 'sentinel' | 'server' | null;
   state: 'ok' | 'warning' | 'critical';
   findings: Finding[];
