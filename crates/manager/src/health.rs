@@ -51,11 +51,11 @@ impl<'a> Health<'a> {
         }
     }
 
-    /// Prints the remarks of the verdict for which the check has no lines of its own, and then its headline. A healthy
+    /// Prints the remarks of the verdict for which the check has no lines of its own, and then its summary. A healthy
     /// cluster gets only the lines of `redis-cli`, and so does one with a fault of its slots.
     pub(crate) fn print_verdict(&self, are_slots_clean: bool) {
         let is_due = |finding: &&Finding<'_>| match finding.problem {
-            Problem::Down(_) | Problem::NoReplica(_) => are_slots_clean && finding.level > Level::Note,
+            Problem::Down(_) => are_slots_clean,
             Problem::Identity(..)
             | Problem::Unfit(..)
             | Problem::NoBusLink(..)
@@ -74,7 +74,8 @@ impl<'a> Health<'a> {
         }
         let verdict = Verdict::of(self.layout);
         if are_slots_clean && verdict.state() != Level::Well {
-            out!("{}\n", verdict.headline());
+            let worst = verdict.remarks.first().map_or("", |remark| &remark.text);
+            out!("{} {worst}\n", verdict.headline());
         }
     }
 
