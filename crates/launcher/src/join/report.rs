@@ -75,7 +75,7 @@ impl Report {
         self.nodes.iter().map(|node| node.port).collect()
     }
 
-    /// Why the other machines could not serve all keys without this one. `None` also if there are no others.
+    /// Why the other machines could not serve all keys without this one. `None` also for the only machine.
     pub(super) fn harm_of_stop(&self) -> Option<String> {
         let layout = self.layout();
         let is_own =

@@ -15,7 +15,7 @@ use crate::say;
 pub(super) const DIRECTIVE: &str = "maxmemory-servers";
 /// The data must fill less than this part of the new limit, in percent. A fuller node would get a warning.
 const FILLED_MAX_PERCENT: u64 = 90;
-/// The same while the further nodes are spares. The shares do not overlap then, so there is no hurry.
+/// The same while the further nodes are spares. The shares do not overlap then, so a change can wait.
 const FILLED_MAX_WITH_SPARES_PERCENT: u64 = 50;
 
 /// The number of shares is less than the number of nodes.
