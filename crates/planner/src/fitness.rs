@@ -10,6 +10,8 @@ use std::fmt;
 pub const SLOW_SYNC_MS: u64 = 100;
 /// A disk is slow if most members of the shard sync this many times faster.
 const SLOW_FACTOR: u64 = 4;
+/// A successor of a cache may have to evict this part of the keys.
+const EVICTED_SHARE: u64 = 10;
 
 /// The facts about a node that its fitness depends on, as the node itself reports them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +87,12 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
     };
     let by_history = node.progress.is_unstable.then_some(Unfitness::Unstable);
     [by_condition(), by_reach, by_history].into_iter().flatten().min()
+}
+
+/// The memory that a successor needs for the data of a node with this `maxmemory`.
+pub fn needed_bytes(used_bytes: u64, limit_bytes: u64, evicts: bool) -> u64 {
+    let data_bytes = if limit_bytes == 0 { used_bytes } else { used_bytes.min(limit_bytes) };
+    data_bytes - if evicts { data_bytes / EVICTED_SHARE } else { 0 }
 }
 
 impl Level {

@@ -27,7 +27,7 @@ mod tests;
 pub use charter::{Change, Charter, LEAVING_MAX, REPLICAS_MAX, Size};
 pub use discovery::Seed;
 pub use message::{Checkup, Event, Standing, State, Work};
-pub use shoal_planner::fitness::{Condition, Level, SLOW_SYNC_MS, Unfitness};
+pub use shoal_planner::fitness::{Condition, Level, SLOW_SYNC_MS, Unfitness, needed_bytes};
 
 use crate::view::{NodeFacts, ViewRole};
 use crate::{ClusterView, Contact, LogLevel, NodeFlags, NodeId, SlotRanges};

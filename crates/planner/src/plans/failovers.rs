@@ -1,6 +1,8 @@
 //! Plans the failovers with which `rebalance` spreads the primaries over zones and machines.
 
 use super::slots::Transfer;
+use crate::facts::Facts;
+use crate::fitness::{Condition, Level, needed_bytes, unfitness};
 use crate::layout::{Layout, Node, Role};
 use crate::spread::next_promotion;
 use shoal_protocol::cluster_nodes::ranges;
@@ -9,9 +11,11 @@ use std::collections::BTreeSet;
 /// Returns the indexes of the replicas that replace their primaries after these transfers. A shard gets at
 /// most one failover, and only between two nodes that run Shoal.
 pub fn spreading(layout: &Layout, transfers: &[Transfer]) -> Vec<usize> {
+    let mut present = layout.clone();
+    present.nodes.iter_mut().for_each(|node| node.progress.condition = node.facts().map(condition));
     let mut future = layout.clone();
     for (index, node) in future.nodes.iter_mut().enumerate() {
-        node.progress.stays_replica = node.primary().is_some() && !may_lead(layout, node);
+        node.progress.stays_replica = node.primary().is_some() && !may_lead(&present, &present.nodes[index]);
         node.slots = slots_after(node, index, transfers);
     }
     // Each failover lowers the crowding, so this ends.
@@ -24,11 +28,28 @@ pub fn spreading(layout: &Layout, transfers: &[Transfer]) -> Vec<usize> {
 }
 
 fn may_lead(layout: &Layout, replica: &Node) -> bool {
-    let primary = replica.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
+    let Some(primary) = replica.primary().and_then(|id| layout.node(id)) else { return false };
     let is_ready = replica.facts().is_some_and(|facts| {
-        facts.is_shoal && facts.link.as_ref().is_some_and(|link| link.is_up && link.may_take_over)
+        let is_linked = facts.link.as_ref().is_some_and(|link| link.is_up && link.may_take_over);
+        facts.is_shoal && is_linked && facts.unfit.is_none()
     });
-    is_ready && !replica.progress.stays_replica && primary.is_some_and(|facts| facts.is_shoal)
+    is_ready
+        && !replica.progress.stays_replica
+        && primary.facts().is_some_and(|facts| facts.is_shoal)
+        && unfitness(replica, layout.shard(primary).filter(|node| !node.is_lost())).is_none()
+}
+
+/// The facts for the rule of fitness, as far as INFO has them.
+fn condition(facts: &Facts) -> Condition {
+    let word = facts.durability.as_ref().map_or("", |durability| &durability.level);
+    Condition {
+        level: Level::ALL.into_iter().find(|level| level.word() == word).unwrap_or(Level::Async),
+        has_disk: !facts.has_full_disk(),
+        is_steady: true,
+        limit_bytes: facts.memory_max_bytes,
+        needed_bytes: needed_bytes(facts.counted_memory_bytes, facts.memory_max_bytes, facts.evicts),
+        sync_ms: 0,
+    }
 }
 
 fn slots_after(node: &Node, index: usize, transfers: &[Transfer]) -> Vec<(u16, u16)> {
@@ -79,6 +100,16 @@ mod tests {
         assert_eq!(spreading(&layout("ba bc ca", ""), &[]), [0; 0]);
         assert_eq!(spreading(&layout("ba bc ca", &format!("{SHOAL}slave_priority:0")), &[]), [0; 0]);
         assert_eq!(spreading(&layout("bA bC cA", SHOAL), &[]), [0; 0]);
+    }
+
+    #[test]
+    fn a_replica_without_the_durability_of_its_shard_stays_a_replica() {
+        let mut layout = layout("ba bc ca", &format!("{SHOAL}durability:disk\n"));
+        assert_eq!(spreading(&layout, &[]), [1]);
+        for replica in layout.nodes.iter_mut().filter(|node| node.primary().is_some()) {
+            replica.observed.answer.iter_mut().flatten().for_each(|facts| facts.durability = None);
+        }
+        assert_eq!(spreading(&layout, &[]), [0; 0]);
     }
 
     #[test]

@@ -1,14 +1,12 @@
-//! Collects the facts from which [`shoal_cluster::coordination::Condition`] follows.
+//! Collects the facts about this node on which its fitness depends.
 
 use crate::base::Below;
 use crate::persistence::Persistence;
 use crate::replication::Replication;
-use shoal_cluster::coordination::{Condition, Level, SLOW_SYNC_MS};
+use shoal_cluster::coordination::{Condition, Level, SLOW_SYNC_MS, needed_bytes};
 use shoal_config::{Durability, MaxmemoryPolicy};
 use shoal_state_machine::Monotonic;
 
-/// A successor of a cache may have to evict this part of the keys.
-const EVICTED_SHARE: u64 = 10;
 /// Numbers keep this many leading bits, so that a busy node does not send a report for each change.
 const EXACT_BITS: u32 = 5;
 
@@ -35,18 +33,15 @@ impl ConditionWatch {
         let has_disk = persistence.check_disk(config).is_ok() && replication.quorum.has_disk();
         self.last.take_if(|(last, _)| *last != (level, has_disk));
         let (_, since) = *self.last.get_or_insert(((level, has_disk), now));
-        let (limit_bytes, data_bytes) = match config.maxmemory_bytes {
-            0 => (config.available_memory_bytes, used_bytes),
-            limit_bytes => (limit_bytes, used_bytes.min(limit_bytes)),
-        };
+        let limit_bytes = config.maxmemory_bytes;
         let evicts = config.maxmemory_policy != MaxmemoryPolicy::NoEviction;
         let sync_ms = persistence.aof.sync_ms();
         Condition {
             level,
             has_disk,
             is_steady: now.ms_since(since) >= u64::from(config.cluster_replace_after_seconds) * 1000,
-            limit_bytes,
-            needed_bytes: coarse(data_bytes - if evicts { data_bytes / EVICTED_SHARE } else { 0 }),
+            limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
+            needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
             sync_ms: if sync_ms < SLOW_SYNC_MS / 4 { 0 } else { coarse(sync_ms) },
         }
     }
