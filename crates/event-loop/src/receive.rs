@@ -317,6 +317,7 @@ fn run_requests<S: ClientService>(
             service.prefetch(handle, &mut connection.reader);
         }
         let status = match connection.reader.next(&limits) {
+            Ok(Some(request)) if service.core_mut().refuse_web_request(now, host, handle, &request) => break,
             Ok(Some(request)) => {
                 count = number + 1;
                 watched(&connection.stream, request, || service.execute(now, host, handle, request))

@@ -14,7 +14,7 @@ use shoal_acl::{Log, Users};
 use shoal_config::Config;
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer};
-use shoal_state_machine::Now;
+use shoal_state_machine::{Monotonic, Now};
 use std::collections::VecDeque;
 
 /// The facts that identify a running server.
@@ -70,6 +70,8 @@ pub struct ClientCore {
     pub client_memory: ClientMemory,
     /// The number of running I/O threads, without the executor. The event loop sets it.
     pub io_thread_count: usize,
+    /// The time of the last warning about a request of a web page.
+    pub(crate) web_request_logged_at: Option<Monotonic>,
 }
 
 impl ClientCore {
@@ -106,6 +108,7 @@ impl ClientCore {
             over_output_limit: Vec::new(),
             client_memory: ClientMemory::default(),
             io_thread_count: 0,
+            web_request_logged_at: None,
         })
     }
 

@@ -25,6 +25,7 @@ mod stats;
 mod subscriptions;
 mod turn;
 mod user_lines;
+mod web_requests;
 
 pub use client_core::{ClientCore, ServerIdentity};
 pub use client_line::{ClientType, held_bytes, memory_bytes, own_bytes, write_line};
