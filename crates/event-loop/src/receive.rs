@@ -7,7 +7,7 @@ use crate::sockets::{FIRST_CONNECTION, FIRST_LISTENER, FIRST_OPENING, OwnTokens,
 use crate::turn_time::TurnTime;
 use mio::event::Event;
 use shoal_protocol::RequestReader;
-
+use shoal_protocol::request::ProtocolError;
 use shoal_server_core::{ClientService, Close, CoreHost, Handle, RequestStatus};
 use std::io::{self, Read};
 
@@ -327,6 +327,9 @@ fn run_requests<S: ClientService>(
                 break;
             }
             Err(error) => {
+                if error == ProtocolError::BufferLimit {
+                    service.core().log_input_limit(now, host, handle);
+                }
                 service.protocol_error(handle, error);
                 break;
             }

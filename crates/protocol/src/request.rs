@@ -540,7 +540,7 @@ impl RequestReader {
                 }
                 State::LargeBody { length, .. } => {
                     if self.position_in_large() < length {
-                        return Ok(None);
+                        return self.check_buffered(limits);
                     }
                     self.finish_large();
                 }

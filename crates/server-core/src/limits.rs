@@ -135,6 +135,14 @@ impl ClientCore {
         self.stats.query_limit_disconnections += 1;
     }
 
+    /// Logs that the input of a client exceeds `client-query-buffer-limit`. The client gets no reply that says so.
+    #[cold]
+    pub fn log_input_limit(&self, now: Now, host: &mut (impl CoreHost + ?Sized), handle: Handle) {
+        let Some(session) = self.clients.session(handle) else { return };
+        let line = String::from_utf8_lossy(&self.line_for_log(now, session)).into_owned();
+        host.log(LogLevel::Warning, &format!("Closing client that reached max query buffer length: {line}"));
+    }
+
     fn is_output_over(&mut self, session: &mut Session, now: Now) -> bool {
         let limit = self.output_limit(session);
         let waiting_bytes = session.output.len() as u64;

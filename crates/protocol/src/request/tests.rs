@@ -319,3 +319,12 @@ fn an_empty_line_is_not_a_length() {
         assert_eq!((requests, error), (words(&[&["PING"]]), Some(ProtocolError::ExpectedDollar(b'\r'))));
     }
 }
+
+#[test]
+fn a_large_argument_counts_for_the_limit_of_the_buffer() {
+    let limits = Limits { max_buffer_bytes: 100_000, ..Limits::default() };
+    for (length, expected) in [(90_000, None), (300_000, Some(ProtocolError::BufferLimit))] {
+        let input = format!("*1\r\n${length}\r\n{}\r\n", "a".repeat(length));
+        assert_eq!(read(input.as_bytes(), &[10_000], &limits).1, expected);
+    }
+}
