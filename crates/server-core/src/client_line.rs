@@ -80,6 +80,7 @@ fn other_bytes(session: &Session) -> usize {
         + session.watches.size_bytes
         + session.memory.tracked_prefix_bytes
         + session.memory.long_read_bytes
+        + session.memory.relayed_bytes
         + queued
 }
 

@@ -277,7 +277,8 @@ impl ClientCore {
             measured.own_bytes = measured.own_bytes.saturating_sub(own_bytes(session) as u64);
         }
         self.client_memory.set(session, 0);
-        session.memory.leaving_bytes = session.memory.input_bytes + session.memory.input_free_bytes;
+        let memory = &mut session.memory;
+        memory.leaving_bytes = memory.input_bytes + memory.input_free_bytes + memory.relayed_bytes;
         self.client_memory.leaving_bytes += session.memory.leaving_bytes as u64;
         session.close = Close::Now;
         session.output.clear();

@@ -203,7 +203,7 @@ pub struct MemoryRecord {
     pub input_bytes: usize,
     /// The free space in the input buffer, in bytes. The shell updates this field.
     pub(crate) input_free_bytes: usize,
-    /// The input of a client that was disconnected to save memory. It is free as soon as the connection is closed.
+    /// The requests of a client that was disconnected to save memory. They are freed as soon as the connection is closed.
     pub(crate) leaving_bytes: usize,
     /// The last recorded memory of this client, for `maxmemory-clients`.
     pub(crate) counted_bytes: usize,
@@ -213,6 +213,8 @@ pub struct MemoryRecord {
     pub tracked_prefix_bytes: usize,
     /// The memory for replies that are not written yet, without old values.
     pub long_read_bytes: usize,
+    /// The memory of a transaction that other servers will run.
+    pub relayed_bytes: usize,
 }
 
 /// The state of one connection.

@@ -87,7 +87,7 @@ impl Relay {
             && upstream.client(client).is_none_or(|state| state.tracking.is_none())
     }
 
-    /// The size of the commands in the transaction of a client.
+    /// The size of the commands and the watched keys in the transaction of a client.
     pub fn queued_bytes(&self, client: Handle) -> usize {
         let transaction = self.clients.get(client.0 as usize).and_then(|state| state.transaction.as_ref());
         transaction.map_or(0, |own| own.bytes())

@@ -55,6 +55,8 @@ pub(super) struct Transaction {
     messages: Messages,
     /// The keys of the first WATCH.
     watched: BTreeSet<Vec<u8>>,
+    /// The size of all requests WATCH. Their keys are kept on a link, to which no limit of clients applies.
+    watched_bytes: usize,
     /// No single server can run it, so the owner gets it with EXEC.
     is_for_owner: bool,
 }
@@ -74,7 +76,7 @@ impl Transaction {
     }
 
     pub fn bytes(&self) -> usize {
-        self.queued.len() + self.messages.0.len()
+        self.queued.len() + self.messages.0.len() + self.watched_bytes
     }
 
     /// MULTI with the queued commands, and the number of these. See [`Call::restriction`].
@@ -238,6 +240,7 @@ impl RelayContext<'_> {
         let home = self.home_of_keys(call)?.flatten().ok_or(UNSUITABLE)?;
         let is_first = self.transaction(client).home.is_none();
         let Binding { link, is_movable, is_asking, .. } = self.admit(&call, Some(home))?;
+        self.transaction(client).watched_bytes += request.received_bytes();
         match link {
             _ if !is_movable => self.forward_in_transaction(call, home)?,
             _ if is_first => {

@@ -12,7 +12,7 @@ use shoal_config::Durability;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
-use shoal_server_core::{ClientCore, Handle, RequestStatus, Session, check_subscriber};
+use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check_subscriber};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::JoinKind;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
@@ -68,7 +68,7 @@ impl Forwarding {
         let place = self.choose_place(below, (router, is_holding), client, (known, request));
         self.end_watch(&mut below.core, client);
         self.settle(below);
-        place
+        if self.limit_transaction(below, client) { place } else { Place::Elsewhere(RequestStatus::Blocked) }
     }
 
     /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in a foreign `slot`.
@@ -147,6 +147,20 @@ impl Forwarding {
             self.upstream.follow_session(&mut below.base.core, below.now, client);
         }
         self.settle(below);
+    }
+
+    /// Counts the transaction of a client for the limit of all clients. Returns false if this client is disconnected.
+    fn limit_transaction(&self, below: &mut Below<'_>, client: Handle) -> bool {
+        let (core, bytes) = (&mut below.base.core, self.relay.queued_bytes(client));
+        let session = core.clients.session_mut(client);
+        if session.is_none_or(|session| std::mem::replace(&mut session.memory.relayed_bytes, bytes) == bytes) {
+            return true;
+        }
+        core.record_client_memory(client);
+        if core.client_memory_is_limited() {
+            core.evict_clients(below.now, below.host, None);
+        }
+        core.close_of(client) != Close::Now
     }
 
     fn choose_place(

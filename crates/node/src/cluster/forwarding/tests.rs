@@ -230,3 +230,23 @@ fn a_waiting_command_ends_with_its_right() {
         assert_eq!(peers.ask("PING"), "+PONG");
     }
 }
+
+#[test]
+fn a_transaction_counts_for_the_memory_of_clients() {
+    let set = format!("SET k1 {}", "v".repeat(10_000));
+    for limit in ["maxmemory-clients", "maxmemory"] {
+        let mut peers = Peers::new(&[(limit, "3mb")]);
+        let queue = |peers: &mut Peers, count| {
+            assert_eq!(peers.ask("MULTI"), "+OK");
+            (0..count).take_while(|_| peers.ask(&set) == "+QUEUED").count()
+        };
+        // A transaction that has ended counts no longer.
+        for _ in 0..2 {
+            assert_eq!(queue(&mut peers, 200), 200);
+            assert_eq!(peers.ask("DISCARD"), "+OK");
+        }
+        assert!(queue(&mut peers, 400) < 320, "{limit}");
+        assert!(!peers.fixture.is_connected(peers.fixture.first()));
+        assert_eq!(peers.fixture.node.core().stats.evicted_clients, 1);
+    }
+}
