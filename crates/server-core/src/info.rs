@@ -180,10 +180,10 @@ impl ClientCore {
         lines.field("configured_hz", config.hz);
         lines.field("clients_hz", config.hz);
         lines.field("lru_clock", now.unix_s() & LRU_CLOCK_MASK);
-        lines.field("executable", &identity.executable);
-        lines.field("config_file", config.file.path.as_deref().unwrap_or_default());
+        lines.field("executable", one_line(&identity.executable));
+        lines.field("config_file", one_line(config.file.path.as_deref().unwrap_or_default()));
         lines.field("io_threads_active", u8::from(self.io_thread_count > 0));
-        lines.field("availability_zone", &config.availability_zone);
+        lines.field("availability_zone", one_line(&config.availability_zone));
         if let Some(remaining_ms) = shutdown_remaining_ms {
             lines.field("shutdown_in_milliseconds", remaining_ms);
         }
@@ -346,6 +346,12 @@ pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
             lines.field(name, Seconds(times[index]));
         }
     }
+}
+
+/// Replaces each control character and line end with `_`, as the cluster bus does in the name of a zone. A text of a user could
+/// otherwise add fields to INFO.
+pub fn one_line(text: &str) -> String {
+    text.replace(|letter: char| letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}'), "_")
 }
 
 /// The text of [`Human`].

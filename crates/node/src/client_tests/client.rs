@@ -184,3 +184,15 @@ fn pauses_defer_commands() {
     fixture.check("CLIENT UNPAUSE", "+OK");
     assert_eq!(fixture.received(other), [":0"]);
 }
+
+#[test]
+fn names_of_zones_and_replicas_add_no_lines_to_info() {
+    let mut fixture = Fixture::new();
+    fixture.check(r#"CONFIG SET availability-zone "eu west\r\nrole:slave""#, "+OK");
+    let replica = fixture.connect();
+    fixture.check_as(replica, r#"REPLCONF ip-address "a\nrole:slave""#, "+OK");
+    fixture.send_as(replica, &["PSYNC", "?", "-1"]);
+    let info = fixture.text("INFO");
+    assert!(info.contains("\r\navailability_zone:eu west__role:slave\r\n"), "{info}");
+    assert!(info.contains("ip=a_role:slave,") && !info.contains("\nrole:slave"), "{info}");
+}
