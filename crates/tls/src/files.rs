@@ -103,6 +103,9 @@ fn authorities_in(path: &str, warnings: &mut Vec<String>) -> Result<Vec<Authorit
 /// Returns the text of a file, without byte order marks and without spaces at the ends of lines.
 fn read(path: &str) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+    if bytes.windows(6).any(|part| part == b"-\0-\0-\0") {
+        return Err("the file is UTF-16: save it as UTF-8".to_owned());
+    }
     let text = String::from_utf8_lossy(&bytes);
     Ok(text.lines().flat_map(|line| [line.trim_start_matches('\u{feff}').trim_end(), "\n"]).collect())
 }

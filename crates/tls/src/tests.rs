@@ -251,3 +251,15 @@ fn a_common_name_can_have_any_string_type() {
         );
     }
 }
+
+#[test]
+fn a_key_in_utf_16_is_refused_by_name() {
+    let (_directory, settings) = made();
+    let path = &settings.server.as_ref().expect("the server has a key").key_file;
+    let text = format!("\u{feff}{}", std::fs::read_to_string(path).expect("the key exists"));
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        std::fs::write(path, Vec::from_iter(text.encode_utf16().flat_map(unit))).expect("the key is written");
+        let error = Tls::load(&settings).map(drop).expect_err("the key is refused");
+        assert!(error.contains(path) && error.contains("is UTF-16"), "{error}");
+    }
+}

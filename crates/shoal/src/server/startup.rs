@@ -1,5 +1,6 @@
 //! The start of a server or a Sentinel, from the command line to its configuration.
 
+use super::secret_text::SecretText;
 use shoal_config::{
     Config, FileAccess, Invocation, LoadError, Mode, REDIS_VERSION, RunOptions, SnapshotMethod,
 };
@@ -162,7 +163,7 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
     Ok(config)
 }
 
-/// Takes the secret of the cluster from its file or from the environment. Editors add white space and a byte order mark.
+/// Takes the secret of the cluster from its file or from the environment.
 fn read_secret(config: &mut Config) -> Result<(), String> {
     let path = &config.cluster_secret_file;
     let text = if !path.is_empty() {
@@ -175,7 +176,12 @@ fn read_secret(config: &mut Config) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    config.cluster_secret = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text).trim_ascii().to_vec();
+    let SecretText { secret, undecoded } = SecretText::read(&text);
+    config.cluster_secret = secret;
+    // Nodes of earlier releases with the same file, and the settings that they have saved, need this secret.
+    if let Some(undecoded) = undecoded.filter(|_| config.cluster_secret_previous.is_empty()) {
+        config.cluster_secret_previous = undecoded;
+    }
     config.file.given.insert("cluster-secret");
     Ok(())
 }

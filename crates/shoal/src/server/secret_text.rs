@@ -1,0 +1,70 @@
+//! The text of `cluster-secret`, as editors and shells save it.
+
+/// The secret in the contents of a file or a variable.
+#[derive(Debug, PartialEq, Eq)]
+pub struct SecretText {
+    pub secret: Vec<u8>,
+    /// The secret that earlier releases take from a file in UTF-16 or UTF-32. They do not decode it.
+    pub undecoded: Option<Vec<u8>>,
+}
+
+impl SecretText {
+    /// Leaves out a byte order mark, and white space at both ends. Bytes that are not a text stay as they are.
+    pub fn read(bytes: &[u8]) -> Self {
+        let trimmed = |bytes: &[u8]| bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii().to_vec();
+        let forms = [(4, false), (4, true), (2, false), (2, true)];
+        match forms.into_iter().find_map(|(unit_bytes, is_big_endian)| decode(bytes, unit_bytes, is_big_endian)) {
+            Some(text) => Self { secret: trimmed(text.as_bytes()), undecoded: Some(trimmed(bytes)) },
+            None => Self { secret: trimmed(bytes), undecoded: None },
+        }
+    }
+}
+
+/// Decodes UTF-16 or UTF-32. Without a byte order mark, only a text in ASCII is recognised.
+fn decode(bytes: &[u8], unit_bytes: usize, is_big_endian: bool) -> Option<String> {
+    let number = |unit: &[u8]| {
+        let add = |number: u32, byte: &u8| number << 8 | u32::from(*byte);
+        if is_big_endian { unit.iter().fold(0, add) } else { unit.iter().rev().fold(0, add) }
+    };
+    let units = bytes.chunks_exact(unit_bytes).map(number);
+    let text: String = if unit_bytes == 2 {
+        char::decode_utf16(units.map(|unit| unit as u16)).collect::<Result<_, _>>().ok()?
+    } else {
+        units.map(char::from_u32).collect::<Option<_>>()?
+    };
+    // A tool that knows no encodings can add a line end of one byte.
+    let is_whole = bytes.chunks_exact(unit_bytes).remainder().trim_ascii().is_empty();
+    (is_whole && !text.is_empty() && (text.starts_with('\u{feff}') || text.is_ascii())).then_some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SecretText;
+
+    const SECRET: &str = "0123456789abcdef";
+
+    #[test]
+    fn all_encodings_give_the_same_secret() {
+        for text in [SECRET.to_owned(), format!("{SECRET}\r\n"), format!("\u{feff} {SECRET}\r\n")] {
+            assert_eq!(SecretText::read(text.as_bytes()), SecretText { secret: SECRET.into(), undecoded: None });
+            let letters = || text.chars().map(u32::from);
+            let files: [Vec<u8>; 4] = [
+                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                letters().flat_map(u32::to_le_bytes).collect(),
+                letters().flat_map(u32::to_be_bytes).collect(),
+            ];
+            for file in files {
+                let undecoded = Some(file.trim_ascii().to_vec());
+                assert_eq!(SecretText::read(&file), SecretText { secret: SECRET.into(), undecoded });
+            }
+        }
+    }
+
+    #[test]
+    fn other_bytes_stay() {
+        for bytes in [&b""[..], b"a", b"\xff\xfe\x00\xd8ab", b"\x01\x80\xff\x00binary", "schl\u{fc}ssel".as_bytes()] {
+            assert_eq!(SecretText::read(bytes), SecretText { secret: bytes.to_vec(), undecoded: None });
+        }
+    }
+}
