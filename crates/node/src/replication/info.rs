@@ -9,13 +9,7 @@ use std::fmt::Write as _;
 
 pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut String) {
     let _ = write!(text, "connected_slaves:{}\r\n", primary.replicas().count());
-    let backups = primary.replicas().readers().count() - primary.replicas().count();
-    if backups > 0 {
-        let _ = write!(text, "connected_backups:{backups}\r\n");
-    }
-    if wants_good_replicas(&below.core.config) {
-        let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.good_replicas());
-    }
+    readers_info(below, primary, text);
     for (index, (handle, replica)) in primary.replicas().iter().enumerate() {
         let Some(state) = replica.state() else { continue };
         let lag_s = if replica.is_online() { below.now.monotonic.ms_since(replica.ack_at) / 1000 } else { 0 };
@@ -25,6 +19,17 @@ pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut Str
             text,
             "slave{index}:ip={address},port={port},state={state},offset={offset},lag={lag_s}{kind}\r\n"
         );
+    }
+}
+
+/// The numbers of backups and of good replicas, where they apply.
+pub(super) fn readers_info(below: &Below<'_>, primary: &Primary, text: &mut String) {
+    let backups = primary.replicas().readers().count() - primary.replicas().count();
+    if backups > 0 {
+        let _ = write!(text, "connected_backups:{backups}\r\n");
+    }
+    if wants_good_replicas(&below.core.config) {
+        let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.good_replicas());
     }
 }
 

@@ -442,15 +442,21 @@ impl Replication {
             self.failover.as_ref().map_or("no-failover", Failover::state),
             text,
         );
-        let has_started_empty = !self.guard.has_started_with_keys() && !below.dataset.is_loading();
-        let _ = write!(text, "started_empty:{}\r\n", i32::from(has_started_empty));
-        self.quorum.info(below, text);
+        self.info_of_any_role(below, text);
     }
 
     /// The section for a forwarding port. It takes all writes, so no client should leave it.
-    pub fn info_as_one_server(&self, base: &Base, text: &mut String) {
+    pub fn info_as_one_server(&self, below: &Below<'_>, text: &mut String) {
         text.push_str("role:master\r\nconnected_slaves:0\r\n");
-        info::stream_info(base, &self.primary, "no-failover", text);
+        info::readers_info(below, &self.primary, text);
+        info::stream_info(below, &self.primary, "no-failover", text);
+        self.info_of_any_role(below, text);
+    }
+
+    fn info_of_any_role(&self, below: &Below<'_>, text: &mut String) {
+        let has_started_empty = !self.guard.has_started_with_keys() && !below.dataset.is_loading();
+        let _ = write!(text, "started_empty:{}\r\n", i32::from(has_started_empty));
+        self.quorum.info(below, text);
     }
 
     pub fn reply_role(&self, base: &Base, reply: &mut Reply<'_>) {
