@@ -3,6 +3,7 @@
 use crate::log_line;
 use crate::logging;
 use crate::prepared::Prepared;
+use crate::supervisor::Supervisor;
 use shoal_config::{Config, LogLevel};
 use shoal_event_loop::{ListenError, Listeners, Log, error_text};
 use shoal_server_core::ServerIdentity;
@@ -96,14 +97,19 @@ pub fn identity(config: &Config, prepared: &Prepared, listeners: &Listeners, see
     if !config.unixsocket.is_empty() {
         shown.push(format!("name=unix,bind={}", config.unixsocket));
     }
+    ServerIdentity { listeners: shown, ..process_identity(&prepared.program, &prepared.supervisor, seed) }
+}
+
+/// Like [`identity`], without the listeners. `program` is shown if the system does not know the path of the binary.
+pub fn process_identity(program: &str, supervisor: &Supervisor, seed: u64) -> ServerIdentity {
     ServerIdentity {
         run_id: String::from_utf8_lossy(&Rng::new(seed).hex_id()).into_owned(),
         commit: crate::release::commit(),
         process_id: std::process::id(),
         executable: std::env::current_exe()
-            .map_or_else(|_| prepared.program.clone(), |path| path.to_string_lossy().into_owned()),
+            .map_or_else(|_| program.to_owned(), |path| path.to_string_lossy().into_owned()),
         system: shoal_system::description(),
-        supervised: prepared.supervisor.name(),
-        listeners: shown,
+        supervised: supervisor.name(),
+        listeners: Vec::new(),
     }
 }

@@ -20,6 +20,7 @@ use pools::Pools;
 use shoal_config::{LogLevel, Supervised};
 use shoal_event_loop::{Clock, error_text};
 use shoal_process::daemon::{self, PidFile};
+use shoal_process::program::{Seeds, process_identity};
 use shoal_process::log_line;
 use shoal_process::logging::{self, LogSettings};
 use shoal_process::supervisor::Supervisor;
@@ -142,7 +143,8 @@ fn run(options: &Options, file: &Path, config: ProxyConfig) -> Result<(), String
     let pid_file = options.pid_file.as_ref().map(PidFile::create);
     log_warnings(&config);
     let ports = ports_of(options, &config);
-    let pools = Pools::start(config)?;
+    let seeds = Seeds::draw().map_err(|error| format!("Cannot read random numbers: {error}"))?;
+    let pools = Pools::start(config, process_identity("shoal", &supervisor, seeds.number(0)))?;
     if let Some((host, port)) = &ports.statistics {
         log_line!(Notice, "{}", statistics::start(host, *port, pools.orders())?);
     }

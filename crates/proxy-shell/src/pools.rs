@@ -5,6 +5,7 @@ use super::worker::{Order, Orders, Worker};
 use shoal_process::certificates::Certificates;
 use shoal_process::log_line;
 use shoal_proxy::config::{PoolConfig, ProxyConfig};
+use shoal_server_core::ServerIdentity;
 use shoal_state_machine::Now;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -19,10 +20,10 @@ struct Pool {
 }
 
 impl Pool {
-    fn start(config: PoolConfig) -> Result<Self, String> {
+    fn start(config: PoolConfig, identity: &ServerIdentity) -> Result<Self, String> {
         let certificates = Certificates::with(encryption::settings(&config))
             .map_err(|reason| format!("Cannot start pool {}: {reason}", config.name))?;
-        let workers = Worker::start_all(&config, &certificates.security())?;
+        let workers = Worker::start_all(&config, identity, &certificates.security())?;
         Ok(Self { config, certificates, workers })
     }
 
@@ -61,13 +62,15 @@ impl Pool {
 pub struct Pools {
     pools: Vec<Pool>,
     orders: SharedOrders,
+    identity: ServerIdentity,
 }
 
 impl Pools {
     /// Starts all pools, or none if one of them cannot start.
-    pub fn start(config: ProxyConfig) -> Result<Self, String> {
-        let pools = config.pools.into_iter().map(Pool::start).collect::<Result<Vec<Pool>, String>>()?;
-        let running = Self { pools, orders: SharedOrders::default() };
+    pub fn start(config: ProxyConfig, identity: ServerIdentity) -> Result<Self, String> {
+        let pools = config.pools.into_iter().map(|pool| Pool::start(pool, &identity));
+        let pools = pools.collect::<Result<Vec<Pool>, String>>()?;
+        let running = Self { pools, orders: SharedOrders::default(), identity };
         running.share_orders();
         Ok(running)
     }
@@ -94,7 +97,7 @@ impl Pools {
         for new in config.pools {
             match self.pools.iter_mut().find(|pool| pool.config.name == new.name) {
                 Some(pool) => pool.configure(new),
-                None => match Pool::start(new) {
+                None => match Pool::start(new, &self.identity) {
                     Ok(pool) => self.pools.push(pool),
                     Err(reason) => log_line!(Warning, "{reason}"),
                 },

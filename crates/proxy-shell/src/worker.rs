@@ -60,14 +60,14 @@ pub struct Worker {
 
 impl Worker {
     /// Opens the address of a pool, and serves it in new threads.
-    pub fn start_all(pool: &PoolConfig, security: &SharedTls) -> Result<Vec<Self>, String> {
+    pub fn start_all(pool: &PoolConfig, identity: &ServerIdentity, security: &SharedTls) -> Result<Vec<Self>, String> {
         let failed = |error: io::Error| format!("Cannot start pool {}: {}", pool.name, error_text(&error));
         let listeners = listen(pool, security)?;
         let others = (1..pool.threads).map(|_| listeners.try_clone().map_err(failed));
         let others = others.collect::<Result<Vec<Listeners>, String>>()?;
         let mut workers = Vec::new();
         for listeners in std::iter::once(listeners).chain(others) {
-            match Self::start(pool.clone(), listeners) {
+            match Self::start(pool.clone(), identity.clone(), listeners) {
                 Ok(worker) => workers.push(worker),
                 Err(reason) => {
                     Self::stop_all(workers);
@@ -81,7 +81,7 @@ impl Worker {
         Ok(workers)
     }
 
-    fn start(pool: PoolConfig, listeners: Listeners) -> Result<Self, String> {
+    fn start(pool: PoolConfig, identity: ServerIdentity, listeners: Listeners) -> Result<Self, String> {
         let name = pool.name.clone();
         let failed = |error: io::Error| format!("Cannot start pool {name}: {}", error_text(&error));
         let seed = Seeds::draw().map_err(failed)?.number(0);
@@ -91,7 +91,7 @@ impl Worker {
         // The name of a thread has at most 15 bytes.
         let thread = std::thread::Builder::new()
             .name(format!("pool-{name}").chars().take(15).collect())
-            .spawn(move || match build(pool, listeners, seed, received) {
+            .spawn(move || match build(pool, identity, listeners, seed, received) {
                 Ok((server, mut io)) => {
                     let _ = started.send(Ok(Arc::clone(io.sockets.waker())));
                     // Without them, another thread of the pool cannot start.
@@ -135,6 +135,7 @@ impl Worker {
 /// Sets up a pool in its own thread.
 fn build(
     pool: PoolConfig,
+    identity: ServerIdentity,
     listeners: Listeners,
     seed: u64,
     orders: Receiver<Order>,
@@ -144,7 +145,6 @@ fn build(
         Listen::Unix { path, .. } => path.clone(),
         Listen::Tcp { .. } => String::new(),
     };
-    let identity = ServerIdentity { commit: shoal_process::release::commit(), ..ServerIdentity::default() };
     let server = ProxyServer::new(clock.now(), pool, identity, seed)?;
     let sockets = Sockets::new(clock, listeners, unix_path).map_err(|error| error_text(&error))?;
     let io = PoolIo {

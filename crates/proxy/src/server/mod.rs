@@ -27,7 +27,7 @@ pub use report::{CommandReport, PoolReport};
 pub use shoal_upstream::{LinkId, ServerReport};
 
 use crate::commands::Rules;
-use crate::config::{Address, PoolConfig};
+use crate::config::{Address, Listen, PoolConfig};
 use discovery::Discovery;
 use limits::{Load, Memory};
 use raw::RawTransaction;
@@ -264,6 +264,7 @@ fn own_version(config: &PoolConfig) -> &'static str {
 
 fn core_config(config: &PoolConfig) -> Config {
     Config {
+        port: if let Listen::Tcp { port, .. } = config.listen { port } else { 0 },
         protected_mode: false,
         requirepass: config.password.clone().unwrap_or_default().into(),
         file: FileDirectives { users: config.users.clone(), ..FileDirectives::default() },
