@@ -14,6 +14,7 @@
 //! The stream of a replica begins at the offset where its snapshot was started. A replica has no buffer of its own, only a
 //! position in the shared stream. The stream is not trimmed beyond the oldest position.
 
+mod backlog;
 mod backups;
 mod limits;
 mod refusal;
@@ -28,14 +29,14 @@ use crate::base::{Base, Below, Event, PauseReason};
 use crate::clients::{Own, session_of};
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
+use backlog::ensure_backlog;
 use refusal::log_refusal;
 use refused_snapshots::RefusedSnapshots;
 use replicas::{ReplicaTable, Stage};
 use sharing::{is_enough_for_snapshot, joinable_origin, rdb_version_for};
-use shoal_config::Durability;
 use shoal_protocol::request::SharedBytes;
 use shoal_replication::Choice;
-use shoal_replication::{Continuable, ReplicationId, SnapshotEnd, choose};
+use shoal_replication::{SnapshotEnd, choose};
 use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::Snapshot;
@@ -45,9 +46,6 @@ use std::sync::Arc;
 
 /// If a replica has this much waiting output, the node takes no more bytes of the snapshot.
 const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
-
-/// The number of bytes after which the backlog size and the output limits of replicas are checked again.
-const FEED_CHECK_BYTES: u64 = 64 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Primary {
@@ -98,19 +96,6 @@ impl Primary {
     /// Starts the time of `repl-backlog-ttl` again.
     pub(super) fn keep_backlog(&mut self, now: Monotonic) {
         self.no_replicas_since = now;
-    }
-
-    /// Describes the available part of the stream. This part has the size of the backlog, and older bytes that a slow replica
-    /// still needs.
-    pub(super) fn history(&self, base: &Base) -> Continuable {
-        let stream = &base.changes.stream;
-        let first = stream.bytes().kept_from().max(self.first_needed(base));
-        Continuable {
-            id: stream.id(),
-            second: stream.second_id(),
-            first: stream.has_backlog().then_some(first),
-            end: stream.end(),
-        }
     }
 
     /// Marks the replicas as having output, if the stream has grown.
@@ -448,17 +433,6 @@ impl Primary {
         self.replicas.get(handle).map_or_else(|| "client".to_owned(), name)
     }
 
-    /// The first offset that the backlog or a replica needs.
-    fn first_needed(&self, base: &Base) -> u64 {
-        let backlog_start = base.changes.stream.end().saturating_sub(base.backlog_bytes());
-        self.replicas.oldest_position().map_or(backlog_start, |oldest| oldest.min(backlog_start))
-    }
-
-    fn trim_stream(&mut self, base: &mut Base) {
-        self.next_check_at = base.changes.stream.end() + FEED_CHECK_BYTES;
-        base.changes.stream.trim(self.first_needed(base).max(1));
-    }
-
     /// Sends PING through the stream. Replicas that wait for a snapshot get empty lines instead, because they do not receive
     /// the stream yet.
     fn ping_replicas(&mut self, below: &mut Below<'_>) {
@@ -479,27 +453,6 @@ impl Primary {
         for handle in self.replicas.in_stage(waits_in_silence) {
             below.write_to(handle, &mut None, b"\n");
         }
-    }
-
-    /// Frees the backlog after `repl-backlog-ttl` seconds without replicas. Later writes are not recorded, so a new history
-    /// begins.
-    fn free_backlog_if_due(&mut self, below: &mut Below<'_>) {
-        let limit_seconds = below.core.config.repl_backlog_ttl_seconds;
-
-        if limit_seconds == 0
-            || !below.changes.stream.has_backlog()
-            || below.is_replica()
-            || below.core.config.durability != Durability::Async
-            || self.replicas.count() > 0
-            || below.changes.stream.marks.are_on()
-            || below.now.monotonic.ms_since(self.no_replicas_since) <= limit_seconds.saturating_mul(1000)
-        {
-            return;
-        }
-        below.base.changes.stream.free_backlog(&mut below.base.rng);
-        let text =
-            format!("Replication backlog freed after {limit_seconds} seconds without connected replicas.");
-        below.notice(&text);
     }
 
     fn synchronise_partially(
@@ -773,20 +726,6 @@ fn delay_small_packets(below: &mut Below<'_>, handle: Handle) {
     if below.core.config.repl_disable_tcp_nodelay {
         below.ask(Action::DelaySmallPackets(handle));
     }
-}
-
-/// Starts to record the stream.
-fn ensure_backlog(below: &mut Below<'_>) {
-    if below.changes.stream.has_backlog() {
-        return;
-    }
-    below.base.changes.stream.begin_history(&mut below.base.rng);
-    let text = format!(
-        "Replication backlog created, my new replication IDs are '{}' and '{}'",
-        below.changes.stream.id(),
-        ReplicationId::NONE
-    );
-    below.notice(&text);
 }
 
 #[cfg(test)]
