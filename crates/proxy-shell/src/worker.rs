@@ -60,7 +60,11 @@ pub struct Worker {
 
 impl Worker {
     /// Opens the address of a pool, and serves it in new threads.
-    pub fn start_all(pool: &PoolConfig, identity: &ServerIdentity, security: &SharedTls) -> Result<Vec<Self>, String> {
+    pub fn start_all(
+        pool: &PoolConfig,
+        identity: &ServerIdentity,
+        security: &SharedTls,
+    ) -> Result<Vec<Self>, String> {
         let failed = |error: io::Error| format!("Cannot start pool {}: {}", pool.name, error_text(&error));
         let listeners = listen(pool, security)?;
         let others = (1..pool.threads).map(|_| listeners.try_clone().map_err(failed));

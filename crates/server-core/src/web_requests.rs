@@ -37,7 +37,8 @@ impl ClientCore {
     #[cold]
     fn close_web_client(&mut self, now: Now, host: &mut (impl CoreHost + ?Sized), handle: Handle) {
         self.close(handle, Close::Now);
-        let is_due = self.web_request_logged_at.is_none_or(|at| now.monotonic.ms_since(at) >= LOG_INTERVAL_MS);
+        let is_due =
+            self.web_request_logged_at.is_none_or(|at| now.monotonic.ms_since(at) >= LOG_INTERVAL_MS);
         if let Some(session) = self.clients.session(handle).filter(|_| is_due) {
             self.web_request_logged_at = Some(now.monotonic);
             let text = format!(

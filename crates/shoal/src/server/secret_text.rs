@@ -11,9 +11,13 @@ pub struct SecretText {
 impl SecretText {
     /// Leaves out a byte order mark, and white space at both ends. Bytes that are not a text stay as they are.
     pub fn read(bytes: &[u8]) -> Self {
-        let trimmed = |bytes: &[u8]| bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii().to_vec();
+        let trimmed =
+            |bytes: &[u8]| bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii().to_vec();
         let forms = [(4, false), (4, true), (2, false), (2, true)];
-        match forms.into_iter().find_map(|(unit_bytes, is_big_endian)| decode(bytes, unit_bytes, is_big_endian)) {
+        match forms
+            .into_iter()
+            .find_map(|(unit_bytes, is_big_endian)| decode(bytes, unit_bytes, is_big_endian))
+        {
             Some(text) => Self { secret: trimmed(text.as_bytes()), undecoded: Some(trimmed(bytes)) },
             None => Self { secret: trimmed(bytes), undecoded: None },
         }
@@ -46,7 +50,10 @@ mod tests {
     #[test]
     fn all_encodings_give_the_same_secret() {
         for text in [SECRET.to_owned(), format!("{SECRET}\r\n"), format!("\u{feff} {SECRET}\r\n")] {
-            assert_eq!(SecretText::read(text.as_bytes()), SecretText { secret: SECRET.into(), undecoded: None });
+            assert_eq!(
+                SecretText::read(text.as_bytes()),
+                SecretText { secret: SECRET.into(), undecoded: None }
+            );
             let letters = || text.chars().map(u32::from);
             let files: [Vec<u8>; 4] = [
                 text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -63,7 +70,9 @@ mod tests {
 
     #[test]
     fn other_bytes_stay() {
-        for bytes in [&b""[..], b"a", b"\xff\xfe\x00\xd8ab", b"\x01\x80\xff\x00binary", "schl\u{fc}ssel".as_bytes()] {
+        for bytes in
+            [&b""[..], b"a", b"\xff\xfe\x00\xd8ab", b"\x01\x80\xff\x00binary", "schl\u{fc}ssel".as_bytes()]
+        {
             assert_eq!(SecretText::read(bytes), SecretText { secret: bytes.to_vec(), undecoded: None });
         }
     }

@@ -153,7 +153,8 @@ impl Forwarding {
     fn limit_transaction(&self, below: &mut Below<'_>, client: Handle) -> bool {
         let (core, bytes) = (&mut below.base.core, self.relay.queued_bytes(client));
         let session = core.clients.session_mut(client);
-        if session.is_none_or(|session| std::mem::replace(&mut session.memory.relayed_bytes, bytes) == bytes) {
+        if session.is_none_or(|session| std::mem::replace(&mut session.memory.relayed_bytes, bytes) == bytes)
+        {
             return true;
         }
         core.record_client_memory(client);
