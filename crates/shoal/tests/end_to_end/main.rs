@@ -31,6 +31,8 @@ mod launcher;
 mod manager;
 #[cfg(feature = "long-tests")]
 mod messages;
+#[cfg(feature = "long-tests")]
+mod ports;
 mod process;
 mod proxy;
 mod release;

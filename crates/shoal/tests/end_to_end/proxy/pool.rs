@@ -78,6 +78,11 @@ impl Proxy {
         self.pools[0].number()
     }
 
+    #[cfg(feature = "long-tests")]
+    pub fn process_id(&self) -> u32 {
+        self.process.id()
+    }
+
     pub fn ports(&self) -> impl Iterator<Item = u16> {
         self.pools.iter().map(Port::number)
     }
