@@ -22,6 +22,7 @@ pub mod processors;
 #[cfg(not(target_os = "macos"))]
 mod procfs;
 pub mod signals;
+pub mod spool;
 pub mod syslog;
 pub mod title;
 
