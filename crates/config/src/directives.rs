@@ -463,6 +463,12 @@ directives! {
     maxmemory: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory", Kind::MemoryOrShare, [] => memory_limit;
     /// The time that one command may spend on eviction, from 0 to 100.
     maxmemory_eviction_tenacity: u32 = 10, "maxmemory-eviction-tenacity", integer(0, 100), [];
+    /// The [budget](memory.md#the-budget) for all memory that does not count for `maxmemory`. With 0, the budget is the room
+    /// that the data leave in the container or machine. Only Shoal has this directive.
+    maxmemory_extra: MemoryLimit = MemoryLimit::Bytes(0), "maxmemory-extra", Kind::MemoryOrShare, [NEWER];
+    /// Whether data that wait for a replica or a moving slot go into temporary files in `dir` while that budget is short.
+    /// Only Shoal has this directive.
+    maxmemory_extra_spool: bool = true, "maxmemory-extra-spool", Kind::Bool, [NEWER];
     /// The keys to evict when the memory limit is reached. The `lrm` policies evict the least recently modified keys. Only
     /// Shoal has [`allkeys-adaptive`](memory.md#eviction). `OBJECT`, `RESTORE` and snapshots treat it as an LFU policy.
     maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::NoEviction, "maxmemory-policy", Kind::Choice(MaxmemoryPolicy::WORDS), [];

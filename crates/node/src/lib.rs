@@ -43,7 +43,7 @@ pub use host::{
     Action, AofHealth, AppendOnlyFiles, Backlog, BusTraffic, CertificateInfo, ClusterAnswer, ClusterBus,
     Configuration, Crash, Host, LinkBuffer, LogLevel, NodeLink, Pages, Process, ProcessStats, Remote,
     RemoteFailure, RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile, SnapshotProgress,
-    SnapshotReport, SnapshotStart, SnapshotTarget, Snapshots,
+    SnapshotReport, SnapshotStart, SnapshotTarget, Snapshots, Spool, SpoolOrder,
 };
 pub use node::{Node, NodeSettings};
 pub use shoal_server_core::{ClientService, CoreHost, Handle, RequestStatus, Service, ShutdownRequest};

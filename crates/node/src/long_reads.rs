@@ -187,7 +187,8 @@ impl LongReads {
     fn review(&mut self, below: &mut Below<'_>) {
         self.reviewed_at = below.now.monotonic;
         let view_bytes = below.dataset.keys().view_memory().bytes();
-        let is_full = below.core.client_limit_bytes().is_some_and(|limit| view_bytes > limit / 2);
+        let limits = [below.core.client_limit_bytes(), below.budget.limit_bytes()];
+        let is_full = limits.into_iter().flatten().any(|limit| view_bytes > limit / 2);
         for (&handle, reader) in &mut self.readers {
             let Some(limit) =
                 below.core.clients.session(handle).map(|session| below.core.output_limit(session))

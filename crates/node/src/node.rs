@@ -1,10 +1,12 @@
 //! The subsystems of a node. Each owns its state, and receives only those below it.
 
-use crate::base::{Base, Below, Defragmentation, Eviction, Expiry, Housekeeping, NodeStats, Pressure};
+use crate::base::{
+    Backlogs, Base, Below, Defragmentation, Eviction, Expiry, Holder, Housekeeping, NodeStats, Pressure,
+};
 use crate::clients::Own;
 use crate::cluster::ClusterState;
 use crate::cron::Cron;
-use crate::host::Host;
+use crate::host::{Action, Host};
 use crate::long_reads::LongReads;
 use crate::persistence::Persistence;
 use crate::replication::{Replication, Upstream};
@@ -96,6 +98,28 @@ impl Node {
         self.eviction.evict(&mut self.base.below(now, host), own, housekeeping)
     }
 
+    /// Keeps the memory beside `maxmemory` within its budget.
+    pub(crate) fn keep_budget(&mut self, now: Now, host: &mut dyn Host) {
+        let housekeeping = self.housekeeping();
+        let (primary, migrations) = (&mut self.replication.primary, &mut self.cluster.migrations);
+        let below = &mut self.base.below(now, host);
+        let backlogs = Backlogs {
+            replica_bytes: primary.lag_bytes(below),
+            export_bytes: migrations.export_bytes(below),
+        };
+        match below.keep_budget(&housekeeping, backlogs) {
+            Some(Holder::Replica) => primary.disconnect_slowest(below),
+            Some(Holder::Export) => migrations.end_largest_export(below),
+            Some(Holder::Clients | Holder::Snapshot) | None => {}
+        }
+        primary.use_spool(below);
+        if let Some(link) =
+            below.budget.pace.release_stream(self.replication.upstream().is_some_and(Upstream::is_delayed))
+        {
+            below.ask(Action::Resume(link));
+        }
+    }
+
     pub(crate) fn housekeeping(&self) -> Housekeeping {
         let migrations = &self.cluster.migrations;
         Housekeeping {
@@ -113,6 +137,7 @@ impl Node {
     pub(crate) fn synchronisation_bytes(&self) -> u64 {
         let replicas = self.replication.primary.replicas().readers();
         let sent: u64 = replicas.map(|(handle, _)| self.base.link_bytes(handle)).sum();
-        sent + self.replication.upstream().map_or(0, Upstream::unapplied_bytes)
+        sent + self.replication.primary.spool().memory_bytes()
+            + self.replication.upstream().map_or(0, Upstream::unapplied_bytes)
     }
 }

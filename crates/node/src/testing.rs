@@ -17,6 +17,7 @@ mod ground;
 mod host;
 mod received_snapshot;
 mod show;
+mod spool;
 mod surroundings;
 mod view;
 
@@ -26,6 +27,7 @@ pub(crate) use ground::Ground;
 pub use host::TestHost;
 pub use received_snapshot::TestReceivedSnapshot;
 pub use show::show;
+pub use spool::TestSpool;
 pub use view::cluster_view;
 
 use crate::host::Action;

@@ -56,6 +56,7 @@ impl Service for Node {
         if self.defragmentation.has_work() {
             self.defragmentation.run_slice(below);
         }
+        self.keep_budget(now, host);
         self.settle(now, host);
         if self.has_piece_to_load() {
             // The piece may take a while, so the cluster state machine must know that this node is alive.
@@ -82,7 +83,8 @@ impl Service for Node {
     fn wake_at(&self) -> Option<Monotonic> {
         let forwarding_at = self.cluster.forwarding.as_ref().and_then(|forwarding| forwarding.wake_at());
         let spanning_at = self.spanning.as_ref().and_then(|spanning| spanning.wake_at());
-        let others = [self.replication.quorum.wake_at(), forwarding_at, spanning_at];
+        let others =
+            [self.replication.quorum.wake_at(), forwarding_at, spanning_at, self.base.budget.pace.wake_at()];
         Some(others.into_iter().flatten().fold(self.timers_at(), Monotonic::min))
     }
 
@@ -92,6 +94,7 @@ impl Service for Node {
             || self.defragmentation.has_work()
             || self.base.snapshots().has_work()
             || self.long_reads.has_work(&self.base)
+            || self.replication.primary.can_read_spool(&self.base)
             || self.cluster.migrations.has_keys_to_drop()
             || self.has_piece_to_load()
             || !self.base.changes.aof.is_empty()
@@ -195,7 +198,7 @@ impl ClientService for Node {
             let waits_for_script =
                 session.kind == ClientKind::Primary && self.base.pauses.is_script_running();
             session.is_blocked || session.is_deferred || session.close != Close::No || waits_for_script
-        }) || self.replication.holds_input(handle)
+        }) || self.holds_input(handle)
     }
 
     fn protocol_error(&mut self, handle: Handle, error: ProtocolError) {
@@ -206,10 +209,13 @@ impl ClientService for Node {
     }
 
     fn has_deferred_request(&self, handle: Handle) -> bool {
-        self.cluster
-            .forwarding
-            .as_ref()
-            .is_some_and(|forwarding| forwarding.has_deferred_request(&self.base, handle))
+        let session = self.base.core.clients.session(handle);
+        session.is_some_and(|session| self.base.budget.pace.has_deferred(handle, session))
+            || self
+                .cluster
+                .forwarding
+                .as_ref()
+                .is_some_and(|forwarding| forwarding.has_deferred_request(&self.base, handle))
     }
 
     fn disconnected(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
@@ -218,6 +224,7 @@ impl ClientService for Node {
         self.base.core.forget(handle, &mut session);
         self.base.observers.forget(&mut self.base.dataset, handle, &mut session);
         self.base.pauses.forget(handle);
+        self.base.budget.pace.forget(handle, &session);
         self.replication.waits.forget(handle);
         self.shutdown.forget(handle);
         self.scripts.forget_client(handle);
@@ -342,7 +349,7 @@ impl ClientService for Node {
 
     fn wants_link_input(&self, link: NodeLink, handle: Handle) -> bool {
         matches!(link, NodeLink::Target(_) | NodeLink::Member(_) | NodeLink::Peer(_) | NodeLink::Span(_))
-            || !self.replication.holds_input(handle) && !self.base.pauses.is_script_running()
+            || !self.holds_input(handle) && !self.base.pauses.is_script_running()
     }
 
     fn link_input(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, handle: Handle, bytes: &[u8]) {
@@ -512,10 +519,10 @@ impl Node {
         let Base { pauses, observers, .. } = &self.base;
         let is_paused = pauses.kind().is_some();
         let can_apply = !is_paused && self.replication.upstream().is_some_and(Upstream::is_delayed);
-        let is_due =
-            pauses.is_script_running() || can_apply || self.shutdown.is_asked() && !self.cron.is_paused();
+        let is_due = pauses.is_script_running() || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [
             is_due.then_some(Monotonic(0)),
+            can_apply.then(|| self.base.budget.pace.stream_at()),
             self.replication.waits.next_deadline(),
             if is_paused { pauses.next_deadline() } else { None },
             observers.blocking.next_deadline(),
@@ -526,6 +533,11 @@ impl Node {
 
     pub(crate) fn has_piece_to_load(&self) -> bool {
         self.replication.upstream().is_some_and(Upstream::has_piece_to_load)
+    }
+
+    /// Whether a connection to the primary must not be read now.
+    fn holds_input(&self, handle: Handle) -> bool {
+        self.replication.holds_input(handle) || self.base.budget.pace.holds_stream(handle)
     }
 
     fn timers_at(&self) -> Monotonic {

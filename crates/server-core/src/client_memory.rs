@@ -178,6 +178,22 @@ impl ClientCore {
         }
     }
 
+    /// The clients with the memory that their end would free. A client that must stay connected has no handle. This
+    /// works without a limit, too.
+    pub fn client_sizes(&self) -> impl Iterator<Item = (u64, Option<Handle>)> {
+        self.clients.iter().filter(|(_, session)| is_counted(session)).map(|(handle, session)| {
+            let bytes = own_bytes(session).saturating_sub(session.output.partly_own_bytes());
+            (bytes as u64, is_evictable(session).then_some(handle))
+        })
+    }
+
+    /// Disconnects a client whose command is not running, to free its memory.
+    pub fn evict_waiting_client(&mut self, now: Now, host: &mut dyn CoreHost, handle: Handle) {
+        let Some(mut session) = self.clients.take(handle) else { return };
+        self.evict_client(now, host, &mut session);
+        self.clients.put_back(handle, session);
+    }
+
     fn evict_largest_clients(
         &mut self,
         now: Now,
@@ -206,11 +222,7 @@ impl ClientCore {
                 Some((own_handle, session)) if *own_handle == handle => {
                     self.evict_client(now, host, session);
                 }
-                _ => {
-                    let Some(mut session) = self.clients.take(handle) else { continue };
-                    self.evict_client(now, host, &mut session);
-                    self.clients.put_back(handle, session);
-                }
+                _ => self.evict_waiting_client(now, host, handle),
             }
         }
     }
@@ -250,7 +262,7 @@ impl ClientCore {
             all_own_bytes += own_bytes as u64;
             if session.place == Place::Link {
                 link_bytes += own_bytes as u64;
-            } else if !session.no_evict && session.is_limited() {
+            } else if is_evictable(session) {
                 evictable.push((if counts_data { own_bytes } else { session.memory.counted_bytes }, handle));
             }
         };
@@ -294,8 +306,7 @@ impl ClientMemory {
     }
 
     fn count(&mut self, session: &mut Session) {
-        let counts = session.kind == ClientKind::Normal || session.is_monitor;
-        let bytes = if counts && session.close != Close::Now { memory_bytes(session) } else { 0 };
+        let bytes = if is_counted(session) { memory_bytes(session) } else { 0 };
         self.set(session, bytes);
     }
 
@@ -317,4 +328,12 @@ impl ClientMemory {
             Limit::Data(bytes) => self.data_bytes > bytes,
         }
     }
+}
+
+fn is_counted(session: &Session) -> bool {
+    (session.kind == ClientKind::Normal || session.is_monitor) && session.close != Close::Now
+}
+
+fn is_evictable(session: &Session) -> bool {
+    session.place != Place::Link && !session.no_evict && session.is_limited()
 }

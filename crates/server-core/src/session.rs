@@ -215,6 +215,8 @@ pub struct MemoryRecord {
     pub long_read_bytes: usize,
     /// The memory of a transaction that other servers will run.
     pub relayed_bytes: usize,
+    /// The time for the next write of this client, while the server slows writers.
+    pub next_write_at: Monotonic,
 }
 
 /// The state of one connection.

@@ -25,6 +25,11 @@ pub(crate) fn record_left(bytes: usize) {
     LEFT_BYTES.set(LEFT_BYTES.get().wrapping_add(bytes as u64));
 }
 
+/// The memory that all changes of this thread have left to other owners. Only differences have a meaning.
+pub fn left_bytes() -> u64 {
+    LEFT_BYTES.get()
+}
+
 /// The beginning of a view, in the count of its thread.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Since(u64);

@@ -10,6 +10,7 @@ use crate::reading_thread::ReadingThread;
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
 use crate::snapshot_thread::SnapshotThread;
+use crate::spool_thread::SpoolThread;
 use mio::Registry;
 use shoal_cluster::{ClusterCommand, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{Config, Consequence, Reconfigure, Reconfigured};
@@ -17,7 +18,7 @@ use shoal_event_loop::{Clock, Log, SharedListeners, Stopwatch};
 use shoal_node::{
     AppendOnlyFiles, BusTraffic, CertificateInfo, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash,
     Host, LinkBuffer, LogLevel, Pages, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest,
-    SnapshotContext, SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
+    SnapshotContext, SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots, Spool,
 };
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::Census;
@@ -48,6 +49,7 @@ pub struct ShellHost {
     pub reading: ReadingThread,
     pub snapshots: SnapshotWriter,
     pub received_snapshot: ReceivedSnapshot,
+    pub spool: SpoolThread,
     pub aof: AofFiles,
     pub exchanges: Exchanges,
     pub bus: Option<BusHandle>,
@@ -147,6 +149,10 @@ impl Host for ShellHost {
         self
     }
 
+    fn spool(&mut self) -> &mut dyn Spool {
+        &mut self.spool
+    }
+
     fn aof_files(&mut self) -> &mut dyn AppendOnlyFiles {
         &mut self.aof
     }
@@ -207,6 +213,10 @@ impl Snapshots for ShellHost {
 
     fn backlog(&self) -> shoal_node::Backlog {
         self.snapshots.thread().map(SnapshotThread::backlog).unwrap_or_default()
+    }
+
+    fn set_spooling(&mut self, is_wanted: bool) -> Result<u64, String> {
+        self.snapshots.thread().map_or(Ok(0), |thread| thread.spooling().set(is_wanted))
     }
 
     fn progress(&self) -> SnapshotProgress {

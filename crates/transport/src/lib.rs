@@ -28,6 +28,8 @@ mod received_snapshot;
 mod server;
 mod snapshot;
 mod snapshot_thread;
+mod spool_thread;
+mod spooled_pipe;
 
 pub use bus::BusSettings;
 pub use disk::{Disk, DiskFile, SharedDisk, SystemDisk};

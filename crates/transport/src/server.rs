@@ -13,6 +13,7 @@ use crate::host::{ShellHost, Tick};
 use crate::reading_thread::{ReadingThread, ThreadMemory};
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SnapshotWriter};
+use crate::spool_thread::SpoolThread;
 use mio::Token;
 use shoal_config::Reconfigure;
 use shoal_event_loop::{
@@ -118,6 +119,7 @@ impl Server {
             freeing: BackgroundFree::start(),
             reading: ReadingThread::new(Arc::clone(&waker), settings.thread_memory),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),
+            spool: SpoolThread::new(Arc::clone(&waker)),
             snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone(), waker),
             aof: AofFiles::new(disk, aof_directory, file_name),
             exchanges: crate::exchange::Exchanges::new(Resolver::new(move || drop(wake.wake()))),

@@ -14,6 +14,7 @@ use crate::child_report::{ChildReport, Reporter};
 use crate::disk::{self, Disk, DiskWriter, ReadFile, SharedDisk};
 use crate::server::SNAPSHOT;
 use crate::snapshot_thread::{Batches, Permit, Shared, SnapshotThread};
+use crate::spooled_pipe::{SpooledPipe, Spooling};
 use mio::unix::pipe;
 use mio::{Interest, Registry, Waker};
 use rustix::process::{
@@ -25,6 +26,7 @@ use shoal_node::{
 use shoal_store::snapshot::{Chunk, Snapshot};
 use shoal_store::{Census, Keyspace};
 use shoal_system::processors::{Work, run_as};
+use shoal_system::spool::SpoolFile;
 use shoal_system::{Fork, close_sockets, end_with, exit_immediately, fork, give_way};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -186,7 +188,7 @@ impl SnapshotWriter {
                 progress: &mut |chunk| shared.record_chunk(chunk),
             };
             let result = if is_piped(target) {
-                job.write_stream(snapshot, &mut sender)
+                job.write_spooled(snapshot, &mut sender, &shared.spooling)
             } else {
                 give_way();
                 job.write_file(snapshot, &*disk, (&paths.0, &paths.1))
@@ -434,6 +436,18 @@ impl Job<'_> {
     fn write_stream(mut self, snapshot: Snapshot<'_>, pipe: &mut pipe::Sender) -> Result<u64, String> {
         pipe.set_nonblocking(false).map_err(|error| error.to_string())?;
         self.write_keys(snapshot, pipe, |_| Ok(())).map_err(|error| error.to_string())
+    }
+
+    /// Writes into the pipe, and into a file while the pipe is full and memory is short.
+    fn write_spooled(
+        mut self,
+        snapshot: Snapshot<'_>,
+        pipe: &mut pipe::Sender,
+        spooling: &Spooling,
+    ) -> Result<u64, String> {
+        let pipe = SpooledPipe::new(pipe, spooling, SpoolFile::create);
+        pipe.and_then(|mut pipe| self.write_keys(snapshot, &mut pipe, |_| Ok(())))
+            .map_err(|error| error.to_string())
     }
 
     /// Writes a file to `temporary`, and then renames it to `path`.

@@ -1,5 +1,6 @@
 //! The thread that encodes, compresses and writes the batches of a snapshot without fork.
 
+use crate::spooled_pipe::Spooling;
 use mio::Waker;
 use shoal_node::{Backlog, SnapshotProgress};
 use shoal_store::account::Account;
@@ -45,6 +46,7 @@ struct State {
 #[derive(Debug, Default)]
 pub struct Shared {
     pub permit: Permit,
+    pub spooling: Spooling,
     state: Mutex<State>,
 }
 
@@ -129,6 +131,10 @@ impl SnapshotThread {
 
     pub fn is_cancelled(&self) -> bool {
         *lock(&self.shared.permit.is_cancelled)
+    }
+
+    pub fn spooling(&self) -> &Spooling {
+        &self.shared.spooling
     }
 
     pub fn backlog(&self) -> Backlog {

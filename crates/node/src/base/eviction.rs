@@ -8,7 +8,7 @@
 //!                                                                                             it needs memory
 //! ```
 //!
-//! The memory of housekeeping, clients and Lua does not count. Each of these owners has its own limit.
+//! The memory of housekeeping, clients and Lua does not count. These owners share the budget of `budget.rs`.
 
 use super::expiry::{Deletion, delete_by_server};
 use super::{Base, Below, Event};
@@ -58,10 +58,9 @@ impl Housekeeping {
 
     /// The memory that does not count for the limit.
     fn uncounted_bytes(&self, base: &Base) -> u64 {
-        let of_lua = (base.dataset.scripts.held_bytes() + base.dataset.libraries.held_bytes()) as u64;
         // The data of clients include held replies, but miss the small buffer that each client keeps.
         let of_clients = base.core.client_data_bytes().max(self.held_reply_bytes) + base.core.leaving_bytes();
-        self.bytes(base) + of_clients + of_lua
+        self.bytes(base) + of_clients + base.dataset.lua_bytes()
     }
 
     /// The memory that moved keys can take without causing an eviction. `None` if this node evicts nothing.

@@ -3,15 +3,18 @@
 //! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem above itself. It
 //! raises an [`Event`] instead, or the other one reads the change log.
 
+mod budget;
 mod defragmentation;
 mod eviction;
 mod expiry;
+mod pace;
 mod pause;
 mod record;
 mod stats;
 mod trial;
 mod unblocking;
 
+pub(crate) use budget::{Backlogs, Holder};
 pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
@@ -30,6 +33,7 @@ use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
 use crate::hot_keys::{HotKeys, Reading};
 use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots};
+use budget::Budget;
 use pause::Pauses;
 use shoal_cluster::ClusterView;
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
@@ -71,6 +75,7 @@ pub(crate) struct Base {
     snapshots: Snapshots,
     pub hot_keys: Option<Box<HotKeys>>,
     pub pauses: Pauses,
+    pub budget: Budget,
     pub stats: NodeStats,
     pub rng: Rng,
     /// The effects of the running command, until [`Base::record`].
@@ -104,6 +109,7 @@ impl Base {
             snapshots: Snapshots::default(),
             hot_keys: None,
             pauses: Pauses::default(),
+            budget: Budget::default(),
             stats: NodeStats::default(),
             effects: Effects::default(),
             trial: None,
@@ -139,6 +145,7 @@ impl Base {
             dataset,
             changes,
             pauses,
+            budget,
             observers: _,
             snapshots: _,
             hot_keys: _,
@@ -158,6 +165,7 @@ impl Base {
             && !dataset.is_loading()
             && !changes.is_collecting()
             && !pauses.holds_data()
+            && !budget.pace.is_slowing()
             && !self.has_locks()
     }
 
@@ -299,7 +307,7 @@ impl Base {
             0 => config.backup_backlog_size_bytes,
             limit => config.backup_backlog_size_bytes.min(limit / SHARE),
         };
-        config.repl_backlog_size_bytes.max(for_backup)
+        config.repl_backlog_size_bytes.max(for_backup).min(self.budget.buffer_max_bytes())
     }
 
     /// The memory that is kept for slow replicas and backups beyond the backlog.
@@ -440,10 +448,6 @@ impl Below<'_> {
     #[inline]
     pub fn continue_snapshot(&mut self) {
         self.base.snapshots.step(self.now.monotonic, self.host, &mut self.base.dataset);
-        if self.snapshots.must_give_up() {
-            self.warn("The disk or the receiver of the snapshot takes no bytes, and too many keys have changed. Ending the snapshot.");
-            self.cancel_snapshot();
-        }
     }
 
     pub fn cancel_snapshot(&mut self) {

@@ -40,6 +40,8 @@ pub struct NodeStats {
     pub evicted_keys: u64,
     /// For how long the memory was used up, until there was room again.
     pub eviction_exceeded_us: u64,
+    /// The number of times that a write has waited for the budget beside `maxmemory`.
+    pub slowed_writes: u64,
     /// Share of keys found expired by the cycle, in percent, smoothed.
     pub expired_stale_percent: f64,
     /// The number of times that the cycle reached its time limit.

@@ -65,6 +65,7 @@ impl Node {
         request: Request<'_>,
     ) -> RequestStatus {
         let mark = session.output.mark();
+        let grown_bytes = self.base.budget.pace.is_slowing().then(|| self.base.backlog_growth_bytes());
         let status = match session.kind {
             ClientKind::Normal => match self.replication.quorum.holding() {
                 None => self.dispatch(now, host, connection(handle, &mut session), request),
@@ -75,6 +76,11 @@ impl Node {
             ClientKind::Import => self.process_import(now, host, handle, &mut session, request),
             _ => self.process_link(now, host, handle, &mut session, request),
         };
+        // The entry of a deferred request has the present time of its client.
+        if let Some(earlier_bytes) = grown_bytes.filter(|_| status != RequestStatus::Deferred) {
+            let bytes = self.base.backlog_growth_bytes().saturating_sub(earlier_bytes);
+            self.base.budget.pace.charge(now.monotonic, &mut session, bytes);
+        }
         let is_closing = self.base.core.put_back(now, host, handle, session, mark);
         self.settle(now, host);
         self.check_fast_path(handle);

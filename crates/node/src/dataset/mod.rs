@@ -56,6 +56,11 @@ pub(crate) struct Dataset {
 }
 
 impl Dataset {
+    /// The memory of scripts, functions and their interpreters.
+    pub fn lua_bytes(&self) -> u64 {
+        (self.scripts.held_bytes() + self.libraries.held_bytes()) as u64
+    }
+
     pub fn new(config: &Config, hasher: Hasher) -> Self {
         let layout = if config.cluster_enabled { Layout::PerSlot } else { Layout::Single };
         Self {

@@ -90,6 +90,10 @@ impl Node {
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
         Ok(if must_wait {
             Admission::Defer
+        } else if self.base.budget.pace.is_ahead(now.monotonic, session)
+            && writes_now(session, command, flags)
+        {
+            Admission::Slowed
         } else if self.base.has_locks()
             && session.kind == ClientKind::Normal
             && locks::must_wait(&mut self.base, handle, session, keys)
@@ -215,6 +219,13 @@ fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission
     } else {
         Admission::Run
     }
+}
+
+/// Whether a client or the primary sends a command that may write, and that is not only queued.
+fn writes_now(session: &Session, command: &Command, flags: Flags) -> bool {
+    matches!(session.kind, ClientKind::Normal | ClientKind::Primary)
+        && (session.transaction.is_none() || command.id == CommandId::Exec)
+        && is_paused(PauseKind::Writes, session, command, flags)
 }
 
 /// Checks a queued command again when EXEC runs it, because the rules may have changed since the transaction began.

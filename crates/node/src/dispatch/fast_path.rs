@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | fast | if no special state applies | nothing |
 //! | guarded | with a memory limit, limited rights, observers of keys, or on a replica | their own checks |
-//! | full | in a transaction, with a pause, MONITOR or HOTKEYS, while data is loaded, and for a client that tracks keys | all checks |
+//! | full | in a transaction, with a pause, MONITOR or HOTKEYS, while data is loaded or writers are slowed, and for a client that tracks keys | all checks |
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
 //!

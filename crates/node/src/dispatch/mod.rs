@@ -33,6 +33,8 @@ enum Admission {
     /// The command belongs to an open transaction. The value has the flags of the request.
     Queue(Flags),
     Defer,
+    /// The client writes too fast for the budget beside `maxmemory`.
+    Slowed,
     /// The command waits for a transaction across shards.
     Locked,
     /// The client was disconnected to save memory.
@@ -131,6 +133,14 @@ impl Node {
             Admission::Defer if caller.session.kind == ClientKind::Primary => return RequestStatus::Deferred,
             Admission::Defer => {
                 self.base.pauses.defer(caller.handle, caller.session);
+                return RequestStatus::Deferred;
+            }
+            Admission::Slowed => {
+                self.base.stats.slowed_writes += 1;
+                match caller.session.kind {
+                    ClientKind::Primary => self.base.budget.pace.defer_stream(caller.handle, caller.session),
+                    _ => self.base.budget.pace.defer(caller.handle, caller.session),
+                }
                 return RequestStatus::Deferred;
             }
             Admission::Locked => {

@@ -2,10 +2,12 @@
 
 mod action;
 mod cluster_config;
+mod spool;
 
 pub use action::{Action, NodeLink};
 pub(crate) use cluster_config::{NO_PACKET_FILTER, cluster_config};
 pub use shoal_server_core::{CoreHost, LogLevel};
+pub use spool::{Spool, SpoolOrder};
 
 use shoal_cluster::messages::Body;
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};
@@ -308,6 +310,8 @@ pub trait Host: CoreHost {
     /// Snapshots in the configured file, and background snapshots.
     fn snapshots(&mut self) -> &mut dyn Snapshots;
 
+    fn spool(&mut self) -> &mut dyn Spool;
+
     fn aof_files(&mut self) -> &mut dyn AppendOnlyFiles;
 
     /// The cluster state machine and its bus, on another thread.
@@ -364,6 +368,15 @@ pub trait Snapshots {
     fn close(&mut self);
 
     fn backlog(&self) -> Backlog;
+
+    /// Chooses whether the bytes that a slow receiver does not take go into a temporary file. Otherwise the batches wait in
+    /// memory. Returns the number of bytes that wait in the file.
+    ///
+    /// # Errors
+    /// The reason why this snapshot cannot use a file. It is reported once.
+    fn set_spooling(&mut self, _is_wanted: bool) -> Result<u64, String> {
+        Ok(0)
+    }
 
     /// The work of a walk in one turn, in copied bytes.
     fn slice_bytes(&self) -> u64 {

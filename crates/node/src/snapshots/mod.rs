@@ -69,7 +69,7 @@ impl Snapshots {
             let start =
                 host.snapshots().open(census, target, context).inspect_err(|_| self.abandon(dataset))?;
             self.has_marks = false;
-            self.walk.insert(Walk::new(now, target, context)).step(now, host, dataset);
+            self.walk.insert(Walk::new(now, context)).step(now, host, dataset);
             start
         };
         let rdb_version = version_to_write(context.options.store.rdb_version, dataset.keys().format_need());
@@ -82,10 +82,10 @@ impl Snapshots {
         Ok(start)
     }
 
-    /// Whether the receiver is stuck, and the memory for old values is used up.
+    /// The time since the last progress of a snapshot without fork. `None` if no such snapshot is running.
     #[inline]
-    pub fn must_give_up(&self) -> bool {
-        self.walk.as_ref().is_some_and(Walk::must_give_up)
+    pub fn stalled_ms(&self, now: Monotonic) -> Option<u64> {
+        self.walk.as_ref().map(|walk| now.ms_since(walk.moved_at()))
     }
 
     #[inline]

@@ -29,9 +29,10 @@ fn stalled(target: SnapshotTarget) -> Fixture {
 }
 
 #[test]
-fn no_writer_waits_for_a_slow_disk_or_receiver() {
+fn no_writer_waits_for_a_stuck_disk_or_receiver_while_memory_is_plentiful() {
     for target in [SnapshotTarget::File, SnapshotTarget::Stream] {
         let mut fixture = stalled(target);
+        fixture.advance_ms(1000);
         fixture.check("RPUSH list w", ":2");
         for number in 0..40 {
             fixture.advance_ms(1);
@@ -82,26 +83,4 @@ fn no_writer_waits_in_a_cache_that_evicts() {
     fixture.host.facts.used_memory_bytes = 0;
     fixture.advance_ms(1);
     fixture.check("SET new v", "+OK");
-}
-
-#[test]
-fn a_stuck_snapshot_ends_when_its_memory_grows_too_much() {
-    for (target, stuck_ms) in [(SnapshotTarget::Stream, 200), (SnapshotTarget::File, 5000)] {
-        let mut fixture = stalled(target);
-        let memory = fixture.node.keyspace().snapshot_memory().clone();
-        // The memory from before the last progress does not count.
-        let _earlier = memory.claim(300_000_000);
-        fixture.host.backlog.bytes += 1;
-        fixture.advance_ms(1);
-        fixture.advance_ms(stuck_ms);
-        assert_eq!(fixture.host.cancelled_snapshots, 0);
-
-        fixture.host.backlog.bytes += 1;
-        fixture.advance_ms(1);
-        let _later = memory.claim(300_000_000);
-        fixture.advance_ms(stuck_ms / 2);
-        assert_eq!(fixture.host.cancelled_snapshots, 0);
-        fixture.advance_ms(stuck_ms);
-        assert_eq!(fixture.host.cancelled_snapshots, 1);
-    }
 }

@@ -1,12 +1,12 @@
 //! A host for tests. It only records the calls.
 
-use super::{START_UNIX_US, TestAof, TestReceivedSnapshot};
+use super::{START_UNIX_US, TestAof, TestReceivedSnapshot, TestSpool};
 use crate::host::{
     AofHealth, AppendOnlyFiles, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host, LogLevel,
     Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile,
     SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
 };
-use crate::host::{Backlog, SLICE_BYTES};
+use crate::host::{Backlog, SLICE_BYTES, Spool};
 use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage, NodeMessage};
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
@@ -47,6 +47,9 @@ pub struct TestHost {
     /// Batches stay in the backlog until the test changes it.
     pub is_disk_slow: bool,
     pub backlog: Backlog,
+    /// The node wants the bytes of the snapshot in a file.
+    pub is_spooling: bool,
+    pub spool: TestSpool,
     /// With few bytes, a walk over few keys takes many turns.
     pub slice_bytes: u64,
     pub progress: SnapshotProgress,
@@ -115,6 +118,8 @@ impl Default for TestHost {
             walk: None,
             is_disk_slow: false,
             backlog: Backlog::default(),
+            is_spooling: false,
+            spool: TestSpool::default(),
             slice_bytes: SLICE_BYTES,
             images: Vec::new(),
             progress: SnapshotProgress::default(),
@@ -161,6 +166,10 @@ impl Host for TestHost {
 
     fn snapshots(&mut self) -> &mut dyn Snapshots {
         self
+    }
+
+    fn spool(&mut self) -> &mut dyn Spool {
+        &mut self.spool
     }
 
     fn aof_files(&mut self) -> &mut dyn AppendOnlyFiles {
@@ -245,6 +254,11 @@ impl Snapshots for TestHost {
 
     fn backlog(&self) -> Backlog {
         self.backlog
+    }
+
+    fn set_spooling(&mut self, is_wanted: bool) -> Result<u64, String> {
+        self.is_spooling = is_wanted;
+        Ok(0)
     }
 
     fn slice_bytes(&self) -> u64 {

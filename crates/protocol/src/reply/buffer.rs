@@ -131,6 +131,17 @@ impl OutputBuffer {
         block_bytes(self.tail.capacity()) + self.sealed.iter().map(own_part).sum::<usize>()
     }
 
+    /// The part of [`OutputBuffer::own_bytes`] in values that have further users.
+    pub fn partly_own_bytes(&self) -> usize {
+        let part = |block: &Block| match block {
+            Block::Shared(bytes) if Arc::strong_count(bytes) > 1 => {
+                block_bytes(bytes.capacity()) / Arc::strong_count(bytes)
+            }
+            _ => 0,
+        };
+        self.sealed.iter().map(part).sum()
+    }
+
     /// The memory that the blocks have asked for, before the allocator rounds it up.
     #[cfg(test)]
     pub(super) fn requested_bytes(&self) -> usize {

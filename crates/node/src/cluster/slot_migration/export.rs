@@ -250,6 +250,11 @@ impl ExportJob {
             + self.handle.map_or(0, |handle| base.link_bytes(handle))
     }
 
+    /// Makes the next tick end the export, because its changes need too much memory.
+    pub fn refuse_changes(&mut self) {
+        self.is_over_limit = true;
+    }
+
     /// Whether a cancellation would end the export.
     pub fn can_be_cancelled(&self) -> bool {
         !matches!(self.machine.state(), ExportState::Granted { .. } | ExportState::Ended(_))

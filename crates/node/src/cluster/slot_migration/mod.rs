@@ -111,6 +111,13 @@ impl Migrations {
         self.exports.iter().map(|job| job.buffered_bytes(base)).sum()
     }
 
+    /// Ends the export with the most waiting changes, unless its target has got the slots.
+    pub fn end_largest_export(&mut self, base: &Base) {
+        let exports = self.exports.iter_mut().filter(|job| job.can_be_cancelled());
+        exports.max_by_key(|job| job.buffered_bytes(base)).into_iter().for_each(ExportJob::refuse_changes);
+        self.is_urgent = true;
+    }
+
     /// The memory of the links to sources.
     pub fn import_bytes(&self, base: &Base) -> u64 {
         self.imports.iter().filter_map(ImportJob::link).map(|handle| base.link_bytes(handle)).sum()

@@ -760,3 +760,23 @@ fn the_waiting_changes_of_an_export_evict_nothing() {
     }
     assert_eq!(pair.source.node.stats().evicted_keys, 0);
 }
+
+#[test]
+fn an_export_over_the_budget_slows_its_writers_and_then_ends() {
+    let (mut pair, value) = (Pair::new(), "v".repeat(20_000));
+    pair.source.configure(&["maxmemory-extra", "2mb"]);
+    pair.begin();
+    pair.run();
+    let (source, mut waits) = (&mut pair.source, 0);
+    let other = source.connect();
+    for _ in 0..200 {
+        source.check_as(other, &format!("SET b {value}"), "+OK");
+        if source.run(&format!("SET a {value}")).is_empty() {
+            waits += 1;
+            source.host.advance_us(1_002_000);
+            show(source, view(SOURCE, SOURCE), Vec::new());
+            assert_eq!(source.received(source.first()), ["+OK"]);
+        }
+    }
+    assert!(waits > 0 && source.run("CLUSTER GETSLOTMIGRATIONS").contains("Too many changes"), "{waits}");
+}

@@ -169,6 +169,10 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_sync_buffers", node.synchronisation_bytes());
     lines.field("mem_held_replies", node.replication.quorum.held_bytes());
     lines.field("mem_lazyfree_pending", node.base.dataset.keys().garbage_memory().bytes());
+    let budget = &node.base.budget;
+    lines.field("mem_extra_budget", budget.limit_bytes().unwrap_or(0));
+    lines.field("mem_extra_used", budget.used_bytes());
+    lines.field("mem_extra_on_disk", budget.spooled_bytes() + node.replication.primary.spool().file_bytes());
     lines.field("mem_allocator", &process.allocator);
     // Tables grow without a second table.
     lines.field("mem_overhead_db_hashtable_rehashing", 0);

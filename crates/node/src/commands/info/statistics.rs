@@ -81,6 +81,7 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("evicted_scripts", node.base.dataset.scripts.evicted);
     lines.field("total_eviction_exceeded_time", exceeded_us / 1000);
     lines.field("current_eviction_exceeded_time", now_exceeded_us / 1000);
+    lines.field("slowed_writes", stats.slowed_writes);
     lines.field("write_refusals", write_refusals(facts));
     lines.field("keyspace_hits", stats.keyspace_hits);
     lines.field("keyspace_misses", stats.keyspace_misses);

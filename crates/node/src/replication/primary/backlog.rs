@@ -1,6 +1,7 @@
 //! The part of the stream that a primary keeps: the backlog, and older bytes that replicas still need.
 
 use super::Primary;
+use super::spool::StreamSpool;
 use crate::base::{Base, Below};
 use shoal_config::Durability;
 use shoal_replication::{Continuable, ReplicationId};
@@ -22,10 +23,43 @@ impl Primary {
         }
     }
 
-    /// The first offset that the backlog or a replica needs.
+    /// The bytes in memory that only slow replicas need.
+    pub fn lag_bytes(&self, base: &Base) -> u64 {
+        backlog_start(base) - self.first_needed(base)
+    }
+
+    pub fn spool(&self) -> &StreamSpool {
+        &self.spool
+    }
+
+    /// Moves the stream between memory, the temporary file and slow replicas.
+    pub fn use_spool(&mut self, below: &mut Below<'_>) {
+        // A replica with two connections is about to ask for its stream, and PSYNC serves only the part in memory.
+        let awaited = self.replicas.readers().filter(|(_, replica)| replica.awaits_main_connection());
+        let until = awaited.map(|(_, replica)| replica.position).fold(backlog_start(below), u64::min);
+        self.spool.work(below, &mut self.replicas, until);
+        if self.spool.file_bytes() > 0 {
+            let first = self.first_needed(below);
+            below.changes.stream.trim(first);
+        }
+    }
+
+    pub fn can_read_spool(&self, base: &Base) -> bool {
+        self.spool.can_read(base, &self.replicas)
+    }
+
+    /// Disconnects the replica that keeps the most of the stream in memory.
+    pub fn disconnect_slowest(&mut self, base: &mut Base) {
+        let readers = self.replicas.readers().filter(|(_, replica)| replica.needs_stream());
+        if let Some((handle, _)) = readers.min_by_key(|(_, replica)| replica.position) {
+            self.replicas.close_over_limit(base, handle);
+        }
+    }
+
+    /// The first offset that the backlog or a replica needs in memory.
     fn first_needed(&self, base: &Base) -> u64 {
-        let backlog_start = base.changes.stream.end().saturating_sub(base.backlog_bytes());
-        self.replicas.oldest_position().map_or(backlog_start, |oldest| oldest.min(backlog_start))
+        let oldest = self.replicas.oldest_position();
+        oldest.map_or(u64::MAX, |oldest| self.spool.skip_stored(oldest)).min(backlog_start(base))
     }
 
     pub(super) fn trim_stream(&mut self, base: &mut Base) {
@@ -67,4 +101,8 @@ pub(super) fn ensure_backlog(below: &mut Below<'_>) {
         ReplicationId::NONE
     );
     below.notice(&text);
+}
+
+fn backlog_start(base: &Base) -> u64 {
+    base.changes.stream.end().saturating_sub(base.backlog_bytes())
 }

@@ -70,8 +70,8 @@ impl ReplicaTable {
             || self.stream_position(handle).is_some_and(|offset| offset < base.changes.stream.end())
     }
 
-    /// Returns the number of bytes that wait for a replica, and its output limits. The limits are at least the backlog size, so
-    /// that a replica stays connected while the backlog can still serve it.
+    /// Returns the number of bytes that wait in memory for a replica, and its output limits. The limits are at least the backlog
+    /// size, so that a replica stays connected while the backlog can still serve it.
     fn replica_output(&self, base: &Base, handle: Handle) -> (u64, shoal_config::OutputBufferLimit) {
         let mut limit = base.core.config.client_output_buffer_limit.replica;
         let backlog_bytes = base.core.config.repl_backlog_size_bytes;
@@ -82,12 +82,13 @@ impl ReplicaTable {
         }
         let own = base.core.clients.session(handle).map_or(0, |session| session.output.len() as u64);
         let replica = self.get(handle).filter(|replica| replica.needs_stream());
-        let of_stream =
-            replica.map_or(0, |replica| base.changes.stream.end().saturating_sub(replica.position));
+        let stream = base.changes.stream.bytes();
+        let of_stream = replica
+            .map_or(0, |replica| stream.end().saturating_sub(replica.position.max(stream.kept_from())));
         (own + of_stream, limit)
     }
 
-    fn close_over_limit(&mut self, base: &mut Base, handle: Handle) {
+    pub fn close_over_limit(&mut self, base: &mut Base, handle: Handle) {
         if let Some(replica) = self.get_mut(handle)
             && !replica.is_over_limit
         {

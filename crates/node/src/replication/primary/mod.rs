@@ -12,7 +12,7 @@
 //! acknowledgement.
 //!
 //! The stream of a replica begins at the offset where its snapshot was started. A replica has no buffer of its own, only a
-//! position in the shared stream. The stream is not trimmed beyond the oldest position.
+//! position in the shared stream. The stream is kept from the oldest position on, in memory or in a file (`spool.rs`).
 
 mod backlog;
 mod backups;
@@ -21,6 +21,7 @@ mod refusal;
 mod refused_snapshots;
 mod replicas;
 mod sharing;
+mod spool;
 
 pub(super) use backups::mark_stream;
 pub(crate) use replicas::{Replica, WithoutKeys};
@@ -41,6 +42,7 @@ use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::Snapshot;
 use shoal_store::{Keyspace, Layout};
+use spool::StreamSpool;
 use std::io::IoSlice;
 use std::sync::Arc;
 
@@ -52,6 +54,7 @@ pub(crate) struct Primary {
     /// The replicas of this node, and clients that are about to become one.
     replicas: ReplicaTable,
     refused_snapshots: RefusedSnapshots,
+    spool: StreamSpool,
     /// The time since which there have been no replicas.
     no_replicas_since: Monotonic,
     /// The number of replicas that count for `min-replicas-to-write`. The periodic tasks update it.
@@ -71,6 +74,7 @@ impl Primary {
         Self {
             replicas: ReplicaTable::default(),
             refused_snapshots: RefusedSnapshots::default(),
+            spool: StreamSpool::default(),
             no_replicas_since: now,
             good_replicas: 0,
             mark: [0; shoal_replication::MARK_BYTES],
@@ -358,6 +362,9 @@ impl Primary {
             self.no_replicas_since = below.now.monotonic;
         }
         self.count_good_replicas(below);
+        if self.replicas.oldest_position().is_none() {
+            self.spool.close(below);
+        }
         self.trim_stream(below);
         self.cancel_useless_snapshot(below, &replica);
     }
@@ -377,6 +384,7 @@ impl Primary {
             self.replicas.remove(handle);
             below.core.close(handle, Close::Now);
         }
+        self.spool.close(below);
         self.no_replicas_since = below.now.monotonic;
         self.good_replicas = 0;
     }

@@ -11,7 +11,6 @@
 
 use super::snapshot_receive::{Arrival, LoadKind, Loaded, SnapshotReceiver};
 use crate::base::{Base, Below};
-use shoal_config::Config;
 use shoal_replication::{
     Failure, HandshakeSettings, MainChannel, Note, Output, SnapshotChannel, SnapshotEnd,
 };
@@ -137,9 +136,10 @@ impl DualChannel {
     }
 
     /// Whether the buffer of the stream is full.
-    pub fn is_full(&self, config: &Config) -> bool {
-        let limit = config.client_output_buffer_limit.replica.hard_bytes;
-        self.kept_bytes() >= if limit == 0 { KEPT_MAX_BYTES } else { limit }
+    pub fn is_full(&self, base: &Base) -> bool {
+        let limit = base.core.config.client_output_buffer_limit.replica.hard_bytes;
+        self.kept_bytes()
+            >= base.budget.buffer_max_bytes().min(if limit == 0 { KEPT_MAX_BYTES } else { limit })
     }
 
     pub fn is_connecting(&self, ticket: u64) -> bool {

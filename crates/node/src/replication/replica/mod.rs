@@ -523,7 +523,7 @@ impl Upstream {
         match &mut self.link {
             Link::Dual(dual) => {
                 let progress = dual.input(below, handle, bytes, &mut self.last_io)?;
-                if is_main && dual.is_full(&below.core.config) {
+                if is_main && dual.is_full(below) {
                     below.notice("Replication buffer limit reached, stopping buffering.");
                     self.hold(below, handle, true);
                 }

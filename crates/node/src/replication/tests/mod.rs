@@ -1,6 +1,7 @@
 //! Replication between nodes without sockets.
 
 mod append_only;
+mod budget;
 mod dual_channel;
 mod failover;
 mod formats;

@@ -284,7 +284,10 @@ impl Net {
 
     fn carry_out_actions(&mut self, index: usize) -> bool {
         let fixture = &mut self.members[index].fixture;
-        let loads = fixture.node.has_piece_to_load() || fixture.node.base.snapshots().has_work();
+        let loads = fixture.node.has_piece_to_load()
+            || fixture.host.spool.has_answer()
+            || fixture.node.replication.primary.can_read_spool(&fixture.node.base)
+            || fixture.node.base.snapshots().has_work();
         fixture.settle();
         let actions = std::mem::take(&mut fixture.actions);
         let is_busy = loads || !actions.is_empty();

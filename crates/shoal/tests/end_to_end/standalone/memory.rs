@@ -1,6 +1,6 @@
 //! Memory as the real allocator counts it.
 
-use crate::support::{SOON, Server, field, wait_for};
+use crate::support::{LATER, SOON, Server, field, wait_for};
 use std::io::Write as _;
 use std::net::TcpStream;
 
@@ -111,4 +111,38 @@ fn a_large_value_evicts_nothing_while_it_arrives() {
     writer.write_all(&vec![1; 17_500_000]).unwrap();
     wait_for("the bytes have arrived", SOON, || memory(&server, "mem_clients_normal") > 17_500_000);
     assert_eq!(server.call(&["DBSIZE"]), "1");
+}
+
+/// The replica is frozen while all keys change. Its snapshot and its stream then need several times the budget.
+#[test]
+fn a_slow_replica_gets_its_data_from_temporary_files() {
+    const BUDGET_BYTES: u64 = 8 << 20;
+    // The usual directory of a test can be in memory.
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let primary = Server::shoal(&format!(
+        "dir {:?}\nmaxmemory-extra {BUDGET_BYTES}\nrdbcompression no\nrepl-diskless-sync-delay 1000\nrepl-timeout 1000",
+        directory.path()
+    ));
+    let write = |letter: &str| {
+        let mut client = primary.connect();
+        let value = letter.repeat(10_000);
+        (0..4000).for_each(|key| assert_eq!(client.text(&["SET", &key.to_string(), &value]), "OK"));
+    };
+    write("a");
+    let replica =
+        Server::shoal(&format!("replicaof {} {}\nrepl-timeout 1000", primary.host(), primary.port()));
+    primary.wait_for_info("replication", "connected_slaves", "1");
+    replica.signal("STOP");
+    assert_eq!(primary.call(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]), "OK");
+    primary.wait_for_info("persistence", "rdb_bgsave_in_progress", "1");
+    let before_bytes = memory(&primary, "used_memory");
+    write("b");
+    assert!(memory(&primary, "mem_extra_on_disk") > 5 * BUDGET_BYTES, "{}", primary.log());
+    assert!(memory(&primary, "used_memory") < before_bytes + BUDGET_BYTES * 3 / 2);
+    replica.signal("CONT");
+    replica.wait_until_it_follows(&primary);
+    let digest = primary.call(&["DEBUG", "DIGEST"]);
+    wait_for("the replica has all changes", LATER, || replica.call(&["DEBUG", "DIGEST"]) == digest);
+    assert_eq!(primary.info("stats", "sync_full").unwrap(), "1");
+    primary.wait_for_info("memory", "mem_extra_on_disk", "0");
 }

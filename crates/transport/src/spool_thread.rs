@@ -1,0 +1,76 @@
+//! The thread that writes and reads the file of [`Spool`]. It lives as long as the file.
+
+use mio::Waker;
+use shoal_node::{Spool, SpoolOrder};
+use shoal_system::processors::{Work, run_as};
+use shoal_system::spool::SpoolFile;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
+
+/// The executor's side of the thread. The node limits the number of open orders.
+#[derive(Debug)]
+pub struct SpoolThread {
+    channels: Option<(Sender<SpoolOrder>, Receiver<io::Result<Vec<u8>>>)>,
+    waker: Arc<Waker>,
+}
+
+impl SpoolThread {
+    pub fn new(waker: Arc<Waker>) -> Self {
+        Self { channels: None, waker }
+    }
+}
+
+impl Spool for SpoolThread {
+    fn order(&mut self, order: SpoolOrder) {
+        let (sender, _) = self.channels.get_or_insert_with(|| {
+            let ((sender, orders), (answers, receiver)) = (channel(), channel());
+            let waker = Arc::clone(&self.waker);
+            // Without a thread, the channels are closed, and each order fails.
+            let _ = std::thread::Builder::new()
+                .name("spool".to_owned())
+                .spawn(move || serve(&orders, &answers, &waker));
+            (sender, receiver)
+        });
+        let _ = sender.send(order);
+    }
+
+    fn next_answer(&mut self) -> Option<Result<Vec<u8>, String>> {
+        match self.channels.as_ref()?.1.try_recv() {
+            Ok(answer) => Some(answer.map_err(|error| error.to_string())),
+            Err(TryRecvError::Empty) => None,
+            Err(TryRecvError::Disconnected) => Some(Err("no thread can be started".to_owned())),
+        }
+    }
+
+    fn close(&mut self) {
+        self.channels = None;
+    }
+}
+
+fn serve(orders: &Receiver<SpoolOrder>, answers: &Sender<io::Result<Vec<u8>>>, waker: &Waker) {
+    run_as(Work::Background);
+    let mut file = SpoolFile::create();
+    let mut has_failed = false;
+    for order in orders {
+        let answer = match (&mut file, order) {
+            (Err(error), _) => Err(io::Error::other(error.to_string())),
+            // A later write could extend a file that a failed sync has emptied.
+            (Ok(_), SpoolOrder::Write { .. }) if has_failed => {
+                Err(io::Error::other("an earlier write has failed"))
+            }
+            (Ok(file), SpoolOrder::Write { position, bytes }) => {
+                file.write_at(position, &bytes).map(|()| Vec::new()).inspect_err(|_| has_failed = true)
+            }
+            (Ok(file), SpoolOrder::Read { position, count }) => {
+                let mut bytes = vec![0; count];
+                file.read_at(position, &mut bytes).map(|()| bytes)
+            }
+        };
+        if answers.send(answer).is_err() {
+            return;
+        }
+        // Without the signal, the executor continues at its next tick.
+        let _ = waker.wake();
+    }
+}
