@@ -13,7 +13,7 @@ use crate::whole_nodes::sabotage::Sabotage;
 use shoal_cluster::{ClusterCommand, Input, MachineMessage, NodeMessage};
 use shoal_node::{
     AppendOnlyFiles, ClusterAnswer, ClusterBus, Configuration, CoreHost, Host, LogLevel, Remote,
-    RemoteFailure, RemoteReplies, RemoteRequest, SnapshotFile, Snapshots,
+    RemoteFailure, RemoteReplies, RemoteRequest, SnapshotFile, Snapshots, Spool,
 };
 use shoal_sentinel::SentinelHost;
 use shoal_server_core::AclHost;
@@ -127,6 +127,10 @@ impl Host for Cluster {
 
     fn snapshots(&mut self) -> &mut dyn Snapshots {
         self.files()
+    }
+
+    fn spool(&mut self) -> &mut dyn Spool {
+        &mut self.files().host.spool
     }
 
     fn aof_files(&mut self) -> &mut dyn AppendOnlyFiles {
