@@ -368,7 +368,8 @@ mod tests {
         let text = "[pools.alpha]\nlisten = \"127.0.0.1:1\"\nservers = [\"127.0.0.1:2\"]\n";
         let read = |path: &Path| Err(format!("{} is not included", path.display()));
         let mut config = shoal_proxy::config::parse(Path::new("proxy.toml"), text, &[], &read).unwrap();
-        let worker = Worker::start(config.pools.remove(0), Listeners::default()).unwrap();
+        let worker =
+            Worker::start(config.pools.remove(0), ServerIdentity::default(), Listeners::default()).unwrap();
         let (answer, report) = sync_channel(1);
         worker.orders.send(Order::Report(answer));
         worker.begin(vec![worker.orders()]);

@@ -8,10 +8,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 
+type Answer = io::Result<Vec<u8>>;
+
 /// The executor's side of the thread. The node limits the number of open orders.
 #[derive(Debug)]
 pub struct SpoolThread {
-    channels: Option<(Sender<SpoolOrder>, Receiver<io::Result<Vec<u8>>>)>,
+    channels: Option<(Sender<SpoolOrder>, Receiver<Answer>)>,
     waker: Arc<Waker>,
 }
 
@@ -48,7 +50,7 @@ impl Spool for SpoolThread {
     }
 }
 
-fn serve(orders: &Receiver<SpoolOrder>, answers: &Sender<io::Result<Vec<u8>>>, waker: &Waker) {
+fn serve(orders: &Receiver<SpoolOrder>, answers: &Sender<Answer>, waker: &Waker) {
     run_as(Work::Background);
     let mut file = SpoolFile::create();
     let mut has_failed = false;

@@ -211,7 +211,7 @@ impl File {
                     }
                 }
                 (None, Err(reason)) => {
-                    (self.has_failed, self.ordered, failure) = (true, self.stored, Some(reason))
+                    (self.has_failed, self.ordered, failure) = (true, self.stored, Some(reason));
                 }
                 // The replica has disconnected.
                 (Some(handle), _) if replicas.stream_position(handle) != Some(offset) => {}

@@ -52,7 +52,7 @@ fn the_fields_of_earlier_releases_exist_at_every_port() {
 fn observe(programs: &Programs) -> Fields {
     let mut fields = Fields::new();
     let mut add = |source: String, names: Vec<String>| {
-        fields.extend(names.into_iter().map(|name| (source.clone(), name)))
+        fields.extend(names.into_iter().map(|name| (source.clone(), name)));
     };
     for (index, (kind, port)) in programs.ports().into_iter().enumerate() {
         let mut client = connect(port);
@@ -150,7 +150,7 @@ fn read_list(text: &str) -> Fields {
             None => {
                 fields.extend(line.split_whitespace().flat_map(|name| {
                     sources.split(' ').map(move |source| (source.to_owned(), name.to_owned()))
-                }))
+                }));
             }
         }
     }
