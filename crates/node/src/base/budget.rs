@@ -29,8 +29,8 @@ const CAUSE_SHARE: u64 = 8;
 /// The highest cost of one command while the budget is short.
 const SHORT_WAIT_MAX_US: u64 = 1_000_000;
 
-/// Writers are slowed from this size of old values on, even if memory is plentiful: a part of the data (1/40), at least this
-/// size. The price is highest at twice the size. So a snapshot for a disk adds at most about 5 % to the memory.
+/// Even if memory is plentiful, writers are slowed when old values reach this part of the data (1/40) and this size. The
+/// range of prices ends at twice that. So a snapshot for a disk adds at most about 5 % to the memory.
 const OLD_VALUES_SHARE: u64 = 40;
 const OLD_VALUES_MIN_BYTES: u64 = 16 << 20;
 /// The highest cost of one command then. It does not apply if the disk has taken no bytes for [`PAUSED_MS`].

@@ -2,7 +2,7 @@
 
 use crate::support::{LATER, SOON, Server, field, wait_for};
 use std::io::Write as _;
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 
 #[test]
 fn defragmentation_frees_pages_and_keeps_the_data() {
@@ -145,4 +145,44 @@ fn a_slow_replica_gets_its_data_from_temporary_files() {
     wait_for("the replica has all changes", LATER, || replica.call(&["DEBUG", "DIGEST"]) == digest);
     assert_eq!(primary.info("stats", "sync_full").unwrap(), "1");
     primary.wait_for_info("memory", "mem_extra_on_disk", "0");
+}
+
+/// Both servers have a snapshot that hangs at its first chunk.
+#[test]
+fn slowed_writes_run_after_the_end_of_their_input_and_reach_a_slowed_replica() {
+    const KEYS: usize = 1000;
+    let lines = "repl-diskless-sync-delay 0";
+    let (primary, replica) = (Server::shoal(lines), Server::shoal(lines));
+    let writes = |letter: &str| {
+        let value = letter.repeat(10_000);
+        String::from_iter((0..KEYS).map(|key| format!("SET {key} {value}\r\n")))
+    };
+    let send = |text: String| {
+        let mut stream = TcpStream::connect(("127.0.0.1", primary.port())).unwrap();
+        std::thread::spawn(move || {
+            stream.write_all(text.as_bytes()).unwrap();
+            stream.shutdown(Shutdown::Write).unwrap();
+            std::io::read_to_string(stream).unwrap().lines().count()
+        })
+    };
+    assert_eq!(send(writes("a")).join().unwrap(), KEYS);
+    assert_eq!(replica.call(&["REPLICAOF", primary.host(), &primary.port().to_string()]), "OK");
+    replica.wait_until_it_follows(&primary);
+    for server in [&primary, &replica] {
+        assert_eq!(
+            server.call(&["CONFIG", "SET", "rdb-key-save-delay", "600000000", "maxmemory-extra", "8mb"]),
+            "OK"
+        );
+        server.call(&["BGSAVE"]);
+    }
+    let writer = send(writes("b"));
+    for server in [&primary, &replica] {
+        let slowed = || server.info("stats", "slowed_writes").unwrap().parse::<u64>().unwrap();
+        wait_for("writes wait, and continue", LATER, || slowed() > 10);
+        assert_eq!(server.call(&["CONFIG", "SET", "maxmemory-extra", "1gb"]), "OK");
+    }
+    assert_eq!(writer.join().unwrap(), KEYS);
+    let digest = primary.call(&["DEBUG", "DIGEST"]);
+    wait_for("the replica has all changes", LATER, || replica.call(&["DEBUG", "DIGEST"]) == digest);
+    assert_eq!(primary.info("stats", "sync_full").unwrap(), "1");
 }
