@@ -39,6 +39,8 @@ const PAUSED_MS: u64 = 1000;
 
 /// The time for which an exceeded budget may fail to shrink. One large value can exceed it for a moment.
 const GRACE_MS: u64 = 2000;
+/// An exceeded budget may grow by this part of itself (1/8).
+const GROWTH_SHARE: u64 = 8;
 /// A snapshot that has made no progress for this time will not free its memory.
 const STUCK_MS: u64 = 5000;
 
@@ -135,7 +137,7 @@ impl Budget {
         let earlier = self.excess.filter(|excess| excess.bytes <= bytes);
         self.excess = (bytes > limit_bytes).then(|| earlier.unwrap_or(Excess { at: now, bytes }));
         self.excess.map_or((false, false), |excess| {
-            (bytes - excess.bytes > limit_bytes / HOLDER_SHARE, now.ms_since(excess.at) >= GRACE_MS)
+            (bytes - excess.bytes > limit_bytes / GROWTH_SHARE, now.ms_since(excess.at) >= GRACE_MS)
         })
     }
 }
@@ -158,7 +160,9 @@ impl Below<'_> {
     /// Compares the memory with the budget, and takes the steps of the base. Returns a holder that the caller must give up.
     pub fn keep_budget(&mut self, housekeeping: &Housekeeping, backlogs: Backlogs) -> Option<Holder> {
         let (now, process_bytes) = (self.now.monotonic, self.host.used_memory_bytes());
-        self.measure_clients_for_budget(process_bytes);
+        if self.measure_clients_for_budget(process_bytes) {
+            self.return_empty_pages();
+        }
         let client_bytes = self.budget.clients.bytes;
         let used_bytes = housekeeping.bytes(self)
             + self.dataset.lua_bytes()
@@ -195,7 +199,8 @@ impl Below<'_> {
         Some(holder)
     }
 
-    fn measure_clients_for_budget(&mut self, process_bytes: u64) {
+    /// Measures the clients if that is due. Returns whether the memory of the process has grown noticeably.
+    fn measure_clients_for_budget(&mut self, process_bytes: u64) -> bool {
         let (now, Base { budget, core, .. }) = (self.now.monotonic, &mut *self.base);
         let earlier = &mut budget.clients;
         earlier.process_bytes = earlier.process_bytes.min(process_bytes);
@@ -205,6 +210,17 @@ impl Below<'_> {
         if has_grown || now.ms_since(earlier.at) >= interval_ms {
             let bytes = core.client_sizes().map(|(bytes, _)| bytes).sum();
             *earlier = MeasuredClients { bytes, at: now, process_bytes };
+        }
+        has_grown
+    }
+
+    /// Buffers that grow or end leave empty pages. The container counts them until the system gets them back.
+    fn return_empty_pages(&mut self) {
+        if self.budget.used_bytes > self.budget.buffer_max_bytes() {
+            let empty_bytes = self.host.process().pages().empty_bytes;
+            if empty_bytes > self.budget.limit_bytes.unwrap_or(u64::MAX) / CLIENTS_SHARE {
+                self.host.process().return_empty_pages(empty_bytes);
+            }
         }
     }
 
