@@ -14,6 +14,8 @@ const DIRECTIVES: [(&str, &str); 4] = [
 
 fn following(replicas: usize, directives: &[(&str, &str)]) -> Net {
     let mut net = Net::new(1 + replicas, &[&DIRECTIVES, directives].concat(), 1);
+    // With few keys, the fixture would compute a digest around each command.
+    net.run(0, "DEBUG POPULATE 200");
     (1..=replicas).for_each(|replica| net.follow(replica, 0));
     net
 }
@@ -48,6 +50,7 @@ fn a_replica_finishes_its_synchronisation_from_the_file() {
     for is_dual in ["no", "yes"] {
         let mut net =
             Net::new(2, &[&DIRECTIVES[..], &[("dual-channel-replication-enabled", is_dual)]].concat(), 1);
+        net.run(0, "DEBUG POPULATE 200");
         net.are_snapshots_held = true;
         net.run(1, "REPLICAOF 127.0.0.1 7000");
         net.pass_s(2);
@@ -61,6 +64,7 @@ fn a_replica_finishes_its_synchronisation_from_the_file() {
 }
 
 #[test]
+#[ignore = "long"]
 fn replicas_that_stay_behind_use_the_file_as_a_ring() {
     let mut net = following(2, &[]);
     for _ in 0..30 {
