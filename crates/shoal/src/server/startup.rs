@@ -1,12 +1,12 @@
 //! The start of a server or a Sentinel, from the command line to its configuration.
 
-use super::secret_text::SecretText;
 use shoal_config::{
     Config, FileAccess, Invocation, LoadError, Mode, REDIS_VERSION, RunOptions, SnapshotMethod,
 };
 use shoal_event_loop::error_text;
 use shoal_process::prepared::Prepared;
 use shoal_process::{log_line, release, title, warnings};
+use shoal_protocol::secret_text::SecretText;
 use shoal_sentinel_shell as sentinel;
 use shoal_transport::{SharedDisk, SystemDisk};
 use std::ffi::OsString;
