@@ -121,6 +121,11 @@ impl Plan {
         }
         episodes
             .push(Episode { deeds: vec![(0, Deed::Mistake(Mistake::random(rng, durability, last_size)))] });
+        // The temporary file of the simulator would count as memory of its node.
+        if settings.values != Values::NearLimit && rng.chance(1, 2) {
+            settings.directives.push(("maxmemory-extra", pick(rng, &["256kb", "2mb"])));
+            settings.directives.push(("maxmemory-extra-spool", pick(rng, &["yes", "no"])));
+        }
         Self { settings, promise, size, has_one_name, episodes }
     }
 }
