@@ -149,7 +149,9 @@ impl Scene<'_> {
         let limit_bytes = self.cluster.used_memory_of(zone[0]) / 2;
         self.order_all(zone, &format!("CONFIG SET maxmemory {limit_bytes}"))?;
         self.forbid_slots(zone, PROMOTION_US)?;
-        self.order_all(zone, "CONFIG SET maxmemory 0")
+        self.order_all(zone, "CONFIG SET maxmemory 0")?;
+        // The goal counts as reached beside a small node, so waiting for it would not wait for the promotion.
+        self.cluster.run_for(PROMOTION_US)
     }
 
     fn flap(&mut self, zone: &[usize]) -> Result<(), String> {
