@@ -1,13 +1,10 @@
 //! The objects of a target, by their numbers.
 
 use crate::catalog::{Batch, Catalog, LineId, Snapshot};
-use crate::target::Unread;
-use crate::{Outcome, Target, object, time};
-use std::ops::Range;
+use crate::error::fail;
+use crate::{Error, Outcome, Target, batches, object, time};
+use std::ops::ControlFlow;
 use xxhash_rust::xxh3::Xxh3;
-
-/// The number of batches that are read at a time. Most are small, so a request to S3 mostly waits.
-const READERS: u64 = 8;
 
 /// A folder of objects with numbers.
 #[derive(Clone, Copy)]
@@ -15,6 +12,7 @@ pub(crate) struct Folder(pub &'static str);
 
 pub(crate) const CATALOGS: Folder = Folder("catalogs");
 pub(crate) const BATCHES: Folder = Folder("changes");
+pub(crate) const PACKS: Folder = Folder("merged");
 pub(crate) const SNAPSHOTS: Folder = Folder("snapshots");
 
 /// The present state of a target.
@@ -25,8 +23,10 @@ pub(crate) struct Archive {
     /// The numbers after those of all objects.
     pub next_catalog: u64,
     pub next_batch: u64,
+    /// The number after the last merged batch.
+    pub next_unmerged: u64,
     /// The parts that are missing or damaged. The catalog may lack the newest times then.
-    pub faults: Vec<String>,
+    pub faults: Vec<Error>,
 }
 
 impl Folder {
@@ -39,10 +39,10 @@ impl Folder {
         let after = first.checked_sub(1).map(|number| self.name(number));
         let number = |name: &str| {
             let (digits, rest) = name.strip_prefix(self.0)?.strip_prefix('/')?.split_at_checked(12)?;
-            let is_own = if self.0 == SNAPSHOTS.0 {
-                rest.starts_with('-') && rest.ends_with("Z.rdb")
-            } else {
-                rest.is_empty()
+            let is_own = match self.0 {
+                "snapshots" => rest.starts_with('-') && rest.ends_with("Z.rdb"),
+                "merged" => rest.starts_with('-'),
+                _ => rest.is_empty(),
             };
             digits.parse::<u64>().ok().filter(|number| is_own && *number >= first)
         };
@@ -66,8 +66,8 @@ impl Archive {
                     archive.catalog = catalog;
                     break;
                 }
-                Err(Unread::Damaged(fault)) => archive.faults.push(fault),
-                Err(Unread::Failed(text)) => return Err(text),
+                Err(fault) if fault.is_loss() => archive.faults.push(fault),
+                Err(error) => return Err(error),
             }
         }
         let catalog = &mut archive.catalog;
@@ -76,19 +76,19 @@ impl Archive {
             let last = SNAPSHOTS.list(target, catalog.next_line)?.pop();
             catalog.next_line = last.map_or(catalog.next_line, |last| last.0 + 1);
         }
-        archive.next_batch =
-            BATCHES.list(target, catalog.next_batch)?.last().map_or(catalog.next_batch, |last| last.0 + 1);
-        for (number, read) in batches(target, catalog.next_batch..archive.next_batch) {
-            match read {
-                Ok((batch, _)) => batch.chunks.iter().for_each(|chunk| catalog.apply(number, chunk)),
-                Err(Unread::Damaged(fault)) => {
-                    archive.faults.push(fault);
-                    break;
-                }
-                Err(Unread::Failed(text)) => return Err(text),
+        // A pack is written before its batches are deleted, so this order of the listings misses none.
+        let next_single = BATCHES.list(target, catalog.next_batch)?.last().map_or(0, |last| last.0 + 1);
+        archive.next_unmerged = batches::packs(target, 0)?.last().map_or(0, |pack| pack.end);
+        archive.next_batch = catalog.next_batch.max(next_single).max(archive.next_unmerged);
+        batches::for_each(target, catalog.next_batch..archive.next_batch, |number, found| {
+            match found.and_then(|found| {
+                add_batch(catalog, number, &found.decode()?.0).map_err(|fault| found.damage(fault))
+            }) {
+                Ok(()) => return Ok(ControlFlow::Continue(())),
+                Err(fault) => archive.faults.push(fault),
             }
-            catalog.next_batch = number + 1;
-        }
+            Ok(ControlFlow::Break(()))
+        })?;
         Ok(archive)
     }
 
@@ -98,7 +98,7 @@ impl Archive {
         if archive.next_catalog == 0 {
             let what =
                 if archive.next_batch == 0 { "has no backup" } else { "has lost its folder `catalogs`" };
-            return Err(format!("{target} {what}."));
+            fail!(Missing: "{target} {what}.");
         }
         Ok(archive)
     }
@@ -110,36 +110,21 @@ pub(crate) fn snapshot_name(line: LineId, time_ms: u64) -> String {
     format!("{}-{}Z.rdb", SNAPSHOTS.name(line), time.split('.').next().unwrap_or_default())
 }
 
-fn read_catalog(target: &Target, number: u64, name: &str) -> Result<Catalog, Unread> {
-    let (catalog, _) = object::decode(number, &target.read(name)?)
-        .map_err(|fault| Unread::Damaged(target.fault(name, &fault)))?;
-    Ok(catalog)
+pub(crate) fn read_catalog(target: &Target, number: u64, name: &str) -> Outcome<Catalog> {
+    Ok(object::decode(number, &target.read(name)?).map_err(|fault| target.damage(name, fault))?.0)
 }
 
-/// Reads batches in their order. Each has its number, and its head and data.
-pub(crate) fn batches(
-    target: &Target,
-    numbers: Range<u64>,
-) -> impl Iterator<Item = (u64, Result<(Batch, Vec<u8>), Unread>)> {
-    let end = numbers.end;
-    let fetch = move |first: u64| {
-        std::thread::scope(|scope| {
-            let numbers = first..end.min(first.saturating_add(READERS));
-            let threads =
-                numbers.map(|number| (number, scope.spawn(move || target.read(&BATCHES.name(number)))));
-            let join = |(number, thread): (u64, std::thread::ScopedJoinHandle<'_, _>)| {
-                (number, thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            };
-            threads.collect::<Vec<_>>().into_iter().map(join).collect::<Vec<(u64, Result<Vec<u8>, Unread>)>>()
-        })
-    };
-    numbers.step_by(READERS as usize).flat_map(fetch).map(|(number, bytes)| {
-        let decode = |bytes: Vec<u8>| {
-            object::decode(number, &bytes)
-                .map_err(|fault| Unread::Damaged(target.fault(&BATCHES.name(number), &fault)))
-        };
-        (number, bytes.and_then(decode))
-    })
+fn add_batch(catalog: &mut Catalog, number: u64, batch: &Batch) -> Outcome {
+    // A lost catalog may have cut the line before this chunk.
+    let mut chunks = batch.chunks.iter();
+    if let Some(chunk) =
+        chunks.find(|chunk| catalog.lines.get(&chunk.line).is_some_and(|line| chunk.start < line.end))
+    {
+        fail!(Damaged: "does not continue the stream of snapshot {}", chunk.line);
+    }
+    batch.chunks.iter().for_each(|chunk| catalog.apply(number, chunk));
+    catalog.next_batch = number + 1;
+    Ok(())
 }
 
 /// Reads a snapshot in pieces, and checks its size and its checksum at the end.
@@ -149,18 +134,18 @@ pub(crate) fn read_snapshot(
     mut take: impl FnMut(&[u8]) -> Outcome,
 ) -> Outcome {
     let (mut bytes, mut checksum) = (0, Xxh3::new());
-    target.read_pieces(&snapshot.name, &mut |piece| {
+    target.read_pieces(&snapshot.name, |piece| {
         bytes += piece.len() as u64;
         checksum.update(piece);
-        take(piece)
+        take(piece).map(ControlFlow::Continue)
     })?;
     if bytes != snapshot.bytes {
-        Err(target.fault(
+        Err(target.damage(
             &snapshot.name,
-            &format!("is damaged: it has {bytes} bytes instead of {}", snapshot.bytes),
+            format!("is damaged: it has {bytes} bytes instead of {}", snapshot.bytes),
         ))
     } else if checksum.digest() != snapshot.checksum {
-        Err(target.fault(&snapshot.name, "is damaged: its checksum is wrong"))
+        Err(target.damage(&snapshot.name, "is damaged: its checksum is wrong"))
     } else {
         Ok(())
     }

@@ -2,12 +2,17 @@
 //!
 //! A *line* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of all lines. A *catalog*
 //! describes all lines, up to one batch. Offsets are those of replication, and name the last byte that is included.
+//!
+//! All times are *steady times*. They never decrease, so they give the order of all that is stored. [`crate::labels`] turns them into
+//! the times of the clocks.
 
+use crate::error::fail;
 use crate::slots::{Holding, text};
-use crate::{Outcome, object, periods};
+use crate::{ErrorKind, Outcome, object, periods};
 use serde::{Deserialize, Serialize};
 use shoal_spanning::Slots;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The maximum number of flushes that a line lists. The newest stay.
 const FLUSHES_MAX: usize = 1000;
@@ -26,6 +31,19 @@ pub(crate) struct Catalog {
     pub settings: Vec<(u64, Settings)>,
     /// A process with `--follow` has written this catalog, and was not about to end.
     pub is_followed: bool,
+    /// The steps of the clocks, in their order.
+    #[serde(default)]
+    pub labels: Vec<Label>,
+    /// The random number of the process that has written this catalog. It is 0 in version 1.
+    #[serde(default)]
+    pub writer: u64,
+}
+
+/// From this steady time on, the clocks are ahead of it by `shift_ms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Label {
+    pub since_ms: u64,
+    pub shift_ms: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +73,28 @@ pub(crate) struct Line {
     /// The changes between these times have no times of their own.
     pub undated_ms: Vec<(u64, u64)>,
     pub flushes: Vec<Flush>,
+    /// The time by which the clock of the primary was ahead of the steady time, at the last point.
+    #[serde(default)]
+    pub lead_ms: i64,
+    /// The numbers of keys at the snapshot and at the end. Version 1 lacks them.
+    #[serde(default)]
+    pub keys: Option<(u64, u64)>,
+    /// The snapshot was taken while the stream of the earlier line was being read. So that line has all changes before it.
+    #[serde(default)]
+    pub is_renewal: bool,
+    #[serde(default)]
+    pub falls: Vec<Fall>,
+    /// The batches that the line does not use, in their order. It had no reader then, or it has read their changes again.
+    #[serde(default)]
+    pub skipped: Vec<Range<u64>>,
+}
+
+/// The commands of a stream have removed most keys in a short time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fall {
+    /// The times and the numbers of keys, before and after.
+    pub times_ms: (u64, u64),
+    pub keys: (u64, u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +143,9 @@ pub(crate) struct Chunk {
     pub bytes: u64,
     /// The points that have become confirmed. They can be in earlier chunks.
     pub points: Vec<Point>,
+    /// The last known number of keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
 }
 
 /// A place between two transactions. The changes before it are older than its time, or than the next step of the marks. The later
@@ -120,6 +163,9 @@ pub(crate) struct Point {
     /// The flushes since the previous point.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub flushes: Vec<String>,
+    /// [`Line::lead_ms`], if it has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lead_ms: Option<i64>,
 }
 
 impl Catalog {
@@ -129,6 +175,12 @@ impl Catalog {
         line.last_batch = batch;
         line.replication_id.clone_from(&chunk.replication_id);
         chunk.points.iter().for_each(|point| line.apply(point));
+        chunk.keys.into_iter().for_each(|keys| line.see_keys(keys));
+    }
+
+    /// The time of the last point of any line.
+    pub fn last_ms(&self) -> Option<u64> {
+        self.lines.values().filter_map(|line| Some(line.times_ms?.1)).max()
     }
 
     pub fn unserved_at(&self, time_ms: u64) -> Slots {
@@ -155,21 +207,19 @@ impl Catalog {
         earlier.filter(is_better).or(Some((id, newest)))
     }
 
-    /// The first batch that a line needs.
-    pub fn first_batch(&self) -> u64 {
-        self.lines.values().map(|line| line.first_batch).min().unwrap_or(self.next_batch)
+    /// The batches that the lines need.
+    pub fn needed_batches(&self) -> Vec<Range<u64>> {
+        union(self.lines.values().flat_map(Line::batches))
     }
 
-    /// Drops all that only serves times before this one. Returns whether there was such a line.
-    pub fn drop_before(&mut self, time_ms: u64, is_in_use: impl Fn(LineId) -> bool) -> bool {
-        let count = self.lines.len();
-        self.lines
-            .retain(|&id, line| is_in_use(id) || line.usable_ms().is_some_and(|(_, last)| last >= time_ms));
+    /// Drops these lines, and the history before the others.
+    pub fn drop_lines(&mut self, ids: &BTreeSet<LineId>) {
+        self.lines.retain(|id, _| !ids.contains(id));
         let first_ms = self.lines.values().filter_map(|line| Some(line.times_ms?.0)).min().unwrap_or(0);
         self.unserved.drain(..self.unserved.iter().rposition(|dated| dated.time_ms <= first_ms).unwrap_or(0));
         self.settings
             .drain(..self.settings.iter().rposition(|(since_ms, _)| *since_ms <= first_ms).unwrap_or(0));
-        self.lines.len() < count
+        self.labels.drain(..self.labels.iter().rposition(|label| label.since_ms <= first_ms).unwrap_or(0));
     }
 }
 
@@ -187,7 +237,36 @@ impl Line {
             && !self.undated_ms.iter().any(|&(after, before)| after < time_ms && time_ms < before)
     }
 
+    /// The batches that can have chunks of the line, in their order.
+    pub fn batches(&self) -> impl Iterator<Item = Range<u64>> {
+        let end = self.last_batch.saturating_add(1);
+        let starts = [self.first_batch].into_iter().chain(self.skipped.iter().map(|skipped| skipped.end));
+        let ends = self.skipped.iter().map(|skipped| skipped.start).chain([end]);
+        starts.zip(ends).map(move |(start, next)| start..next.min(end)).filter(|range| !range.is_empty())
+    }
+
+    pub fn needs(&self, batch: u64) -> bool {
+        self.batches().any(|range| range.contains(&batch))
+    }
+
+    pub fn see_keys(&mut self, keys: u64) {
+        self.keys = Some((self.keys.map_or(keys, |(first, _)| first), keys));
+    }
+
+    /// Ends the line at the last point of this chunk, which is in the batch with this number.
+    pub fn cut(&mut self, batch: u64, chunk: &Chunk) {
+        let (Some(point), Some((first_ms, _))) = (chunk.points.last(), self.times_ms) else { return };
+        let last_ms = point.time_ms.max(first_ms);
+        (self.last_batch, self.end, self.times_ms) = (batch, point.offset, Some((first_ms, last_ms)));
+        self.replication_id.clone_from(&chunk.replication_id);
+        self.skipped.retain(|skipped| skipped.start < batch);
+        self.owned.retain(|dated| dated.time_ms <= last_ms);
+        self.undated_ms.retain(|(after_ms, _)| *after_ms < last_ms);
+        self.flushes.retain(|flush| flush.time_ms < last_ms);
+    }
+
     fn apply(&mut self, point: &Point) {
+        self.lead_ms = point.lead_ms.unwrap_or(self.lead_ms);
         let previous_ms = self.times_ms.map(|(_, last)| last);
         let time_ms = point.time_ms.max(previous_ms.unwrap_or(0));
         self.times_ms = Some((self.times_ms.map_or(time_ms, |(first, _)| first), time_ms));
@@ -213,7 +292,7 @@ impl Chunk {
         let end = self.start.saturating_add(self.bytes);
         let offsets = [ends.0].into_iter().chain(self.points.iter().map(|point| point.offset)).chain([end]);
         if !(ends.0..=ends.1).contains(&self.start) || !offsets.is_sorted() {
-            return Err(format!("does not continue the stream of snapshot {}", self.line));
+            fail!(Damaged: "does not continue the stream of snapshot {}", self.line);
         }
         *ends = (self.points.last().map_or(ends.0, |point| point.offset), end);
         Ok(())
@@ -227,8 +306,20 @@ impl Batch {
         let chunks: Option<Vec<_>> = self.chunks.iter().map(take).collect();
         chunks
             .filter(|_| data.is_empty())
-            .ok_or_else(|| "is damaged: its chunks have another size".to_owned())
+            .ok_or_else(|| ErrorKind::Damaged.error("is damaged: its chunks have another size"))
     }
+}
+
+/// Sorts the ranges, and joins those that touch.
+pub(crate) fn union(ranges: impl Iterator<Item = Range<u64>>) -> Vec<Range<u64>> {
+    let mut ranges: Vec<Range<u64>> = ranges.collect();
+    ranges.sort_unstable_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let touches = next.start <= last.end;
+        last.end = if touches { last.end.max(next.end) } else { last.end };
+        touches
+    });
+    ranges
 }
 
 pub(crate) fn slots_at(history: &[Dated], time_ms: u64) -> Option<&Slots> {
@@ -256,6 +347,7 @@ pub(crate) fn fuzz(bytes: &[u8]) {
         drop(batch.with_data(&data));
         batch.chunks.iter().for_each(|chunk| catalog.apply(0, chunk));
     }
-    let last_ms = periods::of(&catalog).last().map_or(0, |period| period.1);
-    catalog.drop_before(last_ms, |_| false);
+    drop((crate::labels::spans(&catalog, &periods::of(&catalog)), crate::flushes::of(&catalog)));
+    drop(catalog.needed_batches());
+    catalog.drop_lines(&crate::save::retention::obsolete(&catalog, 0, |_| false));
 }

@@ -7,7 +7,7 @@ const ECHO_MS: u64 = 1000;
 /// The same command on a further shard continues a series within this time. An operator may type one after another.
 const SERIES_MS: u64 = 60_000;
 /// A restore warns about a flush that was at most this long before its time.
-const RECENT_MS: u64 = 10 * 60_000;
+pub(crate) const RECENT_MS: u64 = 10 * 60_000;
 
 /// One command on one or more shards.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,11 +1,14 @@
 //! `shoal backup list` and `shoal backup verify`.
 
 use crate::archive::{self, Archive, BATCHES};
-use crate::catalog::{Catalog, LineId, Snapshot};
-use crate::flushes::{self, Series};
+use crate::audit::Audit;
+use crate::catalog::{Catalog, Chunk, LineId, Snapshot};
+use crate::error::fail;
+use crate::labels::{self, Span};
+use crate::periods::{self, Period};
 use crate::restore::directory_of_manager;
-use crate::{Outcome, Target, count_text, periods, say, size_text, time};
-use serde_json::json;
+use crate::{Error, ErrorKind, Outcome, Target, batches, count_text, flushes, losses, say, size_text, time};
+use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_manager::Progress;
@@ -17,99 +20,163 @@ use std::time::Duration;
 
 /// The maximum number of faults that `verify` names.
 const FAULTS_MAX: usize = 100;
+/// The number of times that a check is repeated if a follower has removed parts meanwhile.
+const CHECKS_MAX: usize = 3;
+
+/// A flush, or another loss of keys.
+struct Mistake {
+    /// The last steady time that has the keys.
+    time_ms: u64,
+    command: String,
+    primaries: Vec<String>,
+    /// The numbers of keys before and after a loss.
+    keys: Option<(Option<u64>, u64)>,
+}
 
 /// Shows the times that can be restored.
 ///
 /// # Errors
-/// The target has no backup, or its newest parts cannot be read. The times before them were shown.
+/// The target has no backup, or parts of it are missing. The times that do not need them were shown.
 pub fn list(target: &Target, is_json: bool) -> Outcome {
     if directory_of_manager(target).is_some() {
-        return Err(format!(
-            "{target} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it."
+        fail!(Refused: "{target} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it.");
+    }
+    let (catalog, faults) = check(target, |catalog| Ok(Audit::of(catalog).run(target)?.apply(catalog)))?;
+    let periods = periods::of(&catalog);
+    let (spans, mistakes) = (labels::spans(&catalog, &periods), mistakes(&catalog, &periods));
+    if is_json {
+        say(&format!("{:#}", as_json(&catalog, &spans, &mistakes, &faults)));
+    } else {
+        show_times(&catalog, &spans);
+        show_mistakes(&catalog, &mistakes);
+        let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
+        say(&format!(
+            "Stored: {}, with {}.",
+            count_text(snapshots(&catalog).count() as u64, "snapshot"),
+            size_text(bytes)
         ));
     }
-    let Archive { catalog, faults, .. } = Archive::open_existing(target)?;
-    let (periods, flushes) = (periods::of(&catalog), flushes::of(&catalog));
-    if is_json {
-        let span = |first, last| json!({"from": time::show(first), "to": time::show(last), "from_ms": first, "to_ms": last});
-        let flush = |Series { first, primaries, .. }: &Series| {
-            let at = time::show(first.time_ms);
-            json!({"command": first.command, "at": at, "at_ms": first.time_ms, "primaries": primaries})
-        };
-        let answer = json!({
-            "periods": periods.iter().map(|&(first, last)| span(first, last)).collect::<Vec<_>>(),
-            "gaps": periods.windows(2).map(|pair| span(pair[0].1, pair[1].0)).collect::<Vec<_>>(),
-            "flushes": flushes.iter().map(flush).collect::<Vec<_>>(),
-            "snapshots": snapshots(&catalog).map(|snapshot| json!({"name": snapshot.name, "bytes": snapshot.bytes})).collect::<Vec<_>>(),
-            "faults": faults,
-        });
-        say(&format!("{answer:#}"));
-    } else {
-        show(&catalog, &periods, &flushes);
-    }
-    if faults.is_empty() { Ok(()) } else { Err(faults.join("\n")) }
+    Error::join(&faults).map_or(Ok(()), Err)
 }
 
 /// Reads all parts that a restore can need.
 ///
 /// # Errors
-/// The parts that are missing or damaged.
+/// The parts that are missing or damaged, or that have keys of modules.
 pub fn verify(target: &Target) -> Outcome {
     if let Some(directory) = directory_of_manager(target) {
         let snapshots = snapshots_in(directory)?;
-        snapshots
-            .iter()
-            .try_for_each(|path| read_events(path, Some("Checking"), |_| Ok(ControlFlow::Continue(()))))?;
+        for path in &snapshots {
+            read_events(path, Some("Checking"), |event| match event {
+                RdbEvent::ModuleEntry { key, .. } => Err(module_key(&path.display().to_string(), key)),
+                _ => Ok(ControlFlow::Continue(())),
+            })?;
+        }
         say(&format!("All {} snapshots are whole.", snapshots.len()));
         return Ok(());
     }
-    let Archive { catalog, mut faults, .. } = Archive::open_existing(target)?;
-    let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
-    let progress = Progress::alone("Checking", Unit::Bytes, Some(bytes));
-    faults.extend(
-        snapshots(&catalog).filter_map(|snapshot| verify_snapshot(target, snapshot, &progress).err()),
-    );
-    drop(progress);
-    let batches = verify_batches(target, &catalog, &mut faults);
-    if !faults.is_empty() {
-        // A follower may have removed these parts meanwhile.
-        let now = Archive::open(target)?.catalog;
-        let removed = snapshots(&catalog)
-            .filter(|old| snapshots(&now).all(|kept| kept != *old))
-            .map(|old| old.name.clone());
-        let removed: Vec<String> = removed
-            .chain((catalog.first_batch()..now.first_batch()).map(|number| BATCHES.name(number)))
-            .collect();
-        faults.retain(|fault| !removed.iter().any(|name| *fault == target.fault(name, "is missing")));
+    let (catalog, faults) = check(target, |catalog| verify_parts(target, catalog))?;
+    if let Some(fault) = Error::join(&faults) {
+        return Err(
+            fault.reworded(|text| format!("{text}\nA restore of a time that needs such a part fails."))
+        );
     }
-    if faults.is_empty() && periods::newest_ms(&catalog).is_none() {
-        return Err(format!("{target} can restore no time. No backup into it has finished."));
-    }
-    faults.sort_unstable();
-    faults.dedup();
-    if !faults.is_empty() {
-        return Err(format!("{}\nA restore of a time that needs such a part fails.", faults.join("\n")));
+    if periods::newest_ms(&catalog).is_none() {
+        fail!(Missing: "{target} can restore no time. No backup into it has finished.");
     }
     let count = count_text(snapshots(&catalog).count() as u64, "snapshot");
+    let bytes = size_text(snapshots(&catalog).map(|snapshot| snapshot.bytes).sum());
+    let batches: u64 = catalog.needed_batches().iter().map(|numbers| numbers.end - numbers.start).sum();
     say(&format!(
-        "All parts are whole: {count} with {}, and {} of changes.",
-        size_text(bytes),
-        count_text(batches, "file")
+        "All parts are whole: {count} with {bytes}, and {} of changes.",
+        count_text(batches, "part")
     ));
     Ok(())
 }
 
-fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Series]) {
+/// Opens the target, and lets `find_faults` look at it. Returns all faults.
+fn check(
+    target: &Target,
+    find_faults: impl Fn(&mut Catalog) -> Outcome<Vec<Error>>,
+) -> Outcome<(Catalog, Vec<Error>)> {
+    let mut archive = Archive::open_existing(target)?;
+    for checks in 1.. {
+        for fault in find_faults(&mut archive.catalog)? {
+            archive.faults.extend((!archive.faults.contains(&fault)).then_some(fault));
+        }
+        if checks == CHECKS_MAX || archive.faults.iter().all(|fault| fault.kind != ErrorKind::Missing) {
+            break;
+        }
+        let later = Archive::open_existing(target)?;
+        if later.next_catalog == archive.next_catalog {
+            break;
+        }
+        archive = later;
+    }
+    Ok((archive.catalog, archive.faults))
+}
+
+/// The oldest comes first.
+fn mistakes(catalog: &Catalog, periods: &[Period]) -> Vec<Mistake> {
+    let flushes = flushes::of(catalog).into_iter().map(|series| Mistake {
+        time_ms: series.first.time_ms,
+        command: series.first.command,
+        primaries: series.primaries,
+        keys: None,
+    });
+    let losses = losses::of(catalog, periods).into_iter().map(|loss| Mistake {
+        time_ms: loss.times_ms.0,
+        command: "LOSS".to_owned(),
+        primaries: vec![loss.address.to_owned()],
+        keys: Some(loss.keys),
+    });
+    let mut all: Vec<Mistake> = flushes.chain(losses).collect();
+    all.sort_by_key(|mistake| mistake.time_ms);
+    all
+}
+
+fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Error]) -> Json {
+    let span = |(first, last)| json!({"from": time::show(first), "to": time::show(last), "from_ms": first, "to_ms": last});
+    let mistake = |Mistake { time_ms, command, primaries, keys }: &Mistake| {
+        let at_ms = labels::clock_ms(catalog, *time_ms);
+        let mut fields =
+            json!({"command": command, "at": time::show(at_ms), "at_ms": at_ms, "primaries": primaries});
+        if let Some((before, after)) = keys {
+            (fields["keys_before"], fields["keys_after"]) = (json!(before), json!(after));
+        }
+        fields
+    };
+    let gaps = spans
+        .windows(2)
+        .map(|pair| (pair[0].clock_ms.1, pair[1].clock_ms.0))
+        .filter(|(last, first)| last < first);
+    json!({
+        "periods": spans.iter().map(|part| span(part.clock_ms)).collect::<Vec<_>>(),
+        "gaps": gaps.map(span).collect::<Vec<_>>(),
+        "flushes": mistakes.iter().map(mistake).collect::<Vec<_>>(),
+        "snapshots": snapshots(catalog).map(|snapshot| json!({"name": snapshot.name, "bytes": snapshot.bytes})).collect::<Vec<_>>(),
+        "faults": faults.iter().map(Error::to_string).collect::<Vec<_>>(),
+    })
+}
+
+fn show_times(catalog: &Catalog, spans: &[Span]) {
     let length =
         |time_ms: u64| humantime::format_duration(Duration::from_millis(time_ms / STEP_MS * STEP_MS));
-    say(if periods.is_empty() { "No time can be restored yet." } else { "Times that can be restored:" });
-    for (index, &(first, last)) in periods.iter().enumerate() {
-        index
-            .checked_sub(1)
-            .into_iter()
-            .for_each(|earlier| say(&format!("    a gap of {}", length(first - periods[earlier].1))));
-        // A much smaller size shows a server that has returned without its data.
-        let lines = periods::lines_at(catalog, first);
+    say(if spans.is_empty() { "No time can be restored yet." } else { "Times that can be restored:" });
+    let mut previous = None::<&Span>;
+    for span in spans {
+        let (first, last) = span.clock_ms;
+        match previous.replace(span).map(|previous| (previous.clock_ms.1, previous.steady_ms.1)) {
+            Some((end, _)) if first <= end => {
+                say(&format!("    the clocks went back by {}", length(end - first)));
+            }
+            Some((end, steady_end)) if span.steady_ms.0.saturating_sub(steady_end) <= STEP_MS => {
+                say(&format!("    the clocks went forward by {}", length(first - end)));
+            }
+            Some((end, _)) => say(&format!("    a gap of {}", length(first - end))),
+            None => {}
+        }
+        let lines = periods::lines_at(catalog, span.steady_ms.0);
         let bytes =
             lines.iter().filter_map(|(_, line)| line.snapshot.as_ref()).map(|snapshot| snapshot.bytes).sum();
         let source = lines.first().map_or("", |(_, line)| &line.address);
@@ -120,80 +187,124 @@ fn show(catalog: &Catalog, periods: &[periods::Period], flushes: &[Series]) {
             size_text(bytes)
         ));
     }
-    periods.last().into_iter().for_each(|period| {
-        say(&format!("The newest was {} ago.", length(time::now_ms().saturating_sub(period.1))));
-    });
-    if !flushes.is_empty() {
+    match previous.map(|newest| time::lead_ms(time::now_ms(), newest.clock_ms.1)) {
+        Some(age_ms) if age_ms >= -labels::AGREEMENT_MS.cast_signed() => {
+            say(&format!("The newest was {} ago.", length(age_ms.max(0).unsigned_abs())));
+        }
+        Some(age_ms) => {
+            say(&format!("The newest is {} ahead of this machine's clock.", length(age_ms.unsigned_abs())));
+        }
+        None => {}
+    }
+    let whole_ms = previous.map_or(0, |newest| newest.steady_ms.1);
+    if let Some((_, last_ms)) = periods::of_any_shard(catalog)
+        .pop()
+        .filter(|last| last.1 > whole_ms.saturating_add(periods::HANDOVER_MS))
+    {
+        say(&format!(
+            "Some shards reach {}. `shoal restore --partial` takes them.",
+            labels::show(catalog, last_ms)
+        ));
+    }
+}
+
+fn show_mistakes(catalog: &Catalog, mistakes: &[Mistake]) {
+    if mistakes.iter().any(|mistake| mistake.keys.is_some()) {
+        say("Flushes and losses, each with the last time that has its keys:");
+    } else if !mistakes.is_empty() {
         say("Flushes, each with the last time that has its keys:");
     }
-    for Series { first, primaries, .. } in flushes {
+    for Mistake { time_ms, command, primaries, keys } in mistakes {
         let place = match &primaries[..] {
             [primary] => primary.clone(),
             _ => format!("{} shards", primaries.len()),
         };
-        say(&format!("  {}  {} on {place}", time::show(first.time_ms), first.command));
+        let keys = keys.map_or_else(String::new, |keys| format!(", {}", losses::keys_text(keys)));
+        say(&format!("  {}  {command} on {place}{keys}", labels::show(catalog, *time_ms)));
     }
-    let bytes = snapshots(catalog).map(|snapshot| snapshot.bytes).sum();
-    say(&format!(
-        "Stored: {}, with {}.",
-        count_text(snapshots(catalog).count() as u64, "snapshot"),
-        size_text(bytes)
-    ));
 }
 
 fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {
     catalog.lines.values().filter_map(|line| line.snapshot.as_ref())
 }
 
+fn verify_parts(target: &Target, catalog: &Catalog) -> Outcome<Vec<Error>> {
+    let progress = Progress::alone(
+        "Checking",
+        Unit::Bytes,
+        Some(snapshots(catalog).map(|snapshot| snapshot.bytes).sum()),
+    );
+    let mut faults = Vec::from_iter(
+        snapshots(catalog).filter_map(|snapshot| verify_snapshot(target, snapshot, &progress).err()),
+    );
+    drop(progress);
+    verify_batches(target, catalog, &mut faults)?;
+    Ok(faults)
+}
+
 fn verify_snapshot(target: &Target, snapshot: &Snapshot, progress: &Progress) -> Outcome {
+    let invalid = |reason: &str| target.damage(&snapshot.name, format!("is not a valid snapshot: {reason}"));
     let mut reader = RdbReader::new(true).skipping_modules();
     let mut result = None;
     archive::read_snapshot(target, snapshot, |piece| {
         progress.advance(piece.len() as u64);
         result.is_none().then(|| reader.feed(piece));
         while result.is_none() {
-            match reader.next() {
+            result = match reader.next() {
                 Ok(None) => break,
-                Ok(Some(RdbEvent::End { .. })) => result = Some(Ok(())),
-                Ok(Some(_)) => {}
-                Err(error) => result = Some(Err(error.to_string())),
-            }
+                Ok(Some(RdbEvent::End { .. })) => Some(Ok(())),
+                Ok(Some(RdbEvent::ModuleEntry { key, .. })) => {
+                    Some(Err(module_key(&format!("{target}/{}", snapshot.name), key)))
+                }
+                Ok(Some(_)) => None,
+                Err(error) => Some(Err(invalid(&error.to_string()))),
+            };
         }
         Ok(())
     })?;
-    let result = result.unwrap_or_else(|| Err("it ends too early".to_owned()));
-    result.map_err(|reason| target.fault(&snapshot.name, &format!("is not a valid snapshot: {reason}")))
+    result.unwrap_or_else(|| Err(invalid("it ends too early")))
 }
 
-/// Returns the number of batches that were read.
-fn verify_batches(target: &Target, catalog: &Catalog, faults: &mut Vec<String>) -> u64 {
+fn module_key(place: &str, key: &[u8]) -> Error {
+    let key = key.escape_ascii();
+    ErrorKind::Refused.error(format!(
+        "{place} has the key {key} of a module. `shoal restore` must leave it out with --match. A server with the module can load the file."
+    ))
+}
+
+fn verify_batches(target: &Target, catalog: &Catalog, faults: &mut Vec<Error>) -> Outcome {
     let progress = Progress::alone("Checking changes", Unit::Bytes, None);
     let mut ends: BTreeMap<LineId, (u64, u64)> =
         catalog.lines.iter().map(|(id, line)| (*id, (line.origin, line.origin))).collect();
-    let mut count = 0;
-    for (number, read) in archive::batches(target, catalog.first_batch()..catalog.next_batch) {
-        let needs = |id: &LineId| {
-            catalog.lines.get(id).is_some_and(|line| (line.first_batch..=line.last_batch).contains(&number))
-        };
-        let checked = read.map_err(String::from).and_then(|(batch, data)| {
-            progress.advance(data.len() as u64);
-            let mut chunks = batch.chunks.iter();
-            let follows = batch.with_data(&data).and_then(|_| {
-                chunks
-                    .try_for_each(|chunk| ends.get_mut(&chunk.line).map_or(Ok(()), |ends| chunk.follow(ends)))
+    // A line without a point may name a batch that was never written.
+    for numbers in
+        catalog.needed_batches().into_iter().map(|numbers| numbers.start..numbers.end.min(catalog.next_batch))
+    {
+        batches::for_each(target, numbers, |number, found| {
+            if faults.len() >= FAULTS_MAX {
+                let text = format!("{target} can have further faults from {} on.", BATCHES.name(number));
+                faults.extend((faults.len() == FAULTS_MAX).then(|| ErrorKind::Damaged.error(text)));
+                return Ok(ControlFlow::Break(()));
+            }
+            let needs = |id: &LineId| catalog.lines.get(id).is_some_and(|line| line.needs(number));
+            let checked = found.and_then(|found| {
+                let (batch, data) = found.decode()?;
+                progress.advance(data.len() as u64);
+                let mut chunks = batch.chunks.iter().filter(|chunk| needs(&chunk.line));
+                let follow =
+                    |chunk: &Chunk| ends.get_mut(&chunk.line).map_or(Ok(()), |ends| chunk.follow(ends));
+                batch
+                    .with_data(&data)
+                    .and_then(|_| chunks.try_for_each(follow))
+                    .map_err(|fault| found.damage(fault))
             });
-            follows.map_err(|fault| target.fault(&BATCHES.name(number), &fault))
-        });
-        count += 1;
-        if let Some(fault) = checked.err().filter(|_| catalog.lines.keys().any(needs)) {
-            faults.push(fault);
-            // The later chunks of these lines cannot follow either.
-            ends.retain(|id, _| !needs(id));
-        }
-        if faults.len() >= FAULTS_MAX {
-            faults.push(format!("{target} can have further faults after {}.", BATCHES.name(number)));
-            break;
-        }
+            if let Err(fault) = checked {
+                faults.extend((faults.last() != Some(&fault)).then_some(fault));
+                // The later chunks of these lines cannot follow either.
+                ends.retain(|id, _| !needs(id));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
     }
-    count
+    Ok(())
 }

@@ -9,17 +9,23 @@
 //! | modules | concern |
 //! |---|---|
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
-//! | `archive`, `periods`, `flushes` | the objects of a target, the times that they can restore, and the flushes in them |
+//! | `periods`, `labels`, `flushes`, `losses` | the times that a catalog can restore, their names by the clocks, and mistakes in them |
+//! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `catalog`, `object`, `slots` | the stored format |
 //! | `target`, `scratch`, `servers`, `time` | directories and S3; temporary files; the primaries behind an address; times as users write them |
 //!
 //! Messages go to the operator of `shoal-manager`.
 
 mod archive;
+mod audit;
+mod batches;
 mod catalog;
+mod error;
 mod flushes;
 pub mod for_manager;
 pub mod inspect;
+mod labels;
+mod losses;
 mod object;
 mod periods;
 pub mod restore;
@@ -30,12 +36,10 @@ mod slots;
 mod target;
 pub mod time;
 
+pub use error::{Error, ErrorKind, Outcome};
 pub use target::{Target, TargetOptions};
 
 use shoal_manager::operator::{self, Level};
-
-/// The error is a text for the user.
-pub type Outcome<T = ()> = Result<T, String>;
 
 /// Passes any bytes to the readers of stored objects and of streams. It must not panic.
 pub fn fuzz(bytes: &[u8]) {

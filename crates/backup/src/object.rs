@@ -5,14 +5,16 @@
 //!  8 bytes    1         8                          8        4                    little endian
 //! ```
 
-use crate::Outcome;
+use crate::error::fail;
+use crate::{ErrorKind, Outcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_formats::crc64::crc64;
 use std::io::{self, Read as _, Write as _};
 
 const MAGIC: &[u8; 8] = b"SHOALBAK";
-const VERSION: u8 = 1;
+/// Version 2 has added labels, skipped batches and merged ones. A reader of version 1 would restore wrong data without them.
+const VERSION: u8 = 2;
 /// The maximum size of an object, before and after its compression.
 pub(crate) const MAX_BYTES: u64 = 256 * 1024 * 1024;
 /// The fastest usual level of zstd.
@@ -28,7 +30,7 @@ pub(crate) fn encode(number: u64, head: &impl Serialize, data: &[&[u8]]) -> Outc
         [head.as_slice()].iter().chain(data).try_for_each(|bytes| encoder.write_all(bytes))?;
         encoder.finish()
     };
-    Ok(seal(&write().map_err(|error| format!("Cannot compress: {error}"))?))
+    Ok(seal(&write().map_err(|error| ErrorKind::Local.error(format!("Cannot compress: {error}")))?))
 }
 
 pub(crate) fn seal(compressed: &[u8]) -> Vec<u8> {
@@ -37,7 +39,7 @@ pub(crate) fn seal(compressed: &[u8]) -> Vec<u8> {
 
 /// Returns the head and the data. The error continues a sentence that begins with the object's name.
 pub(crate) fn decode<T: DeserializeOwned>(number: u64, bytes: &[u8]) -> Outcome<(T, Vec<u8>)> {
-    let damaged = |reason: &str| format!("is damaged: {reason}");
+    let damaged = |reason: &str| ErrorKind::Damaged.error(format!("is damaged: {reason}"));
     let rest =
         bytes.strip_prefix(MAGIC).ok_or_else(|| damaged("it does not begin like a part of a backup"))?;
     let (&[version, ref checksum @ ..], compressed) =
@@ -45,8 +47,8 @@ pub(crate) fn decode<T: DeserializeOwned>(number: u64, bytes: &[u8]) -> Outcome<
     if crc64(compressed) != u64::from_le_bytes(*checksum) {
         return Err(damaged("its checksum is wrong"));
     }
-    if version != VERSION {
-        return Err(format!("has the format {version}, which needs a newer Shoal"));
+    if !(1..=VERSION).contains(&version) {
+        fail!(Damaged: "has the format {version}, which needs a newer Shoal");
     }
     let mut plain = Vec::new();
     zstd::Decoder::with_buffer(compressed)
@@ -76,7 +78,7 @@ mod tests {
     fn each_change_is_noticed() {
         let bytes = encode(7, &"head", &[b"da", b"ta"]).unwrap();
         assert_eq!(decode(7, &bytes), Ok(("head".to_owned(), b"data".to_vec())));
-        assert!(decode::<String>(8, &bytes).unwrap_err().contains("content of number 7"));
+        assert!(decode::<String>(8, &bytes).unwrap_err().to_string().contains("content of number 7"));
         for index in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[index] ^= 4;

@@ -13,8 +13,25 @@ pub(crate) type Period = (u64, u64);
 
 /// The oldest comes first.
 pub(crate) fn of(catalog: &Catalog) -> Vec<Period> {
+    join(pieces(catalog).filter(|(first, _)| is_complete(catalog, *first)))
+}
+
+/// As [`of`], for the times at which at least one shard can be restored.
+pub(crate) fn of_any_shard(catalog: &Catalog) -> Vec<Period> {
+    join(pieces(catalog).filter(|(first, _)| !slots_at_time(catalog, *first).is_empty()))
+}
+
+/// The slots that the lines of this time have.
+pub(crate) fn slots_at_time(catalog: &Catalog, time_ms: u64) -> Slots {
+    let mut all = Slots::default();
+    let lines = lines_at(catalog, time_ms);
+    lines.iter().filter_map(|(_, line)| slots_at(&line.owned, time_ms)).for_each(|slots| all.add(slots));
+    all
+}
+
+fn join(pieces: impl Iterator<Item = Period>) -> Vec<Period> {
     let mut periods: Vec<Period> = Vec::new();
-    for (first, last) in pieces(catalog) {
+    for (first, last) in pieces {
         match periods.last_mut().filter(|period| period.1 + STEP_MS == first) {
             Some(period) => period.1 = last,
             None => periods.push((first, last)),
@@ -25,10 +42,10 @@ pub(crate) fn of(catalog: &Catalog) -> Vec<Period> {
 
 /// The end of the last period. It looks only at the newest times.
 pub(crate) fn newest_ms(catalog: &Catalog) -> Option<u64> {
-    pieces(catalog).next_back().map(|(_, last)| last)
+    pieces(catalog).rfind(|(first, _)| is_complete(catalog, *first)).map(|(_, last)| last)
 }
 
-/// The parts of the periods in which no line begins, ends or changes its slots.
+/// The times in which no line begins, ends or changes its slots.
 fn pieces(catalog: &Catalog) -> impl DoubleEndedIterator<Item = Period> {
     let mut times: BTreeSet<u64> = catalog.unserved.iter().map(|dated| dated.time_ms).collect();
     for line in catalog.lines.values() {
@@ -41,7 +58,7 @@ fn pieces(catalog: &Catalog) -> impl DoubleEndedIterator<Item = Period> {
         times.into_iter().filter_map(|time| time.checked_next_multiple_of(STEP_MS)).collect();
     let pairs: Vec<Period> =
         times.iter().zip(times.iter().skip(1)).map(|(first, next)| (*first, next - STEP_MS)).collect();
-    pairs.into_iter().filter(|(first, _)| is_complete(catalog, *first))
+    pairs.into_iter()
 }
 
 /// The lines that a restore of this time uses.
@@ -70,16 +87,19 @@ fn is_complete(catalog: &Catalog, time_ms: u64) -> bool {
         line.owned.get(first..now).into_iter().flatten().for_each(|dated| left.add(&dated.slots));
         line.owned.get(now..end).into_iter().flatten().for_each(|dated| coming.add(&dated.slots));
     }
-    Slots::all().iter().all(|slot| covered.contains(slot) || left.contains(slot) && coming.contains(slot))
+    !coming.is_empty()
+        && Slots::all()
+            .iter()
+            .all(|slot| covered.contains(slot) || left.contains(slot) && coming.contains(slot))
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::catalog::{Dated, Snapshot};
 
     /// The first of `owned` begins the line.
-    fn line(owned: &[(u64, &str)], last_ms: u64) -> Line {
+    pub fn line(owned: &[(u64, &str)], last_ms: u64) -> Line {
         let dated =
             |&(time_ms, text): &(u64, &str)| Dated { time_ms, slots: Slots::parse(text.as_bytes()).unwrap() };
         Line {
@@ -91,7 +111,7 @@ mod tests {
         }
     }
 
-    fn catalog(lines: impl IntoIterator<Item = Line>) -> Catalog {
+    pub fn catalog(lines: impl IntoIterator<Item = Line>) -> Catalog {
         Catalog { lines: (0..).zip(lines).collect(), ..Catalog::default() }
     }
 
@@ -104,6 +124,7 @@ mod tests {
             line(&[(3000, "")], 3500),
         ]);
         assert_eq!(of(&catalog), [(1600, 3900), (6100, 8900)]);
+        assert_eq!(of_any_shard(&catalog), [(1100, 9400)]);
         catalog.lines.get_mut(&0).unwrap().undated_ms = vec![(2000, 3000)];
         catalog.lines.get_mut(&2).unwrap().snapshot = None;
         assert_eq!(of(&catalog), [(1600, 2000), (3000, 3900)]);
@@ -137,7 +158,7 @@ mod tests {
             (of(&catalog), used(&catalog, 5000), used(&catalog, 5100)),
             (vec![(1100, 8900)], vec![0], vec![1])
         );
-        assert!(!catalog.drop_before(5900, |_| false) && catalog.drop_before(6000, |_| false));
+        catalog.drop_lines(&[0].into());
         assert_eq!(of(&catalog), [(5100, 8900)]);
     }
 }

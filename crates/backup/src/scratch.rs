@@ -1,9 +1,9 @@
 //! A private directory for large temporary files. It is removed at its end, also if a signal ends the process.
+//! After a crash, the next one in the same place removes it.
 
-use crate::Outcome;
-use crate::target::spool_error;
-use signal_hook::consts::{SIGINT, SIGTERM};
-use std::fs::Permissions;
+use crate::{Error, Outcome};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -14,17 +14,30 @@ use tempfile::TempDir;
 
 const LOOK_TIME: Duration = Duration::from_millis(50);
 
-pub(crate) struct Scratch(TempDir);
+const PREFIX: &str = ".shoal-";
+/// The file that is locked while the process runs.
+const OWNER_FILE: &str = "owner";
+
+pub(crate) struct Scratch {
+    directory: TempDir,
+    _owner: File,
+}
 
 impl Scratch {
     /// `last_words` are printed after a signal.
     pub fn create(parent: &Path, last_words: &'static str) -> Outcome<Self> {
+        remove_abandoned(parent);
         let create = || -> io::Result<Self> {
             let mut builder = tempfile::Builder::new();
             let directory =
-                builder.prefix(".shoal-").permissions(Permissions::from_mode(0o700)).tempdir_in(parent)?;
+                builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)?;
             let (path, signal) = (directory.path().to_owned(), Arc::new(AtomicUsize::new(0)));
-            for number in [SIGINT, SIGTERM] {
+            // The file gets its name after its lock, so no other process takes a new directory for an abandoned one.
+            let owner = File::create(path.join("new"))?;
+            if owner.try_lock().is_ok() {
+                fs::rename(path.join("new"), path.join(OWNER_FILE))?;
+            }
+            for number in [SIGINT, SIGTERM].into_iter().chain(ends_at_hangup().then_some(SIGHUP)) {
                 signal_hook::flag::register_usize(number, Arc::clone(&signal), number as usize)?;
             }
             // A handler cannot be taken back, so the thread stays until the process ends.
@@ -33,16 +46,54 @@ impl Scratch {
                     std::thread::sleep(LOOK_TIME);
                 }
                 // The process ends in any case.
-                _ = std::fs::remove_dir_all(path);
+                _ = fs::remove_dir_all(path);
                 _ = writeln!(io::stderr(), "{last_words}");
                 _ = signal_hook::low_level::emulate_default_handler(signal.load(Ordering::Relaxed) as i32);
             })?;
-            Ok(Self(directory))
+            Ok(Self { directory, _owner: owner })
         };
-        create().map_err(|error| spool_error(&error))
+        create().map_err(Error::of_spool)
     }
 
     pub fn path(&self) -> &Path {
-        self.0.path()
+        self.directory.path()
+    }
+}
+
+fn remove_abandoned(parent: &Path) {
+    let entries = fs::read_dir(parent).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
+        let owner = entry.path().join(OWNER_FILE);
+        if owner.is_file()
+            && File::options().write(true).open(owner).is_ok_and(|file| file.try_lock().is_ok())
+        {
+            // The next process tries again.
+            _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}
+
+/// A handler would end a process that `nohup` has started. Only Linux shows the ignored signals in a file.
+fn ends_at_hangup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_directory_of_an_ended_process_is_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let [ended, running, foreign] =
+            [".shoal-a", ".shoal-b", ".shoal-c"].map(|name| parent.path().join(name));
+        [&ended, &running, &foreign].into_iter().for_each(|path| fs::create_dir(path).unwrap());
+        let owners = [&ended, &running].map(|path| File::create(path.join(OWNER_FILE)).unwrap());
+        owners[1].lock().unwrap();
+        remove_abandoned(parent.path());
+        assert_eq!([ended, running, foreign].map(|path| path.exists()), [false, true, true]);
     }
 }

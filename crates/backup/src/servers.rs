@@ -1,8 +1,9 @@
 //! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one server.
 
-use crate::Outcome;
 use crate::catalog::Settings;
+use crate::error::fail;
 use crate::slots::minus;
+use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
@@ -42,6 +43,8 @@ pub(crate) struct Survey {
     /// The addresses of failed primaries with slots.
     pub failed: Vec<String>,
     pub settings: Option<Settings>,
+    /// The server of the user is a replica without a link to its primary.
+    pub is_cut_off: bool,
     epoch: u64,
 }
 
@@ -76,17 +79,22 @@ impl Surveyor {
                     (self.epoch, self.older_views) = (survey.epoch, 0);
                     return Ok(survey);
                 }
-                Err(error) => _ = first_error.get_or_insert(format!("Cannot ask {address}: {error}")),
+                Err(error) => {
+                    _ = first_error
+                        .get_or_insert(error.reworded(|text| format!("Cannot ask {address}: {text}")));
+                }
             }
         }
-        Err(first_error
-            .unwrap_or_else(|| "All nodes that answer have an old view of the cluster.".to_owned()))
+        Err(first_error.unwrap_or_else(|| {
+            ErrorKind::Server.error("All nodes that answer have an old view of the cluster.")
+        }))
     }
 
     fn ask(&mut self, address: &Address) -> Outcome<Survey> {
         let describe = |error: ClientError| match error.is_timeout() {
-            true => format!("it does not reply within {} seconds.", ANSWER_LIMIT.as_secs()),
-            false => error.to_string(),
+            true => ErrorKind::Server
+                .error(format!("it does not reply within {} seconds.", ANSWER_LIMIT.as_secs())),
+            false => Error::from(error),
         };
         let client =
             &mut self.servers.access.connect(address, Timeouts::all(ANSWER_LIMIT)).map_err(describe)?;
@@ -103,8 +111,8 @@ impl Surveyor {
     }
 
     fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<Survey> {
-        let nodes =
-            parse_nodes(&client.text(&["CLUSTER", "NODES"])?).ok_or("its list of nodes is invalid")?;
+        let nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?)
+            .ok_or_else(|| ErrorKind::Server.error("its list of nodes is invalid"))?;
         // A node learns its own address from the others.
         let address_of = |node: &Node| match address {
             _ if !node.host.is_empty() => Address::Tcp { host: node.host.clone(), port: node.port },
@@ -119,7 +127,7 @@ impl Surveyor {
         let mut served = Slots::default();
         primaries().for_each(|node| served.add(&slots_of(node)));
         if served.is_empty() {
-            return Err("its cluster has no slots yet.".to_owned());
+            fail!(Server: "its cluster has no slots yet.");
         }
         self.learn(nodes.iter().filter(is_alive).map(address_of));
         Ok(Survey {
@@ -130,6 +138,7 @@ impl Surveyor {
                 .map(Node::address)
                 .collect(),
             settings: self.shared_settings(client, info)?,
+            is_cut_off: false,
             epoch: nodes.iter().map(|node| node.epoch).max().unwrap_or(0),
         })
     }
@@ -140,8 +149,8 @@ impl Surveyor {
         let name = match (self.servers.group.as_deref(), names.as_slice()) {
             (Some(name), _) if names.contains(&name) => name.to_owned(),
             (None, [name]) => (*name).to_owned(),
-            (_, []) => return Err("this Sentinel watches no group.".to_owned()),
-            _ => return Err(format!("--group must name one of its groups: {}.", names.join(", "))),
+            (_, []) => fail!(Refused: "this Sentinel watches no group."),
+            _ => fail!(Refused: "--group must name one of its groups: {}.", names.join(", ")),
         };
         let text = |server: &Value, field| Some(server.field(field)?.as_text()?.into_owned());
         let address_of = |server: &Value| address(&text(server, "ip")?, &text(server, "port")?);
@@ -159,12 +168,13 @@ impl Surveyor {
     /// A replica leads to its primary.
     fn ask_server(&self, own: &Address, info: &str) -> Outcome<Survey> {
         if self.servers.group.is_some() {
-            return Err("it is not a Sentinel, so it has no --group.".to_owned());
+            fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
         let primary = info_field(info, "master_host").zip(info_field(info, "master_port"));
         let address =
             primary.and_then(|(host, port)| address(host.trim(), port.trim())).unwrap_or_else(|| own.clone());
-        Ok(Survey { primaries: vec![Primary { address, slots: None }], ..Survey::default() })
+        let is_cut_off = info_field(info, "master_link_status").is_some_and(|status| status.trim() != "up");
+        Ok(Survey { primaries: vec![Primary { address, slots: None }], is_cut_off, ..Survey::default() })
     }
 
     /// The address of the user always stays, because its name can lead to new servers.

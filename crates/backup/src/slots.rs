@@ -29,7 +29,13 @@ impl Holding {
 }
 
 pub(crate) fn minus(slots: &Slots, other: &Slots) -> Slots {
-    slots.iter().filter(|&slot| !other.contains(slot)).collect()
+    if !slots.intersects(other) {
+        slots.clone()
+    } else if slots == other || *other == Slots::all() {
+        Slots::default()
+    } else {
+        slots.iter().filter(|&slot| !other.contains(slot)).collect()
+    }
 }
 
 /// Stores slots as a text such as `5,7-9`.

@@ -1,16 +1,50 @@
 //! Times as users write and read them. The crate counts milliseconds since 1970.
 
-use crate::Outcome;
+use crate::error::fail;
+use crate::{ErrorKind, Outcome};
 use chrono::{DateTime, Local, NaiveDateTime, SecondsFormat, TimeZone as _};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::path::Path;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Numbers from this one on are milliseconds. As seconds, they would be after the year 5000.
 const FIRST_MS: u64 = 100_000_000_000;
 const FORMS: &str = "write it as 2026-12-29T14:05:00Z, as \"2026-12-29 14:05:00\" in local time, as \"10m ago\", or as seconds \
     since 1970";
 
+/// The forms without their zones. The third is that of a snapshot's name, and the last two are those of a server's log and of `date`.
+const LAYOUTS: [&str; 9] = [
+    "%Y-%m-%dT%H:%M:%S%.f",
+    "%Y-%m-%d %H:%M:%S%.f",
+    "%Y%m%dT%H%M%S%.f",
+    "%Y-%m-%dT%H:%M",
+    "%Y-%m-%d %H:%M",
+    "%a, %d %b %Y %H:%M:%S",
+    "%d %b %Y %H:%M:%S%.f",
+    "%a %b %e %H:%M:%S %Y",
+    "%a %e %b %Y %H:%M:%S",
+];
+/// The directories in which `chrono` looks for a zone.
+const ZONE_DIRECTORIES: [&str; 4] =
+    ["/usr/share/zoneinfo", "/share/zoneinfo", "/etc/zoneinfo", "/usr/share/lib/zoneinfo"];
+
 pub fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// The time since the first call. No change of the clock affects it.
+pub(crate) fn uptime_ms() -> u64 {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    duration_ms(START.elapsed())
+}
+
+pub(crate) fn duration_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The time by which the first one is ahead.
+pub(crate) fn lead_ms(one_ms: u64, other_ms: u64) -> i64 {
+    one_ms.wrapping_sub(other_ms).cast_signed()
 }
 
 /// The time in UTC, as [`parse`] reads it.
@@ -20,34 +54,60 @@ pub fn show(time_ms: u64) -> String {
 }
 
 /// # Errors
-/// The text has none of the known forms, or names a local time that a change of the clocks has repeated or skipped.
+/// The text has none of the known forms, or names a local time that a change of the clocks has repeated or skipped. A local
+/// time also needs the rules of its zone.
 pub fn parse(text: &str, now_ms: u64) -> Outcome<u64> {
     let text = text.trim();
     if let Some(duration) = text.strip_suffix("ago") {
-        return Ok(now_ms.saturating_sub(parse_duration(duration)?.as_millis() as u64));
+        return Ok(now_ms.saturating_sub(duration_ms(parse_duration(duration)?)));
     }
     if let Some(number) = text.parse::<f64>().ok().filter(|number| (1e9..1e14).contains(number)) {
         return Ok(if number >= FIRST_MS as f64 { number } else { number * 1000.0 }.round() as u64);
     }
-    let text = if text.contains(['T', ' ']) { text.replacen(' ', "T", 1) } else { format!("{text}T00:00") };
-    let time_ms = match DateTime::parse_from_rfc3339(&text) {
-        Ok(time) => time.timestamp_millis(),
-        Err(_) => {
-            let forms = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M"];
-            let local = forms.iter().find_map(|form| NaiveDateTime::parse_from_str(&text, form).ok());
-            let time = Local.from_local_datetime(&local.ok_or(FORMS)?).single();
-            time.ok_or("the clocks changed at this local time, so add its offset, such as +02:00")?
-                .timestamp_millis()
-        }
+    let text = if text.contains(['T', 't', ' ']) { text.to_uppercase() } else { format!("{text}T00:00") };
+    // `date` writes the zone before the year.
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let is_utc = |word: &&str| ["UTC", "GMT"].contains(word);
+    let text = match words.iter().position(is_utc) {
+        Some(index) => [&words[..index], &words[index + 1..], &["Z"]].concat().join(" "),
+        None => text,
     };
-    u64::try_from(time_ms).map_err(|_| FORMS.to_owned())
+    let zoned =
+        LAYOUTS.iter().find_map(|layout| DateTime::parse_from_str(&text, &format!("{layout} %#z")).ok());
+    let time_ms =
+        match (zoned, LAYOUTS.iter().find_map(|layout| NaiveDateTime::parse_from_str(&text, layout).ok())) {
+            (Some(time), _) => time.timestamp_millis(),
+            (None, Some(local)) => local_ms(&local)?,
+            (None, None) => fail!(Refused: "{FORMS}"),
+        };
+    u64::try_from(time_ms).map_err(|_| ErrorKind::Refused.error(FORMS))
 }
 
 /// # Errors
 /// The text is not a number with a unit.
 pub fn parse_duration(text: &str) -> Outcome<Duration> {
     humantime::parse_duration(text.trim())
-        .map_err(|_| "write a duration with its unit, such as 30m, 6h or 7d".to_owned())
+        .map_err(|_| ErrorKind::Refused.error("write a duration with its unit, such as 30m, 6h or 7d"))
+}
+
+fn local_ms(local: &NaiveDateTime) -> Outcome<i64> {
+    if let Some(zone) = std::env::var("TZ").ok().filter(|zone| !is_known_zone(zone)) {
+        fail!(Refused: "this machine lacks the rules of the zone {zone}, so add the offset of the time, such as +02:00");
+    }
+    match Local.from_local_datetime(local).single() {
+        Some(time) => Ok(time.timestamp_millis()),
+        None => fail!(Refused: "the clocks changed at this local time, so add its offset, such as +02:00"),
+    }
+}
+
+/// Whether the value of `TZ` is UTC, a whole rule of POSIX, or the name of a file. `chrono` replaces any other one silently.
+fn is_known_zone(zone: &str) -> bool {
+    let name = zone.trim_start_matches(':');
+    let is_rule =
+        zone.contains(',') || !zone.contains('/') && zone.ends_with(|last: char| last.is_ascii_digit());
+    ["", "UTC", "GMT", "Etc/UTC"].contains(&name)
+        || is_rule
+        || ZONE_DIRECTORIES.iter().any(|directory| Path::new(directory).join(name).is_file())
 }
 
 #[cfg(test)]
@@ -72,5 +132,30 @@ mod tests {
         for text in ["", "14:05", "20261229", "yesterday", "5 ago", "1969-01-01T00:00:00Z", "NaN"] {
             assert!(parse(text, time_ms).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn zones_are_read_as_other_programs_write_them() {
+        for text in [
+            "2026-10-25 02:30+02:00",
+            "2026-10-25t00:30z",
+            "2026-10-25 00:30:00 UTC",
+            "2026-10-25 02:30:00 +0200",
+            "2026-10-24 19:30:00-05",
+            "20261025T003000Z",
+            "25 Oct 2026 00:30:00.000 +00:00",
+            "Sun, 25 Oct 2026 00:30:00 GMT",
+            "Sun Oct 25 02:30:00 2026 +0200",
+            "Sun Oct 25 00:30:00 UTC 2026",
+        ] {
+            assert_eq!(parse(text, 0).map(show).as_deref(), Ok("2026-10-25T00:30:00.000Z"), "{text}");
+        }
+        assert!(parse("2026-10-25 02:30:00 CEST", 0).is_err());
+    }
+
+    #[test]
+    fn a_zone_without_rules_is_unknown() {
+        let zones = ["UTC", "JST-9", "CET-1CEST,M3.5.0,M10.5.0/3", "Europe/Atlantis", ":Etc/Atlantis+2"];
+        assert_eq!(zones.map(is_known_zone), [true, true, true, false, false]);
     }
 }

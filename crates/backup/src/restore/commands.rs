@@ -1,8 +1,7 @@
 //! Reads the commands of a local stream.
 
 use super::download::LocalLine;
-use crate::Outcome;
-use crate::target::spool_error;
+use crate::{Error, ErrorKind, Outcome};
 use shoal_protocol::request::Limits;
 use shoal_protocol::{Command, Request, RequestReader};
 use std::fs::File;
@@ -17,12 +16,13 @@ pub(super) fn for_each(
     end: u64,
     mut take: impl FnMut(u64, Request<'_>) -> Outcome,
 ) -> Outcome {
-    let mut file =
-        File::open(&line.stream).map_err(|error| spool_error(&error))?.take(end.saturating_sub(line.origin));
+    let mut file = File::open(&line.stream).map_err(Error::of_spool)?.take(end.saturating_sub(line.origin));
     let (mut reader, mut piece, mut offset) = (RequestReader::new(), vec![0; PIECE_BYTES], line.origin);
-    let invalid = |offset| format!("The stored stream has no valid command at the offset {offset}.");
+    let invalid = |offset| {
+        ErrorKind::Damaged.error(format!("The stored stream has no valid command at the offset {offset}."))
+    };
     loop {
-        match file.read(&mut piece).map_err(|error| spool_error(&error))? {
+        match file.read(&mut piece).map_err(Error::of_spool)? {
             0 if offset == end => return Ok(()),
             0 => return Err(invalid(offset)),
             count => reader.feed(&piece[..count]),

@@ -1,7 +1,7 @@
 //! Copies chosen keys from RDB files into others. No value is in memory as a whole, unless it is one string.
 
-use crate::Outcome;
-use crate::target::spool_error;
+use crate::error::fail;
+use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter, ValueLayout};
 use shoal_manager::restore::read_events;
 use shoal_spanning::{Ledger, Record};
@@ -38,14 +38,15 @@ pub(super) fn head(path: &Path) -> Outcome<Head> {
         match event {
             RdbEvent::Begin { version } => head.version = version,
             RdbEvent::Aux { name, value } if name == SPANS_AUX.as_bytes() => {
-                head.records = Ledger::records_in(value)
-                    .ok_or_else(|| "A snapshot has invalid records of transactions.".to_owned())?;
+                head.records = Ledger::records_in(value).ok_or_else(|| {
+                    ErrorKind::Damaged.error("A snapshot has invalid records of transactions.")
+                })?;
             }
             RdbEvent::Function(code) => head.libraries.push(code.to_vec()),
             RdbEvent::SelectDatabase(_) => return Ok(ControlFlow::Break(())),
             _ => {}
         }
-        Ok(ControlFlow::Continue(()))
+        Outcome::Ok(ControlFlow::Continue(()))
     })?;
     Ok(head)
 }
@@ -57,7 +58,7 @@ pub(super) fn keys(
     mut route: impl FnMut(u64, &[u8]) -> Option<(usize, u64)>,
 ) -> Outcome {
     let (mut database, mut chosen) = (0, None);
-    Ok(read_events(path, Some("Replaying"), |event| {
+    read_events(path, Some("Replaying"), |event| {
         let key = match event {
             RdbEvent::Entry(entry) => Some(entry.key),
             RdbEvent::Open(open) => Some(open.key),
@@ -71,7 +72,7 @@ pub(super) fn keys(
         chosen = key.map_or(chosen, |key| route(database, key));
         chosen.map_or(Ok(()), |(output, database)| outputs[output].take(database, &event))?;
         Ok(ControlFlow::Continue(()))
-    })?)
+    })
 }
 
 /// Passes the database and the name of each key to `see`.
@@ -89,11 +90,11 @@ impl<'a> Output<'a> {
     }
 
     pub fn to_file(path: &Path, version: u16, libraries: &[Vec<u8>]) -> Outcome<Self> {
-        let mut file = File::create(path).map_err(|error| spool_error(&error))?;
+        let mut file = File::create(path).map_err(Error::of_spool)?;
         let mut writer = RdbWriter::new(version, true, true);
         writer.aux("redis-bits", RdbString::Integer(64));
         libraries.iter().for_each(|code| writer.function(code));
-        let sink = move |bytes: &[u8]| file.write_all(bytes).map_err(|error| spool_error(&error));
+        let sink = move |bytes: &[u8]| file.write_all(bytes).map_err(Error::of_spool);
         Ok(Self { writer, database: None, keys: 0, sink: Box::new(sink) })
     }
 
@@ -122,10 +123,7 @@ impl<'a> Output<'a> {
             RdbEvent::Open(open) => self.writer.open(open.key, open.notes, open.layout, open.count),
             RdbEvent::Element(element) => self.writer.element(element),
             RdbEvent::ModuleEntry { key, .. } => {
-                return Err(format!(
-                    "The key {} belongs to a module; it cannot be restored.",
-                    key.escape_ascii()
-                ));
+                fail!(Refused: "The key {} belongs to a module; it cannot be restored. --match can leave it out.", key.escape_ascii());
             }
             _ => {}
         }

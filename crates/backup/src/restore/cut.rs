@@ -5,6 +5,7 @@
 
 use crate::Outcome;
 use crate::catalog::Point;
+use crate::error::fail;
 use crate::slots::{Holding, minus};
 use shoal_spanning::{Record, Slots, SpanId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +89,7 @@ pub(super) fn choose(lines: &[History<'_>], time_ms: u64, unserved: &Slots) -> O
     let own = owners(lines, &offsets);
     let missing = minus(&minus(&Slots::all(), &union(&own)), unserved);
     if !missing.is_empty() {
-        return Err(format!("The backup lacks the slots {missing} at this time. Choose another time."));
+        fail!(Refused: "The backup lacks the slots {missing} at this time. Choose another time.");
     }
     let holding = |(index, own): (usize, Slots)| Holding { own, ..lines[index].holding_at(offsets[index]) };
     let included = lines
@@ -159,6 +160,9 @@ fn owners(lines: &[History<'_>], offsets: &[u64]) -> Vec<Slots> {
     let own = |(index, claim): (usize, &Slots)| {
         let rivals: Vec<usize> =
             (0..lines.len()).filter(|&other| other != index && claims[other].intersects(claim)).collect();
+        if rivals.is_empty() {
+            return claim.clone();
+        }
         let rank = |line: usize, slot| (lines[line].owned_since_ms(slot, offsets[line]), line);
         claim
             .iter()
@@ -259,6 +263,7 @@ mod tests {
         assert!(
             cut([&[(0, "0-16383"), (400, "1-16383")], &[(0, "")]], [&[], &[]])
                 .unwrap_err()
+                .to_string()
                 .contains("slots 0 ")
         );
     }

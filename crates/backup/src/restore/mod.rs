@@ -1,9 +1,10 @@
 //! `shoal restore`. It makes local files of the wanted time first, so a damaged backup changes nothing.
 //!
 //! ```text
-//!  download ─▶ survey ─▶ cut ─▶ replay ─▶ stage: one RDB file for each shard ─▶ the plan ─▶ RESTORE, by the manager
+//!  choice ─▶ download ─▶ survey ─▶ cut ─▶ replay ─▶ stage: one RDB file for each shard ─▶ the plan ─▶ RESTORE, by the manager
 //! ```
 
+pub(crate) mod choice;
 mod commands;
 mod copy;
 mod cut;
@@ -12,32 +13,36 @@ mod replay;
 pub(crate) mod stage;
 mod survey;
 
+pub use choice::Wish;
 pub use shoal_manager::restore::Existing;
 
 use crate::archive::Archive;
-use crate::catalog::Settings;
+use crate::audit::Audit;
+use crate::catalog::{Catalog, Settings};
+use crate::error::fail;
 use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
-use crate::{Outcome, Target, count_text, flushes, periods, say, size_text, time, warn};
-use shoal_client::{Client, Timeouts};
-use shoal_formats::mark::STEP_MS;
-use shoal_manager::restore::{Destination, Restored, snapshots_in};
+use crate::{Error, Outcome, Target, count_text, labels, periods, say, size_text, time, warn};
+use shoal_client::Timeouts;
+use shoal_manager::restore::{Destination, Look, Restored, snapshots_in};
+use shoal_spanning::Slots;
 use stage::Selection;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const INTERRUPTED: &str =
     "The restore was interrupted. After its plan, it may have restored a part of the keys.";
-/// A time this close to the beginning of a gap gets the state before the gap.
-const SHORT_GAP_MS: u64 = 900;
 const SETTINGS_LIMIT: Duration = Duration::from_secs(30);
 
 pub struct RestoreOptions {
     pub servers: Servers,
-    /// `None` means the newest time.
-    pub time_ms: Option<u64>,
+    pub wish: Wish,
     /// Restores only the keys that match one of these, and no libraries.
     pub patterns: Vec<String>,
+    /// Restores only this database of the backup, and no libraries.
+    pub database: Option<u64>,
+    /// The database that the address names.
+    pub database_of_address: Option<u64>,
     pub existing: Existing,
     /// Also restores the shared directives and the users.
     pub has_settings: bool,
@@ -47,33 +52,40 @@ pub struct RestoreOptions {
 
 /// The content of a backup at one time.
 pub(crate) struct Content {
-    /// `None` for a backup of the cluster manager.
+    /// By the clocks. `None` for a backup of the cluster manager.
     time_ms: Option<u64>,
+    /// The slots that a partial restore lacks.
+    missing: Slots,
     pub files: Vec<PathBuf>,
     settings: Option<Settings>,
-    _scratch: Scratch,
+    scratch: Scratch,
 }
 
 /// # Errors
 /// The text tells whether anything was changed.
 pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
-    let unchanged = |text: String| format!("{text}\nNothing was changed.");
-    let (mut destination, content, settings) = plan(options, target).map_err(unchanged)?;
+    let unchanged = |error: Error| error.reworded(|text| format!("{text}\nNothing was changed."));
+    let (mut destination, content) = plan(options, target).map_err(unchanged)?;
     if options.is_dry_run {
         say("Nothing was changed, because of --dry-run.");
         return Ok(());
     }
-    let Restored { keys, expired, kept, libraries } = destination.restore(&content.files).map_err(|error| {
-        format!("{error}\nA part of the keys is restored. Remove the cause, and repeat the command with --replace or --keep-existing.")
+    let Restored { keys, expired, kept, unserved, libraries } = destination.restore(&content.files).map_err(|error| {
+        let advice = "A part of the keys is restored. Remove the cause, and repeat the command with --replace or --keep-existing.";
+        Error::from(error).reworded(|text| format!("{text}\n{advice}"))
     })?;
-    if let Some((mut client, settings)) = settings.zip(content.settings) {
-        restore_settings(&mut client, &settings)
-            .map_err(|text| format!("The keys are restored, but not all settings: {text}"))?;
+    if let Some(settings) = content.settings.filter(|_| options.has_settings) {
+        restore_settings(&options.servers, &settings).map_err(|error| {
+            error.reworded(|text| format!("The keys are restored, but not all settings: {text}"))
+        })?;
     }
-    let others = [(expired, "had expired"), (kept, "existed and were kept")]
-        .into_iter()
-        .filter(|(count, _)| *count > 0);
-    let others: String = others.map(|(count, text)| format!(" {count} others {text}.")).collect();
+    let others =
+        [(expired, "had expired"), (kept, "existed and were kept"), (unserved, "have no working primary")];
+    let others: String = others
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, text)| format!(" {count} others {text}."))
+        .collect();
     say(&format!(
         "Restored {}{}.{others}",
         count_text(keys, "key"),
@@ -82,31 +94,61 @@ pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
     Ok(())
 }
 
-/// Checks all that can be checked, and shows the plan. The client is for the settings.
-fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Content, Option<Client>)> {
+impl RestoreOptions {
+    fn selection(&self) -> Selection<'_> {
+        // Many URLs end with /0 and mean the whole server.
+        let into = self.database_of_address.filter(|number| *number > 0 || self.database.is_some());
+        Selection {
+            patterns: &self.patterns,
+            database: self.database,
+            into,
+            is_partial: self.wish.is_partial,
+        }
+    }
+}
+
+/// Checks all that can be checked, and shows the plan.
+fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Content)> {
     let Servers { address, access, .. } = &options.servers;
-    let survey = Surveyor::new(options.servers.clone()).survey()?;
+    let mut surveyor = Surveyor::new(options.servers.clone());
+    let survey = surveyor.survey()?;
     if options.has_settings && survey.settings.is_none() {
-        return Err(format!(
-            "--settings needs a cluster with `cluster-shared-settings yes`, and {address} has none."
-        ));
+        fail!(Refused: "--settings needs a cluster with `cluster-shared-settings yes`, and {address} has none.");
     }
-    let primary = survey.primaries.first().ok_or("The cluster has no working primary.")?;
+    let Some(primary) = survey.primaries.first() else {
+        fail!(Server: "The cluster has no working primary.")
+    };
     let entry = if primary.slots.is_some() { address } else { &primary.address };
-    Destination::open(entry, access, options.existing)?;
-    let content = Content::of(target, options.time_ms, &options.patterns)?;
-    if options.has_settings && content.settings.is_none() {
-        return Err(
-            "--settings has nothing to restore, because the backup has no shared settings.".to_owned()
-        );
+    let mut destination = Destination::open(entry, access, options.existing, options.wish.is_partial)?;
+    if primary.slots.is_none() {
+        destination.follow_primary(move || Some(surveyor.survey().ok()?.primaries.pop()?.address));
     }
-    // The first connections may have ended meanwhile.
-    let mut destination = Destination::open(entry, access, options.existing)?;
-    let arrivals = destination.look(&content.files)?;
+    let content = Content::of(target, options.wish, options.selection())?;
+    if options.has_settings && content.settings.is_none() {
+        fail!(Refused: "--settings has nothing to restore, because the backup has no shared settings.");
+    }
+    let look = destination.look(&content.files)?;
+    show_plan(options, target, &content, &look);
+    let present: u64 = look.arrivals.values().map(|arrival| arrival.present).sum();
+    match options.existing {
+        _ if present == 0 => {}
+        Existing::Refuse => {
+            fail!(Refused: "Existing keys are in the way: {present}. --replace overwrites them, and --keep-existing leaves them.")
+        }
+        Existing::Replace => say("  These keys are replaced. Keys that the backup lacks stay."),
+        Existing::Keep => say("  These keys keep their values."),
+    }
+    Ok((destination, content))
+}
+
+fn show_plan(options: &RestoreOptions, target: &Target, content: &Content, look: &Look) {
+    let selection = options.selection();
     let moment =
         content.time_ms.map_or_else(String::new, |time_ms| format!(" as of {}", time::show(time_ms)));
-    say(&format!("Plan: restore {target}{moment}."));
-    for (address, arrival) in &arrivals {
+    let part = selection.database.map_or_else(String::new, |number| format!("database {number} of "));
+    let into = selection.into.map_or_else(String::new, |number| format!(" into database {number}"));
+    say(&format!("Plan: restore {part}{target}{moment}{into}."));
+    for (address, arrival) in &look.arrivals {
         let present =
             if arrival.present > 0 { format!("; {} of them exist", arrival.present) } else { String::new() };
         say(&format!(
@@ -115,74 +157,73 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
             size_text(arrival.bytes)
         ));
     }
+    for (count, reason) in
+        [(look.expired, "expired since the backup"), (look.unserved, "without a working primary here")]
+    {
+        if count > 0 {
+            say(&format!("  Left out: {}, {reason}.", count_text(count, "key")));
+        }
+    }
+    if !content.missing.is_empty() {
+        say(&format!("  Left out: the slots {}, which the backup lacks at this time.", content.missing));
+    }
     match &content.settings {
         Some(Settings { directives, users }) if options.has_settings => {
             say(&format!("  All nodes get {} directives and {} users.", directives.len(), users.len()));
         }
-        Some(_) if options.patterns.is_empty() => {
+        Some(_) if selection.has_all_keys() => {
             say("  The backup also has shared settings. --settings restores them.");
         }
         _ => {}
     }
-    let present: u64 = arrivals.iter().map(|(_, arrival)| arrival.present).sum();
-    match options.existing {
-        _ if present == 0 => {}
-        Existing::Refuse => {
-            return Err(format!(
-                "Existing keys are in the way: {present}. --replace overwrites them, and --keep-existing leaves them."
-            ));
-        }
-        Existing::Replace => say("  These keys are replaced. Keys that the backup lacks stay."),
-        Existing::Keep => say("  These keys keep their values."),
-    }
-    let client =
-        options.has_settings.then(|| access.connect(address, Timeouts::all(SETTINGS_LIMIT))).transpose()?;
-    Ok((destination, content, client))
 }
 
 impl Content {
-    pub fn of(target: &Target, time_ms: Option<u64>, patterns: &[String]) -> Outcome<Self> {
+    pub fn of(target: &Target, wish: Wish, selection: Selection<'_>) -> Outcome<Self> {
         let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
-        let selection = Selection { patterns };
         let file = target.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
+        let mut content =
+            Self { time_ms: None, missing: Slots::default(), files: Vec::new(), settings: None, scratch };
         if let Some(snapshots) = file.or_else(|| directory_of_manager(target).map(snapshots_in)) {
-            if time_ms.is_some() {
-                return Err(format!("{target} has only snapshots, and no times. Leave out --at."));
+            if wish.time_ms.is_some() {
+                fail!(Refused: "{target} has only snapshots, and no times. Leave out --at.");
             }
-            let files = select_all(snapshots?, selection, scratch.path())?;
-            return Ok(Self { time_ms, files, settings: None, _scratch: scratch });
+            content.files = select_all(snapshots?, selection, content.scratch.path())?;
+        } else {
+            let (catalog, choice) = open_at(target, wish)?;
+            choice.warnings.iter().for_each(|text| warn(text));
+            let staged = stage::at(target, &catalog, choice.time_ms, selection, content.scratch.path())?;
+            content.time_ms = Some(labels::clock_ms(&catalog, choice.time_ms));
+            content.missing = stage::missing_slots(&staged, &catalog, choice.time_ms);
+            content.settings = catalog.settings_at(choice.time_ms).cloned();
+            content.files = staged.into_iter().map(|shard| shard.path).collect();
         }
-        let Archive { catalog, faults, .. } = Archive::open_existing(target)?;
-        let time_ms = match choose_time(&periods::of(&catalog), time_ms) {
-            Ok(chosen_ms) if time_ms.is_some() || faults.is_empty() => chosen_ms,
-            Ok(newest_ms) => {
-                return Err(format!(
-                    "{}\n--at {} is the newest time before that part.",
-                    faults.join("\n"),
-                    time::show(newest_ms)
-                ));
-            }
-            Err(text) => return Err([faults, vec![text]].concat().join("\n")),
-        };
-        faults.iter().for_each(|fault| warn(&format!("{fault} This time does not need it.")));
-        if let Some(flush) = flushes::shortly_before(&catalog, time_ms) {
-            let at = time::show(flush.time_ms);
-            warn(&format!(
-                "This time is after a {}. To get the keys before it, use --at {at}.",
-                flush.command
-            ));
-        }
-        let files = stage::at(target, &catalog, time_ms, selection, scratch.path())?
+        selection
+            .into
             .into_iter()
-            .map(|shard| shard.path)
-            .collect();
-        Ok(Self {
-            time_ms: Some(time_ms),
-            files,
-            settings: catalog.settings_at(time_ms).cloned(),
-            _scratch: scratch,
-        })
+            .try_for_each(|into| stage::move_into(&mut content.files, into, content.scratch.path()))?;
+        Ok(content)
     }
+}
+
+/// Reads the catalog, and chooses the time. A damaged part is an error if the time could need it.
+pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::Choice)> {
+    let Archive { mut catalog, faults, .. } = Archive::open_existing(target)?;
+    let lost =
+        if wish.is_partial { Audit::of(&catalog).run(target)?.apply(&mut catalog) } else { Vec::new() };
+    let mut choice = match (choice::choose(&catalog, wish), Error::join(&faults)) {
+        (Ok(choice), Some(fault)) if wish.time_ms.is_none() => {
+            let options = choice::options_for(&catalog, &periods::of(&catalog), choice.time_ms);
+            return Err(
+                fault.reworded(|text| format!("{text}\n{options} is the newest time before that part."))
+            );
+        }
+        (Err(error), Some(fault)) => return Err(fault.reworded(|text| format!("{text}\n{error}"))),
+        (choice, _) => choice?,
+    };
+    choice.warnings.extend(faults.iter().map(|fault| format!("{fault} This time does not need it.")));
+    choice.warnings.extend(lost.iter().map(|fault| format!("{fault} All that needs it is left out.")));
+    Ok((catalog, choice))
 }
 
 /// The directory, if the target has only a backup of `--cluster backup`.
@@ -194,7 +235,7 @@ pub(crate) fn directory_of_manager(target: &Target) -> Option<&Path> {
 }
 
 fn select_all(snapshots: Vec<PathBuf>, selection: Selection<'_>, scratch: &Path) -> Outcome<Vec<PathBuf>> {
-    if selection.patterns.is_empty() {
+    if selection.has_all_keys() {
         return Ok(snapshots);
     }
     let select = |(index, snapshot): (usize, &PathBuf)| {
@@ -204,26 +245,9 @@ fn select_all(snapshots: Vec<PathBuf>, selection: Selection<'_>, scratch: &Path)
     snapshots.iter().enumerate().map(select).collect()
 }
 
-/// The last step of the marks up to the wanted time.
-fn choose_time(periods: &[periods::Period], wanted_ms: Option<u64>) -> Outcome<u64> {
-    let newest_ms = periods.last().ok_or("The backup has no time with all shards yet.")?.1;
-    let Some(time_ms) = wanted_ms.map(|time_ms| time_ms / STEP_MS * STEP_MS) else { return Ok(newest_ms) };
-    let (before, after) = periods.split_at(periods.partition_point(|period| period.0 <= time_ms));
-    let reach_ms = if after.is_empty() { 0 } else { SHORT_GAP_MS };
-    if let Some(period) = before.last().filter(|period| period.1 + reach_ms >= time_ms) {
-        return Ok(time_ms.min(period.1));
-    }
-    let nearest =
-        before.last().map(|period| period.1).into_iter().chain(after.first().map(|period| period.0));
-    let nearest = nearest.map(time::show).collect::<Vec<_>>().join(" and ");
-    Err(format!(
-        "The backup cannot restore {}. Nearest to it: {nearest}. `shoal backup list` shows all times.",
-        time::show(time_ms)
-    ))
-}
-
 /// The users come last, because they can end the rights of this connection.
-fn restore_settings(client: &mut Client, settings: &Settings) -> Outcome {
+fn restore_settings(servers: &Servers, settings: &Settings) -> Outcome {
+    let mut client = servers.access.connect(&servers.address, Timeouts::all(SETTINGS_LIMIT))?;
     if !settings.directives.is_empty() {
         let pairs = settings.directives.iter().flat_map(|(name, value)| [name.as_str(), value]);
         client.run(&["CLUSTER", "CONFIG", "SET"].into_iter().chain(pairs).collect::<Vec<_>>())?;
@@ -236,24 +260,4 @@ fn restore_settings(client: &mut Client, settings: &Settings) -> Outcome {
         client.run(&[&["ACL", "SETUSER", name, "reset"], rules].concat())?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_outside_the_periods_gets_the_nearest_ones() {
-        let periods = [(1000, 2000), (5000, 5000)];
-        assert_eq!(
-            [None, Some(2999), Some(1000)].map(|time_ms| choose_time(&periods, time_ms)),
-            [Ok(5000), Ok(2000), Ok(1000)]
-        );
-        assert!(
-            choose_time(&periods, Some(3000))
-                .unwrap_err()
-                .contains("00:00:02.000Z and 1970-01-01T00:00:05.000Z.")
-        );
-        assert!(choose_time(&periods, Some(999)).is_err() && choose_time(&[], None).is_err());
-    }
 }

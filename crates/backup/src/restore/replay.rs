@@ -4,8 +4,7 @@ use super::commands::{self, command_of};
 use super::copy::{self, Head, Output};
 use super::download::LocalLine;
 use super::survey::UsedKeys;
-use crate::Outcome;
-use crate::target::spool_error;
+use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::function_payload;
 use shoal_formats::rdb::{FormatNeed, VERSION, VERSION_OF_REDIS_7_0};
 use shoal_manager::restore::library_name;
@@ -81,7 +80,7 @@ impl Replay {
                 loader
                     .feed(&mut keys, bytes)
                     .map(drop)
-                    .map_err(|error| format!("Cannot load a snapshot: {error}"))
+                    .map_err(|error| ErrorKind::Damaged.error(format!("Cannot load a snapshot: {error}")))
             };
             let mut outputs = [Output::to_sink(head.version, load)];
             let is_used = |database, key: &[u8]| database < used.databases as u64 && used.contains(key);
@@ -115,7 +114,7 @@ impl Replay {
     /// Runs the stream up to this offset, and then the branches that are committed but not applied there.
     pub fn run(&mut self, line: &LocalLine, end: u64, committed: &BTreeSet<SpanId>) -> Outcome {
         commands::for_each(line, end, |_, request| {
-            self.take(request).map_err(|reason| failure(&request, &reason))
+            self.take(request).map_err(|error| error.reworded(|reason| failure(&request, reason)))
         })?;
         for record in
             std::mem::take(&mut self.ledger).iter().filter(|record| committed.contains(&record.id()))
@@ -137,7 +136,7 @@ impl Replay {
 
     /// Writes the used keys as a snapshot.
     pub fn save(&self, path: &Path) -> Outcome {
-        let mut file = File::create(path).map_err(|error| spool_error(&error))?;
+        let mut file = File::create(path).map_err(Error::of_spool)?;
         // The keys of Redis 7.0 must be able to return there.
         let is_plain = self.version == VERSION_OF_REDIS_7_0 && self.keys.format_need() == FormatNeed::Nothing;
         let rdb_version = if is_plain { self.version } else { self.options.rdb_version };
@@ -148,8 +147,8 @@ impl Replay {
             written = file.write_all(chunk.bytes);
             written.is_ok()
         });
-        written.map_err(|error| spool_error(&error))?;
-        saved.map(drop).map_err(|_| "Cannot write the replayed keys.".to_owned())
+        written.map_err(Error::of_spool)?;
+        saved.map(drop).map_err(|_| ErrorKind::Local.error("Cannot write the replayed keys."))
     }
 
     fn take(&mut self, request: Request<'_>) -> Outcome {
@@ -171,14 +170,17 @@ impl Replay {
             [&mut self.dropped, &mut self.rest.dropped].into_iter().for_each(|dropped| dropped.add(&slots));
             return Ok(());
         }
-        let command = command_of(&request)
-            .ok_or("Shoal does not know it. A module or `rename-command` may have written it")?;
+        let command = command_of(&request).ok_or_else(|| {
+            refusal("Shoal does not know it. A module or `rename-command` may have written it")
+        })?;
         match command.id {
-            CommandId::Select => self.database = number(1).ok_or("its database is invalid")?,
+            CommandId::Select => {
+                self.database = number(1).ok_or_else(|| refusal("its database is invalid"))?;
+            }
             CommandId::Echo => _ = Record::parse(request.argument(1)).map(|record| self.ledger.apply(record)),
             _ if command.parent == Some(CommandId::Function) => self.change_libraries(command, request)?,
             _ if command.has(Properties::SCRIPT) => {
-                return Err("the server has sent the script instead of its effects".into());
+                return Err(refusal("the server has sent the script instead of its effects"));
             }
             _ if command.flags.contains(Flags::WRITE)
                 || shoal_store::commands::handler(command.id).is_some() =>
@@ -200,9 +202,9 @@ impl Replay {
     /// An effect sees expired keys, because the stream has their deletion.
     fn execute(&mut self, command: &Command, request: Request<'_>, is_effect: bool) -> Outcome {
         let id = if command.id == CommandId::RestoreAsking { CommandId::Restore } else { command.id };
-        let handler = shoal_store::commands::handler(id).ok_or("a restore cannot run it")?;
+        let handler = shoal_store::commands::handler(id).ok_or_else(|| refusal("a restore cannot run it"))?;
         if self.database >= self.keys.database_count() {
-            return Err("its database is invalid".into());
+            return Err(refusal("its database is invalid"));
         }
         self.reply.clear();
         self.effects.reset();
@@ -217,7 +219,7 @@ impl Replay {
             rng: &mut self.rng,
         };
         handler(&mut context, Arguments::new(request, if command.parent.is_some() { 2 } else { 1 }))
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| refusal(&error.to_string()))?;
         if self.keys.has_garbage() {
             drop(self.keys.take_garbage());
         }
@@ -248,7 +250,7 @@ impl Replay {
         let codes = match command.id {
             CommandId::FunctionLoad => vec![last.to_vec()],
             CommandId::FunctionRestore => {
-                function_payload::read(request.argument(2)).map_err(|_| "its payload is invalid")?
+                function_payload::read(request.argument(2)).map_err(|_| refusal("its payload is invalid"))?
             }
             _ => Vec::new(),
         };
@@ -275,6 +277,10 @@ impl Replay {
         self.database = selected;
         Ok(())
     }
+}
+
+fn refusal(reason: &str) -> Error {
+    ErrorKind::Refused.error(reason)
 }
 
 fn failure(request: &Request<'_>, reason: &str) -> String {

@@ -6,13 +6,14 @@ use super::download::{self, LocalLine};
 use super::replay::Replay;
 use super::survey::{self, UsedKeys};
 use crate::catalog::Catalog;
-use crate::slots::Holding;
-use crate::target::spool_error;
-use crate::{Outcome, Target, periods};
+use crate::error::fail;
+use crate::slots::{Holding, minus};
+use crate::{Error, Outcome, Target, labels, periods};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4};
 use shoal_manager::restore::library_name;
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::slot::key_slot;
+use shoal_spanning::Slots;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -21,19 +22,32 @@ pub(crate) struct Staged {
     /// The primary that has sent the snapshot.
     pub address: String,
     pub path: PathBuf,
+    pub slots: Slots,
 }
 
 /// The keys that a restore wants.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Selection<'a> {
-    /// Without patterns, it wants all keys and the libraries.
+    /// Without patterns, it wants all keys.
     pub patterns: &'a [String],
+    /// The only database of the backup that it wants.
+    pub database: Option<u64>,
+    /// The database that gets the keys. Without it, each key keeps its own.
+    pub into: Option<u64>,
+    /// Slots can be missing.
+    pub is_partial: bool,
 }
 
 impl Selection<'_> {
-    fn has(self, key: &[u8]) -> bool {
-        self.patterns.is_empty()
-            || self.patterns.iter().any(|pattern| glob::matches(pattern.as_bytes(), key, Case::Sensitive))
+    /// Only then does it want the libraries, which all databases share.
+    pub fn has_all_keys(self) -> bool {
+        self.patterns.is_empty() && self.database.is_none() && self.into.is_none()
+    }
+
+    fn has(self, database: u64, key: &[u8]) -> bool {
+        let matches = |pattern: &String| glob::matches(pattern.as_bytes(), key, Case::Sensitive);
+        self.database.is_none_or(|wanted| wanted == database)
+            && (self.patterns.is_empty() || self.patterns.iter().any(matches))
     }
 }
 
@@ -53,24 +67,58 @@ pub(crate) fn at(
         histories.push(History { points: &line.points, events });
         used.push(keys);
     }
-    let cut = cut::choose(&histories, time_ms, &catalog.unserved_at(time_ms))?;
+    let unserved = if selection.is_partial { Slots::all() } else { catalog.unserved_at(time_ms) };
+    let cut = cut::choose(&histories, time_ms, &unserved)?;
+    let clock_ms = labels::clock_ms(catalog, time_ms);
     // Any shard has all libraries, but not at the same moment. Two versions of one must not meet.
     let mut libraries = Vec::new();
     let (mut staged, mut arrivals) = (Vec::new(), Vec::new());
     for (index, ((id, line), used)) in lines.iter().zip(used).enumerate() {
         let path = scratch.join(format!("{id}.rdb"));
-        let shard = Shard { line: &local[index], used, cut: &cut, index, time_ms, selection };
+        let shard = Shard { line: &local[index], used, cut: &cut, index, clock_ms, selection };
         arrivals.push(shard.write(&path, &mut libraries)?);
-        staged.push(Staged { address: line.address.clone(), path });
+        staged.push(Staged { address: line.address.clone(), path, slots: cut.holdings[index].own.clone() });
     }
     add_arrivals(&staged, &arrivals)?;
     Ok(staged)
 }
 
+/// The slots that a node has served at this time, and that no shard has.
+pub(super) fn missing_slots(staged: &[Staged], catalog: &Catalog, time_ms: u64) -> Slots {
+    let mut present = catalog.unserved_at(time_ms);
+    staged.iter().for_each(|shard| present.add(&shard.slots));
+    minus(&Slots::all(), &present)
+}
+
+/// Moves the keys of all files into the database `into`. The new files are in `scratch`.
+///
+/// # Errors
+/// The keys are in several databases, so their names could collide.
+pub(super) fn move_into(files: &mut [PathBuf], into: u64, scratch: &Path) -> Outcome {
+    let mut databases = BTreeSet::new();
+    for (index, file) in files.iter_mut().enumerate() {
+        let moved = scratch.join(format!("{index}.moved"));
+        let mut outputs = [Output::to_file(&moved, copy::head(file)?.version, &[])?];
+        copy::keys(file, &mut outputs, |database, _| {
+            databases.insert(database);
+            Some((0, into))
+        })?;
+        outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
+        std::fs::remove_file(std::mem::replace(file, moved)).map_err(Error::of_spool)?;
+    }
+    if databases.len() > 1 {
+        let numbers = databases.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+        fail!(Refused: "The address names database {into}, but the backup has keys in the databases {numbers}. --database chooses one.");
+    }
+    Ok(())
+}
+
 /// Copies the selected keys of a snapshot into a new file.
 pub(super) fn select(snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
     let mut outputs = [Output::to_file(path, copy::head(snapshot)?.version, &[])?];
-    copy::keys(snapshot, &mut outputs, |database, key| selection.has(key).then_some((0, database)))?;
+    copy::keys(snapshot, &mut outputs, |database, key| {
+        selection.has(database, key).then_some((0, database))
+    })?;
     outputs.into_iter().try_for_each(|output| output.finish().map(drop))
 }
 
@@ -79,7 +127,7 @@ struct Shard<'a> {
     used: UsedKeys,
     cut: &'a Cut,
     index: usize,
-    time_ms: u64,
+    clock_ms: u64,
     selection: Selection<'a>,
 }
 
@@ -90,18 +138,18 @@ impl Shard<'_> {
         let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
         let head = copy::head(&line.snapshot)?;
         let version = head.version;
-        let mut replay = Replay::new(line, head, used, self.time_ms)?;
+        let mut replay = Replay::new(line, head, used, self.clock_ms)?;
         replay.run(line, cut.offsets[self.index], &cut.committed)?;
         replay.save(&changed)?;
         let holding = &cut.holdings[self.index];
         let mut libraries = replay.libraries();
-        libraries.retain(|_| self.selection.patterns.is_empty() && !holding.own.is_empty());
+        libraries.retain(|_| self.selection.has_all_keys() && !holding.own.is_empty());
         agree(&mut libraries, known);
         let version = common_version(version, copy::head(&changed)?.version);
         let mut outputs =
             [Output::to_file(path, version, &libraries)?, Output::to_file(&arrived, version, &[])?];
         let route = |database, key: &[u8]| {
-            Some((output_of(holding, key).filter(|_| self.selection.has(key))?, database))
+            Some((output_of(holding, key).filter(|_| self.selection.has(database, key))?, database))
         };
         copy::keys(&changed, &mut outputs, route)?;
         copy::keys(&line.snapshot, &mut outputs, |database, key| {
@@ -112,7 +160,7 @@ impl Shard<'_> {
         own.finish()?;
         let fetched = Some(&line.snapshot).filter(|snapshot| snapshot.parent() == path.parent());
         for done in [&changed, &line.stream].into_iter().chain(fetched) {
-            std::fs::remove_file(done).map_err(|error| spool_error(&error))?;
+            std::fs::remove_file(done).map_err(Error::of_spool)?;
         }
         Ok((others.finish()? > 0).then_some(arrived))
     }
@@ -158,7 +206,7 @@ fn add_arrivals(staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
             wanted.remove(&(database, key.to_vec())).then_some((0, database))
         })?;
         outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
-        std::fs::rename(joined, &shard.path).map_err(|error| spool_error(&error))?;
+        std::fs::rename(joined, &shard.path).map_err(Error::of_spool)?;
     }
     Ok(())
 }

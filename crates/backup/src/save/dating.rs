@@ -1,8 +1,10 @@
 //! Gives a stream its points. Shoal puts marks into its stream. The stream of another server gets the times of its arrival.
 
+use super::placing::{Placing, Probe};
 use super::scanner::Scanner;
 use crate::Outcome;
 use crate::catalog::Point;
+use crate::error::fail;
 use crate::slots::{Holding, minus};
 use shoal_formats::mark::{Mark, STEP_MS};
 use shoal_spanning::Slots;
@@ -18,6 +20,7 @@ const IDLE_MS: u64 = 500;
 #[derive(Debug)]
 pub(super) struct Dating {
     scanner: Scanner,
+    placing: Placing,
     /// The offset of the last byte.
     offset: u64,
     /// The offset after the last command outside a transaction.
@@ -52,9 +55,13 @@ pub(super) struct Beginning {
 }
 
 impl Dating {
-    pub fn new(Beginning { offset, is_continued, is_cluster, late_until }: Beginning) -> Self {
+    pub fn new(
+        Beginning { offset, is_continued, is_cluster, late_until }: Beginning,
+        placing: Placing,
+    ) -> Self {
         Self {
             scanner: Scanner::default(),
+            placing,
             offset,
             boundary: offset,
             is_in_transaction: false,
@@ -74,7 +81,11 @@ impl Dating {
         self.offset
     }
 
-    /// Tells the time before the next bytes, and the slots that the cluster names for the server. Marks make both needless.
+    pub fn see_probe(&mut self, probe: Probe) {
+        self.placing.see_probe(probe);
+    }
+
+    /// Tells the steady time before the next bytes, and the slots that the cluster names for the server. Marks make both needless.
     pub fn see_clock(&mut self, now_ms: u64, slots: Option<&Slots>) {
         let time_ms = now_ms / STEP_MS * STEP_MS;
         let pause_ms = if self.has_changes { STEP_MS } else { IDLE_MS };
@@ -90,7 +101,8 @@ impl Dating {
                     ..Holding::default()
                 });
             }
-            self.add_point(time_ms, self.last.is_none());
+            let point = self.next_point(time_ms, self.last.is_none());
+            self.unconfirmed.extend(point);
             (self.last, self.confirmed) = (Some((time_ms, slots.cloned())), u64::MAX);
         }
     }
@@ -104,9 +116,11 @@ impl Dating {
         self.has_changes &= had_changes;
     }
 
+    /// The bytes arrive at the steady time `now_ms`.
+    ///
     /// # Errors
     /// The bytes are not commands, or too many marks are not confirmed.
-    pub fn feed(&mut self, mut bytes: &[u8]) -> Outcome {
+    pub fn feed(&mut self, mut bytes: &[u8], now_ms: u64) -> Outcome {
         let end = self.offset.saturating_add(bytes.len() as u64);
         while let Some(found) = self.scanner.next(&mut bytes)? {
             let mark = found.mark.and_then(Mark::parse).filter(|_| self.late_until.is_none());
@@ -129,15 +143,16 @@ impl Dating {
             if let Some(Mark { time_ms, confirmed, is_first, slots, .. }) = mark {
                 self.holding = slots.and_then(Holding::parse).or(self.holding.take());
                 self.confirmed = confirmed.unwrap_or(self.boundary);
-                self.add_point(time_ms, is_first);
+                if let Some(point) = self.next_point(time_ms, is_first) {
+                    self.unconfirmed.extend(self.placing.add(point, now_ms));
+                }
             }
         }
         self.offset = end;
-        if self.unconfirmed.len() > UNCONFIRMED_MAX {
-            Err("its replicas confirm nothing".to_owned())
-        } else {
-            Ok(())
+        if self.unconfirmed.len() - self.confirmed_count() > UNCONFIRMED_MAX {
+            fail!(Server: "its replicas confirm nothing");
         }
+        Ok(())
     }
 
     /// Returns whether the stream has had changes since the last call.
@@ -147,12 +162,15 @@ impl Dating {
 
     /// The points that have become confirmed.
     pub fn take_points(&mut self) -> Vec<Point> {
-        let count = self.unconfirmed.partition_point(|point| point.offset <= self.confirmed);
-        self.unconfirmed.drain(..count).collect()
+        self.unconfirmed.drain(..self.confirmed_count()).collect()
     }
 
-    /// With `is_first`, the changes since the last point have no times.
-    fn add_point(&mut self, time_ms: u64, is_first: bool) {
+    fn confirmed_count(&self) -> usize {
+        self.unconfirmed.partition_point(|point| point.offset <= self.confirmed)
+    }
+
+    /// With `is_first`, the changes since the last point have no times. The first point of a line needs slots.
+    fn next_point(&mut self, time_ms: u64, is_first: bool) -> Option<Point> {
         self.has_begun |= self.holding.is_some();
         let point = Point {
             offset: self.boundary,
@@ -160,8 +178,9 @@ impl Dating {
             holding: self.holding.take(),
             ends_undated: std::mem::take(&mut self.has_changes) && is_first,
             flushes: std::mem::take(&mut self.flushes),
+            lead_ms: None,
         };
-        self.unconfirmed.extend(self.has_begun.then_some(point));
+        self.has_begun.then_some(point)
     }
 }
 
@@ -173,10 +192,14 @@ mod tests {
     const CLUSTER: Beginning =
         Beginning { offset: 1000, is_continued: false, is_cluster: true, late_until: None };
 
+    fn new(beginning: Beginning) -> Dating {
+        Dating::new(beginning, Placing::new(Probe::default(), 0, None))
+    }
+
     fn feed(dating: &mut Dating, words: &[&str]) -> Vec<Point> {
         let mut bytes = Vec::new();
         encode_request(words, &mut bytes);
-        dating.feed(&bytes).unwrap();
+        dating.feed(&bytes, 1000).unwrap();
         dating.take_points()
     }
 
@@ -186,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_point_needs_slots_and_a_majority() {
-        let dating = &mut Dating::new(CLUSTER);
+        let dating = &mut new(CLUSTER);
         assert_eq!(mark(dating, "100 all 9 first"), []);
         assert_eq!(mark(dating, "200 1000 9 next 0-5;;"), []);
         let offset = dating.offset();
@@ -202,7 +225,7 @@ mod tests {
 
     #[test]
     fn changes_without_marks_have_no_time() {
-        let dating = &mut Dating::new(Beginning { is_continued: true, ..CLUSTER });
+        let dating = &mut new(Beginning { is_continued: true, ..CLUSTER });
         feed(dating, &["PING"]);
         assert!(!mark(dating, "100 all 9 first")[0].ends_undated);
         feed(dating, &["DEL", "a"]);
@@ -211,12 +234,8 @@ mod tests {
 
     #[test]
     fn another_server_gets_points_only_between_transactions_and_after_its_backlog() {
-        let dating = &mut Dating::new(Beginning {
-            is_continued: true,
-            is_cluster: false,
-            late_until: Some(1001),
-            ..CLUSTER
-        });
+        let dating =
+            &mut new(Beginning { is_continued: true, is_cluster: false, late_until: Some(1001), ..CLUSTER });
         dating.see_clock(110, None);
         assert_eq!(feed(dating, &["DEL", "a"]), []);
         let offset = dating.offset();

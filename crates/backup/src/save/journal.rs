@@ -1,26 +1,80 @@
-//! The catalog of a running backup, and the batch that is being filled. It decides when each goes to the target.
+//! The catalog of a running backup, and the batch that is being filled. It decides all that is written, merged and deleted.
+//!
+//! The journal is pure. It gets the steady time from [`Journal::tick`], and gives its work to the caller as [`Job`]s.
 
-use super::SaveOptions;
-use super::uploads::{Needed, Uploads};
+use super::counts::Counts;
+use super::retention;
+use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
-use crate::catalog::{Batch, Catalog, Chunk, Dated, Line, LineId, Point, Settings, Snapshot};
-use crate::{Outcome, object, periods, time};
+use crate::audit::{Audit, Findings};
+use crate::catalog::{Batch, Catalog, Chunk, Dated, Line, LineId, Point, Settings, Snapshot, union};
+use crate::{Error, Outcome, labels, object, periods};
 use shoal_spanning::Slots;
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 /// The size at which a batch is complete.
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// The minimum time between two batches after the streams have had only marks for this time. Each batch is a request that S3 charges for.
-const IDLE_TIME: Duration = Duration::from_secs(5);
+const IDLE_MS: u64 = 5000;
 /// A reader of the target needs the batches after the last catalog, so their number has this bound.
 const BATCHES_PER_CATALOG: u64 = 300;
-
+/// Old catalogs are removed at least after this many.
+const CATALOGS_PER_CLEANING: u64 = 100;
+/// A pack has the batches of this time. So a week has about 10,000.
+const PACK_MS: u64 = 60_000;
+/// The least and the greatest number of batches for which a pack waits.
+const PACK_BATCHES: (u64, u64) = (60, 1200);
+/// The least and the greatest time between two audits. The second is also the pause after a failed merge.
+const AUDIT_MS: (u64, u64) = (1000, 20_000);
+/// A longer time without a point is a gap. The clocks may have stepped while no writer was running.
+const SILENCE_MAX_MS: u64 = 600_000;
 /// The maximum number of versions of the settings. The first one and the newest ones stay.
 const SETTINGS_MAX: usize = 256;
+/// The maximum number of times that a line continues. A new snapshot follows then.
+const SKIPS_MAX: usize = 1000;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rules {
+    pub follows: bool,
+    pub batch_ms: u64,
+    pub keep_ms: Option<u64>,
+    pub writer: u64,
+}
+
+pub(super) enum Job {
+    /// A batch or a catalog with its name. These must be stored in their order, each followed by [`Journal::see_stored`].
+    Store(String, Vec<u8>),
+    /// Its result goes to [`Journal::see_upkept`].
+    Upkeep(Upkeep),
+}
+
+/// The effects of a batch or a catalog that is not stored yet.
+struct Unstored {
+    newest_ms: Option<u64>,
+    next_batch: u64,
+    next_catalog: u64,
+    needed: Option<Needed>,
+}
+
+/// The numbers after the last stored objects, and the newest time that they restore.
+#[derive(Default)]
+struct Stored {
+    next_batch: u64,
+    next_catalog: u64,
+    newest_ms: Option<u64>,
+}
+
+/// The running audit.
+struct Auditing {
+    /// The lines that are dropped if it finds no harm.
+    obsolete: BTreeSet<LineId>,
+    next_catalog: u64,
+}
 
 pub(super) struct Journal {
-    pub uploads: Uploads,
+    rules: Rules,
+    now_ms: u64,
     catalog: Catalog,
     next_catalog: u64,
     /// The first batch that the last catalog lacks.
@@ -29,33 +83,59 @@ pub(super) struct Journal {
     is_changed: bool,
     /// The next catalog begins the removal of the parts that it does not need.
     must_clean: bool,
+    /// The lines that have a reader.
+    live: BTreeMap<LineId, Counts>,
     chunks: BTreeMap<LineId, (Chunk, Vec<u8>)>,
-    batch_time: Duration,
-    sealed_at: Instant,
-    changed_at: Instant,
+    sealed_ms: u64,
+    changed_ms: u64,
+    jobs: Vec<Job>,
+    unstored: VecDeque<Unstored>,
+    stored: Stored,
+    auditing: Option<Auditing>,
+    audit_due_ms: u64,
+    /// A batch that a merge could not read. The next audit takes it.
+    damaged: Option<u64>,
+    next_unmerged: u64,
+    /// `None` while a merge runs.
+    merge_due_ms: Option<u64>,
 }
 
 impl Journal {
-    pub fn new(archive: Archive, uploads: Uploads, options: &SaveOptions) -> Self {
-        let Archive { mut catalog, next_catalog, next_batch, faults } = archive;
+    /// `now_ms` is the result of [`labels::begin`]. `findings` are those of [`Audit::of`].
+    pub fn new(archive: Archive, findings: &Findings, rules: Rules, now_ms: u64) -> (Self, Vec<Error>) {
+        let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
         catalog.lines.retain(|_, line| line.snapshot.is_some() && line.times_ms.is_some());
-        if !faults.is_empty() {
+        let is_damaged = !faults.is_empty();
+        faults.extend(findings.apply(&mut catalog));
+        if is_damaged {
             // The streams must not continue behind a damaged part.
             catalog.lines.values_mut().for_each(|line| line.replication_id.clear());
         }
-        (catalog.next_batch, catalog.is_followed) = (next_batch, options.follows);
-        Self {
-            uploads,
+        (catalog.next_batch, catalog.is_followed, catalog.writer) = (next_batch, rules.follows, rules.writer);
+        let mut journal = Self {
+            rules,
+            now_ms,
+            stored: Stored { next_batch, next_catalog, newest_ms: periods::newest_ms(&catalog) },
             catalog,
             next_catalog,
             catalogued: next_batch,
             is_changed: true,
             must_clean: false,
+            live: BTreeMap::new(),
             chunks: BTreeMap::new(),
-            batch_time: options.batch_time,
-            sealed_at: Instant::now(),
-            changed_at: Instant::now(),
-        }
+            sealed_ms: now_ms,
+            changed_ms: now_ms,
+            jobs: Vec::new(),
+            unstored: VecDeque::new(),
+            auditing: None,
+            audit_due_ms: now_ms + AUDIT_MS.0,
+            damaged: None,
+            next_unmerged,
+            merge_due_ms: Some(now_ms),
+        };
+        // A full target needs the room first.
+        journal.drop_lines(&journal.obsolete());
+        (journal, faults)
     }
 
     /// It includes the batch that is being filled.
@@ -63,8 +143,21 @@ impl Journal {
         &self.catalog
     }
 
+    pub fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
     pub fn newest_ms(&self) -> Option<u64> {
         periods::newest_ms(&self.catalog)
+    }
+
+    /// The newest time that the target can restore.
+    pub fn stored_ms(&self) -> Option<u64> {
+        self.stored.newest_ms
+    }
+
+    pub fn take_jobs(&mut self) -> Vec<Job> {
+        std::mem::take(&mut self.jobs)
     }
 
     /// The catalog must name a line before a batch does.
@@ -72,9 +165,39 @@ impl Journal {
         self.seal()?;
         let (id, batch) = (self.catalog.next_line, self.catalog.next_batch);
         self.catalog.next_line += 1;
-        self.catalog.lines.insert(id, Line { first_batch: batch, last_batch: batch, ..line });
+        let earlier =
+            line.replaces.filter(|id| self.live.contains_key(id)).and_then(|id| self.catalog.lines.get(&id));
+        let is_renewal = earlier.is_some_and(|earlier| earlier.replication_id == line.replication_id);
+        self.catalog.lines.insert(id, Line { first_batch: batch, last_batch: batch, is_renewal, ..line });
+        self.live.insert(id, Counts::default());
         self.write_catalog()?;
         Ok(id)
+    }
+
+    /// The line that a primary with these replication IDs can continue.
+    pub fn line_to_continue(&self, ids: &[String]) -> Option<(LineId, &Line)> {
+        self.catalog.line_to_continue(ids).filter(|(_, line)| line.skipped.len() < SKIPS_MAX)
+    }
+
+    /// A reader continues the line after this offset. Returns false if the line does not end there any more.
+    pub fn continue_line(&mut self, id: LineId, offset: u64) -> Outcome<bool> {
+        self.seal()?;
+        let Some(line) = self.catalog.lines.get_mut(&id).filter(|line| line.end == offset) else {
+            return Ok(false);
+        };
+        let unused = line.last_batch.saturating_add(1)..self.catalog.next_batch;
+        if !unused.is_empty() {
+            line.skipped.pop_if(|skipped| skipped.start == unused.start);
+            line.skipped.push(unused);
+        }
+        self.live.insert(id, Counts::default());
+        self.write_catalog()?;
+        Ok(true)
+    }
+
+    /// The reader of a line has ended.
+    pub fn end_line(&mut self, id: LineId) {
+        self.live.remove(&id);
     }
 
     /// Drops a line that can never be used.
@@ -82,15 +205,6 @@ impl Journal {
         self.catalog.lines.remove(&id);
         self.chunks.remove(&id);
         self.is_changed = true;
-    }
-
-    /// Drops the lines whose stored snapshot is not among the `found` ones. Returns them.
-    pub fn see_target(&mut self, found: &BTreeSet<LineId>, has_catalog: bool) -> Vec<LineId> {
-        let is_lost = |(id, line): &(&LineId, &Line)| line.snapshot.is_some() && !found.contains(id);
-        let lost: Vec<LineId> = self.catalog.lines.iter().filter(is_lost).map(|(id, _)| *id).collect();
-        lost.iter().for_each(|id| self.drop_line(*id));
-        self.is_changed |= !has_catalog;
-        lost
     }
 
     pub fn set_snapshot(&mut self, id: LineId, snapshot: Snapshot, margin_ms: u64) {
@@ -101,7 +215,7 @@ impl Journal {
     }
 
     pub fn see_cluster(&mut self, unserved: &Slots, settings: Option<&Settings>) {
-        let time_ms = time::now_ms();
+        let time_ms = self.now_ms;
         if self.catalog.unserved_at(u64::MAX) != *unserved {
             self.catalog.unserved.push(Dated { time_ms, slots: unserved.clone() });
             self.is_changed = true;
@@ -120,13 +234,35 @@ impl Journal {
         }
     }
 
+    /// Takes the times by which the clocks are ahead of the steady time. Returns the size of a step that most have made.
+    pub fn see_clocks(&mut self, own_lead_ms: i64, leads_ms: impl Iterator<Item = i64>) -> Option<i64> {
+        let now_ms = self.now_ms;
+        let primaries_ms: Vec<u64> = leads_ms.map(|lead_ms| now_ms.saturating_add_signed(lead_ms)).collect();
+        let step_ms = labels::review(
+            &mut self.catalog,
+            now_ms,
+            now_ms.saturating_add_signed(own_lead_ms),
+            &primaries_ms,
+        );
+        self.is_changed |= step_ms.is_some();
+        step_ms
+    }
+
+    /// The primary of a line had this many keys at this time.
+    pub fn see_keys(&mut self, id: LineId, time_ms: u64, keys: u64) {
+        if let Some((line, counts)) = self.catalog.lines.get_mut(&id).zip(self.live.get_mut(&id)) {
+            line.see_keys(keys);
+            self.is_changed |= counts.add(time_ms, keys, &mut line.falls);
+        }
+    }
+
     pub fn add_stream(
         &mut self,
         line: LineId,
         replication_id: &str,
         start: u64,
         bytes: &[u8],
-        points: Vec<Point>,
+        mut points: Vec<Point>,
     ) -> Outcome {
         let follows = |(chunk, _): &(Chunk, Vec<u8>)| {
             chunk.start + chunk.bytes == start && chunk.replication_id == replication_id
@@ -134,7 +270,15 @@ impl Journal {
         if !self.chunks.get(&line).is_none_or(follows) {
             self.seal()?;
         }
-        let added = Chunk { line, replication_id: replication_id.to_owned(), start, bytes: 0, points };
+        let mut last_ms = self.catalog.lines.get(&line).and_then(|line| Some(line.times_ms?.1));
+        for point in &mut points {
+            point.time_ms = point.time_ms.max(last_ms.unwrap_or(0));
+            point.ends_undated |= last_ms
+                .replace(point.time_ms)
+                .is_some_and(|last_ms| point.time_ms - last_ms > SILENCE_MAX_MS);
+        }
+        let added =
+            Chunk { line, replication_id: replication_id.to_owned(), start, bytes: 0, points, keys: None };
         self.catalog.apply(self.catalog.next_batch, &added);
         let (chunk, data) = self
             .chunks
@@ -152,69 +296,187 @@ impl Journal {
 
     /// A stream has had more than marks.
     pub fn see_change(&mut self) {
-        self.changed_at = Instant::now();
+        self.changed_ms = self.now_ms;
     }
 
-    /// Drops the lines that only serve times older than `keep`. The newest time that can be restored always stays.
-    pub fn drop_old(&mut self, keep: Duration, is_in_use: impl Fn(LineId) -> bool) {
-        let oldest_ms = time::now_ms().saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
-        if self
-            .newest_ms()
-            .is_some_and(|newest_ms| self.catalog.drop_before(oldest_ms.min(newest_ms), is_in_use))
-        {
-            (self.is_changed, self.must_clean) = (true, true);
-        }
-    }
-
-    /// Queues what is due.
-    pub fn tick(&mut self) -> Outcome {
-        let pause = if self.changed_at.elapsed() < IDLE_TIME {
-            self.batch_time
-        } else {
-            self.batch_time.max(IDLE_TIME)
+    /// The oldest [`Job::Store`] is done.
+    pub fn see_stored(&mut self) {
+        let Some(Unstored { newest_ms, next_batch, next_catalog, needed }) = self.unstored.pop_front() else {
+            return;
         };
-        if self.is_changed || self.sealed_at.elapsed() >= pause {
+        self.stored = Stored { next_batch, next_catalog, newest_ms: self.stored.newest_ms.max(newest_ms) };
+        self.jobs.extend(needed.map(|needed| Job::Upkeep(Upkeep::Clean(needed))));
+    }
+
+    /// The target has no room for the oldest [`Job::Store`]. Returns whether something is deleted for it.
+    ///
+    /// Until that catalog is stored, the one before it names deleted parts. Each reader notices that.
+    pub fn make_room(&mut self) -> bool {
+        let needed = self.unstored.front_mut().and_then(|unstored| unstored.needed.take());
+        needed.map(|needed| self.jobs.push(Job::Upkeep(Upkeep::Clean(needed)))).is_some()
+    }
+
+    /// Returns the lines that have lost a part, and the faults. The readers of these lines must end.
+    pub fn see_upkept(&mut self, upkept: Upkept) -> (Vec<LineId>, Vec<Error>) {
+        match upkept {
+            Upkept::Cleaned(_) => {}
+            Upkept::Merged(Err(_), _) => self.merge_due_ms = Some(self.now_ms + AUDIT_MS.1),
+            Upkept::Merged(Ok(merged), _) => {
+                (self.next_unmerged, self.merge_due_ms) = (merged.end, Some(self.now_ms));
+                if merged.is_lost {
+                    (self.damaged, self.audit_due_ms) = (Some(merged.end), self.now_ms);
+                }
+            }
+            Upkept::Audited(findings) => {
+                if let Some((auditing, findings)) = self.auditing.take().zip(findings.ok()) {
+                    return self.see_findings(&auditing, &findings);
+                }
+            }
+        }
+        (Vec::new(), Vec::new())
+    }
+
+    /// Sets the steady time, and queues what is due.
+    pub fn tick(&mut self, now_ms: u64) -> Outcome {
+        self.now_ms = now_ms;
+        let is_idle = now_ms >= self.changed_ms + IDLE_MS;
+        let pause_ms = if is_idle { self.rules.batch_ms.max(IDLE_MS) } else { self.rules.batch_ms };
+        let is_catalog_due =
+            self.is_changed || self.catalog.next_batch >= self.catalogued + BATCHES_PER_CATALOG;
+        if is_catalog_due || now_ms >= self.sealed_ms.saturating_add(pause_ms) {
             self.seal()?;
         }
-        if self.is_changed || self.catalog.next_batch >= self.catalogued + BATCHES_PER_CATALOG {
+        if is_catalog_due {
             self.write_catalog()?;
+        }
+        if self.catalog.is_followed && now_ms >= self.audit_due_ms {
+            self.begin_audit(self.obsolete());
+        }
+        if let Some(numbers) = self.due_pack() {
+            self.merge_due_ms = None;
+            self.jobs.push(Job::Upkeep(Upkeep::Merge(numbers)));
         }
         Ok(())
     }
 
-    /// Queues all that remains.
+    /// Queues all that remains. [`Journal::tick`] must follow until all jobs are done.
     pub fn close(&mut self) -> Outcome {
         (self.catalog.is_followed, self.is_changed) = (false, true);
-        self.tick()
+        self.tick(self.now_ms)?;
+        let obsolete = self.obsolete();
+        if !obsolete.is_empty() {
+            self.begin_audit(obsolete);
+        }
+        Ok(())
+    }
+
+    fn obsolete(&self) -> BTreeSet<LineId> {
+        let obsolete =
+            |keep_ms| retention::obsolete(&self.catalog, keep_ms, |id| self.live.contains_key(&id));
+        self.rules.keep_ms.map(obsolete).unwrap_or_default()
+    }
+
+    fn drop_lines(&mut self, ids: &BTreeSet<LineId>) {
+        if !ids.is_empty() {
+            self.catalog.drop_lines(ids);
+            (self.is_changed, self.must_clean) = (true, true);
+        }
+    }
+
+    /// No line is dropped before an audit has found all that stays. Other audits look only at the lines that have a reader.
+    fn begin_audit(&mut self, obsolete: BTreeSet<LineId>) {
+        if self.auditing.is_some() {
+            return;
+        }
+        let mut audit =
+            Audit { batches: 0..self.stored.next_batch, damaged: self.damaged, ..Audit::of(&self.catalog) };
+        if obsolete.is_empty() && self.damaged.is_none() {
+            let live = self.live.keys().filter_map(|id| self.catalog.lines.get(id));
+            audit.batches.start = live.map(|line| line.first_batch).min().unwrap_or(audit.batches.end);
+        }
+        self.auditing = Some(Auditing { obsolete, next_catalog: self.stored.next_catalog });
+        self.audit_due_ms = self.now_ms
+            + self.rules.keep_ms.map_or(u64::MAX, |keep_ms| keep_ms / 4).clamp(AUDIT_MS.0, AUDIT_MS.1);
+        self.jobs.push(Job::Upkeep(Upkeep::Audit(audit)));
+    }
+
+    fn see_findings(&mut self, auditing: &Auditing, findings: &Findings) -> (Vec<LineId>, Vec<Error>) {
+        let faults = findings.apply(&mut self.catalog);
+        let harmed: Vec<LineId> = findings.harms.iter().map(|harm| harm.line).collect();
+        self.is_changed |= findings.next_catalog < auditing.next_catalog || !harmed.is_empty();
+        self.damaged.take_if(|number| self.catalog.lines.values().all(|line| !line.needs(*number)));
+        if harmed.is_empty() {
+            self.drop_lines(&(&self.obsolete() & &auditing.obsolete));
+        } else {
+            self.chunks.retain(|id, _| !harmed.contains(id));
+            self.stored.newest_ms = self.stored.newest_ms.min(self.newest_ms());
+            self.unstored.iter_mut().for_each(|unstored| unstored.newest_ms = None);
+        }
+        (harmed, faults)
+    }
+
+    /// The batches for the next pack.
+    fn due_pack(&self) -> Option<Range<u64>> {
+        let wanted = (PACK_MS / self.rules.batch_ms.max(1)).clamp(PACK_BATCHES.0, PACK_BATCHES.1);
+        let is_due = self.merge_due_ms.is_some_and(|due_ms| due_ms <= self.now_ms) && self.damaged.is_none();
+        if !is_due || !self.catalog.is_followed || self.next_unmerged + wanted > self.stored.next_batch {
+            return None;
+        }
+        let unmerged =
+            |needed: Range<u64>| needed.start.max(self.next_unmerged)..needed.end.min(self.stored.next_batch);
+        let numbers =
+            self.catalog.needed_batches().into_iter().map(unmerged).find(|numbers| !numbers.is_empty())?;
+        (numbers.start + wanted <= self.stored.next_batch)
+            .then(|| numbers.start..numbers.end.min(numbers.start + PACK_BATCHES.1))
     }
 
     fn seal(&mut self) -> Outcome {
-        self.sealed_at = Instant::now();
+        self.sealed_ms = self.now_ms;
         if self.chunks.is_empty() {
             return Ok(());
         }
-        let (chunks, data): (Vec<Chunk>, Vec<Vec<u8>>) =
+        let (mut chunks, data): (Vec<Chunk>, Vec<Vec<u8>>) =
             std::mem::take(&mut self.chunks).into_values().unzip();
+        for chunk in &mut chunks {
+            chunk.keys = self.catalog.lines.get(&chunk.line).and_then(|line| Some(line.keys?.1));
+        }
         let number = self.catalog.next_batch;
         self.catalog.next_batch += 1;
         let bytes =
             object::encode(number, &Batch { chunks }, &data.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
         // Without its catalog, the target does not know a new snapshot.
         let newest_ms = self.newest_ms().filter(|_| !self.is_changed);
-        self.uploads.add(BATCHES.name(number), &bytes, newest_ms, None)
+        self.store(BATCHES.name(number), bytes, newest_ms, None);
+        Ok(())
     }
 
     /// No batch may be open.
     fn write_catalog(&mut self) -> Outcome {
         let (number, catalog) = (self.next_catalog, &self.catalog);
-        let needed = std::mem::take(&mut self.must_clean).then(|| Needed {
-            catalog: number,
-            first_batch: catalog.first_batch(),
-            lines: catalog.lines.keys().copied().collect(),
-            next_line: catalog.next_line,
+        let must_clean = std::mem::take(&mut self.must_clean)
+            || number % CATALOGS_PER_CLEANING == CATALOGS_PER_CLEANING - 1;
+        let needed = must_clean.then(|| {
+            // The next chunk of a line with a reader makes it need all batches up to that one.
+            let live = self.live.keys().filter_map(|id| Some(catalog.lines.get(id)?.last_batch));
+            let first_open = live.min().unwrap_or(u64::MAX).min(catalog.next_batch);
+            Needed {
+                catalog: number,
+                batches: union(
+                    catalog.needed_batches().into_iter().chain(std::iter::once(first_open..u64::MAX)),
+                ),
+                lines: catalog.lines.keys().copied().collect(),
+                next_line: catalog.next_line,
+            }
         });
-        (self.next_catalog, self.catalogued, self.is_changed) = (number + 1, catalog.next_batch, false);
         let bytes = object::encode(number, catalog, &[])?;
-        self.uploads.add(CATALOGS.name(number), &bytes, self.newest_ms(), needed)
+        (self.next_catalog, self.catalogued, self.is_changed) = (number + 1, catalog.next_batch, false);
+        self.store(CATALOGS.name(number), bytes, self.newest_ms(), needed);
+        Ok(())
+    }
+
+    fn store(&mut self, name: String, bytes: Vec<u8>, newest_ms: Option<u64>, needed: Option<Needed>) {
+        let (next_batch, next_catalog) = (self.catalog.next_batch, self.next_catalog);
+        self.unstored.push_back(Unstored { newest_ms, next_batch, next_catalog, needed });
+        self.jobs.push(Job::Store(name, bytes));
     }
 }

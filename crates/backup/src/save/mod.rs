@@ -3,27 +3,43 @@
 //! ```text
 //!  survey ─▶ the primaries ─▶ Streams ─▶ a reader for each ─▶ Journal ─▶ Uploads ─▶ the target
 //! ```
+//!
+//! `dating`, `placing`, `journal`, `retention`, `upkeep` and `lease` make the decisions. They get the time and the target as
+//! arguments, so `simulation` can run them.
 
+mod counts;
 mod dating;
 mod journal;
+mod lease;
 mod notices;
+mod placing;
+mod prober;
 mod reader;
+pub(crate) mod retention;
 mod scanner;
 mod streams;
+mod tenure;
+mod upkeep;
 mod uploads;
 
 pub use crate::servers::Servers;
 
 use crate::archive::{Archive, SNAPSHOTS};
+use crate::audit::Audit;
+use crate::catalog::{Catalog, LineId};
+use crate::error::fail;
 use crate::servers::{Survey, Surveyor};
-use crate::{Outcome, Target, say, time, warn};
-use journal::Journal;
+use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, say, time, warn};
+use journal::{Journal, Rules};
 use notices::Notices;
+use prober::{Reading, SteadyClock};
+use shoal_client::Timeouts;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 use streams::Streams;
+use tenure::Tenure;
 use uploads::{News, Uploads};
 
 const SURVEY_TIME: Duration = Duration::from_millis(250);
@@ -32,10 +48,15 @@ const TICK_TIME: Duration = Duration::from_millis(50);
 const REVIEW_TIME: Duration = Duration::from_secs(1);
 /// A single backup fails after a fault has lasted this long.
 const FAULT_LIMIT: Duration = Duration::from_secs(30);
+/// A follower ends after its credentials have been refused for this long. Its supervisor then starts it with the present ones.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(20);
+/// The time for a primary to tell its clock at the start, and the number of primaries that are asked.
+const CLOCK_LIMIT: Duration = Duration::from_secs(2);
+const CLOCKS_MAX: usize = 8;
 /// The times that a stopped follower waits for the last marks, and for the target.
 const LAST_MARKS_LIMIT: Duration = Duration::from_secs(3);
 const LAST_UPLOADS_LIMIT: Duration = Duration::from_secs(20);
-/// A follower counts as running while its last point is younger.
+/// A follower of format 1 has no lease. It counts as running while its last point is younger.
 const RUNNING_MS: u64 = 30_000;
 
 #[derive(Clone)]
@@ -73,115 +94,172 @@ pub struct Status {
     pub streams: AtomicU64,
     pub waiting_batches: AtomicU64,
     pub faults: AtomicU64,
+    /// The newest time, by the uptime of the process.
+    newest_uptime_ms: AtomicI64,
+}
+
+impl Status {
+    /// The age of the newest time that the target can restore. Without one, it counts from the start. No clock can falsify it.
+    pub fn age_ms(&self) -> u64 {
+        time::uptime_ms()
+            .saturating_add_signed(self.newest_uptime_ms.load(Ordering::Relaxed).saturating_neg())
+    }
 }
 
 /// Saves until the target has one moment of all shards, or follows until [`Status::must_stop`]. Returns the newest time.
 ///
 /// # Errors
-/// The servers or the target cannot be used at the start. Later, a follower ends only if another process writes to its target.
+/// The servers or the target cannot be used at the start. Later, a follower ends only if another process writes to its target, or if
+/// its credentials are refused.
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.survey()?;
-    target.begin_writing()?;
-    let archive = Archive::open(&target)?;
-    refuse_unsuitable(options, &target, &archive)?;
-    archive.faults.iter().for_each(|fault| warn(&format!("{fault} New snapshots follow.")));
-    let is_known =
-        |address: &String| survey.primaries.iter().any(|primary| primary.address.to_string() == *address);
-    let mut saved = archive.catalog.lines.values().map(|line| &line.address);
-    if let Some(address) = saved.clone().next_back().filter(|_| !saved.any(is_known)) {
-        warn(&format!(
-            "{target} has backups of other servers, such as {address}. They stay, unless --keep removes them."
-        ));
-    }
+    refuse_lone_replica(options, &survey)?;
     let target = Arc::new(target);
+    let tenure = Tenure::win(&target, &status.must_stop)?;
+    let mut archive = Archive::open(&target)?;
+    tenure.set_predecessor(archive.catalog.writer);
+    refuse_unsuitable(options, &target, &archive)?;
+    warn_of_other_servers(&target, &archive.catalog, &survey);
+    let findings = Audit::of(&archive.catalog).run(&target)?;
+    let (clock, first_line) =
+        (begin_clock(options, &survey, &mut archive.catalog), archive.catalog.next_line);
+    let rules = Rules {
+        follows: options.follows,
+        batch_ms: time::duration_ms(options.batch_time),
+        keep_ms: options.keep.map(time::duration_ms),
+        writer: tenure.writer,
+    };
+    let (journal, faults) = Journal::new(archive, &findings, rules, clock.now_ms());
+    faults.iter().for_each(|fault| warn(&format!("{fault} The backup continues without it.")));
     let (sender, surveys) = mpsc::sync_channel(0);
     spawn("survey", move || {
         while sender.send(surveyor.survey()).is_ok() {
             std::thread::sleep(SURVEY_TIME);
         }
     })?;
-    let first_line = archive.catalog.next_line;
-    let journal = Journal::new(archive, Uploads::start(&target)?, options);
-    status.newest_ms.store(journal.newest_ms().unwrap_or(0), Ordering::Relaxed);
-    let streams = Streams::new(options, &target, first_line);
     let mut recorder = Recorder {
         options,
         status,
+        clock,
         journal,
-        streams,
+        uploads: Uploads::start(&target, &tenure.gate)?,
+        streams: Streams::new(options, &target, first_line, clock),
         surveys,
         notices: Notices::default(),
-        has_written: false,
+        can_write: false,
+        unchecked_lines: Vec::new(),
     };
     recorder.see_survey(Ok(survey))?;
-    recorder.record()?;
-    recorder.close()
+    let refusal = recorder.record()?;
+    let closed = recorder.close();
+    refusal.map_or(closed, Err)
 }
 
 pub(crate) fn fuzz(bytes: &[u8]) {
     let beginning = dating::Beginning { offset: 0, is_continued: false, is_cluster: true, late_until: None };
-    let mut dating = dating::Dating::new(beginning);
-    drop((dating.feed(bytes), dating.take_points()));
+    let mut dating =
+        dating::Dating::new(beginning, placing::Placing::new(placing::Probe::default(), 0, None));
+    drop((dating.feed(bytes, 1 << 40), dating.take_points()));
+}
+
+/// A replica without its primary gives no stream.
+fn refuse_lone_replica(options: &SaveOptions, survey: &Survey) -> Outcome {
+    let Servers { address, access, .. } = &options.servers;
+    let Some(primary) = survey.primaries.first().filter(|_| survey.is_cut_off && !options.follows) else {
+        return Ok(());
+    };
+    let Err(error) = access.connect(&primary.address, Timeouts::all(CLOCK_LIMIT)) else { return Ok(()) };
+    fail!(
+        Server: "{address} is a replica, and its primary {} fails: {error}.\nTo save the replica, run BGSAVE there and copy the file; \
+         `shoal restore` accepts it. Or promote it with REPLICAOF NO ONE, and repeat this command.",
+        primary.address
+    )
 }
 
 fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) -> Outcome {
+    let catalog = &archive.catalog;
     // A new catalog would begin the removal of all that the lost ones name.
-    if archive.catalog.next_line == 0 && (archive.next_batch > 0 || !SNAPSHOTS.list(target, 0)?.is_empty()) {
-        return Err(format!(
-            "{target} has parts of a backup, but no readable catalog. Choose another target."
-        ));
+    if catalog.next_line == 0 && (archive.next_batch > 0 || !SNAPSHOTS.list(target, 0)?.is_empty()) {
+        fail!(Damaged: "{target} has parts of a backup, but no readable catalog. Choose another target.");
     }
-    let last_ms = archive.catalog.lines.values().filter_map(|line| Some(line.times_ms?.1)).max();
-    let is_running =
-        archive.catalog.is_followed && last_ms.is_some_and(|last_ms| last_ms + RUNNING_MS > time::now_ms());
-    // A directory has a lock. In S3, the first equal name would end one of the two.
-    if is_running && !options.follows && target.path().is_none() {
-        return Err(target.describe("write to", "", &crate::target::Failure::Taken));
+    let is_recent = catalog.last_ms().is_some_and(|last_ms| last_ms.abs_diff(time::now_ms()) < RUNNING_MS);
+    if catalog.writer == 0 && catalog.is_followed && is_recent && !options.follows && target.path().is_none()
+    {
+        return Err(target.taken());
     }
     Ok(())
+}
+
+fn warn_of_other_servers(target: &Target, catalog: &Catalog, survey: &Survey) {
+    let is_known =
+        |address: &String| survey.primaries.iter().any(|primary| primary.address.to_string() == *address);
+    let mut saved = catalog.lines.values().map(|line| &line.address);
+    if let Some(address) = saved.clone().next_back().filter(|_| !saved.any(is_known)) {
+        warn(&format!(
+            "{target} has backups of other servers, such as {address}. They stay, unless --keep removes them."
+        ));
+    }
+}
+
+fn begin_clock(options: &SaveOptions, survey: &Survey, catalog: &mut Catalog) -> SteadyClock {
+    let leads_ms = survey.primaries.iter().take(CLOCKS_MAX).filter_map(|primary| {
+        let client =
+            &mut options.servers.access.connect(&primary.address, Timeouts::all(CLOCK_LIMIT)).ok()?;
+        (0..3)
+            .find_map(|_| {
+                Reading::take(client, SteadyClock::default()).map(|taken| taken.0.exact_lead_ms()).transpose()
+            })?
+            .ok()
+    });
+    let leads_ms: Vec<i64> = leads_ms.collect();
+    let (uptime_ms, own_ms) = (time::uptime_ms(), time::now_ms());
+    let primaries_ms: Vec<u64> =
+        leads_ms.iter().map(|lead_ms| uptime_ms.saturating_add_signed(*lead_ms)).collect();
+    SteadyClock { lead_ms: time::lead_ms(labels::begin(catalog, own_ms, &primaries_ms), uptime_ms) }
 }
 
 struct Recorder<'a> {
     options: &'a SaveOptions,
     status: &'a Status,
+    clock: SteadyClock,
     journal: Journal,
+    uploads: Uploads,
     streams: Streams,
     surveys: Receiver<Outcome<Survey>>,
     notices: Notices,
-    /// The target has taken an object. Before that, an error is probably one of its address or its rights.
-    has_written: bool,
+    /// The target has taken an object, or is getting room. Before that, an error is probably one of its address or its rights.
+    can_write: bool,
+    /// The new lines that were not compared with the earlier ones yet.
+    unchecked_lines: Vec<LineId>,
 }
 
 impl Recorder<'_> {
-    fn record(&mut self) -> Outcome {
+    /// Returns the refusal of the credentials that has ended a follower.
+    fn record(&mut self) -> Outcome<Option<Error>> {
         let first_line = self.journal.catalog().next_line;
         let (mut reviewed_at, mut progress_at) = (Instant::now(), Instant::now());
-        let mut unannounced_since_ms = self.options.follows.then(time::now_ms);
+        let mut unannounced_since_ms = self.options.follows.then(|| self.clock.now_ms());
         // The time of the signal, by both clocks.
         let mut stop: Option<(Instant, u64)> = None;
         loop {
             self.turn()?;
-            let newest_ms = self.status.newest_ms.load(Ordering::Relaxed);
-            if unannounced_since_ms.take_if(|since_ms| newest_ms >= *since_ms).is_some() {
-                say(&format!(
-                    "{} Following all shards. The target can restore this time.",
-                    time::show(newest_ms)
-                ));
+            if unannounced_since_ms.take_if(|since_ms| self.journal.stored_ms() >= Some(*since_ms)).is_some()
+            {
+                let newest = time::show(self.status.newest_ms.load(Ordering::Relaxed));
+                say(&format!("{newest} Following all shards. The target can restore this time."));
             }
             if self.status.must_stop.load(Ordering::Relaxed) {
-                let (at, time_ms) = *stop.get_or_insert_with(|| (Instant::now(), time::now_ms()));
+                let (at, time_ms) = *stop.get_or_insert_with(|| (Instant::now(), self.clock.now_ms()));
                 if !self.options.follows {
-                    return Err(
-                        "The backup was interrupted. Earlier backups in its target stay whole.".to_owned()
-                    );
+                    fail!(Interrupted: "The backup was interrupted. Earlier backups in its target stay whole.");
                 }
                 if at.elapsed() > LAST_MARKS_LIMIT || self.journal.newest_ms() >= Some(time_ms) {
-                    return Ok(());
+                    return Ok(None);
                 }
             } else if !self.options.follows {
                 if self.has_own_moment(first_line) {
-                    return Ok(());
+                    return Ok(None);
                 }
                 let is_busy =
                     self.streams.has_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
@@ -189,71 +267,95 @@ impl Recorder<'_> {
                     progress_at = Instant::now();
                 }
                 if progress_at.elapsed() > FAULT_LIMIT {
-                    return Err(self
-                        .notices
-                        .oldest()
-                        .unwrap_or("The primaries confirm no moment for all slots.")
-                        .to_owned());
+                    let no_moment =
+                        || ErrorKind::Server.error("The primaries confirm no moment for all slots.");
+                    return Err(self.notices.oldest().cloned().unwrap_or_else(no_moment));
                 }
+            } else if let Some(refusal) = self.notices.lasting_refusal(REFUSAL_LIMIT) {
+                let advice =
+                    "The backup ends, because only a new process reads new passwords, keys and certificates.";
+                return Ok(Some(refusal.clone().reworded(|text| format!("{text}\n{advice}"))));
             } else if reviewed_at.elapsed() >= REVIEW_TIME {
                 reviewed_at = Instant::now();
                 self.streams.renew(self.options.snapshot_age, &mut self.journal)?;
-                self.drop_old();
             }
         }
     }
 
+    /// Returns the newest time, by the clocks.
     fn close(mut self) -> Outcome<u64> {
         self.streams.end_all(&mut self.journal);
-        self.drop_old();
         self.journal.close()?;
         if self.notices.has("target") {
             warn("Waiting for the target to take the last batches. Another signal ends the wait.");
         }
         let mut progress_at = Instant::now();
-        while !self.journal.uploads.is_idle() {
+        self.tick()?;
+        while !self.uploads.is_idle() {
             std::thread::sleep(TICK_TIME / 5);
             if self.take_news()? && !self.options.follows {
                 progress_at = Instant::now();
             }
-            self.journal.tick()?;
-            match self.journal.uploads.waiting() {
+            self.tick()?;
+            match self.uploads.waiting() {
                 _ if progress_at.elapsed() < LAST_UPLOADS_LIMIT => {}
                 0 if self.options.follows => break,
                 0 => {}
-                count => return Err(format!("The target has not taken the last {count} batches.")),
+                count => fail!(Target: "The target has not taken the last {count} batches."),
             }
         }
-        self.journal
-            .newest_ms()
-            .ok_or_else(|| "The backup has ended before it could restore a time.".to_owned())
+        let Some(newest_ms) = self.journal.newest_ms() else {
+            fail!(Server: "The backup has ended before it could restore a time.")
+        };
+        Ok(labels::clock_ms(self.journal.catalog(), newest_ms))
     }
 
     fn turn(&mut self) -> Outcome {
         let began_at = Instant::now();
         while let Some(limit) = TICK_TIME.checked_sub(began_at.elapsed()) {
-            self.streams.receive(limit, &mut self.journal, &mut self.notices)?;
+            self.streams.receive(limit, &mut self.journal, &mut self.uploads, &mut self.notices)?;
         }
         if let Ok(survey) = self.surveys.try_recv() {
             self.see_survey(survey)?;
         }
         self.take_news()?;
-        self.status.streams.store(self.streams.count() as u64, Ordering::Relaxed);
-        self.status.waiting_batches.store(self.journal.uploads.waiting() as u64, Ordering::Relaxed);
-        self.status.faults.store(self.notices.count() as u64, Ordering::Relaxed);
-        self.journal.tick()
+        self.check_clocks();
+        self.check_new_lines();
+        self.tick()?;
+        let (status, newest_ms) = (self.status, self.journal.stored_ms());
+        let uptime_ms =
+            newest_ms.map_or(0, |time_ms| time_ms.cast_signed().saturating_sub(self.clock.lead_ms));
+        status.newest_uptime_ms.store(uptime_ms, Ordering::Relaxed);
+        status.newest_ms.store(
+            newest_ms.map_or(0, |time_ms| labels::clock_ms(self.journal.catalog(), time_ms)),
+            Ordering::Relaxed,
+        );
+        status.streams.store(self.streams.count() as u64, Ordering::Relaxed);
+        status.waiting_batches.store(self.uploads.waiting() as u64, Ordering::Relaxed);
+        status.faults.store(self.notices.count() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn tick(&mut self) -> Outcome {
+        self.journal.tick(self.clock.now_ms())?;
+        self.journal.take_jobs().into_iter().try_for_each(|job| self.uploads.add(job))
     }
 
     fn see_survey(&mut self, survey: Outcome<Survey>) -> Outcome {
-        self.notices.set("survey", survey.as_ref().err().map(String::as_str));
-        let is_full = self.journal.uploads.is_full();
-        self.notices
-            .set("spool", is_full.then_some("Too many batches wait for the target, so the streams pause."));
-        if is_full {
+        self.notices.set("survey", survey.as_ref().err());
+        let pause = self
+            .uploads
+            .is_full()
+            .then(|| ErrorKind::Target.error("Too many batches wait for the target, so the streams pause."));
+        self.notices.set("spool", pause.as_ref());
+        if pause.is_some() {
             self.streams.end_all(&mut self.journal);
         } else if let Ok(survey) = survey {
-            let failed = survey.failed.first().map(|address| format!("The primary {address} has failed."));
-            self.notices.set("failed", failed.as_deref());
+            let failed = survey
+                .failed
+                .first()
+                .map(|address| ErrorKind::Server.error(format!("The primary {address} has failed.")));
+            self.notices.set("failed", failed.as_ref());
             let is_primary =
                 |subject: &str| survey.primaries.iter().any(|primary| primary.address.to_string() == subject);
             self.notices.keep_servers(is_primary);
@@ -266,53 +368,99 @@ impl Recorder<'_> {
     /// Returns whether the target has stored something.
     fn take_news(&mut self) -> Outcome<bool> {
         let mut has_stored = false;
-        while let Some(news) = self.journal.uploads.next_news() {
+        while let Some(news) = self.uploads.next_news() {
             match news {
-                News::Stored(newest_ms) => {
-                    (self.has_written, has_stored) = (true, true);
-                    self.status.newest_ms.fetch_max(newest_ms.unwrap_or(0), Ordering::Relaxed);
+                News::Stored => {
+                    (self.can_write, has_stored) = (true, true);
+                    self.journal.see_stored();
                     if self.notices.end("target") {
                         say(&format!("{} The target takes writes again.", time::show(time::now_ms())));
                     }
                 }
                 News::Snapshot(line, snapshot) => {
                     self.streams.snapshot_stored(line, snapshot, &mut self.journal);
+                    self.unchecked_lines.push(line);
                 }
-                News::Cleaned => {}
-                News::Found(lines, has_catalog) => {
-                    let lost = self.journal.see_target(&lines, has_catalog);
-                    if !lost.is_empty() {
+                News::Upkept(upkept) => {
+                    let (subject, fault) = upkept.fault();
+                    self.notices.set(subject, fault);
+                    let (harmed, faults) = self.journal.see_upkept(upkept);
+                    if let Some(fault) = faults.first() {
+                        let now = time::show(time::now_ms());
                         warn(&format!(
-                            "{} The target has lost snapshots. New ones follow.",
-                            time::show(time::now_ms())
+                            "{now} The target has lost snapshots or changes. {fault} Reading the primaries again."
                         ));
-                        self.streams.end_lines(&lost, &mut self.journal);
-                        self.status.newest_ms.store(0, Ordering::Relaxed);
                     }
+                    self.streams.end_lines(&harmed, &mut self.journal);
                 }
-                News::Failed(text) if self.has_written => self.notices.begin("target", &text),
-                News::Failed(text) | News::Ended(text) => return Err(text),
+                News::Failed(error) => {
+                    self.can_write |= error.kind == ErrorKind::Full && self.journal.make_room();
+                    if !self.can_write {
+                        return Err(error);
+                    }
+                    self.notices.begin("target", &error);
+                }
+                News::Ended(error) => return Err(error),
             }
         }
         Ok(has_stored)
+    }
+
+    fn check_clocks(&mut self) {
+        let (own_lead_ms, leads_ms) =
+            (time::lead_ms(time::now_ms(), self.clock.now_ms()), self.streams.clock_leads_ms());
+        if let Some(step_ms) = self.journal.see_clocks(own_lead_ms, leads_ms.values().copied()) {
+            warn(&format!(
+                "{} The clocks have stepped by {} s. Later changes get the new times.",
+                time::show(time::now_ms()),
+                step_ms / 1000
+            ));
+        }
+        let shift_ms = labels::shift_ms(self.journal.catalog(), u64::MAX);
+        let mut clocks = leads_ms
+            .iter()
+            .map(|(address, lead_ms)| (address.as_str(), *lead_ms))
+            .chain([("this machine", own_lead_ms)]);
+        match clocks.find(|(_, lead_ms)| lead_ms.abs_diff(shift_ms) > labels::AGREEMENT_MS) {
+            Some(_) if self.notices.has("clocks") => {}
+            Some((name, lead_ms)) => {
+                let apart_s = lead_ms.saturating_sub(shift_ms) as f64 / 1000.0;
+                let text = format!(
+                    "The clock of {name} differs by {apart_s:+.0} s from the times of the backup. Synchronise the clocks."
+                );
+                self.notices.begin("clocks", &ErrorKind::Server.error(text));
+            }
+            None => _ = self.notices.end("clocks"),
+        }
+    }
+
+    /// Tells when a new line lacks the keys of the one before it.
+    fn check_new_lines(&mut self) {
+        let catalog = self.journal.catalog();
+        let is_ready = |id: &mut LineId| catalog.lines.get(id).is_none_or(|line| line.usable_ms().is_some());
+        for id in self.unchecked_lines.extract_if(.., is_ready) {
+            for loss in losses::of(catalog, &periods::of(catalog))
+                .iter()
+                .filter(|loss| loss.lines.is_some_and(|[_, line]| line == id))
+            {
+                let (now, before) = (time::show(time::now_ms()), labels::show(catalog, loss.times_ms.0));
+                warn(&format!(
+                    "{now} Keys are lost: {}. The last time that has them is {before}.",
+                    loss.text()
+                ));
+            }
+        }
     }
 
     /// Whether the lines of this process restore a time.
     fn has_own_moment(&self, first_line: u64) -> bool {
         let mut own = self.journal.catalog().clone();
         own.lines.retain(|id, _| *id >= first_line);
-        !self.streams.has_snapshots(&self.journal) && crate::periods::newest_ms(&own).is_some()
-    }
-
-    fn drop_old(&mut self) {
-        self.options
-            .keep
-            .into_iter()
-            .for_each(|keep| self.journal.drop_old(keep, |line| self.streams.is_in_use(line)));
+        !self.streams.has_snapshots(&self.journal) && periods::newest_ms(&own).is_some()
     }
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Outcome {
     let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
-    spawned.map(drop).map_err(|error| format!("Cannot start a thread: {error}"))
+    spawned.map(drop).map_err(|error| ErrorKind::Local.error(format!("Cannot start a thread: {error}")))
 }

@@ -1,9 +1,11 @@
 //! A thread that reads one primary as a replica would. It writes the snapshot to a local file, so the target cannot slow it.
 
 use super::dating::{Beginning, Dating};
+use super::placing::Placing;
+use super::prober::{Reading, SteadyClock};
 use crate::catalog::{LineId, Point};
-use crate::target::spool_error;
-use crate::{Outcome, Target, time};
+use crate::error::fail;
+use crate::{Error, ErrorKind, Outcome, Target};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::{Access, snapshot};
 use shoal_protocol::info::{info_count, info_field, info_number};
@@ -11,7 +13,7 @@ use shoal_replication::ARRAYS_CAPABILITY;
 use shoal_spanning::Slots;
 use std::fs::File;
 use std::io::Write as _;
-use std::sync::mpsc::{self, SyncSender};
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::Xxh3;
@@ -23,6 +25,10 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(60);
 /// The time between two looks at the clock, and between two messages to the recorder.
 const LOOK_TIME: Duration = Duration::from_millis(50);
 const ACKNOWLEDGE_TIME: Duration = Duration::from_millis(500);
+/// The time between two readings of the clock and the number of keys.
+const PROBE_TIME: Duration = Duration::from_millis(500);
+/// The time for which a server without marks is read after it has begun to shut down. Its last changes need a later point.
+const FAREWELL_TIME: Duration = Duration::from_millis(800);
 /// The size from which bytes go to the recorder at once.
 const PIECE_BYTES: usize = 256 * 1024;
 /// The newest Valkey whose snapshots a restore reads.
@@ -34,18 +40,21 @@ pub(super) enum Report {
     /// The replication IDs of the primary. The answer is the stream to continue.
     Greeted {
         ids: Vec<String>,
-        clock_lead_ms: i64,
+        reading: Reading,
         is_marked: bool,
         answer: SyncSender<Option<Continuation>>,
     },
+    Probed(Reading),
     Continued {
         line: LineId,
+        offset: u64,
         replication_id: String,
     },
     /// A snapshot follows.
     Began {
         replication_id: String,
         origin: u64,
+        keys: u64,
     },
     Snapshot {
         file: File,
@@ -58,22 +67,21 @@ pub(super) enum Report {
         points: Vec<Point>,
         has_changes: bool,
     },
-    /// With `is_final`, another attempt would fail too.
-    Ended {
-        reason: String,
-        is_final: bool,
-    },
+    Ended(Error),
 }
 
 pub(super) struct Continuation {
     pub line: LineId,
     pub replication_id: String,
     pub offset: u64,
+    /// The time and the lead of the last point.
+    pub last: (u64, i64),
 }
 
 /// The slots that the cluster names for a primary. Its reader ends when the recorder drops them.
 pub(super) type Leash = Mutex<Option<Slots>>;
 
+#[derive(Clone)]
 pub(super) struct Reader {
     pub id: ReaderId,
     pub address: Address,
@@ -81,48 +89,65 @@ pub(super) struct Reader {
     pub target: Arc<Target>,
     /// The time for which the primary writes marks after the end of this reader.
     pub lease_s: u64,
+    pub clock: SteadyClock,
+    /// The lead of a clock that agrees with most others.
+    pub usual_lead_ms: i64,
     pub leash: Weak<Leash>,
     pub reports: SyncSender<(ReaderId, Report)>,
 }
 
 impl Reader {
     pub fn run(self) {
-        let Err(reason) = self.read();
-        let is_final =
-            ["NOPERM", "NOAUTH", "WRONGPASS", "ERR unknown", "ERR unsupported", "Cannot use a temporary"];
-        let is_final = is_final.iter().any(|start| reason.contains(start));
+        let Err(error) = self.read();
         // The recorder may have ended.
-        _ = self.report(Report::Ended { reason, is_final });
+        _ = self.report(Report::Ended(error));
     }
 
     fn read(&self) -> Outcome<std::convert::Infallible> {
         let client = &mut self.connect()?;
-        let info = client.text(&["INFO"])?;
+        let (reading, info) = Reading::take(client, self.clock)?;
         if info_field(&info, "role").is_none_or(|role| role.trim() != "master") {
-            return Err("it is not a primary".to_owned());
+            fail!(Server: "it is not a primary");
         }
+        let Some(keys) = reading.keys.filter(|_| !reading.is_shutting_down) else {
+            fail!(Server: "it is loading its data, or shutting down")
+        };
         let is_marked = self.greet(client)?;
         let ids = ["master_replid", "master_replid2"].iter().filter_map(|name| info_field(&info, name));
         let (answer, answered) = mpsc::sync_channel(1);
-        let ids = ids.map(|id| id.trim().to_owned()).collect();
-        self.report(Report::Greeted {
-            ids,
-            clock_lead_ms: if is_marked { clock_lead_ms(client)? } else { 0 },
-            is_marked,
-            answer,
-        })?;
-        let (offset, is_continued) =
-            self.synchronise(client, answered.recv().map_err(|error| error.to_string())?)?;
+        let (ids, probe) = (ids.map(|id| id.trim().to_owned()).collect(), reading.probe);
+        self.report(Report::Greeted { ids, reading, is_marked, answer })?;
+        let (offset, earlier) = self.synchronise(client, answered.recv().map_err(|_| not_needed())?, keys)?;
         let present = || {
             Outcome::Ok(info_count(&self.connect()?.text(&["INFO", "replication"])?, "master_repl_offset"))
         };
         let late_until = if is_marked { None } else { Some(present()?) };
-        let is_cluster = info_number(&info, "cluster_enabled") == 1;
-        self.follow(client, Dating::new(Beginning { offset, is_continued, is_cluster, late_until }))
+        let (is_continued, is_cluster) = (earlier.is_some(), info_number(&info, "cluster_enabled") == 1);
+        let placing = Placing::new(probe, self.usual_lead_ms, earlier);
+        let dating = Dating::new(Beginning { offset, is_continued, is_cluster, late_until }, placing);
+        let (prober, (sender, readings)) = (self.clone(), mpsc::sync_channel(1));
+        super::spawn("prober", move || prober.probe(&sender))?;
+        self.follow(client, dating, &readings, is_marked)
     }
 
     fn connect(&self) -> Outcome<Client> {
         Ok(self.access.connect(&self.address, Timeouts::all(ANSWER_LIMIT))?)
+    }
+
+    /// Runs in a thread of its own, until the reader ends. The stream shows the failures of the server.
+    fn probe(&self, readings: &SyncSender<Option<Reading>>) {
+        let mut client = None;
+        loop {
+            let taken = client.take().map_or_else(|| self.connect(), Ok).and_then(|mut connection| {
+                let (reading, _) = Reading::take(&mut connection, self.clock)?;
+                client = Some(connection);
+                Ok(reading)
+            });
+            if readings.send(taken.ok()).is_err() {
+                return;
+            }
+            std::thread::sleep(PROBE_TIME);
+        }
     }
 
     /// Returns whether the server writes marks. Older servers refuse what they do not know.
@@ -141,8 +166,13 @@ impl Reader {
         Ok(client.call(&["REPLCONF", "backup", &self.lease_s.to_string()])?.as_error().is_none())
     }
 
-    /// Returns the offset before the stream, and whether it continues a line.
-    fn synchronise(&self, client: &mut Client, wish: Option<Continuation>) -> Outcome<(u64, bool)> {
+    /// Returns the offset before the stream, and the last point of the line that it continues.
+    fn synchronise(
+        &self,
+        client: &mut Client,
+        wish: Option<Continuation>,
+        keys: u64,
+    ) -> Outcome<(u64, Option<(u64, i64)>)> {
         client.set_reply_timeout(Some(SILENCE_LIMIT)).map_err(ClientError::from)?;
         match &wish {
             Some(wish) => {
@@ -152,38 +182,63 @@ impl Reader {
         }
         let reply = String::from_utf8_lossy(&snapshot::read_line(client)?).into_owned();
         match (reply.split(' ').collect::<Vec<_>>().as_slice(), wish) {
-            (["+CONTINUE", id @ ..], Some(Continuation { line, replication_id, offset })) => {
+            (["+CONTINUE", id @ ..], Some(Continuation { line, replication_id, offset, last })) => {
                 let replication_id = id.first().map_or(replication_id, |id| (*id).to_owned());
-                self.report(Report::Continued { line, replication_id })?;
-                Ok((offset, true))
+                self.report(Report::Continued { line, offset, replication_id })?;
+                Ok((offset, Some(last)))
             }
             (["+FULLRESYNC", id, offset], _) => {
-                let origin = offset.parse().map_err(|_| format!("it replies {reply}"))?;
-                self.report(Report::Began { replication_id: (*id).to_owned(), origin })?;
+                let origin =
+                    offset.parse().map_err(|_| ErrorKind::Server.error(format!("it replies {reply}")))?;
+                self.report(Report::Began { replication_id: (*id).to_owned(), origin, keys })?;
                 self.take_snapshot(client)?;
-                Ok((origin, false))
+                Ok((origin, None))
             }
-            _ => Err(format!("it replies {}", reply.trim_start_matches('-'))),
+            _ => {
+                Err(Error::of_reply(reply.trim_start_matches('-'))
+                    .reworded(|text| format!("it replies {text}")))
+            }
         }
     }
 
     fn take_snapshot(&self, client: &mut Client) -> Outcome {
         let (mut file, mut checksum) = (self.target.spool_file()?, Xxh3::new());
         let payload = snapshot::announcement(client)?;
+        // The errors of the manager have other kinds.
+        let mut written = Ok(());
         let bytes = snapshot::transfer(client, payload, |piece| {
-            self.slots()?;
             checksum.update(piece);
-            Ok(file.write_all(piece).map_err(|error| spool_error(&error))?)
-        })?;
+            written = self.slots().and_then(|_| file.write_all(piece).map_err(Error::of_spool));
+            Ok(written.clone()?)
+        });
+        let bytes = written.and(bytes.map_err(Error::from))?;
         self.report(Report::Snapshot { file, bytes, checksum: checksum.digest() })
     }
 
-    fn follow(&self, client: &mut Client, mut dating: Dating) -> Outcome<std::convert::Infallible> {
+    fn follow(
+        &self,
+        client: &mut Client,
+        mut dating: Dating,
+        readings: &Receiver<Option<Reading>>,
+        is_marked: bool,
+    ) -> Outcome<std::convert::Infallible> {
         client.set_reply_timeout(Some(LOOK_TIME)).map_err(ClientError::from)?;
         let (mut buffer, mut bytes) = (vec![0; PIECE_BYTES], Vec::new());
         let (mut heard_at, mut reported_at, mut acknowledged_at) =
             (Instant::now(), Instant::now(), None::<Instant>);
+        let mut shutdown_at = None::<Instant>;
         loop {
+            if let Ok(Some(reading)) = readings.try_recv() {
+                dating.see_probe(reading.probe);
+                let has_all =
+                    reading.is_shutting_down && !is_marked && dating.offset() >= reading.probe.offset;
+                shutdown_at = has_all.then(|| shutdown_at.unwrap_or_else(Instant::now));
+                self.report(Report::Probed(reading))?;
+            }
+            // Redis waits for each replica that has not confirmed all, and this one never does.
+            if shutdown_at.is_some_and(|at| at.elapsed() >= FAREWELL_TIME) {
+                fail!(Server: "it is shutting down");
+            }
             if acknowledged_at.is_none_or(|at| at.elapsed() >= ACKNOWLEDGE_TIME) {
                 // The offset 0 keeps the connection, and counts for no WAIT of Redis.
                 client.send(&["REPLCONF", "ACK", "0"])?;
@@ -195,15 +250,15 @@ impl Reader {
                 Ok(0) => return Err(ClientError::Closed.into()),
                 Ok(count) => {
                     heard_at = Instant::now();
-                    dating.see_arrival(time::now_ms(), slots.as_ref());
-                    dating.feed(&buffer[..count])?;
+                    dating.see_arrival(self.clock.now_ms(), slots.as_ref());
+                    dating.feed(&buffer[..count], self.clock.now_ms())?;
                     bytes.extend_from_slice(&buffer[..count]);
                 }
                 Err(error) if error.is_timeout() && heard_at.elapsed() < SILENCE_LIMIT => {}
                 Err(ClientError::Io(error)) if error.kind() == std::io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error.into()),
             }
-            dating.see_clock(time::now_ms(), slots.as_ref());
+            dating.see_clock(self.clock.now_ms(), slots.as_ref());
             let points = dating.take_points();
             if !points.is_empty()
                 || bytes.len() >= PIECE_BYTES
@@ -223,25 +278,15 @@ impl Reader {
 
     /// Fails when the reader must end.
     fn slots(&self) -> Outcome<Option<Slots>> {
-        let leash = self.leash.upgrade().ok_or("the reader is not needed")?;
+        let leash = self.leash.upgrade().ok_or_else(not_needed)?;
         Ok(leash.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }
 
     fn report(&self, report: Report) -> Outcome {
-        self.reports.send((self.id, report)).map_err(|error| error.to_string())
+        self.reports.send((self.id, report)).map_err(|_| not_needed())
     }
 }
 
-/// The time by which the server's clock is ahead. The reply with the shortest round trip counts.
-fn clock_lead_ms(client: &mut Client) -> Outcome<i64> {
-    let mut measure = || -> Outcome<(u64, i64)> {
-        let before_ms = time::now_ms();
-        let reply = client.run(&["TIME"])?;
-        let trip_ms = time::now_ms().saturating_sub(before_ms);
-        let number =
-            |index: usize| reply.as_elements()?.get(index)?.as_text()?.parse::<u32>().ok().map(i64::from);
-        let (seconds, microseconds) = number(0).zip(number(1)).ok_or(ClientError::UnexpectedReply)?;
-        Ok((trip_ms, seconds * 1000 + microseconds / 1000 - (before_ms + trip_ms / 2).cast_signed()))
-    };
-    Ok(measure()?.min(measure()?).min(measure()?).1)
+fn not_needed() -> Error {
+    ErrorKind::Interrupted.error("the reader is not needed")
 }

@@ -1,6 +1,6 @@
 //! Finds the commands in a replication stream. It keeps only their names and the marks, so a large value needs no memory.
 
-use crate::Outcome;
+use crate::{ErrorKind, Outcome};
 use shoal_formats::mark::PREFIX;
 
 /// The maximum length of a line with a count or a length.
@@ -58,7 +58,7 @@ impl Scanner {
     }
 
     fn take_line(&mut self, rest: &mut &[u8]) -> Outcome {
-        let invalid = || "its stream is not made of commands".to_owned();
+        let invalid = || ErrorKind::Server.error("its stream is not made of commands");
         let end = rest.iter().take(LINE_MAX_BYTES).position(|&byte| byte == b'\n');
         let (taken, later) = rest.split_at(end.map_or(rest.len().min(LINE_MAX_BYTES), |end| end + 1));
         self.line.extend_from_slice(taken);

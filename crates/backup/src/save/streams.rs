@@ -1,13 +1,15 @@
 //! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one.
 
 use super::journal::Journal;
+use super::prober::{Reading, SteadyClock};
 use super::reader::{Continuation, Leash, Reader, ReaderId, Report};
+use super::uploads::Uploads;
 use super::{Notices, SaveOptions};
 use crate::archive::snapshot_name;
 use crate::catalog::{Line, LineId, Snapshot};
 use crate::periods::HANDOVER_MS;
 use crate::servers::{Primary, Servers};
-use crate::{Outcome, Target, say, size_text, time};
+use crate::{ErrorKind, Outcome, Target, labels, say, size_text, time};
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +25,8 @@ const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
 /// The leases of the marks. A follower gets the time for a restart.
 const FOLLOWING_LEASE_S: u64 = 3600;
 const ONCE_LEASE_S: u64 = 5;
-/// A greater difference between clocks gets a warning.
-const CLOCKS_APART_MS: u64 = 1000;
+/// The maximum error of a lead that counts for the margin of a line. The readers correct greater ones.
+const LEAD_ERROR_MAX_MS: i64 = 500;
 
 struct Stream {
     address: Address,
@@ -47,8 +49,11 @@ pub(super) struct Streams {
     reports: Receiver<(ReaderId, Report)>,
     /// The time of the next reader of each address, and the pause before it.
     retries: BTreeMap<String, (Instant, Duration)>,
-    /// The time by which the clock of each primary is ahead.
+    clock: SteadyClock,
+    /// The time by which the clock of each primary is ahead of the steady time.
     clock_leads_ms: BTreeMap<String, i64>,
+    /// The part of each lead that its marks keep.
+    lead_errors_ms: BTreeMap<String, i64>,
     /// The lines whose snapshot is on its way to the target.
     uploading: BTreeSet<LineId>,
     /// The first line of this process.
@@ -56,7 +61,7 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    pub fn new(options: &SaveOptions, target: &Arc<Target>, first_line: LineId) -> Self {
+    pub fn new(options: &SaveOptions, target: &Arc<Target>, first_line: LineId, clock: SteadyClock) -> Self {
         let (sender, reports) = mpsc::sync_channel(REPORTS_MAX);
         Self {
             servers: options.servers.clone(),
@@ -67,7 +72,9 @@ impl Streams {
             sender,
             reports,
             retries: BTreeMap::new(),
+            clock,
             clock_leads_ms: BTreeMap::new(),
+            lead_errors_ms: BTreeMap::new(),
             uploading: BTreeSet::new(),
             first_line,
         }
@@ -78,8 +85,8 @@ impl Streams {
         self.streams.values().filter(|stream| stream.line.is_some()).count()
     }
 
-    pub fn is_in_use(&self, line: LineId) -> bool {
-        self.uploading.contains(&line) || self.streams.values().any(|stream| stream.line == Some(line))
+    pub fn clock_leads_ms(&self) -> &BTreeMap<String, i64> {
+        &self.clock_leads_ms
     }
 
     /// Whether a snapshot is arriving, or is on its way to the target.
@@ -101,6 +108,7 @@ impl Streams {
             |address: &String| primaries.iter().any(|primary| primary.address.to_string() == *address);
         self.retries.retain(|address, _| is_known(address));
         self.clock_leads_ms.retain(|address, _| is_known(address));
+        self.lead_errors_ms.retain(|address, _| is_known(address));
         for primary in primaries {
             let mut has_reader = false;
             for stream in self.streams.values().filter(|stream| stream.address == primary.address) {
@@ -108,7 +116,7 @@ impl Streams {
                 has_reader = true;
             }
             if !has_reader && self.may_start(&primary.address) {
-                self.start(primary.clone(), None)?;
+                self.start(primary.clone(), None, journal)?;
             }
         }
         Ok(())
@@ -124,7 +132,7 @@ impl Streams {
         };
         let replaced: Vec<_> =
             self.streams.values().filter_map(line_of).filter(is_done).map(|new| new.replaces).collect();
-        let oldest_ms = time::now_ms().saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        let oldest_ms = journal.now_ms().saturating_sub(time::duration_ms(age));
         let is_alone = |stream: &Stream| {
             self.streams.values().filter(|other| other.address == stream.address).count() == 1
         };
@@ -139,7 +147,7 @@ impl Streams {
             .filter(|(first_ms, _)| *first_ms < oldest_ms);
         if let Some((_, stream)) = due.min_by_key(|(first_ms, _)| *first_ms) {
             let slots = stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            self.start(Primary { address: stream.address.clone(), slots }, stream.line)?;
+            self.start(Primary { address: stream.address.clone(), slots }, stream.line, journal)?;
         }
         self.end_where(journal, |_, stream| stream.line.is_some() && replaced.contains(&stream.line));
         Ok(())
@@ -150,7 +158,12 @@ impl Streams {
     }
 
     pub fn end_lines(&mut self, lines: &[LineId], journal: &mut Journal) {
-        self.end_where(journal, |_, stream| stream.line.is_some_and(|line| lines.contains(&line)));
+        self.end_where(journal, |_, stream| {
+            stream
+                .line
+                .or(stream.earlier.filter(|_| !stream.is_renewal))
+                .is_some_and(|line| lines.contains(&line))
+        });
     }
 
     pub fn snapshot_stored(&mut self, id: LineId, snapshot: Snapshot, journal: &mut Journal) {
@@ -163,39 +176,55 @@ impl Streams {
                 size_text(snapshot.bytes)
             ));
         }
-        journal.set_snapshot(id, snapshot, self.clocks_apart_ms() + STEP_MS);
+        journal.set_snapshot(id, snapshot, self.marks_apart_ms() + STEP_MS);
     }
 
     /// Takes one report, or waits for it this long.
-    pub fn receive(&mut self, limit: Duration, journal: &mut Journal, notices: &mut Notices) -> Outcome {
+    pub fn receive(
+        &mut self,
+        limit: Duration,
+        journal: &mut Journal,
+        uploads: &mut Uploads,
+        notices: &mut Notices,
+    ) -> Outcome {
         let Ok((id, report)) = self.reports.recv_timeout(limit) else { return Ok(()) };
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         let address = stream.address.to_string();
         match report {
-            Report::Greeted { ids, clock_lead_ms, is_marked, answer } => {
-                self.clock_leads_ms.insert(address.clone(), clock_lead_ms);
-                self.check_server(&address, is_marked, notices);
+            Report::Greeted { ids, reading, is_marked, answer } => {
+                self.see_greeting(&address, &reading, is_marked, journal, notices);
                 // The reader may have ended.
                 _ = answer.send(self.claim(id, &ids, journal));
             }
-            Report::Continued { line, replication_id } => {
+            Report::Probed(reading) => {
+                self.clock_leads_ms.extend(reading.exact_lead_ms().map(|lead_ms| (address, lead_ms)));
+                // After a restart, the address has a server with other data.
+                let keys = reading.keys.filter(|_| reading.replication_id == stream.replication_id);
+                stream
+                    .line
+                    .zip(keys)
+                    .into_iter()
+                    .for_each(|(line, keys)| journal.see_keys(line, reading.probe.at_ms, keys));
+            }
+            Report::Continued { line, offset, replication_id } if journal.continue_line(line, offset)? => {
                 (stream.line, stream.replication_id) = (Some(line), replication_id);
                 notices.end(&address);
                 say(&format!("{} Continuing with the changes of {address}.", time::show(time::now_ms())));
             }
-            Report::Began { replication_id, origin } => {
-                let line = Line { address, replaces: stream.earlier, origin, end: origin, ..Line::default() };
-                (stream.line, stream.replication_id) = (Some(journal.add_line(line)?), replication_id);
+            Report::Continued { .. } => self.end_where(journal, |other, _| other == id),
+            Report::Began { replication_id, origin, keys } => {
+                stream.replication_id.clone_from(&replication_id);
+                let (replaces, keys) = (stream.earlier, Some((keys, keys)));
+                let line =
+                    Line { address, replaces, origin, end: origin, replication_id, keys, ..Line::default() };
+                stream.line = Some(journal.add_line(line)?);
             }
             Report::Snapshot { file, bytes, checksum } => {
                 let Some(line) = stream.line else { return Ok(()) };
                 notices.end(&address);
                 self.uploading.insert(line);
-                journal.uploads.add_snapshot(
-                    line,
-                    Snapshot { name: snapshot_name(line, time::now_ms()), bytes, checksum },
-                    file,
-                );
+                let name = snapshot_name(line, labels::clock_ms(journal.catalog(), journal.now_ms()));
+                uploads.add_snapshot(line, Snapshot { name, bytes, checksum }, file);
             }
             Report::Stream { start, bytes, points, has_changes } => {
                 let Some(line) = stream.line else { return Ok(()) };
@@ -208,14 +237,17 @@ impl Streams {
                 }
                 journal.add_stream(line, &stream.replication_id, start, &bytes, points)?;
             }
-            Report::Ended { reason, is_final } => {
-                let text = format!("Cannot save {address}: {}.", reason.trim_end_matches('.'));
+            Report::Ended(error) => {
+                let error = error
+                    .reworded(|reason| format!("Cannot save {address}: {}.", reason.trim_end_matches('.')));
+                let is_final =
+                    matches!(error.kind, ErrorKind::Access | ErrorKind::Refused | ErrorKind::Local);
                 if is_final
                     && (!self.follows || journal.catalog().next_line == self.first_line && self.count() == 0)
                 {
-                    return Err(text);
+                    return Err(error);
                 }
-                notices.begin(&address, &text);
+                notices.begin(&address, &error);
                 self.end_where(journal, |other, _| other == id);
             }
         }
@@ -226,7 +258,7 @@ impl Streams {
         self.retries.get(&address.to_string()).is_none_or(|(at, _)| *at <= Instant::now())
     }
 
-    fn start(&mut self, primary: Primary, renewed: Option<LineId>) -> Outcome {
+    fn start(&mut self, primary: Primary, renewed: Option<LineId>, journal: &Journal) -> Outcome {
         let Primary { address, slots } = primary;
         let leash = Arc::new(Mutex::new(slots));
         self.next_id += 1;
@@ -236,6 +268,8 @@ impl Streams {
             access: Arc::clone(&self.servers.access),
             target: Arc::clone(&self.target),
             lease_s: if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S },
+            clock: self.clock,
+            usual_lead_ms: labels::shift_ms(journal.catalog(), u64::MAX),
             leash: Arc::downgrade(&leash),
             reports: self.sender.clone(),
         };
@@ -257,19 +291,24 @@ impl Streams {
         let stream = self.streams.get_mut(&id).filter(|stream| !stream.is_renewal)?;
         let address = stream.address.to_string();
         let catalog = journal.catalog();
-        let same = catalog.line_to_continue(ids);
+        let same = journal.line_to_continue(ids);
         let of_address =
             || catalog.lines.iter().rfind(|(_, line)| line.address == address && line.times_ms.is_some());
         stream.earlier = same.map(|(id, _)| id).or_else(|| of_address().map(|(id, _)| *id));
         let (line, found) = same.filter(|(line, _)| self.follows || *line >= self.first_line)?;
-        let continuation =
-            Continuation { line, replication_id: found.replication_id.clone(), offset: found.end };
+        let continuation = Continuation {
+            line,
+            replication_id: found.replication_id.clone(),
+            offset: found.end,
+            last: (found.times_ms?.1, found.lead_ms),
+        };
         self.end_where(journal, |other, stream| other != id && stream.line.or(stream.earlier) == Some(line));
         Some(continuation)
     }
 
     fn end_where(&mut self, journal: &mut Journal, is_meant: impl Fn(ReaderId, &Stream) -> bool) {
         for (_, stream) in self.streams.extract_if(.., |id, stream| is_meant(*id, stream)) {
+            stream.line.into_iter().for_each(|id| journal.end_line(id));
             let is_useless = |id: &LineId| {
                 let line = journal.catalog().lines.get(id);
                 line.is_some_and(|line| {
@@ -285,24 +324,30 @@ impl Streams {
         }
     }
 
-    fn check_server(&self, address: &str, is_marked: bool, notices: &mut Notices) {
-        if !is_marked {
+    fn see_greeting(
+        &mut self,
+        address: &str,
+        reading: &Reading,
+        is_marked: bool,
+        journal: &Journal,
+        notices: &mut Notices,
+    ) {
+        self.clock_leads_ms.extend(reading.exact_lead_ms().map(|lead_ms| (address.to_owned(), lead_ms)));
+        if is_marked {
+            let used_ms = reading.probe.lead_near(labels::shift_ms(journal.catalog(), u64::MAX));
+            let error_ms =
+                reading.probe.lead_ms.saturating_sub(used_ms).clamp(-LEAD_ERROR_MAX_MS, LEAD_ERROR_MAX_MS);
+            self.lead_errors_ms.insert(address.to_owned(), error_ms);
+        } else {
             let text = format!(
                 "{address} runs Redis, Valkey or an older Shoal. Its changes get the times at which they arrive here."
             );
             notices.remark("marks", &text);
         }
-        let apart_ms = self.clocks_apart_ms();
-        if apart_ms > CLOCKS_APART_MS {
-            let text = format!(
-                "The clocks of the primaries differ by {apart_ms} ms, and so will their moments. Synchronise them."
-            );
-            notices.remark("clocks", &text);
-        }
     }
 
-    fn clocks_apart_ms(&self) -> u64 {
-        let leads = || self.clock_leads_ms.values();
+    fn marks_apart_ms(&self) -> u64 {
+        let leads = || self.lead_errors_ms.values();
         leads().max().zip(leads().min()).map_or(0, |(most, least)| most.abs_diff(*least))
     }
 }

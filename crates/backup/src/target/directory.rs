@@ -1,7 +1,9 @@
 //! A target in the file system. Only its owner can read it, because a backup has all data and the settings.
 
-use super::{Failure, Sink, Store, Stored};
+use super::{Sink, Store};
+use crate::{Error, ErrorKind, Outcome};
 use rustix::fs::{AtFlags, CWD, linkat};
+use shoal_client::io_error_text;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;
@@ -26,7 +28,7 @@ impl Directory {
     }
 
     /// Lets `create` make a file, and then gives it its name.
-    fn publish(&self, name: &str, create: impl FnOnce(&Path) -> io::Result<()>) -> Stored {
+    fn publish(&self, name: &str, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let path = self.root.join(name);
         let folder = path.parent().unwrap_or(&self.root);
         match DirBuilder::new().mode(0o700).create(folder) {
@@ -36,9 +38,10 @@ impl Directory {
         let partial = folder.join(PARTIAL_FILE);
         // A writer that was killed may have left it.
         _ = fs::remove_file(&partial);
-        create(&partial)?;
+        // A part of a file must not keep the last room of the disk.
+        create(&partial).inspect_err(|_| _ = fs::remove_file(&partial))?;
         fs::rename(&partial, &path)?;
-        Ok(File::open(folder)?.sync_all()?)
+        File::open(folder)?.sync_all()
     }
 }
 
@@ -47,46 +50,55 @@ impl Store for Directory {
         Some(&self.root)
     }
 
-    fn begin_writing(&self) -> Stored {
-        fs::create_dir_all(&self.root)?;
-        let file = File::create(self.root.join(LOCK_FILE))?;
-        if let Err(TryLockError::WouldBlock) = file.try_lock() {
-            return Err(Failure::Taken);
+    fn lock(&self) -> Outcome<bool> {
+        fs::create_dir_all(&self.root).map_err(failure)?;
+        let file = File::create(self.root.join(LOCK_FILE)).map_err(failure)?;
+        match file.try_lock() {
+            Ok(()) => _ = self.lock.set(file),
+            Err(TryLockError::WouldBlock) => return Err(ErrorKind::Taken.error("")),
+            // Some network file systems have no locks.
+            Err(TryLockError::Error(_)) => {}
         }
-        self.lock.get_or_init(|| file);
-        Ok(())
+        Ok(self.lock.get().is_some())
     }
 
-    fn list(&self, folder: &str, _: Option<&str>) -> Stored<Vec<String>> {
+    fn list(&self, folder: &str, _: Option<&str>) -> Outcome<Vec<String>> {
         let entries = match fs::read_dir(self.root.join(folder)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.root.exists() => {
                 return Ok(Vec::new());
             }
-            entries => entries?,
+            entries => entries.map_err(failure)?,
         };
-        entries.map(|entry| Ok(format!("{folder}/{}", entry?.file_name().display()))).collect()
+        entries
+            .map(|entry| Ok(format!("{folder}/{}", entry.map_err(failure)?.file_name().display())))
+            .collect()
     }
 
-    fn read(&self, name: &str, sink: Sink<'_>) -> Stored {
-        let mut file = File::open(self.root.join(name))?;
+    fn read(&self, name: &str, sink: Sink<'_>) -> Outcome {
+        let mut file = File::open(self.root.join(name)).map_err(failure)?;
         let mut piece = vec![0; PIECE_BYTES];
         loop {
-            match file.read(&mut piece)? {
-                0 => return Ok(()),
-                count => sink(&piece[..count]).map_err(Failure::Other)?,
+            let count = file.read(&mut piece).map_err(failure)?;
+            if count == 0 || sink(&piece[..count]).is_break() {
+                return Ok(());
             }
         }
     }
 
-    fn write(&self, name: &str, bytes: &[u8]) -> Stored {
-        self.publish(name, |path| {
+    fn write(&self, name: &str, bytes: &[u8]) -> Outcome {
+        self.replace(name, bytes)
+    }
+
+    fn replace(&self, name: &str, bytes: &[u8]) -> Outcome {
+        let create = |path: &Path| {
             let mut file = create_private(path)?;
             file.write_all(bytes)?;
             file.sync_all()
-        })
+        };
+        self.publish(name, create).map_err(failure)
     }
 
-    fn write_file(&self, name: &str, mut file: &File) -> Stored {
+    fn write_file(&self, name: &str, mut file: &File) -> Outcome {
         self.publish(name, |path| {
             // On the same file system, the file only needs a name.
             file.set_permissions(fs::Permissions::from_mode(PRIVATE))?;
@@ -99,11 +111,22 @@ impl Store for Directory {
             io::copy(&mut file, &mut copy)?;
             copy.sync_all()
         })
+        .map_err(failure)
     }
 
-    fn delete(&self, names: &[String]) -> Stored {
-        Ok(names.iter().try_for_each(|name| fs::remove_file(self.root.join(name)))?)
+    fn delete(&self, names: &[String]) -> Outcome {
+        let removed = names.iter().map(|name| fs::remove_file(self.root.join(name)).map_err(failure));
+        removed.filter_map(Result::err).find(|error| error.kind != ErrorKind::Missing).map_or(Ok(()), Err)
     }
+}
+
+fn failure(error: io::Error) -> Error {
+    let kind = match error.kind() {
+        io::ErrorKind::NotFound => ErrorKind::Missing,
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::Full,
+        _ => ErrorKind::Target,
+    };
+    kind.error(io_error_text(&error))
 }
 
 fn create_private(path: &Path) -> io::Result<File> {

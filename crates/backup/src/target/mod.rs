@@ -1,13 +1,15 @@
 //! The place of a backup: a directory, or a prefix in a bucket of S3. Objects are written once, whole or not at all.
 
+mod credentials;
 mod directory;
 mod s3;
 
-use crate::{Outcome, object};
-use shoal_client::io_error_text;
+use crate::error::fail;
+use crate::{Error, ErrorKind, Outcome, object};
+use std::fmt;
 use std::fs::File;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::{fmt, io};
 
 #[derive(Clone, Debug, Default)]
 pub struct TargetOptions {
@@ -24,41 +26,28 @@ pub struct Target {
     spool: Option<PathBuf>,
 }
 
-/// The reason why a request to a store has failed.
-#[derive(Debug)]
-pub(crate) enum Failure {
-    Missing,
-    /// Another process writes to the target.
-    Taken,
-    Other(String),
-}
+/// Takes the next piece of an object, or ends the reading.
+pub(crate) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>;
 
-/// The reason why an object was not read, as a sentence.
-#[derive(Debug)]
-pub(crate) enum Unread {
-    /// It is missing, or has wrong bytes.
-    Damaged(String),
-    /// Another attempt may succeed.
-    Failed(String),
-}
-
-type Stored<T = ()> = Result<T, Failure>;
-/// Takes the next piece of an object.
-type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Outcome;
-
-/// Names have the form `folder/name`.
-trait Store: Send + Sync {
+/// Names have the form `folder/name`. The text of an error is only its reason.
+pub(crate) trait Store: Send + Sync {
     /// The directory, if the store is one.
-    fn path(&self) -> Option<&Path>;
-    /// Prepares writing, and keeps other writers out if the store can.
-    fn begin_writing(&self) -> Stored;
+    fn path(&self) -> Option<&Path> {
+        None
+    }
+    /// Prepares writing. Returns whether the store keeps other writers out from now on.
+    fn lock(&self) -> Outcome<bool> {
+        Ok(false)
+    }
     /// The names in a folder, in any order. It can leave out those up to `after`.
-    fn list(&self, folder: &str, after: Option<&str>) -> Stored<Vec<String>>;
-    fn read(&self, name: &str, sink: Sink<'_>) -> Stored;
-    /// It must not replace other bytes.
-    fn write(&self, name: &str, bytes: &[u8]) -> Stored;
-    fn write_file(&self, name: &str, file: &File) -> Stored;
-    fn delete(&self, names: &[String]) -> Stored;
+    fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>>;
+    fn read(&self, name: &str, sink: Sink<'_>) -> Outcome;
+    /// It refuses to replace other bytes, if it can.
+    fn write(&self, name: &str, bytes: &[u8]) -> Outcome;
+    fn replace(&self, name: &str, bytes: &[u8]) -> Outcome;
+    fn write_file(&self, name: &str, file: &File) -> Outcome;
+    /// A missing object is not an error.
+    fn delete(&self, names: &[String]) -> Outcome;
 }
 
 impl Target {
@@ -68,19 +57,22 @@ impl Target {
     /// The address is wrong, or S3 lacks its credentials.
     pub fn open(text: &str, options: &TargetOptions) -> Outcome<Self> {
         let store: Box<dyn Store> = match text.split_once("://") {
-            Some(("s3", place)) => Box::new(s3::Bucket::open(place, options.uses_instance_role)?),
+            Some(("s3", place)) => Box::new(s3::Bucket::open(place, options)?),
             Some(("file", path)) => Box::new(directory::Directory::new(path.into())),
             None if !text.starts_with("s3:") && !text.is_empty() => {
                 Box::new(directory::Directory::new(text.into()))
             }
-            _ => return Err(format!("{text} is neither a directory nor s3://BUCKET/PREFIX.")),
+            _ => fail!(Refused: "{text} is neither a directory nor s3://BUCKET/PREFIX."),
         };
         Ok(Self { shown: text.trim_end_matches('/').to_owned(), store, spool: options.spool.clone() })
     }
 
     pub(crate) fn at(path: &Path) -> Self {
-        let store = Box::new(directory::Directory::new(path.into()));
-        Self { shown: path.display().to_string(), store, spool: None }
+        Self::of(path.display().to_string(), directory::Directory::new(path.into()))
+    }
+
+    pub(crate) fn of(shown: String, store: impl Store + 'static) -> Self {
+        Self { shown, store: Box::new(store), spool: None }
     }
 
     /// The directory, if the target is one.
@@ -90,66 +82,92 @@ impl Target {
 
     /// The directory for the temporary files of a reader. It may lack the right to write to the target.
     pub(crate) fn scratch(&self) -> PathBuf {
-        self.spool.clone().unwrap_or_else(std::env::temp_dir)
+        self.spool.clone().unwrap_or_else(temporary_directory)
     }
 
     /// A file without a name, for data on their way to the target.
     pub(crate) fn spool_file(&self) -> Outcome<File> {
         let directory =
             self.path().filter(|_| self.spool.is_none()).map_or_else(|| self.scratch(), Path::to_owned);
-        tempfile::tempfile_in(directory).map_err(|error| spool_error(&error))
+        tempfile::tempfile_in(directory).map_err(Error::of_spool)
     }
 
-    pub(crate) fn begin_writing(&self) -> Outcome {
-        self.store.begin_writing().map_err(|failure| self.describe("write to", "", &failure))
+    /// Prepares writing. Returns whether other writers are kept out. Otherwise the writer needs a lease.
+    pub(crate) fn lock(&self) -> Outcome<bool> {
+        self.store.lock().map_err(|error| self.describe("write to", "", error))
     }
 
     pub(crate) fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>> {
-        self.store.list(folder, after).map_err(|failure| self.describe("read", "", &failure))
+        self.store.list(folder, after).map_err(|error| self.describe("read", "", error))
     }
 
-    /// Reads a catalog or a batch.
-    pub(crate) fn read(&self, name: &str) -> Result<Vec<u8>, Unread> {
+    /// Reads a small object.
+    pub(crate) fn read(&self, name: &str) -> Outcome<Vec<u8>> {
         let mut bytes = Vec::new();
-        let read = self.store.read(name, &mut |piece| {
+        self.read_pieces(name, |piece| {
             bytes.extend_from_slice(piece);
-            if bytes.len() as u64 > object::MAX_BYTES { Err("it is too large".to_owned()) } else { Ok(()) }
+            if bytes.len() as u64 > object::MAX_BYTES {
+                return Err(self.damage(name, "is damaged: it is too large"));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(bytes)
+    }
+
+    pub(crate) fn read_pieces(
+        &self,
+        name: &str,
+        mut take: impl FnMut(&[u8]) -> Outcome<ControlFlow<()>>,
+    ) -> Outcome {
+        let mut taken = Ok(ControlFlow::Continue(()));
+        let read = self.store.read(name, &mut |piece| {
+            taken = take(piece);
+            *taken.as_ref().unwrap_or(&ControlFlow::Break(()))
         });
-        read.map(|()| bytes).map_err(|failure| match failure {
-            Failure::Missing => Unread::Damaged(self.describe("read", name, &failure)),
-            _ => Unread::Failed(self.describe("read", name, &failure)),
-        })
+        taken.and(read.map_err(|error| self.describe("read", name, error)))
     }
 
-    pub(crate) fn read_pieces(&self, name: &str, sink: Sink<'_>) -> Outcome {
-        self.store.read(name, sink).map_err(|failure| self.describe("read", name, &failure))
+    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Outcome {
+        self.store.write(name, bytes).map_err(|error| self.describe("write to", "", error))
     }
 
-    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Stored {
-        self.store.write(name, bytes)
+    pub(crate) fn replace(&self, name: &str, bytes: &[u8]) -> Outcome {
+        self.store.replace(name, bytes).map_err(|error| self.describe("write to", "", error))
     }
 
-    pub(crate) fn write_file(&self, name: &str, file: &File) -> Stored {
-        self.store.write_file(name, file)
+    pub(crate) fn write_file(&self, name: &str, file: &File) -> Outcome {
+        self.store.write_file(name, file).map_err(|error| self.describe("write to", "", error))
     }
 
     pub(crate) fn delete(&self, names: &[String]) -> Outcome {
-        self.store.delete(names).map_err(|failure| self.describe("delete old parts of", "", &failure))
+        let deleted = if names.is_empty() { Ok(()) } else { self.store.delete(names) };
+        deleted.map_err(|error| self.describe("delete old parts of", "", error))
     }
 
-    /// A sentence about an object.
-    pub(crate) fn fault(&self, name: &str, predicate: &str) -> String {
-        format!("{self}/{name} {predicate}.")
+    /// An error whose text is a sentence about an object.
+    pub(crate) fn damage(&self, name: &str, predicate: impl fmt::Display) -> Error {
+        ErrorKind::Damaged.error(format!("{self}/{name} {predicate}."))
     }
 
-    pub(crate) fn describe(&self, verb: &str, name: &str, failure: &Failure) -> String {
+    pub(crate) fn missing(&self, name: &str) -> Error {
+        ErrorKind::Missing.error(format!("{self}/{name} is missing."))
+    }
+
+    pub(crate) fn taken(&self) -> Error {
+        ErrorKind::Taken
+            .error(format!("Another `shoal backup` writes to {self}. Stop it, or choose another target."))
+    }
+
+    fn describe(&self, verb: &str, name: &str, error: Error) -> Error {
         let place = if name.is_empty() { self.to_string() } else { format!("{self}/{name}") };
-        match failure {
-            Failure::Missing => format!("{place} is missing."),
-            Failure::Taken => {
-                format!("Another `shoal backup` writes to {self}. Stop it, or choose another target.")
-            }
-            Failure::Other(reason) => format!("Cannot {verb} {place}: {}.", reason.trim_end_matches('.')),
+        match error.kind {
+            // A directory that is not mounted says nothing about its parts.
+            ErrorKind::Missing if name.is_empty() => ErrorKind::Target.error(format!("{self} is missing.")),
+            ErrorKind::Missing => self.missing(name),
+            ErrorKind::Taken => self.taken(),
+            _ => error.reworded(|reason| {
+                format!("Cannot {verb} {place}: {}.", reason.trim_end_matches(['.', ' ']))
+            }),
         }
     }
 }
@@ -160,23 +178,8 @@ impl fmt::Display for Target {
     }
 }
 
-impl From<Unread> for String {
-    fn from(unread: Unread) -> Self {
-        let (Unread::Damaged(text) | Unread::Failed(text)) = unread;
-        text
-    }
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        if error.kind() == io::ErrorKind::NotFound {
-            Self::Missing
-        } else {
-            Self::Other(io_error_text(&error))
-        }
-    }
-}
-
-pub(crate) fn spool_error(error: &io::Error) -> String {
-    format!("Cannot use a temporary file: {}. --spool chooses another directory.", io_error_text(error))
+/// A container can lack the usual directory. Its working directory serves then.
+fn temporary_directory() -> PathBuf {
+    let usual = std::env::temp_dir();
+    if usual.is_dir() || std::env::var_os("TMPDIR").is_some() { usual } else { ".".into() }
 }

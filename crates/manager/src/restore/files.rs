@@ -1,7 +1,7 @@
 //! Finds and reads the snapshots of a backup.
 
 use crate::backup::{NODES_FILE, SNAPSHOT};
-use crate::error::{OrFail, Step, fail};
+use crate::error::{Error, ErrorKind, OrFail, Step, fail};
 use crate::operator::Unit;
 use crate::progress::Progress;
 use serde_json::Value as Json;
@@ -24,11 +24,11 @@ pub(super) fn read_all(path: &Path, title: &str, mut take: impl FnMut(RdbEvent<'
 ///
 /// # Errors
 /// The file cannot be read or is damaged, or `take` has failed.
-pub fn read_events(
+pub fn read_events<E: From<Error>>(
     path: &Path,
     title: Option<&str>,
-    mut take: impl FnMut(RdbEvent<'_>) -> Step<ControlFlow<()>>,
-) -> Step {
+    mut take: impl FnMut(RdbEvent<'_>) -> Result<ControlFlow<()>, E>,
+) -> Result<(), E> {
     let unreadable = format!("[ERR] Cannot read {}", path.display());
     let mut file = File::open(path).or_fail(&unreadable)?;
     let length = file.metadata().ok().map(|metadata| metadata.len());
@@ -43,11 +43,11 @@ pub fn read_events(
                 ControlFlow::Break(()) => return Ok(()),
             },
             Ok(None) => {}
-            Err(error) => fail!("[ERR] {}: {error}", path.display()),
+            Err(error) => return Err(damaged(format!("[ERR] {}: {error}", path.display()))),
         }
         let count = file.read(&mut piece).or_fail(&unreadable)?;
         if count == 0 {
-            fail!("[ERR] {} ends too early.", path.display());
+            return Err(damaged(format!("[ERR] {} ends too early.", path.display())));
         }
         reader.feed(piece.get(..count).unwrap_or_default());
         progress.iter().for_each(|progress| progress.advance(count as u64));
@@ -55,10 +55,10 @@ pub fn read_events(
 }
 
 /// Passes a listpack with expiring fields as single fields. Only Redis reads that listpack, and the writers do not know it.
-fn unpack(
+fn unpack<E: From<Error>>(
     event: RdbEvent<'_>,
-    take: &mut impl FnMut(RdbEvent<'_>) -> Step<ControlFlow<()>>,
-) -> Step<ControlFlow<()>> {
+    take: &mut impl FnMut(RdbEvent<'_>) -> Result<ControlFlow<()>, E>,
+) -> Result<ControlFlow<()>, E> {
     let RdbEvent::Entry(RdbEntry {
         key,
         notes,
@@ -69,7 +69,7 @@ fn unpack(
     };
     let Some(listpack) = Listpack::from_bytes(bytes).ok().filter(|listpack| listpack.len().is_multiple_of(3))
     else {
-        fail!("[ERR] The hash {} of a snapshot is damaged.", key.escape_ascii())
+        return Err(damaged(format!("[ERR] The hash {} of a snapshot is damaged.", key.escape_ascii())));
     };
     let texts: Vec<Vec<u8>> = listpack.iter().map(listpack::Element::to_vec).collect();
     let fields = texts.as_chunks().0.iter().map(|[name, value, expiry]| {
@@ -86,6 +86,10 @@ fn unpack(
         }
     }
     Ok(ControlFlow::Continue(()))
+}
+
+fn damaged<E: From<Error>>(text: String) -> E {
+    Error::new(ErrorKind::Refused, text).into()
 }
 
 /// The snapshots that the file `nodes.json` of a backup names.

@@ -1,21 +1,21 @@
 //! Restores the function libraries of a backup. Every snapshot contains them, and every primary of the cluster gets them.
 
+use super::Existing;
 use crate::client::{CallError, Cluster, Member};
 use crate::equipment::{Library, libraries};
 use crate::error::{Step, fail};
 use crate::operator::log;
-use crate::options::Options;
 use std::collections::BTreeSet;
 
 /// Loads libraries into every primary. Skips identical libraries that exist already. Returns the number of loads.
 ///
 /// # Errors
-/// A node has another library with the same name and `--cluster-replace` is not given, or the node refuses
+/// A node has another library with the same name and `existing` refuses that, or the node refuses
 /// the code.
 pub(crate) fn restore_libraries(
     cluster: &mut Cluster,
     libraries: &BTreeSet<Vec<u8>>,
-    options: &Options,
+    existing: Existing,
 ) -> Step<usize> {
     let mut loaded = 0;
     if libraries.is_empty() {
@@ -34,8 +34,8 @@ pub(crate) fn restore_libraries(
         for code in libraries {
             let name = library_name(code);
             match present.iter().find(|(other, _)| *other == name) {
-                Some((_, other)) if other == code => continue,
-                Some(_) if !options.replace => {
+                Some((_, other)) if other == code || existing == Existing::Keep => continue,
+                Some(_) if existing == Existing::Refuse => {
                     let address = member.node.address();
                     fail!(
                         "[ERR] Node {address} has another function library {name}.\n*** --cluster-replace puts the backup's in \
@@ -56,14 +56,14 @@ pub(crate) fn restore_libraries(
 pub(super) fn refuse_other_libraries(
     cluster: &mut Cluster,
     libraries: &BTreeSet<Vec<u8>>,
-    options: &Options,
+    existing: Existing,
 ) -> Step {
-    let is_needed = !options.replace && !libraries.is_empty();
+    let is_needed = existing == Existing::Refuse && !libraries.is_empty();
     for member in cluster.members.iter_mut().filter(|member| is_needed && !member.node.is_replica()) {
         for (name, present) in libraries_of(member)?.unwrap_or_default() {
             if libraries.iter().any(|code| library_name(code) == name && *code != present) {
                 fail!(
-                    "{} has another function library {name}. --replace overwrites it.",
+                    "{} has another function library {name}. --replace overwrites it, and --keep-existing leaves it.",
                     member.node.address()
                 );
             }

@@ -1,35 +1,25 @@
 //! Sends the keys of snapshots to the primaries that own their slots, with RESTORE.
 
+use super::delivery::{Answer, Delivery, Request};
 use super::files::read_all;
-use crate::client::{CallError, Cluster, Member};
+use super::parts::{LargeKey, Sent, name_beside};
+use super::{Existing, Restored};
 use crate::error::{Step, fail};
-use crate::options::Options;
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
     EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
 };
 use shoal_planner::plans::step::Arrival;
-use shoal_protocol::slot::{SLOT_COUNT, key_slot, tag_of_slot};
 use shoal_protocol::value::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::rc::Rc;
 
-/// Bytes of RESTORE commands in flight to one node.
-const IN_FLIGHT_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Commands in flight to one node.
-const IN_FLIGHT_MAX: usize = 1000;
 /// The error of RESTORE for an existing key.
 const KEY_EXISTS: &[u8] = b"BUSYKEY";
 const KEY_EXISTS_ADVICE: &str = "\n*** --cluster-replace puts the backup's value there; --cluster-if-needed leaves such keys as they are.";
 /// The first encoding that Redis 7.0 does not know.
 const FIRST_NEWER_LAYOUT: u8 = 20;
-
-/// The requests to one node that wait for their replies.
-#[derive(Clone, Debug, Default)]
-struct InFlight {
-    keys: Vec<Vec<u8>>,
-    bytes: usize,
-}
 
 /// A key whose value arrives in several events.
 struct Opened {
@@ -38,82 +28,80 @@ struct Opened {
     payload: PayloadWriter,
 }
 
-#[derive(Default)]
-pub(super) struct Restoration {
-    /// Nothing is restored. `seen` counts the contents of the snapshots.
-    pub only_looks: bool,
-    /// The contents for each member.
-    pub seen: Vec<Arrival>,
-    /// The size of the largest value that a look has found, and its key.
-    pub largest: (usize, Vec<u8>),
-    /// The member that owns each slot.
-    owners: Vec<usize>,
-    /// Valkey has its own form of hashes with expiring fields.
-    is_valkey: Vec<bool>,
-    /// The types of values that a look has tried at each member. `None` if it tries none.
-    pub tried: Option<BTreeSet<(usize, u8)>>,
-    in_flight: Vec<InFlight>,
+/// The work of one pass over the snapshots.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    /// It counts the keys for each primary.
+    Count,
+    /// It also checks that each primary can take its values.
+    Check,
+    Restore(Existing),
+}
+
+pub(super) struct Restoration<'a, 'b> {
+    delivery: &'a mut Delivery<'b>,
+    pass: Pass,
+    /// Keys without a working primary are left out.
+    is_partial: bool,
+    /// A check has found none of the keys. So one that exists after a lost reply is from this pass.
+    pub is_checked: bool,
+    /// The keys for the address of each primary, if nothing is restored.
+    pub seen: BTreeMap<Rc<str>, Arrival>,
+    /// The types of values that each primary has tried.
+    tried: BTreeSet<(Rc<str>, u8)>,
     /// The database of the next key in the snapshot.
     database: u64,
-    replaces: bool,
-    /// Existing keys keep their values.
-    keeps: bool,
-    pub keys: u64,
-    pub expired: u64,
-    pub kept: u64,
+    pub restored: Restored,
     /// The code of all function libraries. Every primary gets the same ones.
     pub libraries: BTreeSet<Vec<u8>>,
     now_ms: u64,
 }
 
-impl Restoration {
-    pub fn new(cluster: &mut Cluster, options: &Options) -> Self {
-        let mut owners = vec![0; usize::from(SLOT_COUNT)];
-        for (index, member) in cluster.members.iter().enumerate() {
-            member.node.slots.iter().for_each(|slot| owners[usize::from(*slot)] = index);
-        }
-        let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        let now_ms = since.map_or(0, |since| since.as_millis() as u64);
-        let in_flight = vec![InFlight::default(); cluster.members.len()];
-        let (replaces, keeps) = (options.replace, options.if_needed && !options.replace);
-        let seen = vec![Arrival::default(); cluster.members.len()];
-        let is_valkey = |member: &mut Member| {
-            let info = member.call(&["INFO", "server"]).ok();
-            info.is_some_and(|info| info.as_text().is_some_and(|info| info.contains("server_name:valkey")))
+impl<'a, 'b> Restoration<'a, 'b> {
+    pub fn new(delivery: &'a mut Delivery<'b>, pass: Pass, is_partial: bool) -> Self {
+        // The clocks of the primaries decide what has expired. That of this machine can be wrong.
+        let own_ms = || {
+            std::time::SystemTime::now()
+                .duration_since(std::time::UNIX_EPOCH)
+                .map_or(0, |since| since.as_millis() as u64)
         };
-        let is_valkey = cluster.members.iter_mut().map(is_valkey).collect();
-        Self { seen, owners, is_valkey, in_flight, replaces, keeps, now_ms, ..Self::default() }
+        let now_ms = delivery.primaries().filter_map(|link| link.clock_ms).min().unwrap_or_else(own_ms);
+        let (seen, tried, restored, libraries) = Default::default();
+        Self {
+            delivery,
+            pass,
+            is_partial,
+            is_checked: false,
+            seen,
+            tried,
+            database: 0,
+            restored,
+            libraries,
+            now_ms,
+        }
     }
 
     /// Returns after all replies.
-    pub fn read_snapshot(&mut self, cluster: &mut Cluster, path: &Path) -> Step {
+    pub fn read_snapshot(&mut self, path: &Path) -> Step {
         let mut opened = None;
-        read_all(path, if self.only_looks { "Planning" } else { "Restoring" }, |event| {
-            self.take(cluster, event, &mut opened)
-        })?;
         self.database = 0;
-        (0..cluster.members.len())
-            .try_for_each(|at| self.settle(cluster, at).and_then(|()| self.follow_database(cluster, at)))
+        let title = if matches!(self.pass, Pass::Restore(_)) { "Restoring" } else { "Planning" };
+        read_all(path, title, |event| self.take(event, &mut opened))?;
+        self.delivery.finish()?;
+        self.take_answers()
     }
 
-    /// Lets a node use the database of the next key.
-    fn follow_database(&mut self, cluster: &mut Cluster, at: usize) -> Step {
-        if cluster.members[at].database() != self.database {
-            self.settle(cluster, at)?;
-        }
-        cluster.members[at].select(self.database)
-    }
-
-    fn take(&mut self, cluster: &mut Cluster, event: RdbEvent<'_>, opened: &mut Option<Opened>) -> Step {
+    fn take(&mut self, event: RdbEvent<'_>, opened: &mut Option<Opened>) -> Step {
         match event {
             RdbEvent::Entry(entry) => {
                 let mut payload = PayloadWriter::new(version_for(entry.value.layout()), false);
                 payload.value(entry.value);
-                self.send(cluster, entry.key, entry.notes, &payload.finish())?;
+                self.send(entry.key, entry.notes, payload.finish())?;
             }
             RdbEvent::Open(open) => {
                 let is_timed = matches!(open.layout, ValueLayout::TimedHash | ValueLayout::ValkeyTimedHash);
-                let is_for_valkey = is_timed && self.is_valkey[self.owners[usize::from(key_slot(open.key))]];
+                let is_for_valkey =
+                    is_timed && self.delivery.link_of(open.key).is_some_and(|link| link.is_valkey);
                 let version = if is_for_valkey { VALKEY_VERSION_MIN } else { version_for(open.layout) };
                 let mut payload = PayloadWriter::new(version, false);
                 if is_timed {
@@ -131,7 +119,7 @@ impl Restoration {
             }
             RdbEvent::Close => {
                 if let Some(Opened { key, notes, payload }) = opened.take() {
-                    self.send(cluster, &key, notes, &payload.finish())?;
+                    self.send(&key, notes, payload.finish())?;
                 }
             }
             RdbEvent::Function(code) => {
@@ -144,95 +132,129 @@ impl Restoration {
         Ok(())
     }
 
-    fn send(&mut self, cluster: &mut Cluster, key: &[u8], notes: EntryNotes, payload: &[u8]) -> Step {
+    fn send(&mut self, key: &[u8], notes: EntryNotes, payload: Vec<u8>) -> Step {
         if notes.expiry_ms.is_some_and(|expiry_ms| expiry_ms <= self.now_ms) {
-            self.expired += 1;
+            self.restored.expired += 1;
             return Ok(());
         }
-        let at = self.owners[usize::from(key_slot(key))];
-        self.follow_database(cluster, at)?;
-        if self.only_looks {
-            self.seen[at].bytes += payload.len() as u64;
-            if payload.len() > self.largest.0 {
-                self.largest = (payload.len(), key.to_vec());
-            }
-            if self
-                .tried
-                .as_mut()
-                .is_some_and(|tried| tried.insert((at, payload.first().copied().unwrap_or(0))))
+        let link = self.delivery.link_of(key);
+        if link.is_none() && self.is_partial {
+            self.restored.unserved += 1;
+            return Ok(());
+        }
+        let (address, database) =
+            (link.map(|link| Rc::clone(&link.address)).unwrap_or_default(), self.database);
+        let bytes_max = link.map(|link| link.bytes_max).filter(|bytes_max| payload.len() > *bytes_max);
+        let large = bytes_max.map(|bytes_max| LargeKey {
+            database,
+            key,
+            expiry_ms: notes.expiry_ms,
+            payload: &payload,
+            bytes_max,
+        });
+        match (self.pass, large) {
+            (Pass::Restore(existing), Some(large)) => match large
+                .send(self.delivery, existing == Existing::Replace)?
             {
-                self.settle(cluster, at)?;
-                try_value(&mut cluster.members[at], key, payload)?;
+                Sent::Stored => self.restored.keys += 1,
+                Sent::Expired => self.restored.expired += 1,
+                Sent::Exists(is_doubtful) => {
+                    self.see_existing(&address, key, is_doubtful, "BUSYKEY Target key name already exists.")?;
+                }
+            },
+            (Pass::Restore(existing), None) => {
+                self.delivery.send(Request::new(database, restore_words(key, notes, payload, existing)))?;
             }
-            cluster.members[at].connection.queue(&[b"EXISTS".as_slice(), key]);
-            return self.record_sent(cluster, at, key, payload);
+            (pass, large) => {
+                match large.filter(|_| pass == Pass::Check) {
+                    Some(large) => large.require_divisible()?,
+                    None if pass == Pass::Check
+                        && self
+                            .tried
+                            .insert((Rc::clone(&address), payload.first().copied().unwrap_or(0))) =>
+                    {
+                        self.try_value(key, &payload)?;
+                    }
+                    None => {}
+                }
+                self.seen.entry(address).or_default().bytes += payload.len() as u64;
+                self.delivery.send(Request::new(database, vec![b"EXISTS".into(), key.into()]))?;
+            }
         }
-        let expiry = notes.expiry_ms.unwrap_or(0).to_string();
-        let mut words: Vec<&[u8]> = vec![b"RESTORE", key, expiry.as_bytes(), payload, b"ABSTTL"];
-        if self.replaces {
-            words.push(b"REPLACE");
-        }
-        let heat = match (notes.idle_s, notes.frequency) {
-            (Some(idle_s), _) => Some((b"IDLETIME".as_slice(), idle_s.to_string())),
-            (None, Some(frequency)) => Some((b"FREQ".as_slice(), frequency.to_string())),
-            (None, None) => None,
-        };
-        if let Some((name, value)) = &heat {
-            words.extend([name, value.as_bytes()]);
-        }
-        cluster.members[at].connection.queue(&words);
-        self.record_sent(cluster, at, key, payload)
+        self.take_answers()
     }
 
-    fn record_sent(&mut self, cluster: &mut Cluster, at: usize, key: &[u8], payload: &[u8]) -> Step {
-        let waiting = &mut self.in_flight[at];
-        waiting.keys.push(key.to_vec());
-        waiting.bytes += payload.len();
-        if waiting.bytes > IN_FLIGHT_BYTES_MAX || waiting.keys.len() >= IN_FLIGHT_MAX {
-            self.settle(cluster, at)?;
+    fn take_answers(&mut self) -> Step {
+        for Answer { request, address, reply } in self.delivery.take_answers() {
+            match reply {
+                Value::Error(text) if text.starts_with(KEY_EXISTS) => {
+                    self.see_existing(
+                        &address,
+                        request.key(),
+                        request.is_doubtful,
+                        &String::from_utf8_lossy(&text),
+                    )?;
+                }
+                Value::Error(text) => refuse(&address, request.key(), &String::from_utf8_lossy(&text))?,
+                _ if matches!(self.pass, Pass::Restore(_)) => self.restored.keys += 1,
+                found => {
+                    let seen = self.seen.entry(address).or_default();
+                    seen.keys += 1;
+                    seen.present += u64::from(found.as_integer() == Some(1));
+                }
+            }
         }
         Ok(())
     }
 
-    /// Reads all pending replies of a node.
-    fn settle(&mut self, cluster: &mut Cluster, at: usize) -> Step {
-        let member = &mut cluster.members[at];
-        for key in std::mem::take(&mut self.in_flight[at]).keys {
-            match member.receive() {
-                Ok(Value::Error(text)) if self.keeps && text.starts_with(KEY_EXISTS) => self.kept += 1,
-                Ok(Value::Error(text)) => {
-                    let advice = if text.starts_with(KEY_EXISTS) { KEY_EXISTS_ADVICE } else { "" };
-                    let (key, text) = (
-                        String::from_utf8_lossy(&key).into_owned(),
-                        String::from_utf8_lossy(&text).into_owned(),
-                    );
-                    fail!(Node: "[ERR] Node {} refused the key {key}: {text}{advice}", member.node.address());
+    fn see_existing(&mut self, address: &str, key: &[u8], is_doubtful: bool, text: &str) -> Step {
+        match self.pass {
+            Pass::Restore(Existing::Refuse) if !is_doubtful => {
+                refuse(address, key, &format!("{text}{KEY_EXISTS_ADVICE}"))?;
+            }
+            Pass::Restore(Existing::Refuse) if self.is_checked => self.restored.keys += 1,
+            _ => self.restored.kept += 1,
+        }
+        Ok(())
+    }
+
+    /// Checks that a node can read a value. It stores nothing, because the key has expired already.
+    fn try_value(&mut self, key: &[u8], payload: &[u8]) -> Step {
+        // A server looks at the payload only if the name is free. But the user may have a right only to the key itself.
+        for (name, is_last) in [(name_beside(key), false), (key.to_vec(), true)] {
+            let words = vec![b"RESTORE".into(), name, b"1".into(), payload.into(), b"ABSTTL".into()];
+            let Answer { address, reply, .. } = self.delivery.call(Request::new(self.database, words))?;
+            let Value::Error(text) = reply else { break };
+            match String::from_utf8_lossy(&text) {
+                text if text.contains("payload") || text.contains("data format") => {
+                    fail!(
+                        "{address} cannot read the value of {}: {text}. It needs a newer version.",
+                        key.escape_ascii()
+                    )
                 }
-                Ok(found) if self.only_looks => {
-                    self.seen[at].keys += 1;
-                    self.seen[at].present += u64::from(found.as_integer() == Some(1));
-                }
-                Ok(_) => self.keys += 1,
-                Err(error) => fail!(Node: "[ERR] Node {}: {error}", member.node.address()),
+                text if text.as_bytes().starts_with(KEY_EXISTS) => break,
+                text if text.starts_with("NOPERM") && !is_last => {}
+                text => fail!(Node: "{address} refuses RESTORE: {text}"),
             }
         }
         Ok(())
     }
 }
 
-/// Checks that a node can read a value. It stores nothing, because the key has expired already.
-fn try_value(member: &mut Member, key: &[u8], payload: &[u8]) -> Step {
-    let name = [b"{", tag_of_slot(key_slot(key)).as_slice(), b"}shoal-restore-check"].concat();
-    match member.call(&[b"RESTORE".as_slice(), &name, b"1", payload, b"ABSTTL"]) {
-        Err(CallError::Refused(text)) if text.contains("payload") || text.contains("data format") => {
-            let (address, key) = (member.node.address(), key.escape_ascii());
-            fail!("{address} cannot read the value of {key}: {text}. It needs a newer version.")
-        }
-        Err(CallError::Refused(text)) if text.as_bytes().starts_with(KEY_EXISTS) => Ok(()),
-        reply => {
-            reply.map(drop).or_else(|error| fail!(Node: "{} refuses RESTORE: {error}", member.node.address()))
-        }
+fn restore_words(key: &[u8], notes: EntryNotes, payload: Vec<u8>, existing: Existing) -> Vec<Vec<u8>> {
+    let expiry = notes.expiry_ms.unwrap_or(0).to_string();
+    let mut words = vec![b"RESTORE".into(), key.into(), expiry.into(), payload, b"ABSTTL".into()];
+    words.extend((existing == Existing::Replace).then(|| b"REPLACE".into()));
+    match (notes.idle_s, notes.frequency) {
+        (Some(idle_s), _) => words.extend([b"IDLETIME".into(), idle_s.to_string().into()]),
+        (None, Some(frequency)) => words.extend([b"FREQ".into(), frequency.to_string().into()]),
+        (None, None) => {}
     }
+    words
+}
+
+fn refuse(address: &str, key: &[u8], text: &str) -> Step {
+    fail!(Node: "[ERR] Node {address} refused the key {}: {text}", String::from_utf8_lossy(key))
 }
 
 /// The lowest RDB version that supports a layout. So old servers accept as many payloads as possible.

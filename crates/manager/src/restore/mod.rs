@@ -3,31 +3,37 @@
 //! The snapshots are read in pieces. RESTORE sends each key to the primary that now owns its slot. An existing key ends the
 //! command, unless `--cluster-replace` or `--cluster-if-needed` is given.
 
+mod delivery;
 mod files;
 mod functions;
 mod keys;
+mod parts;
 
 pub use files::{read_events, snapshots_in};
 pub use functions::library_name;
 
 use crate::access::Access;
 use crate::check;
-use crate::client::{self, Cluster};
+use crate::client::{self, Cluster, Member};
 use crate::databases;
 use crate::error::{Step, fail};
 use crate::operator::{self, Transcript, log};
 use crate::options::Options;
+use delivery::{Delivery, Locate, has_slots};
 use functions::{refuse_other_libraries, restore_libraries};
-use keys::{Restoration, refuse_module};
+use keys::{Pass, Restoration, refuse_module};
 use serde_json::json;
 use shoal_client::Address;
 use shoal_formats::rdb::RdbEvent;
 use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep, Risk};
 use shoal_protocol::info::info_count;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+
+/// The number of times that all keys are sent, if primaries fail meanwhile.
+const PASSES_MAX: usize = 3;
 
 /// The fate of a key that the destination has already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,106 +44,151 @@ pub enum Existing {
 }
 
 /// The numbers of keys, and of loads of libraries.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Restored {
     pub keys: u64,
     pub expired: u64,
     pub kept: u64,
+    /// The keys without a working primary, which a partial restore leaves out.
+    pub unserved: u64,
     pub libraries: usize,
+}
+
+/// The keys that a restore would send, and those that it would leave out.
+pub struct Look {
+    /// For the address of each primary with slots.
+    pub arrivals: BTreeMap<String, Arrival>,
+    pub expired: u64,
+    pub unserved: u64,
 }
 
 /// A cluster or a single primary that gets the keys of snapshots.
 pub struct Destination {
     cluster: Cluster,
     options: Options,
+    locate: Option<Locate>,
+    /// The fates of existing keys, and of other libraries with the same names.
+    existing: (Existing, Existing),
+    is_partial: bool,
+    has_looked: bool,
+}
+
+impl Existing {
+    fn of(options: &Options) -> Self {
+        match (options.replace, options.if_needed) {
+            (true, _) => Self::Replace,
+            (false, true) => Self::Keep,
+            (false, false) => Self::Refuse,
+        }
+    }
 }
 
 impl Destination {
+    /// With `is_partial`, the keys of slots without a working primary are left out.
+    ///
     /// # Errors
     /// A node cannot be reached, or the cluster has a problem with its slots.
-    pub fn open(address: &Address, access: &Access, existing: Existing) -> Step<Self> {
-        let options = Options {
-            replace: existing == Existing::Replace,
-            if_needed: existing == Existing::Keep,
-            ..access.options.clone()
-        };
+    pub fn open(address: &Address, access: &Access, existing: Existing, is_partial: bool) -> Step<Self> {
+        let options = access.options.clone();
         let Address::Tcp { host, port } = address else { fail!("A restore needs host:port.") };
         let mut cluster = Cluster::load_any(host, *port, &options)?;
-        if cluster.node(0).has_flag("myself")
+        if !is_partial
+            && cluster.node(0).has_flag("myself")
             && !Transcript::of(|| check::check(&mut cluster, false)).0?.is_clean()
         {
             fail!(
-                "The cluster has open or uncovered slots, or its nodes disagree. `shoal status {address}` shows more."
+                "The cluster has open or uncovered slots, or its nodes disagree. `shoal status {address}` shows more.\n\
+                 --partial restores the keys that have a working primary."
             );
         }
-        Ok(Self { cluster, options })
+        Ok(Self {
+            cluster,
+            options,
+            locate: None,
+            existing: (existing, existing),
+            is_partial,
+            has_looked: false,
+        })
     }
 
-    /// The keys for each primary with slots. It changes nothing.
+    /// `locate` finds the primary after a failover. A cluster does not need it.
+    pub fn follow_primary(&mut self, locate: impl FnMut() -> Option<Address> + 'static) {
+        self.locate = Some(Box::new(locate));
+    }
+
+    /// It changes nothing.
     ///
     /// # Errors
     /// The snapshots cannot be restored whole.
-    pub fn look(&mut self, snapshots: &[PathBuf]) -> Step<Vec<(String, Arrival)>> {
-        let Self { cluster, options } = self;
-        let mut look = Restoration::new(cluster, options);
-        (look.only_looks, look.tried) = (true, Some(BTreeSet::new()));
-        for path in snapshots {
-            require_restorable(cluster, path)?;
-            look.read_snapshot(cluster, path)?;
-        }
-        refuse_other_libraries(cluster, &look.libraries, options)?;
-        let primaries =
-            cluster.members.iter_mut().zip(look.seen).filter(|(member, _)| !member.node.slots.is_empty());
-        let mut arrivals = Vec::new();
-        for (member, arrival) in primaries {
-            let reply = member.call(&["CONFIG", "GET", "proto-max-bulk-len"]).ok();
-            let limit =
-                reply.and_then(|reply| reply.field("proto-max-bulk-len")?.as_text()?.parse::<usize>().ok());
-            let ((bytes, key), address) = (&look.largest, member.node.address());
-            if limit.is_some_and(|limit| *bytes > limit) {
-                fail!(
-                    "The key {} has {bytes} bytes. Raise proto-max-bulk-len and client-query-buffer-limit at {address}.",
-                    key.escape_ascii()
-                );
-            }
+    pub fn look(&mut self, snapshots: &[PathBuf]) -> Step<Look> {
+        let databases = databases_in(snapshots)?;
+        let delivery = &mut Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
+        require_databases(delivery, &databases)?;
+        let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
+        snapshots.iter().try_for_each(|path| look.read_snapshot(path))?;
+        let Restoration { seen, libraries, restored: Restored { expired, unserved, .. }, .. } = look;
+        delivery.wake()?;
+        refuse_other_libraries(delivery.cluster, &libraries, self.existing.1)?;
+        let mut arrivals: BTreeMap<String, Arrival> =
+            seen.into_iter().map(|(address, seen)| (address.to_string(), seen)).collect();
+        for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
+            let address = member.node.address();
+            let bytes = arrivals.entry(address.clone()).or_default().bytes;
             let memory_bytes = info_count(&member.text(&["INFO", "memory"])?, "maxmemory");
-            if memory_bytes > 0 && arrival.bytes > memory_bytes {
-                fail!(
-                    "The values for {address} have {} bytes, but its maxmemory is {memory_bytes}.",
-                    arrival.bytes
-                );
+            if memory_bytes > 0 && bytes > memory_bytes {
+                fail!("The values for {address} have {bytes} bytes, but its maxmemory is {memory_bytes}.");
             }
-            arrivals.push((address, arrival));
         }
-        arrivals.sort_by(|one, other| one.0.cmp(&other.0));
-        Ok(arrivals)
+        self.has_looked = true;
+        Ok(Look { arrivals, expired, unserved })
     }
 
     /// # Errors
     /// A node has failed, has refused a key, or has evicted keys. The other keys stay.
     pub fn restore(&mut self, snapshots: &[PathBuf]) -> Step<Restored> {
-        let evicted = self.evicted_keys()?;
+        let before = self.evicted_keys()?;
         let restored = self.send(snapshots, |_| {})?;
-        match self.evicted_keys()?.saturating_sub(evicted) {
-            0 => Ok(restored),
+        let added = |(address, count): (String, u64)| {
+            count.saturating_sub(before.get(&address).copied().unwrap_or(count))
+        };
+        match self.evicted_keys()?.into_iter().map(added).sum() {
+            0u64 => Ok(restored),
             count => fail!("{count} keys were evicted during the restore. Raise maxmemory."),
         }
     }
 
-    fn evicted_keys(&mut self) -> Step<u64> {
-        let primaries = self.cluster.members.iter_mut().filter(|member| !member.node.slots.is_empty());
-        primaries.map(|member| Ok(info_count(&member.text(&["INFO", "stats"])?, "evicted_keys"))).sum()
+    fn evicted_keys(&mut self) -> Step<BTreeMap<String, u64>> {
+        let delivery = Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
+        let evicted = |member: &mut Member| {
+            Ok((member.node.address(), info_count(&member.text(&["INFO", "stats"])?, "evicted_keys")))
+        };
+        delivery.cluster.members.iter_mut().map(evicted).collect()
     }
 
+    /// A primary that fails can take keys with it that it has confirmed. So all keys are sent again after that.
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Step<Restored> {
-        let Self { cluster, options } = self;
-        let mut restoration = Restoration::new(cluster, options);
-        for path in snapshots {
-            announce(path);
-            restoration.read_snapshot(cluster, path)?;
+        let delivery = &mut Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
+        let (mut existing, mut first) = (self.existing.0, None);
+        for _ in 0..PASSES_MAX {
+            let processes = delivery.processes();
+            let mut restoration = Restoration::new(delivery, Pass::Restore(existing), self.is_partial);
+            restoration.is_checked = self.has_looked;
+            for path in snapshots {
+                announce(path);
+                restoration.read_snapshot(path)?;
+            }
+            let Restoration { restored, libraries, .. } = restoration;
+            let first = *first.get_or_insert(restored);
+            delivery.look_again()?;
+            if processes.is_subset(&delivery.processes()) {
+                let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
+                let keys = (first.keys + first.unserved).saturating_sub(restored.unserved);
+                return Ok(Restored { keys, unserved: restored.unserved, libraries, ..first });
+            }
+            log!(Warning, "*** A primary was replaced, and may have lost keys. Sending all keys again.\n");
+            existing = if existing == Existing::Replace { existing } else { Existing::Keep };
         }
-        let Restoration { keys, expired, kept, libraries, .. } = restoration;
-        Ok(Restored { keys, expired, kept, libraries: restore_libraries(cluster, &libraries, options)? })
+        fail!(Node: "[ERR] Primaries were replaced during each of {PASSES_MAX} attempts, so keys may be missing.")
     }
 }
 
@@ -145,9 +196,20 @@ impl Destination {
 pub fn run(arguments: &[Vec<u8>], snapshots: &[PathBuf], options: &Options) -> Step<i32> {
     let mut cluster = client::load(&arguments[..1], options)?;
     check::show_clean(&mut cluster)?;
-    snapshots.iter().try_for_each(|path| require_restorable(&mut cluster, path))?;
-    let Restored { keys, expired, kept, libraries } = Destination { cluster, options: options.clone() }
-        .send(snapshots, |path| log!(Information, ">>> Restoring {}\n", name_of(path)))?;
+    let databases = databases_in(snapshots)?;
+    require_databases(&mut Delivery::new(&mut cluster, options, None)?, &databases)?;
+    let existing =
+        (Existing::of(options), if options.replace { Existing::Replace } else { Existing::Refuse });
+    let mut destination = Destination {
+        cluster,
+        options: options.clone(),
+        locate: None,
+        existing,
+        is_partial: false,
+        has_looked: false,
+    };
+    let Restored { keys, expired, kept, libraries, .. } =
+        destination.send(snapshots, |path| log!(Information, ">>> Restoring {}\n", name_of(path)))?;
     operator::record("keys", json!(keys));
     operator::record("expired", json!(expired));
     operator::record("kept", json!(kept));
@@ -164,23 +226,22 @@ pub fn run(arguments: &[Vec<u8>], snapshots: &[PathBuf], options: &Options) -> S
 pub(crate) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options) -> Step<Vec<PlannedStep>> {
     let directory = Path::new(OsStr::from_bytes(directory));
     let snapshots = snapshots_in(directory)?;
-    let mut look = Restoration::new(cluster, options);
-    look.only_looks = true;
+    let (delivery, mut libraries) = (&mut Delivery::new(cluster, options, None)?, BTreeSet::new());
     let mut steps = Vec::new();
     for path in &snapshots {
-        let name = name_of(path);
-        look.read_snapshot(cluster, path)?;
-        for at in 0..cluster.members.len() {
-            let arrival = std::mem::take(&mut look.seen[at]);
-            if arrival.keys > 0 {
-                let node = &cluster.members[at].node;
-                let text = format!("restore keys of {name} at {}", node.address());
-                steps.push(step::arrival(Action::RestoreKeys, text, node, arrival, options.arrival_rules()));
+        let mut look = Restoration::new(delivery, Pass::Count, true);
+        look.read_snapshot(path)?;
+        libraries.append(&mut look.libraries);
+        let seen = look.seen;
+        for node in delivery.cluster.members.iter().map(|member| &member.node) {
+            if let Some(arrival) = seen.get(node.address().as_str()).filter(|arrival| arrival.keys > 0) {
+                let text = format!("restore keys of {} at {}", name_of(path), node.address());
+                steps.push(step::arrival(Action::RestoreKeys, text, node, *arrival, options.arrival_rules()));
             }
         }
     }
-    if !look.libraries.is_empty() {
-        let text = format!("load {} function libraries at every primary", look.libraries.len());
+    if !libraries.is_empty() {
+        let text = format!("load {} function libraries at every primary", libraries.len());
         let (risk, why) = match options.replace {
             true => (Risk::Medium, "other libraries of the same names are replaced"),
             false => (Risk::Low, "another library of the same name ends it, and nothing is replaced"),
@@ -190,23 +251,31 @@ pub(crate) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options
     Ok(steps)
 }
 
-/// Refuses a snapshot that cannot be restored whole, before the first key is sent.
-fn require_restorable(cluster: &mut Cluster, path: &Path) -> Step {
-    let mut checked = BTreeSet::new();
-    files::read_all(path, "Checking", |event| match event {
-        RdbEvent::ModuleEntry { key, .. } => refuse_module(key),
-        RdbEvent::SelectDatabase(index) if checked.insert(index) => require_database(cluster, index),
-        _ => Ok(()),
-    })
+/// The databases that the snapshots use. It refuses a snapshot that cannot be restored whole, before the first key is sent.
+fn databases_in(snapshots: &[PathBuf]) -> Step<BTreeSet<u64>> {
+    let mut databases = BTreeSet::new();
+    for path in snapshots {
+        files::read_all(path, "Checking", |event| {
+            match event {
+                RdbEvent::ModuleEntry { key, .. } => refuse_module(key)?,
+                RdbEvent::SelectDatabase(index) => _ = databases.insert(index),
+                _ => {}
+            }
+            Ok(())
+        })?;
+    }
+    Ok(databases)
 }
 
-fn require_database(cluster: &mut Cluster, index: u64) -> Step {
-    match databases::owner_without(cluster, index)? {
-        Some(node) => fail!(
-            "[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its cluster-databases."
-        ),
-        None => Ok(()),
+fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> Step {
+    for &index in indexes {
+        if let Some(node) = databases::owner_without(delivery.cluster, index)? {
+            fail!(
+                "[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its cluster-databases."
+            );
+        }
     }
+    Ok(())
 }
 
 fn name_of(path: &Path) -> String {

@@ -1,7 +1,7 @@
 //! The metrics and the health of `shoal backup --follow`.
 
 use shoal_backup::save::Status;
-use shoal_backup::{Outcome, time};
+use shoal_backup::{ErrorKind, Outcome};
 use shoal_event_loop::Listeners;
 use shoal_metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
 use std::net::IpAddr;
@@ -12,25 +12,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const HEALTHY_AGE_S: f64 = 60.0;
 const BACKLOG: u32 = 128;
 
-pub(super) fn start(address: &str, port: u16, status: &Arc<Status>) -> Outcome {
+pub(super) fn start(addresses: &[String], port: u16, status: &Arc<Status>) -> Outcome {
     let mut listeners = Listeners::default();
     listeners
-        .bind_tcp(&[address.to_owned()], port, BACKLOG)
-        .map_err(|error| format!("Cannot open --metrics-port: {error}"))?;
-    http::serve(listeners.tcp, BackupPages { status: Arc::clone(status), started_ms: time::now_ms() })
+        .bind_tcp(addresses, port, BACKLOG)
+        .map_err(|error| ErrorKind::Local.error(format!("Cannot open --metrics-port: {error}")))?;
+    http::serve(listeners.tcp, BackupPages { status: Arc::clone(status) })
+        .map_err(|text| ErrorKind::Local.error(text))
 }
 
 struct BackupPages {
     status: Arc<Status>,
-    started_ms: u64,
 }
 
 impl BackupPages {
-    /// Before the first snapshots are stored, it counts from the start.
     fn age_s(&self) -> f64 {
-        let newest_ms =
-            Some(self.status.newest_ms.load(Ordering::Relaxed)).filter(|newest_ms| *newest_ms > 0);
-        time::now_ms().saturating_sub(newest_ms.unwrap_or(self.started_ms)) as f64 / 1000.0
+        self.status.age_ms() as f64 / 1000.0
     }
 }
 

@@ -3,9 +3,9 @@
 mod metrics;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use shoal_backup::restore::{Existing, RestoreOptions};
+use shoal_backup::restore::{Existing, RestoreOptions, Wish};
 use shoal_backup::save::{SaveOptions, Servers, Status};
-use shoal_backup::{Outcome, Target, TargetOptions, inspect, restore, save, time};
+use shoal_backup::{ErrorKind, Outcome, Target, TargetOptions, inspect, restore, save, time};
 use shoal_cli::{AccessOptions, with_terminal};
 use shoal_client::Address;
 use shoal_protocol::cluster_nodes::parse_address;
@@ -42,7 +42,14 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
         let choices = [("replace", Existing::Replace), ("keep-existing", Existing::Keep)];
         let options = RestoreOptions {
             servers: servers(&matches, connection)?,
-            time_ms: matches.get_one("at").copied(),
+            wish: Wish {
+                time_ms: matches.get_one("at").copied(),
+                occurrence: matches.get_one("occurrence").copied(),
+                is_partial: matches.get_flag("partial"),
+            },
+            database: matches.get_one("database").copied(),
+            database_of_address: database_in(address_text(&matches))
+                .map_err(|text| refuse(restore_command(), text))?,
             patterns: matches.get_many("match").into_iter().flatten().cloned().collect(),
             existing: choices
                 .into_iter()
@@ -85,8 +92,9 @@ fn backup_command() -> Command {
         )
         .arg(
             option("metrics-bind", "IP")
+                .action(ArgAction::Append)
                 .requires("metrics-port")
-                .help("The address of that port [default: 127.0.0.1]"),
+                .help("An address of that port, such as 0.0.0.0 or ::; can be repeated [default: 127.0.0.1]"),
         )
         .subcommands([with_target(list).arg(flag("json").help("Answers in JSON")), with_target(verify)])
         .args_conflicts_with_subcommands(true)
@@ -100,9 +108,12 @@ fn restore_command() -> Command {
     let command = Command::new("shoal restore")
         .about("Restores a backup into a cluster of any size, a Sentinel group or one server")
         .arg(at.help("Such as 2026-12-29T14:05:00Z, \"2026-12-29 14:05\" in local time, or \"10m ago\" [default: the newest]"))
+        .arg(option("occurrence", "N").value_parser(value_parser!(usize)).requires("at").help("Chooses among the moments with that time, if the clocks were set back"))
+        .arg(option("database", "N").value_parser(value_parser!(u64)).help("Restores only this database; a URL with /M puts its keys into database M"))
+        .arg(flag("partial").help("Leaves out the shards that the backup lacks at that time, or that are down here"))
         .arg(option("match", "PATTERN").action(ArgAction::Append).help("Restores only the keys that match; can be repeated"))
         .arg(flag("replace").help("Overwrites existing keys and libraries"))
-        .arg(flag("keep-existing").conflicts_with("replace").help("Leaves existing keys as they are"))
+        .arg(flag("keep-existing").conflicts_with("replace").help("Leaves existing keys and libraries as they are"))
         .arg(flag("settings").help("Also sets the shared directives and the users of the backup"))
         .arg(flag("dry-run").help("Checks the backup and shows the plan, but changes nothing"));
     with_spool(with_servers(with_target(command)))
@@ -159,8 +170,33 @@ fn check_address(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// The database that a URL names. A restore into another one would overwrite keys that the user wants to keep.
+fn database_in(address: &str) -> Result<Option<u64>, &'static str> {
+    let rest = address.split_once("://").map_or("", |(_, rest)| rest);
+    let rest = rest.split_once('@').map_or(rest, |(_, rest)| rest);
+    let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let wrong = "write the database of the URL as a number after the port, such as redis://127.0.0.1:6379/3";
+    if query.split('&').any(|pair| pair.starts_with("db=") || pair.starts_with("database=")) {
+        return Err(wrong);
+    }
+    let path = place.split_once('/').map_or("", |(_, path)| path.trim_end_matches('/'));
+    (!path.is_empty()).then(|| path.parse().map_err(|_| wrong)).transpose()
+}
+
+/// Prints the error of an argument, and returns the exit code.
+fn refuse(mut command: Command, text: &str) -> i32 {
+    let error = command.error(clap::error::ErrorKind::ValueValidation, text);
+    // The output may be closed.
+    _ = error.print();
+    error.exit_code()
+}
+
+fn address_text(matches: &ArgMatches) -> &str {
+    matches.get_one::<String>("ADDRESS").map_or("", String::as_str)
+}
+
 fn servers(matches: &ArgMatches, connection: Vec<Vec<u8>>) -> Result<Servers, i32> {
-    let text = matches.get_one::<String>("ADDRESS").map_or("", String::as_str);
+    let text = address_text(matches);
     let address = tcp_address(text);
     let (access, of_url) = AccessOptions::apply(connection, address.is_none().then_some(text))?;
     Ok(Servers {
@@ -194,18 +230,37 @@ fn save(matches: &ArgMatches, servers: Servers) -> Outcome {
         // The second signal ends the process at once.
         signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&status.must_stop))
             .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&status.must_stop)))
-            .map_err(|error| format!("Cannot handle signals: {error}"))?;
+            .map_err(|error| ErrorKind::Local.error(format!("Cannot handle signals: {error}")))?;
     }
     if let Some(&port) = matches.get_one::<u16>("metrics-port") {
-        metrics::start(
-            matches.get_one::<String>("metrics-bind").map_or("127.0.0.1", String::as_str),
-            port,
-            &status,
-        )?;
+        let given = matches.get_many::<String>("metrics-bind");
+        let addresses = given.map_or_else(|| vec!["127.0.0.1".to_owned()], |given| given.cloned().collect());
+        metrics::start(&addresses, port, &status)?;
+    }
+    if let Ok(Some(number @ 1..)) = database_in(address_text(matches)) {
+        _ = writeln!(
+            std::io::stderr(),
+            "A backup has all databases. `shoal restore --database {number}` takes one."
+        );
     }
     let shown = target.to_string();
     let newest_ms = save::run(&options, target, &status)?;
     // The backup is whole, also if the output is closed.
     _ = writeln!(std::io::stdout(), "{shown} can restore {}.", time::show(newest_ms));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_database_of_a_url_is_read_or_refused() {
+        let found = ["h:1", "redis://h:1/", "redis://u:a/5@h:1", "redis://h/3", "rediss://[::1]:1/3/?ssl=1"]
+            .map(database_in);
+        assert_eq!(found, [None, None, None, Some(3), Some(3)].map(Ok));
+        for text in ["redis://h/3x", "redis://h/-1", "redis://h:1?db=3", "redis://h/%33"] {
+            assert!(database_in(text).is_err(), "{text}");
+        }
+    }
 }

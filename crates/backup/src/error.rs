@@ -1,0 +1,126 @@
+//! The errors of the crate. Code decides by the kind, and the user reads the text.
+
+use shoal_client::{ClientError, io_error_text};
+use std::{fmt, io};
+
+pub type Outcome<T = ()> = Result<T, Error>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The arguments are wrong, or the command cannot do what they ask.
+    Refused,
+    /// A password, a key or a certificate is not accepted. A new process reads them again.
+    Access,
+    /// A server cannot be reached, or has replied with an error. Another attempt may succeed.
+    Server,
+    /// The same for the target.
+    Target,
+    /// The target has no room.
+    Full,
+    /// The target lacks an object.
+    Missing,
+    /// An object has wrong bytes.
+    Damaged,
+    /// Another process writes to the target.
+    Taken,
+    /// A temporary file, a thread or another resource of this machine has failed.
+    Local,
+    /// The work is not wanted any more.
+    Interrupted,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    pub kind: ErrorKind,
+    text: String,
+}
+
+/// Returns an error of this kind, with a formatted text.
+macro_rules! fail {
+    ($kind:ident: $($argument:tt)*) => {
+        return Err($crate::ErrorKind::$kind.error(format!($($argument)*)))
+    };
+}
+pub(crate) use fail;
+
+impl ErrorKind {
+    pub fn error(self, text: impl Into<String>) -> Error {
+        Error { kind: self, text: text.into() }
+    }
+}
+
+impl Error {
+    /// Keeps the kind, and changes the text.
+    pub(crate) fn reworded(self, reword: impl FnOnce(&str) -> String) -> Self {
+        Self { text: reword(&self.text), ..self }
+    }
+
+    /// Whether the error is about the content of the target, so that another attempt would fail too.
+    pub(crate) fn is_loss(&self) -> bool {
+        matches!(self.kind, ErrorKind::Missing | ErrorKind::Damaged)
+    }
+
+    /// One error with a line for each of several. It has the kind of the first.
+    pub(crate) fn join(errors: &[Self]) -> Option<Self> {
+        let texts: Vec<&str> = errors.iter().map(|error| error.text.as_str()).collect();
+        Some(errors.first()?.kind.error(texts.join("\n")))
+    }
+
+    pub(crate) fn of_spool(error: io::Error) -> Self {
+        let reason = io_error_text(&error);
+        ErrorKind::Local
+            .error(format!("Cannot use a temporary file: {reason}. --spool chooses another directory."))
+    }
+
+    /// The error reply of a server.
+    pub(crate) fn of_reply(text: &str) -> Self {
+        let begins = |starts: &[&str]| starts.iter().any(|start| text.starts_with(start));
+        if begins(&["NOPERM", "NOAUTH", "WRONGPASS", "ERR AUTH", "ERR invalid password"]) {
+            ErrorKind::Access.error(text)
+        } else if begins(&["ERR unknown", "ERR unsupported"]) {
+            ErrorKind::Refused.error(text)
+        } else {
+            ErrorKind::Server.error(text)
+        }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<ClientError> for Error {
+    fn from(error: ClientError) -> Self {
+        let kind = match &error {
+            ClientError::Refused(text) => return Self::of_reply(text),
+            ClientError::Tls(_) => ErrorKind::Access,
+            // A handshake of TLS fails with this kind.
+            ClientError::Io(error) if error.kind() == io::ErrorKind::InvalidData => ErrorKind::Access,
+            _ => ErrorKind::Server,
+        };
+        kind.error(error.to_string())
+    }
+}
+
+impl From<shoal_manager::Error> for Error {
+    fn from(error: shoal_manager::Error) -> Self {
+        use shoal_manager::ErrorKind as Theirs;
+        let kind = match error.kind {
+            Theirs::Refused => ErrorKind::Refused,
+            Theirs::Node | Theirs::Timeout => ErrorKind::Server,
+            Theirs::Cancelled => ErrorKind::Interrupted,
+            Theirs::File => ErrorKind::Local,
+        };
+        kind.error(error.to_string())
+    }
+}
+
+impl From<Error> for shoal_manager::Error {
+    fn from(error: Error) -> Self {
+        error.text.into()
+    }
+}

@@ -1,0 +1,136 @@
+//! Finds the sudden losses of keys that no FLUSHALL or FLUSHDB explains.
+
+use crate::catalog::{Catalog, Fall, Line, LineId};
+use crate::periods::{HANDOVER_MS, Period};
+use shoal_formats::mark::STEP_MS;
+use shoal_spanning::Slots;
+
+/// Fewer keys must vanish completely to count as a loss.
+const KEYS_MIN: u64 = 10;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Loss<'a> {
+    /// The last time that has the keys, and the first one without them.
+    pub times_ms: (u64, u64),
+    /// The numbers of keys before and after. Version 1 has no number for before.
+    pub keys: (Option<u64>, u64),
+    pub address: &'a str,
+    /// The line with the keys, and the one that begins without them, as after a restart of the server. `None` if commands have removed them.
+    pub lines: Option<[LineId; 2]>,
+    /// The shard has not had half of these keys since its restart.
+    pub is_open: bool,
+}
+
+/// Returns the losses, the oldest first. `periods` are those of the catalog.
+pub(crate) fn of<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Loss<'a>> {
+    let restarts = catalog.lines.iter().filter_map(|(id, line)| before_line(catalog, *id, line));
+    let falls =
+        catalog.lines.values().flat_map(|line| line.falls.iter().filter_map(|fall| of_fall(line, fall)));
+    let restorable = |loss: Loss<'a>| {
+        let period = periods.iter().rfind(|period| period.0 <= loss.times_ms.0)?;
+        Some(Loss { times_ms: (period.1.min(loss.times_ms.0), loss.times_ms.1), ..loss })
+    };
+    let mut losses: Vec<Loss<'a>> = restarts.chain(falls).filter_map(restorable).collect();
+    losses.sort_by_key(|loss| loss.times_ms);
+    losses
+}
+
+impl Loss<'_> {
+    /// Such as `127.0.0.1:6379 went from 1000 to 0 keys`.
+    pub fn text(&self) -> String {
+        format!("{} went {}", self.address, keys_text(self.keys))
+    }
+}
+
+pub(crate) fn keys_text((before, after): (Option<u64>, u64)) -> String {
+    let before = before.map_or_else(String::new, |keys| format!("from {keys} "));
+    format!("{before}to {}", crate::count_text(after, "key"))
+}
+
+/// Compares a line with the last one that had its slots. Shards can differ in size, so their keys count per slot.
+fn before_line<'a>(catalog: &'a Catalog, id: LineId, line: &'a Line) -> Option<Loss<'a>> {
+    let (first_ms, slots, keys) = (line.usable_ms()?.0, &line.owned.first()?.slots, line.keys?.0);
+    if line.is_renewal {
+        return None;
+    }
+    let shares_slots = |other: &&Line| {
+        other.usable_ms().is_some() && last_slots(other).is_some_and(|own| own.intersects(slots))
+    };
+    let (&earlier_id, earlier) = catalog.lines.range(..id).rfind(|(_, other)| shares_slots(other))?;
+    let last_ms = earlier.usable_ms()?.1;
+    let scaled = |other: &Line| {
+        Some(other.keys?.1.saturating_mul(slots.len() as u64) / (last_slots(other)?.len() as u64).max(1))
+    };
+    let before = scaled(earlier);
+    let is_loss = match before {
+        Some(before) => keys < before.div_ceil(2) && (keys == 0 || before >= KEYS_MIN),
+        None => keys == 0 && line.snapshot.as_ref()?.bytes < earlier.snapshot.as_ref()?.bytes / 2,
+    };
+    let has_recovered =
+        |later: &Line| scaled(later).is_some_and(|keys| keys >= before.unwrap_or(KEYS_MIN).div_ceil(2));
+    is_loss.then(|| Loss {
+        times_ms: (last_ms.min(first_ms.saturating_sub(STEP_MS)), first_ms),
+        keys: (before, keys),
+        address: &line.address,
+        lines: Some([earlier_id, id]),
+        is_open: !catalog.lines.range(id..).map(|(_, line)| line).filter(shares_slots).any(has_recovered),
+    })
+}
+
+/// A flush and a move of slots are not losses.
+fn of_fall<'a>(line: &'a Line, fall: &Fall) -> Option<Loss<'a>> {
+    let near = fall.times_ms.0.saturating_sub(HANDOVER_MS)..=fall.times_ms.1.saturating_add(HANDOVER_MS);
+    let moves = line.owned.iter().skip(1).map(|dated| dated.time_ms);
+    let is_explained =
+        line.flushes.iter().map(|flush| flush.time_ms).chain(moves).any(|time_ms| near.contains(&time_ms));
+    // The flush may be in the next batch.
+    let is_stored = line.times_ms.is_some_and(|(_, last_ms)| last_ms > fall.times_ms.1);
+    (is_stored && !is_explained).then_some(Loss {
+        times_ms: fall.times_ms,
+        keys: (Some(fall.keys.0), fall.keys.1),
+        address: &line.address,
+        lines: None,
+        is_open: false,
+    })
+}
+
+fn last_slots(line: &Line) -> Option<&Slots> {
+    line.owned.last().map(|dated| &dated.slots)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::Flush;
+    use crate::periods::{self, tests::catalog, tests::line};
+
+    fn found(lines: impl IntoIterator<Item = Line>) -> Vec<(u64, bool)> {
+        let catalog = catalog(lines);
+        of(&catalog, &periods::of(&catalog)).iter().map(|loss| (loss.times_ms.0, loss.is_open)).collect()
+    }
+
+    #[test]
+    fn a_line_that_begins_without_most_keys_is_a_loss() {
+        let with =
+            |first_ms, slots, keys| Line { keys: Some(keys), ..line(&[(first_ms, slots)], first_ms + 1000) };
+        let full = || with(1000, "0-16383", (0, 1000));
+        assert_eq!(found([full(), with(9000, "0-16383", (0, 499))]), [(1900, true)]);
+        assert_eq!(found([full(), with(9000, "0-16383", (0, 500))]), [(1900, false)]);
+        assert_eq!(found([full(), with(9000, "0-16383", (500, 0))]), []);
+        assert_eq!(
+            found([full(), with(9000, "0-1637", (100, 100)), with(9000, "1638-16383", (900, 900))]),
+            []
+        );
+    }
+
+    #[test]
+    fn a_fall_is_a_loss_unless_a_flush_explains_it() {
+        let falls = vec![Fall { times_ms: (2000, 3000), keys: (1000, 0) }];
+        let fallen = Line { falls, ..line(&[(1000, "0-16383")], 9000) };
+        assert_eq!(found([fallen.clone()]), [(2000, false)]);
+        assert_eq!(
+            found([Line { flushes: vec![Flush { time_ms: 2500, command: "FLUSHDB".into() }], ..fallen }]),
+            []
+        );
+    }
+}

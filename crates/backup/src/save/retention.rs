@@ -1,0 +1,84 @@
+//! Decides which lines `--keep` removes. It reads no clock: ages count back from the newest time that can be restored.
+
+use crate::catalog::{Catalog, LineId};
+use crate::losses;
+use crate::periods::{self, Period};
+use std::collections::BTreeSet;
+
+/// A gap counts for at most this part of the kept time. So neither an outage nor a wrong clock at a start removes all before it.
+const GAP_DIVISOR: u64 = 4;
+
+/// The lines that only serve times before the last `keep_ms`. The last state before a loss of keys stays until the keys are back.
+pub(crate) fn obsolete(
+    catalog: &Catalog,
+    keep_ms: u64,
+    is_in_use: impl Fn(LineId) -> bool,
+) -> BTreeSet<LineId> {
+    let periods = periods::of(catalog);
+    let Some(oldest_ms) = oldest_ms(&periods, keep_ms) else { return BTreeSet::new() };
+    let mut pinned = BTreeSet::new();
+    for loss in losses::of(catalog, &periods).iter().filter(|loss| loss.is_open) {
+        // The two lines around the loss are its only record.
+        pinned.extend(
+            periods::lines_at(catalog, loss.times_ms.0)
+                .into_iter()
+                .map(|(id, _)| id)
+                .chain(loss.lines.into_iter().flatten()),
+        );
+    }
+    let old = catalog.lines.iter().filter(|(_, line)| {
+        let last_ms = line.usable_ms().map(|(_, last_ms)| last_ms);
+        line.snapshot.is_some() && last_ms.is_none_or(|last_ms| last_ms < oldest_ms)
+    });
+    old.map(|(id, _)| *id).filter(|id| !pinned.contains(id) && !is_in_use(*id)).collect()
+}
+
+/// The oldest time that must stay, or `None` if all must.
+fn oldest_ms(periods: &[Period], keep_ms: u64) -> Option<u64> {
+    let (mut left_ms, mut next_ms) = (keep_ms, periods.last()?.1);
+    for &(first, last) in periods.iter().rev() {
+        let gap_ms = (next_ms - last).min(keep_ms.div_ceil(GAP_DIVISOR));
+        if last < next_ms && left_ms <= gap_ms {
+            return Some(next_ms);
+        }
+        left_ms -= gap_ms;
+        if last - first >= left_ms {
+            return Some(last - left_ms);
+        }
+        (left_ms, next_ms) = (left_ms - (last - first), first);
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::Line;
+    use crate::periods::tests::{catalog, line};
+
+    const DAY: u64 = 86_400_000;
+
+    /// Single backups on these days, with these numbers of keys.
+    fn removed(backups: &[(u64, u64)], keep_ms: u64) -> Vec<LineId> {
+        let line = |&(day, keys): &(u64, u64)| Line {
+            keys: Some((keys, keys)),
+            ..line(&[(day * DAY, "0-16383")], day * DAY + 200)
+        };
+        Vec::from_iter(obsolete(&catalog(backups.iter().map(line)), keep_ms, |_| false))
+    }
+
+    #[test]
+    fn a_long_gap_does_not_age_what_is_before_it() {
+        let daily: Vec<(u64, u64)> = (1..=10).map(|day| (day, 100)).collect();
+        assert_eq!(removed(&daily, 7 * DAY), [0, 1, 2]);
+        assert_eq!(removed(&[&daily[..], &[(999, 100)]].concat(), 7 * DAY), [0, 1, 2, 3]);
+        assert_eq!(removed(&daily, 0), Vec::from_iter(0..9));
+    }
+
+    #[test]
+    fn the_last_state_before_a_loss_stays_until_the_keys_are_back() {
+        let backups = [(1, 100), (2, 100), (3, 0), (4, 1), (5, 2), (6, 50)];
+        assert_eq!(removed(&backups[..5], 0), [0, 3]);
+        assert_eq!(removed(&backups, 0), [0, 1, 2, 3, 4]);
+    }
+}

@@ -1,0 +1,88 @@
+//! The work on a target that can take long, and needs no order among the batches and catalogs.
+
+use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
+use crate::audit::{Audit, Findings};
+use crate::batches::{self, Merged};
+use crate::catalog::LineId;
+use crate::{Error, Outcome, Target};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// The number of catalogs that stay. An older one serves if the newest is damaged.
+const CATALOGS_KEPT: u64 = 3;
+
+pub(super) enum Upkeep {
+    Clean(Needed),
+    Audit(Audit),
+    Merge(Range<u64>),
+}
+
+/// The parts that a catalog needs.
+pub(super) struct Needed {
+    pub catalog: u64,
+    pub batches: Vec<Range<u64>>,
+    pub lines: BTreeSet<LineId>,
+    /// Lines from this one on are newer than the catalog.
+    pub next_line: LineId,
+}
+
+pub(super) enum Upkept {
+    Cleaned(Outcome),
+    Audited(Outcome<Findings>),
+    /// The second result is that of deleting the single batches.
+    Merged(Outcome<Merged>, Outcome),
+}
+
+impl Upkeep {
+    pub fn run(&self, target: &Target) -> Upkept {
+        match self {
+            Self::Clean(needed) => Upkept::Cleaned(needed.clean(target)),
+            Self::Audit(audit) => Upkept::Audited(audit.run(target)),
+            Self::Merge(numbers) => {
+                let merged = batches::merge(target, numbers.clone());
+                let singles = numbers.start..merged.as_ref().map_or(0, |merged| merged.end);
+                Upkept::Merged(
+                    merged,
+                    target.delete(&Vec::from_iter(singles.map(|number| BATCHES.name(number)))),
+                )
+            }
+        }
+    }
+}
+
+impl Upkept {
+    /// The subject of the work, and its error.
+    pub fn fault(&self) -> (&'static str, Option<&Error>) {
+        match self {
+            Self::Cleaned(cleaned) => ("cleaning", cleaned.as_ref().err()),
+            Self::Audited(findings) => ("audit", findings.as_ref().err()),
+            Self::Merged(merged, deleted) => ("merging", merged.as_ref().err().or(deleted.as_ref().err())),
+        }
+    }
+}
+
+impl Needed {
+    /// Deletes all other parts.
+    fn clean(&self, target: &Target) -> Outcome {
+        let is_needed = |numbers: &Range<u64>| {
+            self.batches.iter().any(|needed| needed.start < numbers.end && numbers.start < needed.end)
+        };
+        let packs = batches::packs(target, 0)?;
+        let is_merged = |number: u64| {
+            packs
+                .get(packs.partition_point(|pack| pack.end <= number))
+                .is_some_and(|pack| pack.contains(&number))
+        };
+        let folders: [(_, &dyn Fn(u64) -> bool); 3] = [
+            (CATALOGS, &|number| number + CATALOGS_KEPT <= self.catalog),
+            (SNAPSHOTS, &|line| line < self.next_line && !self.lines.contains(&line)),
+            (BATCHES, &|number| !is_needed(&(number..number + 1)) || is_merged(number)),
+        ];
+        for (folder, is_old) in folders {
+            let old = folder.list(target, 0)?.into_iter().filter(|(number, _)| is_old(*number));
+            target.delete(&old.map(|(_, name)| name).collect::<Vec<_>>())?;
+        }
+        target
+            .delete(&packs.iter().filter(|pack| !is_needed(pack)).map(batches::pack_name).collect::<Vec<_>>())
+    }
+}
