@@ -17,6 +17,8 @@ mod prober;
 mod reader;
 pub(crate) mod retention;
 mod scanner;
+#[cfg(test)]
+mod simulation;
 mod streams;
 mod tenure;
 mod upkeep;

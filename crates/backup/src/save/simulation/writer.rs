@@ -1,0 +1,277 @@
+//! One process of `shoal backup --follow`. It replaces only the threads and the sockets.
+
+use super::primary::Primary;
+use super::{ERROR_MS, KEEP_MS};
+use crate::archive::{Archive, snapshot_name};
+use crate::audit::Audit;
+use crate::catalog::{Line, LineId, Snapshot};
+use crate::save::dating::{Beginning, Dating};
+use crate::save::journal::{Job, Journal, Rules};
+use crate::save::lease::{Lease, Process, RENEWAL_MS};
+use crate::save::placing::{Placing, Probe};
+use crate::save::upkeep::Upkeep;
+use crate::{ErrorKind, Outcome, Target, labels, time};
+use shoal_formats::mark::STEP_MS;
+use shoal_state_machine::Rng;
+use std::collections::VecDeque;
+
+const SNAPSHOT_AGE_MS: u64 = 50_000;
+/// The time for which the old line continues beside a new one.
+const OVERLAP_MS: u64 = 3000;
+const PROBE_MS: u64 = 500;
+/// The number of bytes that a reader gets in one tick, so a backlog takes time.
+const READ_BYTES: usize = 1500;
+
+pub(super) struct Writer {
+    pub stopped_until_ms: u64,
+    rng: Rng,
+    id: u64,
+    lease: Lease,
+    renewal_due_ms: u64,
+    running: Option<Running>,
+}
+
+struct Running {
+    journal: Journal,
+    /// The time by which the steady time is ahead of the true one.
+    lead_ms: i64,
+    began_ms: u64,
+    readers: Vec<Reader>,
+    unstored: VecDeque<(String, Vec<u8>)>,
+    slow: VecDeque<SlowWork>,
+}
+
+struct Reader {
+    shard: usize,
+    line: LineId,
+    replication_id: String,
+    dating: Dating,
+}
+
+enum SlowWork {
+    Snapshot(LineId, Vec<u8>),
+    Upkeep(Upkeep),
+}
+
+impl Writer {
+    pub fn new(mut rng: Rng) -> Self {
+        let id = rng.next_u64();
+        Self {
+            stopped_until_ms: 0,
+            rng,
+            id,
+            lease: Lease::new(id, Process::default()),
+            renewal_due_ms: 0,
+            running: None,
+        }
+    }
+
+    /// The newest true time that this process has stored. The times of an earlier one can reach into its first moments.
+    pub fn stored_ms(&self) -> Option<u64> {
+        let running = self.running.as_ref()?;
+        let stored_ms =
+            running.journal.stored_ms().filter(|stored_ms| *stored_ms >= running.began_ms + ERROR_MS)?;
+        Some(stored_ms.saturating_add_signed(-running.lead_ms))
+    }
+
+    pub fn release(self, target: &Target) {
+        self.lease.release(target);
+    }
+
+    /// The true time serves as the monotonic clock. An error ends the process.
+    pub fn tick(
+        &mut self,
+        now_ms: u64,
+        own_error_ms: i64,
+        primaries: &mut [Primary],
+        target: &Target,
+    ) -> Outcome {
+        if now_ms < self.stopped_until_ms {
+            return Ok(());
+        }
+        if now_ms >= self.renewal_due_ms {
+            self.renewal_due_ms = match self.lease.renew(target, || now_ms, |_| false) {
+                Ok(true) => now_ms + RENEWAL_MS,
+                Err(error) if error.kind == ErrorKind::Taken || self.running.is_none() => return Err(error),
+                _ => now_ms + 500,
+            };
+        }
+        let (may_write, own_ms) =
+            (now_ms < self.lease.valid_until_ms(), now_ms.saturating_add_signed(own_error_ms));
+        let clocks_ms: Vec<u64> = primaries.iter().map(|primary| primary.clock_ms(now_ms)).collect();
+        if self.running.is_none() && may_write {
+            self.running = Some(self.start(now_ms, own_ms, &clocks_ms, target)?);
+        }
+        let Some(running) = &mut self.running else { return Ok(()) };
+        let steady_ms = now_ms.saturating_add_signed(running.lead_ms);
+        running.journal.tick(steady_ms)?;
+        let leads_ms = clocks_ms.iter().map(|clock_ms| time::lead_ms(*clock_ms, steady_ms));
+        running.journal.see_clocks(time::lead_ms(own_ms, steady_ms), leads_ms);
+        running.keep_readers(now_ms, primaries)?;
+        running.read(now_ms, primaries)?;
+        running.work(target, may_write, self.rng.chance(1, 4));
+        Ok(())
+    }
+
+    fn start(&mut self, now_ms: u64, own_ms: u64, clocks_ms: &[u64], target: &Target) -> Outcome<Running> {
+        let mut archive = Archive::open(target)?;
+        self.lease.set_predecessor(archive.catalog.writer);
+        let findings = Audit::of(&archive.catalog).run(target)?;
+        let began_ms = labels::begin(&mut archive.catalog, own_ms, clocks_ms);
+        let rules = Rules { follows: true, batch_ms: 1000, keep_ms: Some(KEEP_MS), writer: self.id };
+        let (readers, unstored, slow) = Default::default();
+        let journal = Journal::new(archive, &findings, rules, began_ms).0;
+        Ok(Running { journal, lead_ms: time::lead_ms(began_ms, now_ms), began_ms, readers, unstored, slow })
+    }
+}
+
+impl Running {
+    fn keep_readers(&mut self, now_ms: u64, primaries: &mut [Primary]) -> Outcome {
+        let steady_ms = self.journal.now_ms();
+        for (shard, primary) in primaries.iter_mut().enumerate() {
+            let lines = &self.journal.catalog().lines;
+            let own: Vec<&Reader> = self.readers.iter().filter(|reader| reader.shard == shard).collect();
+            let usable_ms = |reader: &Reader| lines.get(&reader.line)?.usable_ms();
+            match own[..] {
+                _ if now_ms < primary.down_until_ms => self.end_where(|reader| reader.shard == shard),
+                [] => self.connect(shard, primary, now_ms, None)?,
+                [only]
+                    if usable_ms(only)
+                        .is_some_and(|(first_ms, _)| first_ms + SNAPSHOT_AGE_MS < steady_ms) =>
+                {
+                    self.connect(shard, primary, now_ms, Some(only.line))?;
+                }
+                [old, new]
+                    if usable_ms(old)
+                        .zip(usable_ms(new))
+                        .is_some_and(|(old, new)| old.1 > new.0 + OVERLAP_MS) =>
+                {
+                    let line = old.line;
+                    self.end_where(|reader| reader.line == line);
+                }
+                _ => {}
+            }
+            // A stopped process can miss the whole time in which a primary is down.
+            self.end_where(|reader| reader.shard == shard && reader.replication_id != primary.id());
+        }
+        Ok(())
+    }
+
+    fn connect(
+        &mut self,
+        shard: usize,
+        primary: &mut Primary,
+        now_ms: u64,
+        renewed: Option<LineId>,
+    ) -> Outcome {
+        let (probe, replication_id) = (self.probe(primary, now_ms), primary.id());
+        let found = self
+            .journal
+            .line_to_continue(std::slice::from_ref(&replication_id))
+            .filter(|_| renewed.is_none());
+        let (line, offset, earlier) = match found
+            .map(|(id, line)| (id, line.end, line.times_ms.map(|times| (times.1, line.lead_ms))))
+        {
+            Some(found) => {
+                assert!(self.journal.continue_line(found.0, found.1)?);
+                found
+            }
+            None => {
+                let (address, origin, keys) =
+                    (primary.key.to_owned(), probe.offset, Some((primary.keys(), primary.keys())));
+                let mut lines = self.journal.catalog().lines.iter();
+                let replaces = renewed.or(lines
+                    .rfind(|(_, line)| line.address == address && line.times_ms.is_some())
+                    .map(|(id, _)| *id));
+                let line = self.journal.add_line(Line {
+                    address,
+                    replaces,
+                    origin,
+                    end: origin,
+                    replication_id: primary.id(),
+                    keys,
+                    ..Line::default()
+                })?;
+                self.slow.push_back(SlowWork::Snapshot(line, primary.snapshot()));
+                (line, origin, None)
+            }
+        };
+        let beginning =
+            Beginning { offset, is_continued: earlier.is_some(), is_cluster: true, late_until: None };
+        let placing = Placing::new(probe, labels::shift_ms(self.journal.catalog(), u64::MAX), earlier);
+        self.readers.push(Reader { shard, line, replication_id, dating: Dating::new(beginning, placing) });
+        Ok(())
+    }
+
+    fn probe(&self, primary: &Primary, now_ms: u64) -> Probe {
+        let steady_ms = self.journal.now_ms();
+        Probe::new((steady_ms, steady_ms), primary.clock_ms(now_ms), primary.stream.len() as u64)
+    }
+
+    fn read(&mut self, now_ms: u64, primaries: &[Primary]) -> Outcome {
+        for index in 0..self.readers.len() {
+            let primary = &primaries[self.readers[index].shard];
+            let (probe, reader) = (self.probe(primary, now_ms), &mut self.readers[index]);
+            let start = reader.dating.offset();
+            let bytes = primary.stream[start as usize..].chunks(READ_BYTES).next().unwrap_or_default();
+            if !bytes.is_empty() {
+                reader.dating.feed(bytes, probe.at_ms)?;
+                reader.dating.take_activity().then(|| self.journal.see_change());
+                self.journal.add_stream(
+                    reader.line,
+                    &reader.replication_id,
+                    start,
+                    bytes,
+                    reader.dating.take_points(),
+                )?;
+            }
+            if now_ms.is_multiple_of(PROBE_MS) {
+                reader.dating.see_probe(probe);
+                self.journal.see_keys(reader.line, probe.at_ms, primary.keys());
+            }
+        }
+        Ok(())
+    }
+
+    fn end_where(&mut self, is_meant: impl Fn(&Reader) -> bool) {
+        for Reader { line, .. } in self.readers.extract_if(.., |reader| is_meant(reader)) {
+            self.journal.end_line(line);
+            if self.journal.catalog().lines.get(&line).is_some_and(|line| line.times_ms.is_none()) {
+                self.journal.drop_line(line);
+            }
+        }
+    }
+
+    fn work(&mut self, target: &Target, may_write: bool, does_slow_work: bool) {
+        for job in self.journal.take_jobs() {
+            match job {
+                Job::Store(name, bytes) => self.unstored.push_back((name, bytes)),
+                Job::Upkeep(upkeep) => self.slow.push_back(SlowWork::Upkeep(upkeep)),
+            }
+        }
+        if may_write
+            && self.unstored.pop_front_if(|(name, bytes)| target.write(name, bytes).is_ok()).is_some()
+        {
+            self.journal.see_stored();
+        }
+        match self.slow.pop_front_if(|_| may_write && does_slow_work) {
+            Some(SlowWork::Snapshot(line, bytes)) => {
+                let name = snapshot_name(line, 0);
+                if target.replace(&name, &bytes).is_err() {
+                    return self.slow.push_front(SlowWork::Snapshot(line, bytes));
+                }
+                let snapshot = Snapshot {
+                    name,
+                    bytes: bytes.len() as u64,
+                    checksum: xxhash_rust::xxh3::xxh3_64(&bytes),
+                };
+                self.journal.set_snapshot(line, snapshot, STEP_MS);
+            }
+            Some(SlowWork::Upkeep(upkeep)) => {
+                let (harmed, _) = self.journal.see_upkept(upkeep.run(target));
+                self.end_where(|reader| harmed.contains(&reader.line));
+            }
+            None => {}
+        }
+    }
+}
