@@ -1,5 +1,7 @@
 //! `shoal backup` and `shoal restore`.
 
+mod destinations;
+mod mistakes;
 mod sources;
 mod targets;
 mod transfers;

@@ -142,11 +142,17 @@ fn s3_takes_large_snapshots_and_more_objects_than_one_listing() {
     let (address, backup) = (server.address(), format!("backup {} TARGET", server.address()));
     call(&server, "DEBUG POPULATE 20 key 1000000");
     let follower = target.follow(&format!("{address} --store-every 1ms"));
-    target.refuse(&backup, "Another `shoal backup` writes");
+    for line in [&backup, &format!("{backup} --follow")] {
+        target.refuse(line, "Another `shoal backup` writes");
+    }
     let mut client = server.connect();
     wait_for("more than 1,000 objects", LATER * 4, || {
         client.text(&["INCR", "count"]) != "0" && s3.batches() > 1050
     });
+    stop(follower);
+    target.run("backup verify TARGET");
+    let follower = target.follow(&address);
+    wait_for("the batches are merged", LATER * 2, || s3.batches() < 100);
     stop(follower);
     target.run("backup verify TARGET");
     target.run(&format!("restore TARGET {}", other.address()));

@@ -1,0 +1,135 @@
+//! The servers that a restore can write to.
+
+use super::{LIBRARY, Target, call, stop};
+use crate::support::cluster::key_of;
+use crate::support::{Cluster, Daemon, Kind, LATER, Server, wait_for};
+use shoal_protocol::slot::{hash_tag, key_slot};
+
+fn saved(server: &Server) -> Target {
+    let target = Target::directory();
+    target.run(&format!("backup {} TARGET", server.address()));
+    target
+}
+
+#[test]
+fn the_database_of_a_url_gets_the_keys() {
+    let server = Server::shoal("");
+    call(&server, "SET a old; SELECT 1; SET a one; SET b one");
+    let (target, address) = (saved(&server), server.address());
+    call(&server, "FLUSHALL; SET a live");
+    target.refuse(&format!("restore TARGET redis://{address}/3 --replace"), "databases 0, 1. --database");
+    target.run(&format!("restore TARGET redis://{address}/3 --replace --database 0"));
+    target.run(&format!("restore TARGET redis://{address}/4 --match b"));
+    target.run(&format!("restore TARGET {address} --database 1"));
+    let values = [0, 1, 3, 4].map(|database| call(&server, &format!("SELECT {database}; MGET a b")));
+    assert_eq!(values, ["live\n", "one\none", "old\n", "\none"]);
+}
+
+#[test]
+fn large_collections_are_sent_in_parts() {
+    let (server, small) = (Server::shoal(""), Server::shoal("proto-max-bulk-len 1mb"));
+    let script = "for i = 1, 300 do local v = i .. string.rep('x', 4000) redis.call('rpush', 'list', v) \
+        redis.call('sadd', 'set', v) redis.call('hset', 'hash', i, v) redis.call('hset', 'timed', i, v) \
+        redis.call('zadd', 'sorted', i / 7, v) end";
+    server.call(&["EVAL", script, "0"]);
+    call(&server, "ZADD sorted inf top; HEXPIREAT timed 4000000000 FIELDS 1 7; EXPIREAT list 4000000000");
+    let (target, restore) = (saved(&server), format!("restore TARGET {}", small.address()));
+    call(&small, "SET list other");
+    assert!(target.run(&format!("{restore} --keep-existing")).contains("4 keys. 1 others existed"));
+    target.run(&format!("{restore} --replace"));
+    for line in ["DEBUG DIGEST", "EXPIRETIME list", "HEXPIRETIME timed FIELDS 2 7 8"] {
+        assert_eq!(call(&small, line), call(&server, line));
+    }
+    call(&server, "SETRANGE text 2000000 x");
+    saved(&server).refuse(&format!("{restore} --replace"), "The key text has");
+}
+
+#[test]
+fn a_plan_counts_expired_keys_and_few_rights_keep_a_newer_library() {
+    let server = Server::shoal("user team on >word ~app:* +info +exists +restore +select +function");
+    call(&server, &format!("{LIBRARY}; DEBUG SET-ACTIVE-EXPIRE 0; SET app:a 1; SET app:brief 1 PX 1"));
+    let target = saved(&server);
+    call(&server, &format!("FLUSHALL; {}", LIBRARY.replace('7', "8")));
+    let text =
+        target.run(&format!("restore TARGET {} --keep-existing --user team -a word", server.address()));
+    assert!(text.contains("Left out: 1 key, expired"), "{text}");
+    assert_eq!([call(&server, "KEYS *"), call(&server, "FCALL f 0")], ["app:a", "8"]);
+}
+
+/// Starts a restore, and returns while a paused server holds its first write.
+fn held_restore(target: &Target, server: &Server) -> Daemon {
+    call(server, "CLIENT PAUSE 600000 WRITE");
+    let command =
+        &mut target.command(&format!("cli --cluster restore {} TARGET --cluster-replace", server.address()));
+    let restore = Daemon::spawn(command, &target.scratch.path().join("log")).unwrap();
+    server.wait_for_info("clients", "blocked_clients", "1");
+    restore
+}
+
+#[test]
+fn a_restore_follows_a_slot_and_connects_again() {
+    let (source, cluster) = (Server::shoal(""), Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]));
+    cluster.join(2);
+    let [first, second] = [&cluster.nodes[0], &cluster.nodes[1]];
+    let [moved, asked, stayed] = [0, 1, 2].map(|number| key_of(0, 2, number));
+    let keys = [moved, asked, stayed].map(|key| format!("{{{}}}", hash_tag(key.as_bytes()).escape_ascii()));
+    keys.iter().for_each(|key| drop(call(&source, &format!("SET {key} 1"))));
+    let target = saved(&source);
+    let mut restore = held_restore(&target, first);
+    let [moved, asked] = [0, 1].map(|index| key_slot(keys[index].as_bytes()));
+    for (node, line) in [
+        (second, format!("{moved} IMPORTING {}", cluster.id(0))),
+        (second, format!("{moved} NODE {}", cluster.id(1))),
+        (first, format!("{moved} NODE {}", cluster.id(1))),
+        (second, format!("{asked} IMPORTING {}", cluster.id(0))),
+        (first, format!("{asked} MIGRATING {}", cluster.id(1))),
+    ] {
+        assert_eq!(call(node, &format!("CLUSTER SETSLOT {line}")), "OK");
+    }
+    call(second, "CLIENT KILL TYPE normal");
+    call(first, "CLIENT UNPAUSE");
+    assert!(restore.wait_for_end().unwrap().success(), "{}", target.log());
+    assert_eq!([call(first, "DBSIZE"), call(second, "DBSIZE")], ["1", "2"]);
+}
+
+#[test]
+fn keys_that_a_restarted_primary_has_lost_are_sent_again() {
+    let source = Server::shoal("");
+    let mut cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("save \"\""); 2]);
+    cluster.join(2);
+    call(
+        &source,
+        &format!(
+            "SET {} 1; DEBUG POPULATE 4000 {{{}}}",
+            key_of(1, 2, 0),
+            hash_tag(key_of(0, 2, 0).as_bytes()).escape_ascii()
+        ),
+    );
+    let target = saved(&source);
+    let mut restore = held_restore(&target, &cluster.nodes[1]);
+    assert_eq!(call(&cluster.nodes[0], "DBSIZE"), "4000");
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    call(&cluster.nodes[1], "CLIENT UNPAUSE");
+    assert!(restore.wait_for_end().unwrap().success(), "{}", target.log());
+    assert_eq!(call(&cluster.nodes[0], "DBSIZE"), "4000");
+}
+
+#[test]
+fn the_healthy_shards_are_restored_while_one_is_down() {
+    let setup = Cluster::setup(Kind::Shoal).conf("cluster-require-full-coverage no");
+    let (mut cluster, target) = (Cluster::start(vec![setup; 3]), Target::directory());
+    cluster.join(3);
+    let (key, address) = (key_of(0, 3, 0), cluster.nodes[0].address());
+    let follower = target.follow(&address);
+    cluster.nodes[2].kill();
+    wait_for("the write is confirmed", LATER, || call(&cluster.nodes[0], &format!("SET {key} 1")) == "OK");
+    wait_for("the healthy shards are ahead", LATER, || {
+        target.run("backup list TARGET").contains("--partial")
+    });
+    stop(follower);
+    call(&cluster.nodes[0], "FLUSHALL");
+    target.refuse(&format!("restore TARGET {address}"), "--partial");
+    assert!(target.run(&format!("restore TARGET {address} --partial")).contains("Left out: the slots 1092"));
+    assert_eq!(call(&cluster.nodes[0], &format!("GET {key}")), "1");
+}

@@ -1,0 +1,91 @@
+//! Mistakes around a running backup. The simulation of `shoal-backup` has those of clocks and stores.
+
+use super::{Target, call, stop};
+use crate::support::{Kind, LATER, Server, Setup, wait_for};
+
+#[test]
+fn the_last_state_before_an_empty_restart_stays_and_is_offered() {
+    let (mut server, target) = (Server::shoal("save \"\""), Target::directory());
+    let follower = target.follow(&format!("{} --keep 0s", server.address()));
+    call(&server, "DEBUG POPULATE 20; SET a 1");
+    let counted_ms = super::now_ms() + 1500;
+    wait_for("the backup has counted the keys", LATER, || target.wait_for_present() > counted_ms);
+    server.kill();
+    _ = std::fs::remove_file(server.path("dump.rdb"));
+    server.start();
+    wait_for("the loss is reported", LATER, || target.log().contains("went from 21 to 0 keys"));
+    stop(follower);
+    let (loss, restore) = (&target.list()["flushes"][0], format!("restore TARGET {}", server.address()));
+    assert_eq!(loss["command"], "LOSS");
+    target.refuse(&restore, &format!("use --at {}.", loss["at"].as_str().unwrap()));
+    target.run(&format!("{restore} --at {}", loss["at_ms"]));
+    assert_eq!(call(&server, "GET a"), "1");
+}
+
+#[test]
+fn lost_changes_are_read_again() {
+    let (server, other, target) = (Server::shoal(""), Server::shoal(""), Target::directory());
+    let follower = target.follow(&server.address());
+    wait_for("there are several batches", LATER, || {
+        call(&server, "INCR a") != "0" && target.files("changes").len() > 3
+    });
+    stop(follower);
+    std::fs::remove_file(&target.files("changes")[2]).unwrap();
+    target.refuse("backup list TARGET", "changes/000000000002 is missing");
+    stop(target.follow(&server.address()));
+    assert_eq!((target.periods().len(), target.files("snapshots").len()), (1, 1));
+    target.run("backup verify TARGET");
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, "GET a"), call(&server, "GET a"));
+}
+
+#[test]
+fn a_follower_ends_when_its_password_has_changed() {
+    let (server, target) = (Server::shoal("user saver on >old +@all"), Target::directory());
+    let mut follower = target.follow(&format!("{} --user saver -a old", server.address()));
+    call(&server, "ACL SETUSER saver resetpass >new");
+    wait_for("the follower gives up", LATER * 2, || target.log().contains("The backup ends"));
+    assert_eq!(follower.wait_for_end().unwrap().code(), Some(1));
+}
+
+#[test]
+fn a_replica_without_its_primary_is_named() {
+    let mut primary = Server::shoal("");
+    let replica = Server::shoal(&format!("replicaof 127.0.0.1 {}", primary.port()));
+    primary.kill();
+    replica.wait_for_info("replication", "master_link_status", "down");
+    Target::directory().refuse(&format!("backup {} TARGET", replica.address()), "run BGSAVE there");
+}
+
+#[test]
+fn a_backup_of_the_first_format_is_continued() {
+    let (server, target) = (Server::shoal(""), Target::directory());
+    let stored = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/format-13/backup");
+    assert!(
+        std::process::Command::new("cp").arg("-r").arg(stored).arg(target.path()).status().unwrap().success()
+    );
+    let (before, address) = (target.list()["flushes"][0]["at_ms"].clone(), server.address());
+    call(&server, "SET new 1");
+    target.run(&format!("backup {address} TARGET"));
+    target.run("backup verify TARGET");
+    call(&server, "FLUSHALL");
+    target.run(&format!("restore TARGET {address}"));
+    target.run(&format!("restore TARGET {address} --at {before} --occurrence 1"));
+    assert_eq!(call(&server, "MGET new a"), "1\n10");
+}
+
+#[test]
+#[ignore = "needs Redis and Valkey"]
+fn redis_does_not_wait_for_a_backup_and_its_module_keys_are_reported() {
+    let (mut server, target) =
+        (Setup::new(Kind::Redis8).conf("shutdown-timeout 3600").start(), Target::directory());
+    call(&server, "VADD vectors VALUES 2 1 2 a");
+    let follower = target.follow(&server.address());
+    server.connect().send_raw(b"SET last 1\r\nSHUTDOWN NOSAVE\r\n");
+    server.wait_for_end();
+    stop(follower);
+    target.refuse("backup verify TARGET", "the key vectors of a module");
+    let other = Server::shoal("");
+    target.run(&format!("restore TARGET {} --match last", other.address()));
+    assert_eq!(call(&other, "GET last"), "1");
+}
