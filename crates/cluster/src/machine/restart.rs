@@ -158,6 +158,8 @@ impl RestartCheck {
             self.started_at = state.now();
             return None;
         }
+        // A replica cannot report while it takes this process for a copy.
+        self.started_at = self.started_at.max(state.doubted_at().unwrap_or_default());
         self.has_served |= self.stage != RestartStage::Comparing;
         self.has_had_keys |= status.has_keys_of_shard;
         let has_served_writes = self.stage == RestartStage::Empty && status.has_keys_of_shard;

@@ -22,6 +22,7 @@ pub(super) struct State {
     /// The slots of replaced primaries of this shard that became replicas while this node was provisional.
     vacated: SlotSet,
     exclusion: Option<Arc<str>>,
+    doubted_at: Option<Monotonic>,
     outputs: Outputs,
 }
 
@@ -73,6 +74,7 @@ impl State {
             safe_slots: None,
             vacated: SlotSet::empty(),
             exclusion: None,
+            doubted_at: None,
             outputs,
         }
     }
@@ -286,6 +288,15 @@ impl State {
     /// The reason why this node is kept out of its cluster. See [`super::identity`].
     pub fn exclusion(&self) -> Option<&Arc<str>> {
         self.exclusion.as_ref()
+    }
+
+    /// The last time at which a peer has refused this node, because it could be a copy.
+    pub fn doubted_at(&self) -> Option<Monotonic> {
+        self.doubted_at
+    }
+
+    pub fn record_doubt(&mut self) {
+        self.doubted_at = Some(self.now());
     }
 
     pub fn set_exclusion(&mut self, reason: Option<Arc<str>>) {

@@ -29,6 +29,8 @@ use twins::{Twins, Verdict};
 
 /// A process whose peers accept it at this age is the original, whatever a single node says later.
 const ESTABLISHED_MS: u64 = 3000;
+/// The address in a refusal whose sender does not know yet whether the original runs.
+const UNCERTAIN: &str = "?";
 
 #[derive(Debug)]
 pub(super) struct Identity {
@@ -157,14 +159,15 @@ impl Identity {
         if let Some(original) = gossip.and_then(|gossip| gossip.extensions.original.as_ref()) {
             return Some(self.on_refusal(state, link, original));
         }
+        // Other programs would take a refusal for an ordinary answer.
+        let refuse = |original| match header.process != 0 && gossip.is_some() {
+            true => Effect::Answer(link, Some(original)),
+            false => Effect::Close(link),
+        };
         match self.judge(state, link, origin.peer(), header) {
             Verdict::Original => {}
-            Verdict::Doubtful(key) => return Some(vec![close, Effect::Ping(key)]),
-            // Other programs would take the answer for an ordinary one.
-            Verdict::Twin(original) if header.process != 0 && gossip.is_some() => {
-                return Some(vec![Effect::Answer(link, Some(original))]);
-            }
-            Verdict::Twin(_) => return Some(vec![close]),
+            Verdict::Doubtful(key) => return Some(vec![refuse(UNCERTAIN.into()), Effect::Ping(key)]),
+            Verdict::Twin(original) => return Some(vec![refuse(original)]),
         }
         let is_welcome = self.learn(state, origin, header, gossip?, matches!(body, Body::Meet(_)));
         (!is_welcome).then(|| vec![close])
@@ -211,7 +214,8 @@ impl Identity {
 
     /// Handles the answer of a peer that knows another process with the ID of this node.
     fn on_refusal(&mut self, state: &mut State, link: LinkId, original: &str) -> Vec<Effect> {
-        if self.is_established {
+        if self.is_established || original == UNCERTAIN {
+            state.record_doubt();
             return vec![Effect::Close(link)];
         }
         let reason = format!(

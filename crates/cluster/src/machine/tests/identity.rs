@@ -47,7 +47,7 @@ fn answer_probe(bench: &mut Bench, host: &str, header: Header) {
 fn a_twin_is_named_and_the_original_keeps_its_address() {
     let mut bench = Bench::new(0);
     bench.pong(of_process(1, 11));
-    assert_eq!(call(&mut bench, 1).sent(), [("ping", 1)]);
+    assert_eq!(call(&mut bench, 1).receivers("ping"), [1]);
     bench.after(500);
     bench.pong(of_process(1, 11));
     let originals: Vec<_> =
@@ -65,10 +65,28 @@ fn a_node_that_has_moved_is_admitted_when_its_old_link_ends() {
     // The old process has sent this before its end.
     bench.pong(of_process(1, 11));
     bench.after(600);
-    assert_eq!(call(&mut bench, 2).receivers("pong"), []);
+    assert_eq!(call(&mut bench, 2).first().body.gossip().unwrap().extensions.original.as_deref(), Some("?"));
     bench.break_link(1);
     call(&mut bench, 3);
     assert_eq!(&*bench.node(1).host, "10.9.0.1");
+}
+
+/// The replica may have newer data, and its link to the old address may stay open for long.
+#[test]
+fn a_primary_that_its_replica_doubts_does_not_serve_its_old_data() {
+    let mut bench = Bench::start(ClusterConfig::default(), Some(&saved(0)));
+    bench.machine.health = Health::new(&bench.machine.state, true);
+    bench.tell(NodeMessage::Status(NodeStatus { has_keys_of_shard: true, ..just_cut_off(50) }));
+    bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new(slots_of(0)) });
+    for _ in 0..20 {
+        bench.receive(
+            header(3),
+            Body::Pong(extended(Extensions { original: Some("?".into()), ..Extensions::default() })),
+        );
+        bench.after(300);
+        assert!(!bench.machine.health.is_ok());
+    }
+    assert!(bench.after(2000).view().is_ok, "a replica that stays silent is not awaited for ever");
 }
 
 #[test]
