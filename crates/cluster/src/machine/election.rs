@@ -663,12 +663,13 @@ mod tests {
     }
 
     #[test]
-    fn an_unfit_replica_lets_a_fit_one_ask_first() {
-        for (unfit, rank) in [(4, 1), (5, 0)] {
+    fn an_unfit_replica_lets_a_fit_one_ask_first_unless_that_loses_data() {
+        for (is_durable, other_offset, rank) in [(true, 99, 1), (false, 100, 1), (false, 99, 0)] {
             let mut state = state(4);
+            state.replace_config(crate::ClusterConfig { is_durable, ..config() }.into());
             state.nodes_mut().set_primary(NodeKey(5), Some(NodeKey(1)));
-            state.node_mut(NodeKey(5)).unwrap().replication_offset = if unfit == 5 { 101 } else { 99 };
-            ranking::record_unfit(&mut state, &[id(unfit)]);
+            state.node_mut(NodeKey(5)).unwrap().replication_offset = other_offset;
+            ranking::record_unfit(&mut state, &[id(4)]);
             assert_eq!(ranking::rank(&state, &just_cut_off(100)), rank);
         }
     }

@@ -2,8 +2,9 @@
 //! failed together.
 //!
 //! Redis ranks replicas only by their data. If all replicas run Shoal, they know each other's `replica-priority` and agree
-//! on one order. Replicas without data come last, and unfit ones before them. Then the lower priority comes first, then more
-//! data, and then the smaller name. With `durability`, more data come before the priority.
+//! on one order. Replicas without data come last. Then the lower priority comes first, then more data, then a fit replica,
+//! and then the smaller name. With `durability`, the elected member gets the newest data in any case. So fitness counts first
+//! there, and more data come before the priority.
 
 use super::state::State;
 use crate::tables::Node;
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 const RECENT_TIMEOUTS: u64 = 4;
 
 /// The sort key of a replica. The smallest key comes first.
-type Standing = (bool, bool, Option<Reverse<u64>>, u32, Reverse<u64>);
+type Standing = (bool, bool, Option<Reverse<u64>>, u32, Reverse<u64>, bool);
 
 /// See [`crate::NodeMessage::Unfit`].
 pub(super) fn record_unfit(state: &mut State, unfit: &[NodeId]) {
@@ -104,11 +105,7 @@ fn standing(state: &State, node: &Node) -> Standing {
 
 /// Returns the sort key of a replica. A replica without data comes last, whatever its priority.
 fn standing_of(state: &State, node: &Node, offset: u64, priority: u32) -> Standing {
-    (
-        offset == 0,
-        node.is_unfit,
-        state.config().is_durable.then_some(Reverse(offset)),
-        priority,
-        Reverse(offset),
-    )
+    let is_durable = state.config().is_durable;
+    let durable_offset = is_durable.then_some(Reverse(offset));
+    (offset == 0, is_durable && node.is_unfit, durable_offset, priority, Reverse(offset), node.is_unfit)
 }
