@@ -1,8 +1,8 @@
 //! Keeps two clusters apart, although nodes meet the addresses of `cluster-join` without an operator.
 //!
 //! Such an address can lead to a node of another cluster with the same secret. So a cluster with a goal has a random mark,
-//! and an operator can give it a name. All gossip carries both. A node takes the first ones that it learns, and ignores
-//! gossip with others.
+//! and an operator can give it a name. All gossip carries both. A node takes the first mark that it learns, and ignores
+//! gossip with another mark or name. Names do not spread, so a mistyped one stays on its node.
 
 use crate::digests::forked_mark;
 use crate::machine::state::State;
@@ -15,13 +15,15 @@ use std::sync::Arc;
 pub(super) struct Belonging {
     mark: Option<u64>,
     name: Option<Arc<str>>,
+    /// The name is new, and no peer has accepted this node since. A copy must not save it, or it could not be forked.
+    is_name_tentative: bool,
     has_warned: bool,
 }
 
 impl Belonging {
     pub fn new(saved: Option<&NodesConf>) -> Self {
         let (mark, name) = saved.map(|saved| (saved.mark, saved.name.clone())).unwrap_or_default();
-        Self { mark, name, has_warned: false }
+        Self { mark, name, ..Self::default() }
     }
 
     pub fn mark(&self) -> Option<u64> {
@@ -40,10 +42,22 @@ impl Belonging {
         }
     }
 
-    /// Takes a name, unless this node has one.
-    pub fn adopt_name(&mut self, state: &mut State, name: Option<&Arc<str>>) {
-        if self.name.is_none() && name.is_some() {
-            self.name = name.cloned();
+    /// The name for nodes.conf.
+    pub fn lasting_name(&self) -> Option<&Arc<str>> {
+        self.name().filter(|_| !self.is_name_tentative)
+    }
+
+    /// Takes the name of the directive, unless this node has one.
+    pub fn adopt_name(&mut self, state: &mut State) {
+        if self.name.is_none() && state.config().name.is_some() {
+            self.name.clone_from(&state.config().name);
+            self.is_name_tentative = state.nodes().voter_count() > 0;
+            state.changed();
+        }
+    }
+
+    pub fn confirm_name(&mut self, state: &mut State) {
+        if std::mem::take(&mut self.is_name_tentative) {
             state.changed();
         }
     }
@@ -54,7 +68,8 @@ impl Belonging {
         (saved != wanted).then(|| {
             format!(
                 "The files of this node belong to the cluster {saved}, but its cluster-name is {wanted}. Correct the \
-                 name, or start all copied nodes with cluster-fork yes (shoal up --fork) to make them a new cluster."
+                 name, or empty the directory. If all nodes run on copies, start them with cluster-fork yes (shoal up \
+                 --fork) to make them a new cluster."
             )
         })
     }
@@ -64,8 +79,14 @@ impl Belonging {
     /// All copies compute the same mark. They keep their roles and slots, and forget the addresses of the originals.
     pub fn fork(&mut self, state: &mut State) -> bool {
         let config = Arc::clone(state.config());
-        let is_new = |name: &&Arc<str>| config.forks && self.name.as_ref() != Some(name);
-        let Some(name) = config.name.as_ref().filter(is_new) else { return false };
+        let Some(name) = config.name.as_ref().filter(|_| config.forks) else { return false };
+        if self.name.as_ref() == Some(name) {
+            state.log(
+                LogLevel::Notice,
+                format!("cluster-fork has no effect, because this node belongs to {name} already."),
+            );
+            return false;
+        }
         if state.nodes().voters().next().is_none() && self.mark.is_none() {
             self.name = None;
             return false;
@@ -93,7 +114,7 @@ impl Belonging {
             extensions.mark.is_some_and(|mark| self.mark.map_or_else(is_of_new_cluster, |own| own != mark));
         let has_other_name = match (&self.name, &extensions.cluster_name) {
             (Some(own), Some(other)) => own != other,
-            // A new node names a cluster only if it has the same list.
+            // A named node joins a cluster without a name only if it has the same list.
             (None, Some(_)) => {
                 self.mark.is_some()
                     && extensions.mark.is_none()

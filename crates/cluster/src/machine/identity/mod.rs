@@ -98,7 +98,7 @@ impl Identity {
         if let Some((own, old)) = own.zip(self.old_line.as_ref()) {
             (own.host, own.port, own.bus_port) = (old.host.clone(), old.port, old.bus_port);
         }
-        let (mark, name) = (self.belonging.mark(), self.belonging.name().cloned());
+        let (mark, name) = (self.belonging.mark(), self.belonging.lasting_name().cloned());
         NodesConf { mark, name, join_digest: self.join_digest, ..contents }
     }
 
@@ -126,6 +126,9 @@ impl Identity {
     /// Returns the probes that are due.
     pub fn cron(&mut self, state: &mut State) -> Vec<Effect> {
         self.is_established |= state.nodes().len() == 1 && state.ms_since(self.started_at) >= ESTABLISHED_MS;
+        if self.is_established {
+            self.belonging.confirm_name(state);
+        }
         self.twins.cron(state);
         self.review(state);
         let due = self.old_peers.iter_mut().flat_map(|old_peers| old_peers.due(state.now()));
@@ -173,7 +176,7 @@ impl Identity {
         (!is_welcome).then(|| vec![close])
     }
 
-    /// Takes the mark and the name of the sender's cluster. Returns false if this node refuses to join it.
+    /// Takes the mark of the sender's cluster. Returns false if this node refuses to join it.
     fn learn(
         &mut self,
         state: &mut State,
@@ -186,7 +189,6 @@ impl Identity {
         self.is_established |= is_known && state.ms_since(self.started_at) >= ESTABLISHED_MS;
         if is_known || *origin == Origin::Handshake {
             extensions.mark.into_iter().for_each(|mark| self.belonging.adopt_mark(state, mark));
-            self.belonging.adopt_name(state, extensions.cluster_name.as_ref());
             return true;
         }
         let Some(mark) = extensions.mark.filter(|_| self.belonging.mark().is_none()) else { return true };
@@ -243,7 +245,7 @@ impl Identity {
     /// Lets this node take part. The directives reach nodes.conf only now, so a copy can still be forked.
     fn admit(&mut self, state: &mut State) {
         let config = Arc::clone(state.config());
-        self.belonging.adopt_name(state, config.name.as_ref());
+        self.belonging.adopt_name(state);
         let is_new_list = std::mem::replace(&mut self.join_digest, config.join_digest) != config.join_digest;
         if is_new_list || state.exclusion().is_some() {
             state.changed();

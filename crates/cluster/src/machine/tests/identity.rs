@@ -174,6 +174,21 @@ fn another_name_keeps_a_node_out_unless_it_forks() {
 }
 
 #[test]
+fn a_name_is_saved_only_from_the_directive_of_an_accepted_node() {
+    let named = ClusterConfig { name: Some("a".into()), node_timeout_ms: 15_000, ..joining("old") };
+    let mut bench = Bench::start(named, Some(&joined(3)));
+    bench.after(3000);
+    assert_eq!(bench.outputs.saved().name, None);
+    bench.pong(header(0));
+    assert_eq!(bench.after(100).saved().name.as_deref(), Some("a"));
+
+    let mut bench = Bench::new(3);
+    let extensions = Extensions { cluster_name: Some("a".into()), ..Extensions::default() };
+    bench.receive(header(0), Body::Pong(extended(extensions)));
+    assert_eq!(bench.after(500).view().identity.name, None);
+}
+
+#[test]
 fn an_empty_node_joins_only_a_caller_with_its_list_or_its_name() {
     for (own_name, name, list, joins, visits) in [
         (None, None, Some("own"), true, 0),
