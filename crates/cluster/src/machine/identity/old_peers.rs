@@ -110,6 +110,7 @@ impl OldPeers {
         let is_behind_list = |answer| self.seeds.iter().any(|seed| self.answers.get(seed) == Some(answer));
         let is_over = now.ms_since(self.began_at) >= SILENCE_MS;
         if self.names_old_peer()
+            || self.is_list_unknown && has_stayed
             || running.iter().any(|(_, answer)| is_behind_list(*answer))
             || is_over && (running.is_empty() || self.is_list_unknown && self.seeds.is_empty())
         {

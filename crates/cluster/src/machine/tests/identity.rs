@@ -142,6 +142,16 @@ fn a_list_that_leads_to_an_old_peer_admits_the_node() {
 }
 
 #[test]
+fn an_upgraded_node_at_its_old_address_needs_no_current_list() {
+    let mut bench = Bench::start(joining("replaced"), Some(&NodesConf { join_digest: None, ..joined(0) }));
+    answer_probe(&mut bench, "10.0.0.1", header(1));
+    let process = bench.machine.identity.process();
+    answer_probe(&mut bench, "10.0.0.0", of_process(0, process));
+    bench.after(100);
+    assert_eq!(exclusion(&bench), None);
+}
+
+#[test]
 fn a_moved_primary_continues_when_the_old_addresses_stay_silent() {
     assert_eq!(exclusion(&Bench::start(joining(" OLD"), Some(&joined(0)))), None, "the list is the same");
     let mut bench = Bench::start(joining("new"), Some(&joined(0)));
