@@ -21,11 +21,11 @@ pub struct Condition {
     pub has_disk: bool,
     /// The two facts above are older than `cluster-replace-after`. So they are not a part of a short change.
     pub is_steady: bool,
-    /// The most memory that the node may use for data. 0 if there is no limit.
+    /// The most memory that the node may use for data. 0 means no limit.
     pub limit_bytes: u64,
     /// The memory that a successor needs for the data of this node.
     pub needed_bytes: u64,
-    /// The shortest of the recent syncs, for which writes have waited. 0 if it is not known or short.
+    /// The shortest of the recent syncs, for which writes have waited. 0 means that none was measured.
     pub sync_ms: u64,
 }
 
@@ -71,7 +71,7 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
             || is_most(conditions().filter(|other| own.level < other.level).count());
         let is_small =
             own.limit_bytes > 0 && primary.is_some_and(|primary| own.limit_bytes < primary.needed_bytes);
-        let faster = conditions().filter(|other| other.sync_ms.saturating_mul(SLOW_FACTOR) <= own.sync_ms);
+        let faster = conditions().filter(|other| (1..=own.sync_ms / SLOW_FACTOR).contains(&other.sync_ms));
         let faults = [
             (is_weaker, Unfitness::NotDurable),
             (!own.has_disk, Unfitness::NoDisk),
@@ -173,7 +173,7 @@ pub(crate) mod tests {
         is_steady: true,
         limit_bytes: 100,
         needed_bytes: 50,
-        sync_ms: 0,
+        sync_ms: 1,
     };
 
     /// Judges each node of a shard.
@@ -205,8 +205,8 @@ pub(crate) mod tests {
     #[test]
     fn a_disk_is_slow_only_beside_a_faster_majority() {
         let syncing = |sync_ms| Condition { sync_ms, ..FIT };
-        assert_eq!(judge([900, 225, 0].map(syncing)), [Some(Unfitness::Slow), None, None]);
-        for times in [[900, 226, 0], [900, 900, 900], [99, 0, 0]] {
+        assert_eq!(judge([900, 225, 1].map(syncing)), [Some(Unfitness::Slow), None, None]);
+        for times in [[900, 226, 1], [900, 900, 900], [99, 1, 1], [900, 0, 0]] {
             assert_eq!(judge(times.map(syncing)), [None; 3], "{times:?}");
         }
     }

@@ -104,8 +104,8 @@ impl Aof {
     }
 
     /// The time that each of the recent writes has waited for the disk at least.
-    pub fn sync_ms(&self) -> u64 {
-        self.sync_times.shortest_ms()
+    pub fn sync_ms(&self, now: shoal_state_machine::Monotonic) -> Option<u64> {
+        self.sync_times.shortest_ms(now)
     }
 
     pub fn write_error(&self) -> Option<&str> {
