@@ -370,6 +370,9 @@ fn check_view(
     if view.is_ok {
         return Ok(());
     }
+    if view.identity.exclusion.is_some() {
+        return Err(Misroute::Down);
+    }
     if command.has(Properties::SHARD_CHANNELS) {
         let is_allowed = config.cluster_allow_pubsubshard_when_down;
         return if is_allowed { Ok(()) } else { Err(Misroute::Down) };

@@ -326,6 +326,10 @@ fn clusters_that_are_down() {
         ("SET {a}1 v", read_only),
         ("SPUBLISH {a}c m", DOWN),
     ]);
+    let mut of_copy = down();
+    of_copy.identity.exclusion = Some("This directory is a copy.".into());
+    show(&mut fixture, of_copy);
+    fixture.check("GET {a}1", DOWN);
     show(&mut fixture, view());
     fixture.check_all(&[("MULTI", "+OK"), ("SET {a}1 v", "+QUEUED")]);
     show(&mut fixture, down());
