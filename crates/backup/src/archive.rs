@@ -80,9 +80,12 @@ impl Archive {
         let next_single = BATCHES.list(target, catalog.next_batch)?.last().map_or(0, |last| last.0 + 1);
         archive.next_unmerged = batches::packs(target, 0)?.last().map_or(0, |pack| pack.end);
         archive.next_batch = catalog.next_batch.max(next_single).max(archive.next_unmerged);
+        // A writer of version 1 can store a catalog that has points of the batch that it is filling.
+        let open_batch = (catalog.writer == 0).then_some(catalog.next_batch);
         batches::for_each(target, catalog.next_batch..archive.next_batch, |number, found| {
             match found.and_then(|found| {
-                add_batch(catalog, number, &found.decode()?.0).map_err(|fault| found.damage(fault))
+                add_batch(catalog, number, found.decode()?.0, open_batch == Some(number))
+                    .map_err(|fault| found.damage(fault))
             }) {
                 Ok(()) => return Ok(ControlFlow::Continue(())),
                 Err(fault) => archive.faults.push(fault),
@@ -114,13 +117,17 @@ pub(crate) fn read_catalog(target: &Target, number: u64, name: &str) -> Outcome<
     Ok(object::decode(number, &target.read(name)?).map_err(|fault| target.damage(name, fault))?.0)
 }
 
-fn add_batch(catalog: &mut Catalog, number: u64, batch: &Batch) -> Outcome {
-    // A lost catalog may have cut the line before this chunk.
-    let mut chunks = batch.chunks.iter();
-    if let Some(chunk) =
-        chunks.find(|chunk| catalog.lines.get(&chunk.line).is_some_and(|line| chunk.start < line.end))
-    {
-        fail!(Damaged: "does not continue the stream of snapshot {}", chunk.line);
+fn add_batch(catalog: &mut Catalog, number: u64, mut batch: Batch, may_overlap: bool) -> Outcome {
+    for chunk in &mut batch.chunks {
+        let Some(line) = catalog.lines.get(&chunk.line).filter(|line| chunk.start < line.end) else {
+            continue;
+        };
+        // A lost catalog may have cut the line before this chunk.
+        if !may_overlap {
+            fail!(Damaged: "does not continue the stream of snapshot {}", chunk.line);
+        }
+        let known = (line.end, line.times_ms.map_or(0, |(_, last_ms)| last_ms));
+        chunk.points.retain(|point| (point.offset, point.time_ms) > known);
     }
     batch.chunks.iter().for_each(|chunk| catalog.apply(number, chunk));
     catalog.next_batch = number + 1;
@@ -148,5 +155,31 @@ pub(crate) fn read_snapshot(
         Err(target.damage(&snapshot.name, "is damaged: its checksum is wrong"))
     } else {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::{Chunk, Point};
+    use crate::periods::tests::{catalog, line};
+
+    #[test]
+    fn only_a_catalog_of_version_1_can_have_points_of_the_next_batch() {
+        let point = |offset, time_ms| Point { offset, time_ms, ..Point::default() };
+        let points = vec![Point { flushes: vec!["FLUSHALL".into()], ..point(10, 3000) }, point(20, 4000)];
+        let early = Chunk { points: points[..1].to_vec(), ..Chunk::default() };
+        let batch = Batch { chunks: vec![Chunk { bytes: 20, points, ..Chunk::default() }] };
+        let open = |writer| {
+            let directory = tempfile::tempdir().unwrap();
+            let target = Target::at(directory.path());
+            let mut catalog = Catalog { writer, ..catalog([line(&[(1000, "0-16383")], 2000)]) };
+            catalog.apply(0, &early);
+            target.write(&CATALOGS.name(0), &object::encode(0, &catalog, &[]).unwrap()).unwrap();
+            target.write(&BATCHES.name(0), &object::encode(0, &batch, &[&[0; 20]]).unwrap()).unwrap();
+            let Archive { catalog, faults, .. } = Archive::open(&target).unwrap();
+            (faults.len(), catalog.lines[&0].end, catalog.lines[&0].flushes.len())
+        };
+        assert_eq!([open(0), open(7)], [(0, 20, 1), (1, 10, 1)]);
     }
 }
