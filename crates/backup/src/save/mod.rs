@@ -9,6 +9,7 @@
 
 mod counts;
 mod dating;
+mod history;
 mod journal;
 mod lease;
 mod notices;
@@ -32,6 +33,7 @@ use crate::catalog::{Catalog, LineId};
 use crate::error::fail;
 use crate::servers::{Survey, Surveyor};
 use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, say, time, warn};
+use history::History;
 use journal::{Journal, Rules};
 use notices::Notices;
 use prober::{Reading, SteadyClock};
@@ -132,6 +134,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         keep_ms: options.keep.map(time::duration_ms),
         writer: tenure.writer,
     };
+    let history = History { writer: tenure.writer, first_catalog: archive.next_catalog };
     let (journal, faults) = Journal::new(archive, &findings, rules, clock.now_ms());
     faults.iter().for_each(|fault| warn(&format!("{fault} The backup continues without it.")));
     let (sender, surveys) = mpsc::sync_channel(0);
@@ -145,7 +148,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         status,
         clock,
         journal,
-        uploads: Uploads::start(&target, &tenure.gate)?,
+        uploads: Uploads::start(&target, &tenure.gate, history)?,
         streams: Streams::new(options, &target, first_line, clock),
         surveys,
         notices: Notices::default(),

@@ -1,9 +1,11 @@
 //! Two threads that do the jobs of the journal. One keeps the order of batches and catalogs, and repeats what fails. The other has the
 //! slow work: snapshots and upkeep.
 
+use super::history::History;
 use super::journal::Job;
 use super::tenure::Gate;
 use super::upkeep::{Upkeep, Upkept};
+use crate::archive::CATALOGS;
 use crate::catalog::{LineId, Snapshot};
 use crate::{Error, ErrorKind, Outcome, Target};
 use std::fs::File;
@@ -56,11 +58,12 @@ pub(super) struct Uploads {
 }
 
 impl Uploads {
-    pub fn start(target: &Arc<Target>, gate: &Arc<Gate>) -> Outcome<Self> {
+    pub fn start(target: &Arc<Target>, gate: &Arc<Gate>, history: History) -> Outcome<Self> {
         let spool = Arc::new(target.spool_file()?);
         let ((queue, queued), (slow_queue, slow_queued)) = (mpsc::channel(), mpsc::channel());
         let (sender, news) = mpsc::channel();
-        let worker = || Worker { target: Arc::clone(target), gate: Arc::clone(gate), news: sender.clone() };
+        let worker =
+            || Worker { target: Arc::clone(target), gate: Arc::clone(gate), history, news: sender.clone() };
         let (ordered, slow, own_spool) = (worker(), worker(), Arc::clone(&spool));
         super::spawn("upload", move || _ = ordered.store_in_order(&queued, &own_spool))?;
         super::spawn("upload-slow", move || _ = slow.do_slow_work(&slow_queued))?;
@@ -137,6 +140,7 @@ impl Uploads {
 struct Worker {
     target: Arc<Target>,
     gate: Arc<Gate>,
+    history: History,
     news: Sender<News>,
 }
 
@@ -153,6 +157,9 @@ impl Worker {
                     object
                 }
             };
+            if name.starts_with(CATALOGS.0) {
+                self.insist(|| self.history.check(&self.target))?;
+            }
             self.insist(|| {
                 self.gate.is_writing.store(true, Ordering::SeqCst);
                 let written = self.gate.check().and_then(|()| self.target.write(&name, &object));
@@ -179,7 +186,7 @@ impl Worker {
                 }
                 // It is not repeated here. A key without the right to delete must not stop the snapshots.
                 SlowWork::Upkeep(upkeep) => {
-                    self.insist(|| self.gate.check())?;
+                    self.insist(|| self.history.check(&self.target).and_then(|()| self.gate.check()))?;
                     self.tell(News::Upkept(upkeep.run(&self.target)))?;
                 }
             }

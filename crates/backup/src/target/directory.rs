@@ -86,7 +86,12 @@ impl Store for Directory {
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> Outcome {
-        self.replace(name, bytes)
+        // An earlier attempt may have failed after it has stored the same bytes.
+        match fs::read(self.root.join(name)) {
+            Ok(stored) if stored != bytes => Err(ErrorKind::Taken.error("")),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failure(error)),
+            _ => self.replace(name, bytes),
+        }
     }
 
     fn replace(&self, name: &str, bytes: &[u8]) -> Outcome {
@@ -131,4 +136,18 @@ fn failure(error: io::Error) -> Error {
 
 fn create_private(path: &Path) -> io::Result<File> {
     File::options().write(true).create_new(true).mode(PRIVATE).open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_can_be_repeated_but_replaces_no_other_bytes() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::new(root.path().into());
+        let write = |bytes| directory.write("changes/1", bytes).map_err(|error| error.kind);
+        assert_eq!([b"a", b"a", b"b"].map(|bytes| write(bytes)), [Ok(()), Ok(()), Err(ErrorKind::Taken)]);
+        assert_eq!(fs::read(root.path().join("changes/1")).unwrap(), b"a");
+    }
 }

@@ -40,6 +40,24 @@ fn lost_changes_are_read_again() {
 }
 
 #[test]
+fn a_follower_ends_when_its_directory_gets_another_history() {
+    let (server, real, target) = (Server::shoal(""), Target::directory(), Target::directory());
+    for _ in 0..3 {
+        real.run(&format!("backup {} TARGET", server.address()));
+    }
+    let (empty, link) = (target.scratch.path().join("empty"), target.scratch.path().join("link"));
+    std::fs::create_dir(&empty).unwrap();
+    std::os::unix::fs::symlink(&empty, target.path()).unwrap();
+    let mut follower = target.follow(&format!("{} --keep 4s", server.address()));
+    let before = (real.files("catalogs"), real.files("snapshots"));
+    std::os::unix::fs::symlink(real.path(), &link).unwrap();
+    std::fs::rename(&link, target.path()).unwrap();
+    wait_for("the follower gives up", LATER, || target.log().contains("Another `shoal backup`"));
+    assert_eq!(follower.wait_for_end().unwrap().code(), Some(1));
+    assert_eq!((real.files("catalogs"), real.files("snapshots")), before);
+}
+
+#[test]
 fn a_follower_ends_when_its_password_has_changed() {
     let (server, target) = (Server::shoal("user saver on >old +@all"), Target::directory());
     let mut follower = target.follow(&format!("{} --user saver -a old", server.address()));
