@@ -153,15 +153,15 @@ impl<'a, 'b> Restoration<'a, 'b> {
             bytes_max,
         });
         match (self.pass, large) {
-            (Pass::Restore(existing), Some(large)) => match large
-                .send(self.delivery, existing == Existing::Replace)?
-            {
-                Sent::Stored => self.restored.keys += 1,
-                Sent::Expired => self.restored.expired += 1,
-                Sent::Exists(is_doubtful) => {
-                    self.see_existing(&address, key, is_doubtful, "BUSYKEY Target key name already exists.")?;
+            (Pass::Restore(existing), Some(large)) => {
+                match large.send(self.delivery, existing == Existing::Replace)? {
+                    Sent::Stored => self.restored.keys += 1,
+                    Sent::Expired => self.restored.expired += 1,
+                    Sent::Exists => {
+                        self.see_existing(&address, key, false, "BUSYKEY Target key name already exists.")?;
+                    }
                 }
-            },
+            }
             (Pass::Restore(existing), None) => {
                 self.delivery.send(Request::new(database, restore_words(key, notes, payload, existing)))?;
             }

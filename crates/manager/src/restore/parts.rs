@@ -30,8 +30,7 @@ pub(super) struct LargeKey<'a> {
 pub(super) enum Sent {
     Stored,
     Expired,
-    /// With `true`, an earlier attempt may have stored it.
-    Exists(bool),
+    Exists,
 }
 
 /// The command that counts the elements of a key, and the number that it must find.
@@ -45,8 +44,8 @@ impl LargeKey<'_> {
     }
 
     pub fn send(&self, delivery: &mut Delivery<'_>, replaces: bool) -> Step<Sent> {
-        let (name, mut may_be_stored) = (name_beside(self.key), false);
-        let mut call = |words: Vec<Vec<u8>>| {
+        let (name, mut processes) = (name_beside(self.key), delivery.processes());
+        let call = |words: Vec<Vec<u8>>| {
             let Answer { request, address, reply } = delivery.call(Request::new(self.database, words))?;
             match reply.as_error().map(|text| text.into_owned()) {
                 Some(text) if !text.contains("no such key") => {
@@ -54,37 +53,51 @@ impl LargeKey<'_> {
                     _ = delivery.call(Request::new(self.database, vec![b"UNLINK".into(), name.clone()]));
                     fail!(Node: "[ERR] Node {address} refused the key {}: {text}", self.key.escape_ascii())
                 }
-                _ => Ok((reply, request.is_doubtful)),
+                _ => {
+                    let earlier = std::mem::replace(&mut processes, delivery.processes());
+                    Ok((reply, request.is_doubtful || !earlier.is_subset(&processes)))
+                }
             }
         };
+        self.build(&name, replaces, call)
+    }
+
+    /// `call` returns the reply and a doubt. With a doubt, the command may have run twice, or at a new primary that lacks parts.
+    fn build(
+        &self,
+        name: &[u8],
+        mut replaces: bool,
+        mut call: impl FnMut(Vec<Vec<u8>>) -> Step<(Value, bool)>,
+    ) -> Step<Sent> {
         for _ in 0..ATTEMPTS_MAX {
-            call(vec![b"UNLINK".into(), name.clone()])?;
+            call(vec![b"UNLINK".into(), name.into()])?;
             if !replaces && call(vec![b"EXISTS".into(), self.key.into()])?.0.as_integer() == Some(1) {
-                return Ok(Sent::Exists(may_be_stored));
+                return Ok(Sent::Exists);
             }
             let mut is_doubtful = false;
-            let check =
-                self.divide(&name, &mut |words| call(words).map(|(_, doubt)| is_doubtful |= doubt))?;
+            let check = self.divide(name, &mut |words| call(words).map(|(_, doubt)| is_doubtful |= doubt))?;
             if let Some((command, count)) = check {
                 is_doubtful =
-                    call(vec![command.into(), name.clone()])?.0.as_integer() != i64::try_from(count).ok();
+                    call(vec![command.into(), name.into()])?.0.as_integer() != i64::try_from(count).ok();
+            }
+            if let Some(expiry_ms) = self.expiry_ms.filter(|_| !is_doubtful) {
+                is_doubtful = call(vec![b"PEXPIREAT".into(), name.into(), expiry_ms.to_string().into()])?.1;
             }
             if is_doubtful {
                 continue;
             }
-            if let Some(expiry_ms) = self.expiry_ms {
-                is_doubtful = call(vec![b"PEXPIREAT".into(), name.clone(), expiry_ms.to_string().into()])?.1;
-            }
             match call(vec![
                 if replaces { "RENAME" } else { "RENAMENX" }.into(),
-                name.clone(),
+                name.into(),
                 self.key.into(),
             ])? {
-                (Value::Error(_), false) if !is_doubtful && (self.expiry_ms.is_some() || check.is_none()) => {
+                (Value::Error(_), false) if self.expiry_ms.is_some() || check.is_none() => {
                     return Ok(Sent::Expired);
                 }
-                (Value::Error(_) | Value::Integer(0), doubt) => may_be_stored |= doubt,
-                _ => return Ok(Sent::Stored),
+                (Value::Error(_), false) | (Value::Integer(0), _) => {}
+                // The key may now have only some of the parts.
+                (_, true) => replaces = true,
+                (_, false) => return Ok(Sent::Stored),
             }
         }
         fail!(Node: "[ERR] The parts of the key {} have not arrived whole.", self.key.escape_ascii())
@@ -200,6 +213,43 @@ mod tests {
         for key in ["app:1", "{tag}a", "{}a", "a{b", ""].map(str::as_bytes) {
             let name = name_beside(key);
             assert!(name.starts_with(key) && name != key && key_slot(&name) == key_slot(key));
+        }
+    }
+
+    #[test]
+    fn a_key_is_built_again_after_a_failover_at_its_last_commands() {
+        let mut writer = dump_payload::PayloadWriter::new(shoal_formats::rdb::VERSION, false);
+        writer.open(L::Set, 3);
+        for member in [b"a", b"b", b"c"] {
+            writer.element(&Element::Member(member));
+        }
+        let payload = &writer.finish();
+        let key = LargeKey { database: 0, key: b"key", expiry_ms: Some(1), payload, bytes_max: 100 };
+        for (replaces, failing) in [(false, "PEXPIREAT"), (false, "RENAMENX"), (true, "RENAME")] {
+            // The numbers of members under the two names.
+            let (mut built, mut stored, mut failing) = (0, 0, Some(failing));
+            let call = |words: Vec<Vec<u8>>| {
+                let fails = failing.take_if(|command| command.as_bytes() == words[0]).is_some();
+                built -= i64::from(fails);
+                let reply = match words[0].as_slice() {
+                    b"UNLINK" => std::mem::take(&mut built),
+                    b"EXISTS" => stored.min(1),
+                    b"SCARD" => built,
+                    b"RENAMENX" if stored > 0 => 0,
+                    b"SADD" => {
+                        built += i64::try_from(words.len() - 2).unwrap();
+                        built
+                    }
+                    b"RENAME" | b"RENAMENX" => {
+                        stored = std::mem::take(&mut built);
+                        1
+                    }
+                    _ => 1,
+                };
+                Ok((Value::Integer(reply), fails))
+            };
+            assert!(matches!(key.build(b"name", replaces, call), Ok(Sent::Stored)));
+            assert_eq!(stored, 3);
         }
     }
 }
