@@ -1,5 +1,6 @@
 //! The objects of a target, by their numbers.
 
+use crate::audit::Audit;
 use crate::catalog::{Batch, Catalog, LineId, Snapshot};
 use crate::error::fail;
 use crate::{Error, Outcome, Target, batches, object, time};
@@ -18,7 +19,7 @@ pub(crate) const SNAPSHOTS: Folder = Folder("snapshots");
 /// The present state of a target.
 #[derive(Default)]
 pub(crate) struct Archive {
-    /// The newest readable catalog, with the batches that follow it.
+    /// The newest readable catalog, with the batches that follow it, and the harmed lines that are whole again.
     pub catalog: Catalog,
     /// The numbers after those of all objects.
     pub next_catalog: u64,
@@ -92,6 +93,11 @@ impl Archive {
             }
             Ok(ControlFlow::Break(()))
         })?;
+        if !catalog.harmed.is_empty() {
+            for harmed in Audit::of_harmed(catalog).run(target)?.returned {
+                catalog.revive(&harmed);
+            }
+        }
         Ok(archive)
     }
 

@@ -1,7 +1,7 @@
 //! Compares a catalog with the objects of its target. A person, or a lifecycle rule of a bucket, may have deleted some.
 
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
-use crate::catalog::{Catalog, Chunk, Line, LineId, union};
+use crate::catalog::{Catalog, Chunk, Harmed, Line, LineId, union};
 use crate::{Error, Outcome, Target, batches};
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
@@ -16,6 +16,7 @@ pub(crate) struct Audit {
     pub batches: Range<u64>,
     /// A batch that is known to be damaged.
     pub damaged: Option<u64>,
+    pub harmed: Vec<Harmed>,
 }
 
 #[derive(Debug, Default)]
@@ -23,6 +24,10 @@ pub(crate) struct Findings {
     pub harms: Vec<Harm>,
     /// The number after that of the last catalog.
     pub next_catalog: u64,
+    /// The number after the last merged batch.
+    pub next_unmerged: u64,
+    /// The harmed lines that have all their parts again.
+    pub returned: Vec<Harmed>,
 }
 
 /// A line that lacks a part.
@@ -30,6 +35,8 @@ pub(crate) struct Findings {
 pub(crate) struct Harm {
     pub line: LineId,
     pub fault: Error,
+    /// The missing or damaged batch.
+    pub batch: Option<u64>,
     /// The last chunk with a point before the missing part, and its batch. Without it, nothing of the line can be restored.
     pub last_whole: Option<(u64, Chunk)>,
 }
@@ -41,35 +48,67 @@ impl Audit {
         Self {
             lines: lines.map(|(id, line)| (*id, line.clone())).collect(),
             batches: 0..catalog.next_batch,
-            damaged: None,
+            ..Self::of_harmed(catalog)
         }
+    }
+
+    /// Looks only for the parts of the harmed lines.
+    pub fn of_harmed(catalog: &Catalog) -> Self {
+        Self { lines: Vec::new(), batches: 0..0, damaged: None, harmed: catalog.harmed.clone() }
     }
 
     /// # Errors
     /// The target does not answer.
     pub fn run(&self, target: &Target) -> Outcome<Findings> {
-        let first_line = self.lines.first().map_or(0, |(id, _)| *id);
+        let ids = self.lines.iter().map(|(id, _)| *id).chain(self.harmed.iter().map(|harmed| harmed.id));
+        let first_line = ids.min().unwrap_or(0);
+        let first_batch =
+            self.harmed.iter().map(|harmed| harmed.line.first_batch).fold(self.batches.start, u64::min);
         let snapshots: BTreeSet<String> =
             SNAPSHOTS.list(target, first_line)?.into_iter().map(|(_, name)| name).collect();
         // A pack is written before its batches are deleted, so this order of the listings misses none.
-        let singles =
-            BATCHES.list(target, self.batches.start)?.into_iter().map(|(number, _)| number..number + 1);
-        let present = union(singles.chain(batches::packs(target, self.batches.start)?));
+        let singles = BATCHES.list(target, first_batch)?.into_iter().map(|(number, _)| number..number + 1);
+        let packs = batches::packs(target, first_batch)?;
+        let next_unmerged = packs.last().map_or(0, |pack| pack.end);
+        let present = union(singles.chain(packs));
         let mut harms = Vec::new();
         for (id, line) in &self.lines {
             if let Some(snapshot) =
                 line.snapshot.as_ref().filter(|snapshot| !snapshots.contains(&snapshot.name))
             {
-                harms.push(Harm { line: *id, fault: target.missing(&snapshot.name), last_whole: None });
+                harms.push(Harm {
+                    line: *id,
+                    fault: target.missing(&snapshot.name),
+                    batch: None,
+                    last_whole: None,
+                });
             } else if let Some(number) = self.first_lost(line, &present) {
                 let name = BATCHES.name(number);
                 let is_present = present.iter().any(|range| range.contains(&number));
                 let fault =
                     if is_present { target.damage(&name, "is damaged") } else { target.missing(&name) };
-                harms.push(Harm { line: *id, fault, last_whole: last_whole(target, *id, line, number)? });
+                harms.push(Harm {
+                    line: *id,
+                    fault,
+                    batch: Some(number),
+                    last_whole: last_whole(target, *id, line, number)?,
+                });
             }
         }
-        Ok(Findings { harms, next_catalog: CATALOGS.list(target, 0)?.last().map_or(0, |last| last.0 + 1) })
+        let mut returned = Vec::new();
+        for harmed in &self.harmed {
+            let is_present = |needed: Range<u64>| {
+                present.iter().any(|range| range.start <= needed.start && needed.end <= range.end)
+            };
+            if harmed.line.snapshot.as_ref().is_some_and(|snapshot| snapshots.contains(&snapshot.name))
+                && harmed.line.batches().all(is_present)
+                && harmed.batch.map_or(Ok(true), |number| is_readable(target, number))?
+            {
+                returned.push(harmed.clone());
+            }
+        }
+        let next_catalog = CATALOGS.list(target, 0)?.last().map_or(0, |last| last.0 + 1);
+        Ok(Findings { harms, next_catalog, next_unmerged, returned })
     }
 
     fn first_lost(&self, line: &Line, present: &[Range<u64>]) -> Option<u64> {
@@ -84,14 +123,17 @@ impl Audit {
 }
 
 impl Findings {
-    /// Takes from the catalog what cannot be restored. Returns the faults, each once.
-    pub fn apply(&self, catalog: &mut Catalog) -> Vec<Error> {
+    /// Takes from the lines what cannot be restored, and keeps their earlier form. Returns the faults, each once.
+    pub fn apply(&self, catalog: &mut Catalog, now_ms: u64) -> Vec<Error> {
         let mut faults = Vec::new();
-        for Harm { line: id, fault, last_whole } in &self.harms {
-            match (catalog.lines.get_mut(id), last_whole) {
-                (None, _) => continue,
-                (Some(line), Some((batch, chunk))) => line.cut(*batch, chunk),
-                (Some(_), None) => _ = catalog.lines.remove(id),
+        for Harm { line: id, fault, batch, last_whole } in &self.harms {
+            let Some(line) = catalog.lines.get_mut(id) else { continue };
+            if line.times_ms.is_some() {
+                catalog.harmed.push(Harmed { id: *id, line: line.clone(), since_ms: now_ms, batch: *batch });
+            }
+            match last_whole {
+                Some((batch, chunk)) => line.cut(*batch, chunk),
+                None => _ = catalog.lines.remove(id),
             }
             if !faults.contains(fault) {
                 faults.push(fault.clone());
@@ -99,6 +141,15 @@ impl Findings {
         }
         faults
     }
+}
+
+fn is_readable(target: &Target, number: u64) -> Outcome<bool> {
+    let mut is_readable = false;
+    batches::for_each(target, number..number.saturating_add(1), |_, found| {
+        is_readable = found.and_then(|found| found.decode()).is_ok();
+        Ok(ControlFlow::Break(()))
+    })?;
+    Ok(is_readable)
 }
 
 /// Searches backwards from the batch `lost`.

@@ -37,6 +37,19 @@ pub(crate) struct Catalog {
     /// The random number of the process that has written this catalog. It is 0 in version 1.
     #[serde(default)]
     pub writer: u64,
+    /// The lines as they were before an audit has cut or removed them. Their objects stay, because the missing ones can return.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub harmed: Vec<Harmed>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Harmed {
+    pub id: LineId,
+    pub line: Line,
+    /// The time of the audit.
+    pub since_ms: u64,
+    /// The first batch that was missing or damaged.
+    pub batch: Option<u64>,
 }
 
 /// From this steady time on, the clocks are ahead of it by `shift_ms`.
@@ -180,7 +193,36 @@ impl Catalog {
 
     /// The time of the last point of any line.
     pub fn last_ms(&self) -> Option<u64> {
-        self.lines.values().filter_map(|line| Some(line.times_ms?.1)).max()
+        self.kept_lines().filter_map(|(_, line)| Some(line.times_ms?.1)).max()
+    }
+
+    /// The lines whose objects must stay. An ID can be repeated.
+    pub fn kept_lines(&self) -> impl Iterator<Item = (LineId, &Line)> {
+        let harmed = self.harmed.iter().map(|harmed| (harmed.id, &harmed.line));
+        self.lines.iter().map(|(id, line)| (*id, line)).chain(harmed)
+    }
+
+    /// Uses a harmed line again, unless its stream was read again meanwhile. Returns whether the catalog has changed.
+    pub fn revive(&mut self, harmed: &Harmed) -> bool {
+        let Harmed { id, line, .. } = harmed;
+        // A restore must not get one shard from two lines.
+        let is_rival = |(other_id, other): (&LineId, &Line)| {
+            let is_related =
+                other_id == id || other.replaces == Some(*id) || line.replaces == Some(*other_id);
+            let times = line.usable_ms().zip(other.usable_ms());
+            !is_related
+                && (other.address == line.address
+                    || other.replication_id == line.replication_id && !line.replication_id.is_empty())
+                && times.is_some_and(|(own, other)| own.0 <= other.1 && other.0 <= own.1)
+        };
+        if !self.harmed.contains(harmed) || self.lines.iter().any(is_rival) {
+            return false;
+        }
+        self.harmed.retain(|other| other != harmed);
+        if self.lines.get(id).is_none_or(|present| present.times_ms < line.times_ms) {
+            self.lines.insert(*id, line.clone());
+        }
+        true
     }
 
     pub fn unserved_at(&self, time_ms: u64) -> Slots {
@@ -215,7 +257,7 @@ impl Catalog {
     /// Drops these lines, and the history before the others.
     pub fn drop_lines(&mut self, ids: &BTreeSet<LineId>) {
         self.lines.retain(|id, _| !ids.contains(id));
-        let first_ms = self.lines.values().filter_map(|line| Some(line.times_ms?.0)).min().unwrap_or(0);
+        let first_ms = self.kept_lines().filter_map(|(_, line)| Some(line.times_ms?.0)).min().unwrap_or(0);
         self.unserved.drain(..self.unserved.iter().rposition(|dated| dated.time_ms <= first_ms).unwrap_or(0));
         self.settings
             .drain(..self.settings.iter().rposition(|(since_ms, _)| *since_ms <= first_ms).unwrap_or(0));

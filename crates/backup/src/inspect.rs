@@ -41,7 +41,7 @@ pub fn list(target: &Target, is_json: bool) -> Outcome {
     if directory_of_manager(target).is_some() {
         fail!(Refused: "{target} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it.");
     }
-    let (catalog, faults) = check(target, |catalog| Ok(Audit::of(catalog).run(target)?.apply(catalog)))?;
+    let (catalog, faults) = check(target, |catalog| Ok(Audit::of(catalog).run(target)?.apply(catalog, 0)))?;
     let periods = periods::of(&catalog);
     let (spans, mistakes) = (labels::spans(&catalog, &periods), mistakes(&catalog, &periods));
     if is_json {

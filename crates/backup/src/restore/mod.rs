@@ -210,7 +210,7 @@ impl Content {
 pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::Choice)> {
     let Archive { mut catalog, faults, .. } = Archive::open_existing(target)?;
     let lost =
-        if wish.is_partial { Audit::of(&catalog).run(target)?.apply(&mut catalog) } else { Vec::new() };
+        if wish.is_partial { Audit::of(&catalog).run(target)?.apply(&mut catalog, 0) } else { Vec::new() };
     let mut choice = match (choice::choose(&catalog, wish), Error::join(&faults)) {
         (Ok(choice), Some(fault)) if wish.time_ms.is_none() => {
             let options = choice::options_for(&catalog, &periods::of(&catalog), choice.time_ms);

@@ -106,10 +106,11 @@ impl Journal {
         let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
         catalog.lines.retain(|_, line| line.snapshot.is_some() && line.times_ms.is_some());
         let is_damaged = !faults.is_empty();
-        faults.extend(findings.apply(&mut catalog));
+        faults.extend(findings.apply(&mut catalog, now_ms));
         if is_damaged {
             // The streams must not continue behind a damaged part.
-            catalog.lines.values_mut().for_each(|line| line.replication_id.clear());
+            let harmed = catalog.harmed.iter_mut().map(|harmed| &mut harmed.line);
+            catalog.lines.values_mut().chain(harmed).for_each(|line| line.replication_id.clear());
         }
         (catalog.next_batch, catalog.is_followed, catalog.writer) = (next_batch, rules.follows, rules.writer);
         let mut journal = Self {
@@ -134,6 +135,7 @@ impl Journal {
             merge_due_ms: Some(now_ms),
         };
         // A full target needs the room first.
+        journal.forget_old_harms();
         journal.drop_lines(&journal.obsolete());
         (journal, faults)
     }
@@ -317,12 +319,13 @@ impl Journal {
     }
 
     /// Returns the lines that have lost a part, and the faults. The readers of these lines must end.
-    pub fn see_upkept(&mut self, upkept: Upkept) -> (Vec<LineId>, Vec<Error>) {
+    pub fn see_upkept(&mut self, upkept: Upkept) -> Outcome<(Vec<LineId>, Vec<Error>)> {
         match upkept {
             Upkept::Cleaned(_) => {}
             Upkept::Merged(Err(_), _) => self.merge_due_ms = Some(self.now_ms + AUDIT_MS.1),
             Upkept::Merged(Ok(merged), _) => {
-                (self.next_unmerged, self.merge_due_ms) = (merged.end, Some(self.now_ms));
+                (self.next_unmerged, self.merge_due_ms) =
+                    (self.next_unmerged.max(merged.end), Some(self.now_ms));
                 if merged.is_lost {
                     (self.damaged, self.audit_due_ms) = (Some(merged.end), self.now_ms);
                 }
@@ -333,7 +336,7 @@ impl Journal {
                 }
             }
         }
-        (Vec::new(), Vec::new())
+        Ok((Vec::new(), Vec::new()))
     }
 
     /// Sets the steady time, and queues what is due.
@@ -376,6 +379,12 @@ impl Journal {
         self.rules.keep_ms.map(obsolete).unwrap_or_default()
     }
 
+    fn forget_old_harms(&mut self) {
+        if self.rules.keep_ms.is_some_and(|keep_ms| retention::forget_old_harms(&mut self.catalog, keep_ms)) {
+            (self.is_changed, self.must_clean) = (true, true);
+        }
+    }
+
     fn drop_lines(&mut self, ids: &BTreeSet<LineId>) {
         if !ids.is_empty() {
             self.catalog.drop_lines(ids);
@@ -400,19 +409,35 @@ impl Journal {
         self.jobs.push(Job::Upkeep(Upkeep::Audit(audit)));
     }
 
-    fn see_findings(&mut self, auditing: &Auditing, findings: &Findings) -> (Vec<LineId>, Vec<Error>) {
-        let faults = findings.apply(&mut self.catalog);
+    fn see_findings(
+        &mut self,
+        auditing: &Auditing,
+        findings: &Findings,
+    ) -> Outcome<(Vec<LineId>, Vec<Error>)> {
+        if !findings.harms.is_empty() {
+            // The earlier form of a harmed line needs its open chunk.
+            self.seal()?;
+        }
+        let faults = findings.apply(&mut self.catalog, self.now_ms);
+        for harmed in &findings.returned {
+            // A reader continues the present form of its line.
+            let is_behind =
+                self.catalog.lines.get(&harmed.id).is_none_or(|line| line.times_ms < harmed.line.times_ms);
+            self.is_changed |=
+                !(is_behind && self.live.contains_key(&harmed.id)) && self.catalog.revive(harmed);
+        }
+        self.next_unmerged = self.next_unmerged.max(findings.next_unmerged);
         let harmed: Vec<LineId> = findings.harms.iter().map(|harm| harm.line).collect();
         self.is_changed |= findings.next_catalog < auditing.next_catalog || !harmed.is_empty();
         self.damaged.take_if(|number| self.catalog.lines.values().all(|line| !line.needs(*number)));
         if harmed.is_empty() {
+            self.forget_old_harms();
             self.drop_lines(&(&self.obsolete() & &auditing.obsolete));
         } else {
-            self.chunks.retain(|id, _| !harmed.contains(id));
             self.stored.newest_ms = self.stored.newest_ms.min(self.newest_ms());
             self.unstored.iter_mut().for_each(|unstored| unstored.newest_ms = None);
         }
-        (harmed, faults)
+        Ok((harmed, faults))
     }
 
     /// The batches for the next pack.
@@ -462,9 +487,12 @@ impl Journal {
             Needed {
                 catalog: number,
                 batches: union(
-                    catalog.needed_batches().into_iter().chain(std::iter::once(first_open..u64::MAX)),
+                    catalog
+                        .kept_lines()
+                        .flat_map(|(_, line)| line.batches())
+                        .chain(std::iter::once(first_open..u64::MAX)),
                 ),
-                lines: catalog.lines.keys().copied().collect(),
+                lines: catalog.kept_lines().map(|(id, _)| id).collect(),
                 next_line: catalog.next_line,
             }
         });

@@ -389,7 +389,7 @@ impl Recorder<'_> {
                 News::Upkept(upkept) => {
                     let (subject, fault) = upkept.fault();
                     self.notices.set(subject, fault);
-                    let (harmed, faults) = self.journal.see_upkept(upkept);
+                    let (harmed, faults) = self.journal.see_upkept(upkept)?;
                     if let Some(fault) = faults.first() {
                         let now = time::show(time::now_ms());
                         warn(&format!(

@@ -16,8 +16,34 @@ pub(crate) fn obsolete(
 ) -> BTreeSet<LineId> {
     let periods = periods::of(catalog);
     let Some(oldest_ms) = oldest_ms(&periods, keep_ms) else { return BTreeSet::new() };
+    let mut pinned = around_open_losses(catalog, &periods);
+    if !catalog.harmed.is_empty() {
+        // The last state before a loss needs all its lines if a missing one returns.
+        let mut whole = catalog.clone();
+        catalog.harmed.iter().for_each(|harmed| _ = whole.revive(harmed));
+        pinned.extend(around_open_losses(&whole, &periods::of(&whole)));
+    }
+    let old = catalog.lines.iter().filter(|(_, line)| {
+        let last_ms = line.usable_ms().map(|(_, last_ms)| last_ms);
+        line.snapshot.is_some() && last_ms.is_none_or(|last_ms| last_ms < oldest_ms)
+    });
+    old.map(|(id, _)| *id).filter(|id| !pinned.contains(id) && !is_in_use(*id)).collect()
+}
+
+/// Gives up the lines that have lacked a part for `keep_ms`. Returns whether there was one.
+pub(crate) fn forget_old_harms(catalog: &mut Catalog, keep_ms: u64) -> bool {
+    let count = catalog.harmed.len();
+    if count > 0
+        && let Some(oldest_ms) = oldest_ms(&periods::of(catalog), keep_ms)
+    {
+        catalog.harmed.retain(|harmed| harmed.since_ms >= oldest_ms);
+    }
+    catalog.harmed.len() < count
+}
+
+fn around_open_losses(catalog: &Catalog, periods: &[Period]) -> BTreeSet<LineId> {
     let mut pinned = BTreeSet::new();
-    for loss in losses::of(catalog, &periods).iter().filter(|loss| loss.is_open) {
+    for loss in losses::of(catalog, periods).iter().filter(|loss| loss.is_open) {
         // The two lines around the loss are its only record.
         pinned.extend(
             periods::lines_at(catalog, loss.times_ms.0)
@@ -26,11 +52,7 @@ pub(crate) fn obsolete(
                 .chain(loss.lines.into_iter().flatten()),
         );
     }
-    let old = catalog.lines.iter().filter(|(_, line)| {
-        let last_ms = line.usable_ms().map(|(_, last_ms)| last_ms);
-        line.snapshot.is_some() && last_ms.is_none_or(|last_ms| last_ms < oldest_ms)
-    });
-    old.map(|(id, _)| *id).filter(|id| !pinned.contains(id) && !is_in_use(*id)).collect()
+    pinned
 }
 
 /// The oldest time that must stay, or `None` if all must.
@@ -53,7 +75,7 @@ fn oldest_ms(periods: &[Period], keep_ms: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Line;
+    use crate::catalog::{Harmed, Line};
     use crate::periods::tests::{catalog, line};
 
     const DAY: u64 = 86_400_000;
@@ -80,5 +102,12 @@ mod tests {
         let backups = [(1, 100), (2, 100), (3, 0), (4, 1), (5, 2), (6, 50)];
         assert_eq!(removed(&backups[..5], 0), [0, 3]);
         assert_eq!(removed(&backups, 0), [0, 1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_harmed_line_stays_for_the_kept_time_after_its_harm() {
+        let harmed = Harmed { id: 9, line: line(&[(1000, "0-16383")], 2000), since_ms: 8 * DAY, batch: None };
+        let mut catalog = Catalog { harmed: vec![harmed], ..catalog([line(&[(DAY, "0-16383")], 10 * DAY)]) };
+        assert_eq!([3 * DAY, DAY].map(|keep_ms| forget_old_harms(&mut catalog, keep_ms)), [false, true]);
     }
 }

@@ -86,6 +86,12 @@ impl World {
         );
     }
 
+    pub(super) fn check_time(&mut self, time_ms: u64) {
+        let restored = self.restore(Wish { time_ms: Some(time_ms), ..Wish::default() }).unwrap();
+        let is_near = |(first_ms, _): &(u64, u64)| first_ms.abs_diff(time_ms) <= DELAY_MS;
+        assert!(restored.spans_ms.iter().all(is_near), "the state is not that of {time_ms}: {restored:?}");
+    }
+
     /// Whether the target has had all keys, and no vandal.
     fn has_stored_keys(&self) -> bool {
         let loss_ms = self

@@ -13,6 +13,7 @@ mod store;
 mod writer;
 
 use crate::Target;
+use crate::archive::{PACKS, SNAPSHOTS};
 use primary::Primary;
 use shoal_state_machine::Rng;
 use store::{Health, MemoryStore};
@@ -202,6 +203,26 @@ impl Drop for World {
         if std::thread::panicking() {
             eprintln!("{}", self.events.join("\n"));
         }
+    }
+}
+
+#[test]
+fn the_history_returns_with_a_folder_that_was_absent() {
+    for (folder, has_writer) in [(SNAPSHOTS, true), (PACKS, true), (SNAPSHOTS, false)] {
+        let mut world = World::new(0);
+        let run = |world: &mut World, time_ms| (0..time_ms / TICK_MS).for_each(|_| world.tick());
+        world.has_vandal = false;
+        run(&mut world, 75_000);
+        let put_back = world.store.hide(folder.0);
+        run(&mut world, 30_000);
+        put_back();
+        if has_writer {
+            run(&mut world, 30_000);
+        }
+        for time_ms in [10_000, 40_000, 70_000] {
+            world.check_time(START_MS + time_ms);
+        }
+        world.check_restores();
     }
 }
 

@@ -109,8 +109,7 @@ impl Writer {
         running.journal.see_clocks(time::lead_ms(own_ms, steady_ms), leads_ms);
         running.keep_readers(now_ms, primaries)?;
         running.read(now_ms, primaries)?;
-        running.work(target, may_write, self.rng.chance(1, 4));
-        Ok(())
+        running.work(target, may_write, self.rng.chance(1, 4))
     }
 
     fn start(&mut self, now_ms: u64, own_ms: u64, clocks_ms: &[u64], target: &Target) -> Outcome<Running> {
@@ -242,7 +241,7 @@ impl Running {
         }
     }
 
-    fn work(&mut self, target: &Target, may_write: bool, does_slow_work: bool) {
+    fn work(&mut self, target: &Target, may_write: bool, does_slow_work: bool) -> Outcome {
         for job in self.journal.take_jobs() {
             match job {
                 Job::Store(name, bytes) => self.unstored.push_back((name, bytes)),
@@ -258,7 +257,8 @@ impl Running {
             Some(SlowWork::Snapshot(line, bytes)) => {
                 let name = snapshot_name(line, 0);
                 if target.replace(&name, &bytes).is_err() {
-                    return self.slow.push_front(SlowWork::Snapshot(line, bytes));
+                    self.slow.push_front(SlowWork::Snapshot(line, bytes));
+                    return Ok(());
                 }
                 let snapshot = Snapshot {
                     name,
@@ -268,10 +268,11 @@ impl Running {
                 self.journal.set_snapshot(line, snapshot, STEP_MS);
             }
             Some(SlowWork::Upkeep(upkeep)) => {
-                let (harmed, _) = self.journal.see_upkept(upkeep.run(target));
+                let (harmed, _) = self.journal.see_upkept(upkeep.run(target))?;
                 self.end_where(|reader| harmed.contains(&reader.line));
             }
             None => {}
         }
+        Ok(())
     }
 }
