@@ -7,7 +7,7 @@
 //! the times of the clocks.
 
 use crate::error::fail;
-use crate::slots::{Holding, text};
+use crate::slots::{Holding, minus, text};
 use crate::{ErrorKind, Outcome, object, periods};
 use serde::{Deserialize, Serialize};
 use shoal_spanning::Slots;
@@ -100,6 +100,18 @@ pub(crate) struct Line {
     /// The batches that the line does not use, in their order. It had no reader then, or it has read their changes again.
     #[serde(default)]
     pub skipped: Vec<Range<u64>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gains: Vec<Gain>,
+}
+
+/// A line has got slots that it was not importing key by key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Gain {
+    pub time_ms: u64,
+    #[serde(with = "text")]
+    pub slots: Slots,
+    /// The number of its keys before.
+    pub keys: u64,
 }
 
 /// The commands of a stream have removed most keys in a short time.
@@ -303,6 +315,7 @@ impl Line {
         self.replication_id.clone_from(&chunk.replication_id);
         self.skipped.retain(|skipped| skipped.start < batch);
         self.owned.retain(|dated| dated.time_ms <= last_ms);
+        self.gains.retain(|gain| gain.time_ms <= last_ms);
         self.undated_ms.retain(|(after_ms, _)| *after_ms < last_ms);
         self.flushes.retain(|flush| flush.time_ms < last_ms);
     }
@@ -314,6 +327,10 @@ impl Line {
         self.times_ms = Some((self.times_ms.map_or(time_ms, |(first, _)| first), time_ms));
         self.end = point.offset;
         if let Some(holding) = &point.holding {
+            if let Some((earlier, (_, keys))) = self.owned.last().zip(self.keys) {
+                let slots = minus(&minus(&holding.own, &earlier.slots), &self.holding.importing);
+                self.gains.extend((!slots.is_empty()).then_some(Gain { time_ms, slots, keys }));
+            }
             if self.owned.last().is_none_or(|dated| dated.slots != holding.own) {
                 self.owned.push(Dated { time_ms, slots: holding.own.clone() });
             }

@@ -1,9 +1,11 @@
 //! Finds the sudden losses of keys that no FLUSHALL or FLUSHDB explains.
 
-use crate::catalog::{Catalog, Fall, Line, LineId};
-use crate::periods::{HANDOVER_MS, Period};
+use crate::catalog::{Catalog, Fall, Line, LineId, slots_at};
+use crate::periods::{self, HANDOVER_MS, Period};
+use crate::slots::minus;
 use shoal_formats::mark::STEP_MS;
 use shoal_spanning::Slots;
+use std::collections::BTreeSet;
 
 /// Fewer keys must vanish completely to count as a loss.
 const KEYS_MIN: u64 = 10;
@@ -15,22 +17,30 @@ pub(crate) struct Loss<'a> {
     /// The numbers of keys before and after. Version 1 has no number for before.
     pub keys: (Option<u64>, u64),
     pub address: &'a str,
-    /// The line with the keys, and the one that begins without them, as after a restart of the server. `None` if commands have removed them.
+    /// The line with the keys, and the one that gets their slots without them. Without such a line, both are the first. `None` if
+    /// commands have removed the keys.
     pub lines: Option<[LineId; 2]>,
-    /// The shard has not had half of these keys since its restart.
+    /// The shard has not had half of these keys since then.
     pub is_open: bool,
 }
 
 /// Returns the losses, the oldest first. `periods` are those of the catalog.
 pub(crate) fn of<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Loss<'a>> {
-    let restarts = catalog.lines.iter().filter_map(|(id, line)| before_line(catalog, *id, line));
+    let restarts: Vec<Loss<'a>> =
+        catalog.lines.iter().filter_map(|(id, line)| before_line(catalog, *id, line)).collect();
+    let renewals = catalog.lines.values().filter(|line| line.is_renewal && line.usable_ms().is_some());
+    let restarted = restarts.iter().filter_map(|loss| Some(loss.lines?[0]));
+    let replaced: BTreeSet<LineId> = renewals.filter_map(|line| line.replaces).chain(restarted).collect();
+    let others = catalog.lines.iter().filter(|(id, _)| !replaced.contains(id));
+    let shards = others.filter_map(|(id, line)| after_line(catalog, *id, line, periods.last()?.1));
     let falls =
         catalog.lines.values().flat_map(|line| line.falls.iter().filter_map(|fall| of_fall(line, fall)));
     let restorable = |loss: Loss<'a>| {
         let period = periods.iter().rfind(|period| period.0 <= loss.times_ms.0)?;
         Some(Loss { times_ms: (period.1.min(loss.times_ms.0), loss.times_ms.1), ..loss })
     };
-    let mut losses: Vec<Loss<'a>> = restarts.chain(falls).filter_map(restorable).collect();
+    let mut losses: Vec<Loss<'a>> =
+        restarts.into_iter().chain(shards).chain(falls).filter_map(restorable).collect();
     losses.sort_by_key(|loss| loss.times_ms);
     losses
 }
@@ -77,6 +87,62 @@ fn before_line<'a>(catalog: &'a Catalog, id: LineId, line: &'a Line) -> Option<L
     })
 }
 
+/// Finds the loss of a whole shard. Its line ends with keys, and its slots later have no owner, or join another line.
+fn after_line<'a>(catalog: &'a Catalog, id: LineId, line: &'a Line, newest_ms: u64) -> Option<Loss<'a>> {
+    let (last_ms, own) = (line.usable_ms()?.1, last_slots(line)?);
+    // The stream of a primary can end before the mark in which it gives up its last slots.
+    let handover_ms = Some(last_ms.saturating_add(HANDOVER_MS)).filter(|time_ms| *time_ms <= newest_ms)?;
+    let later =
+        || catalog.lines.iter().filter(|(_, other)| other.usable_ms().is_some_and(|times| times.1 > last_ms));
+    let slots = later()
+        .filter_map(|(_, other)| slots_at(&other.owned, handover_ms))
+        .fold(own.clone(), |slots, taken| minus(&slots, taken));
+    let keys = line
+        .keys?
+        .1
+        .saturating_mul(slots.len() as u64)
+        .checked_div(own.len() as u64)
+        .filter(|keys| *keys > 0)?;
+    let gains =
+        later().flat_map(|(heir, other)| other.gains.iter().map(|gain| (gain.time_ms, *heir, &gain.slots)));
+    let gains = gains.filter(|(time_ms, ..)| *time_ms > handover_ms);
+    let first_unserved =
+        catalog.unserved.partition_point(|dated| dated.time_ms <= handover_ms).saturating_sub(1);
+    let unserved = catalog
+        .unserved
+        .iter()
+        .skip(first_unserved)
+        .map(|dated| (dated.time_ms.max(last_ms), id, &dated.slots));
+    let (lost_ms, heir, _) = gains
+        .chain(unserved)
+        .filter(|(.., other)| other.intersects(&slots))
+        .min_by_key(|(time_ms, ..)| *time_ms)?;
+    let is_owned_before = |other: &Line| {
+        other
+            .owned
+            .iter()
+            .any(|dated| (handover_ms..lost_ms).contains(&dated.time_ms) && dated.slots.intersects(&slots))
+    };
+    if later().any(|(_, other)| is_owned_before(other)) {
+        return None;
+    }
+    // The keys can return to any shard, so those of all shards count.
+    let total = |time_ms| {
+        let keys_of = |(_, line): (LineId, &Line)| {
+            let gain = line.gains.iter().find(|gain| gain.time_ms > time_ms);
+            gain.map(|gain| gain.keys).or(line.keys.map(|keys| keys.1))
+        };
+        periods::lines_at(catalog, time_ms).into_iter().filter_map(keys_of).fold(0, u64::saturating_add)
+    };
+    Some(Loss {
+        times_ms: (last_ms, lost_ms),
+        keys: (Some(keys), 0),
+        address: &line.address,
+        lines: Some([id, heir]),
+        is_open: total(newest_ms).saturating_add(keys / 2) < total(last_ms),
+    })
+}
+
 /// A flush and a move of slots are not losses.
 fn of_fall<'a>(line: &'a Line, fall: &Fall) -> Option<Loss<'a>> {
     let near = fall.times_ms.0.saturating_sub(HANDOVER_MS)..=fall.times_ms.1.saturating_add(HANDOVER_MS);
@@ -101,8 +167,10 @@ fn last_slots(line: &Line) -> Option<&Slots> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Flush;
-    use crate::periods::{self, tests::catalog, tests::line};
+    use crate::catalog::{Chunk, Dated, Flush, Point};
+    use crate::periods::tests::{catalog, line};
+    use crate::save::retention;
+    use crate::slots::Holding;
 
     fn found(lines: impl IntoIterator<Item = Line>) -> Vec<(u64, bool)> {
         let catalog = catalog(lines);
@@ -132,5 +200,34 @@ mod tests {
             found([Line { flushes: vec![Flush { time_ms: 2500, command: "FLUSHDB".into() }], ..fallen }]),
             []
         );
+    }
+
+    #[test]
+    fn a_shard_whose_slots_leave_without_a_handover_is_a_loss() {
+        let with = |slots, last_ms| Line { keys: Some((100, 100)), ..line(&[(1000, slots)], last_ms) };
+        let shards = |last_ms| catalog([with("0-99", 3000), with("100-16383", last_ms)]);
+        let found = |catalog: &Catalog| {
+            let losses = of(catalog, &periods::of(catalog));
+            let is_kept = retention::obsolete(catalog, 0, |_| false).is_empty();
+            (Vec::from_iter(losses.iter().map(|loss| (loss.times_ms.0, loss.is_open))), is_kept)
+        };
+        let joined = |importing, gain_ms, keys| {
+            let point = |time_ms, holding| Point { time_ms, holding, ..Point::default() };
+            let points = vec![
+                point(2000, Holding::parse(["100-16383", importing, ""])),
+                point(gain_ms, Some(Holding::everything())),
+                point(60_000, None),
+            ];
+            let mut catalog = shards(2000);
+            catalog.apply(0, &Chunk { line: 1, points, keys: Some(keys), ..Chunk::default() });
+            found(&catalog)
+        };
+        assert_eq!(joined("", 20_000, 149), (vec![(2900, true)], true));
+        assert_eq!(joined("", 20_000, 150), (vec![(2900, false)], false));
+        assert_eq!([joined("", 3500, 100).0, joined("0-99", 20_000, 100).0], [[], []]);
+        let mut catalog = shards(60_000);
+        assert_eq!(found(&catalog).0, []);
+        catalog.unserved.push(Dated { time_ms: 4000, slots: Slots::parse(b"0-99").unwrap() });
+        assert_eq!(found(&catalog), (vec![(2900, true)], true));
     }
 }

@@ -253,7 +253,12 @@ impl Journal {
     /// The primary of a line had this many keys at this time.
     pub fn see_keys(&mut self, id: LineId, time_ms: u64, keys: u64) {
         if let Some((line, counts)) = self.catalog.lines.get_mut(&id).zip(self.live.get_mut(&id)) {
-            line.see_keys(keys);
+            // A line that catches up needs its old number, to tell whether keys have come with new slots.
+            let is_behind =
+                line.times_ms.is_some_and(|(_, last_ms)| last_ms + periods::HANDOVER_MS < time_ms);
+            if !is_behind || line.keys.is_none() {
+                line.see_keys(keys);
+            }
             self.is_changed |= counts.add(time_ms, keys, &mut line.falls);
         }
     }
