@@ -278,7 +278,23 @@ fn records_of_transactions_across_shards_open() {
 
 #[test]
 fn a_backup_with_changes_is_restored_to_both_sides_of_its_flush() {
-    let (server, backup) = (Server::shoal(""), source("stored/format-13/backup").display().to_string());
+    let server = restored_around_flush("stored/format-13/backup");
+    assert_eq!(server.call(&["MGET", "a", "b", "c"]), "10\n20\n3");
+    assert_eq!(
+        [server.call(&["LRANGE", "list", "0", "-1"]), server.call(&["FCALL", "f", "0"])],
+        ["x\ny", "7"]
+    );
+}
+
+#[test]
+fn a_backup_with_merged_changes_is_restored_to_both_sides_of_its_flush() {
+    let server = restored_around_flush("stored/format-15/backup");
+    assert_eq!(server.call(&["MGET", "a", "b", "n"]), "1\n2\n35");
+}
+
+/// Verifies a backup. Restores its newest time, and then the time before its flush.
+fn restored_around_flush(fixture: &str) -> Server {
+    let (server, backup) = (Server::shoal(""), source(fixture).display().to_string());
     let run = |words: &[&str]| {
         let output = Command::new(SHOAL).args(words).output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -290,11 +306,7 @@ fn a_backup_with_changes_is_restored_to_both_sides_of_its_flush() {
     let list: serde_json::Value =
         serde_json::from_slice(&run(&["backup", "list", &backup, "--json"])).unwrap();
     run(&["restore", &backup, &server.address(), "--at", list["flushes"][0]["at"].as_str().unwrap()]);
-    assert_eq!(server.call(&["MGET", "a", "b", "c"]), "10\n20\n3");
-    assert_eq!(
-        [server.call(&["LRANGE", "list", "0", "-1"]), server.call(&["FCALL", "f", "0"])],
-        ["x\ny", "7"]
-    );
+    server
 }
 
 /// Nodes of `shoal up` in a copy of their directory, with reserved ports. Dropping the value stops them.
