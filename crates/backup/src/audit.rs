@@ -102,9 +102,10 @@ impl Audit {
             };
             if harmed.line.snapshot.as_ref().is_some_and(|snapshot| snapshots.contains(&snapshot.name))
                 && harmed.line.batches().all(is_present)
+                && (harmed.unread.is_empty() || is_present(harmed.unread.clone()))
                 && harmed.batch.map_or(Ok(true), |number| is_readable(target, number))?
             {
-                returned.push(harmed.clone());
+                returned.push(with_unread(target, harmed.clone())?);
             }
         }
         let next_catalog = CATALOGS.list(target, 0)?.last().map_or(0, |last| last.0 + 1);
@@ -129,7 +130,13 @@ impl Findings {
         for Harm { line: id, fault, batch, last_whole } in &self.harms {
             let Some(line) = catalog.lines.get_mut(id) else { continue };
             if line.times_ms.is_some() {
-                catalog.harmed.push(Harmed { id: *id, line: line.clone(), since_ms: now_ms, batch: *batch });
+                catalog.harmed.push(Harmed {
+                    id: *id,
+                    line: line.clone(),
+                    since_ms: now_ms,
+                    batch: *batch,
+                    unread: 0..0,
+                });
             }
             match last_whole {
                 Some((batch, chunk)) => line.cut(*batch, chunk),
@@ -141,6 +148,21 @@ impl Findings {
         }
         faults
     }
+}
+
+fn with_unread(target: &Target, mut harmed: Harmed) -> Outcome<Harmed> {
+    batches::for_each(target, harmed.unread.clone(), |number, found| {
+        let Ok((batch, _)) = found.and_then(|found| found.decode()) else {
+            return Ok(ControlFlow::Break(()));
+        };
+        match batch.chunks.iter().find(|chunk| chunk.line == harmed.id) {
+            Some(chunk) if chunk.start < harmed.line.end => return Ok(ControlFlow::Break(())),
+            Some(chunk) => harmed.line.add(number, chunk),
+            None => {}
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(harmed)
 }
 
 fn is_readable(target: &Target, number: u64) -> Outcome<bool> {

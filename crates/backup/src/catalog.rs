@@ -50,6 +50,8 @@ pub(crate) struct Harmed {
     pub since_ms: u64,
     /// The first batch that was missing or damaged.
     pub batch: Option<u64>,
+    /// The batches after the last catalog that a starting writer could not add, because the first one was missing or damaged.
+    pub unread: Range<u64>,
 }
 
 /// From this steady time on, the clocks are ahead of it by `shift_ms`.
@@ -196,11 +198,7 @@ pub(crate) struct Point {
 impl Catalog {
     /// Adds a chunk of the batch with this number.
     pub fn apply(&mut self, batch: u64, chunk: &Chunk) {
-        let Some(line) = self.lines.get_mut(&chunk.line) else { return };
-        line.last_batch = batch;
-        line.replication_id.clone_from(&chunk.replication_id);
-        chunk.points.iter().for_each(|point| line.apply(point));
-        chunk.keys.into_iter().for_each(|keys| line.see_keys(keys));
+        self.lines.get_mut(&chunk.line).into_iter().for_each(|line| line.add(batch, chunk));
     }
 
     /// The time of the last point of any line.
@@ -227,10 +225,13 @@ impl Catalog {
                     || other.replication_id == line.replication_id && !line.replication_id.is_empty())
                 && times.is_some_and(|(own, other)| own.0 <= other.1 && other.0 <= own.1)
         };
-        if !self.harmed.contains(harmed) || self.lines.iter().any(is_rival) {
+        let is_same = |other: &Harmed| {
+            (other.id, other.since_ms, &other.unread) == (*id, harmed.since_ms, &harmed.unread)
+        };
+        if !self.harmed.iter().any(is_same) || self.lines.iter().any(is_rival) {
             return false;
         }
-        self.harmed.retain(|other| other != harmed);
+        self.harmed.retain(|other| !is_same(other));
         if self.lines.get(id).is_none_or(|present| present.times_ms < line.times_ms) {
             self.lines.insert(*id, line.clone());
         }
@@ -305,6 +306,14 @@ impl Line {
 
     pub fn see_keys(&mut self, keys: u64) {
         self.keys = Some((self.keys.map_or(keys, |(first, _)| first), keys));
+    }
+
+    /// Adds a chunk of the batch with this number.
+    pub fn add(&mut self, batch: u64, chunk: &Chunk) {
+        self.last_batch = batch;
+        self.replication_id.clone_from(&chunk.replication_id);
+        chunk.points.iter().for_each(|point| self.apply(point));
+        chunk.keys.into_iter().for_each(|keys| self.see_keys(keys));
     }
 
     /// Ends the line at the last point of this chunk, which is in the batch with this number.

@@ -7,7 +7,7 @@ use super::retention;
 use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
 use crate::audit::{Audit, Findings};
-use crate::catalog::{Batch, Catalog, Chunk, Dated, Line, LineId, Point, Settings, Snapshot, union};
+use crate::catalog::{Batch, Catalog, Chunk, Dated, Harmed, Line, LineId, Point, Settings, Snapshot, union};
 use crate::{Error, Outcome, labels, object, periods};
 use shoal_spanning::Slots;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -105,6 +105,12 @@ impl Journal {
     pub fn new(archive: Archive, findings: &Findings, rules: Rules, now_ms: u64) -> (Self, Vec<Error>) {
         let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
         catalog.lines.retain(|_, line| line.snapshot.is_some() && line.times_ms.is_some());
+        let (unread, last_ms) = (catalog.next_batch..next_batch, catalog.last_ms().unwrap_or(0));
+        let is_recent = |line: &Line| line.times_ms.is_some_and(|times| last_ms - times.1 <= SILENCE_MAX_MS);
+        for (&id, line) in catalog.lines.iter().filter(|(_, line)| !unread.is_empty() && is_recent(line)) {
+            let (line, batch, unread) = (line.clone(), Some(unread.start), unread.clone());
+            catalog.harmed.push(Harmed { id, line, since_ms: now_ms, batch, unread });
+        }
         let is_damaged = !faults.is_empty();
         faults.extend(findings.apply(&mut catalog, now_ms));
         if is_damaged {
@@ -489,14 +495,11 @@ impl Journal {
             // The next chunk of a line with a reader makes it need all batches up to that one.
             let live = self.live.keys().filter_map(|id| Some(catalog.lines.get(id)?.last_batch));
             let first_open = live.min().unwrap_or(u64::MAX).min(catalog.next_batch);
+            let unread = catalog.harmed.iter().map(|harmed| harmed.unread.clone());
+            let kept = catalog.kept_lines().flat_map(|(_, line)| line.batches()).chain(unread);
             Needed {
                 catalog: number,
-                batches: union(
-                    catalog
-                        .kept_lines()
-                        .flat_map(|(_, line)| line.batches())
-                        .chain(std::iter::once(first_open..u64::MAX)),
-                ),
+                batches: union(kept.chain(std::iter::once(first_open..u64::MAX))),
                 lines: catalog.kept_lines().map(|(id, _)| id).collect(),
                 next_line: catalog.next_line,
             }

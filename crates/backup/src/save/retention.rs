@@ -106,7 +106,13 @@ mod tests {
 
     #[test]
     fn a_harmed_line_stays_for_the_kept_time_after_its_harm() {
-        let harmed = Harmed { id: 9, line: line(&[(1000, "0-16383")], 2000), since_ms: 8 * DAY, batch: None };
+        let harmed = Harmed {
+            id: 9,
+            line: line(&[(1000, "0-16383")], 2000),
+            since_ms: 8 * DAY,
+            batch: None,
+            unread: 0..0,
+        };
         let mut catalog = Catalog { harmed: vec![harmed], ..catalog([line(&[(DAY, "0-16383")], 10 * DAY)]) };
         assert_eq!([3 * DAY, DAY].map(|keep_ms| forget_old_harms(&mut catalog, keep_ms)), [false, true]);
     }

@@ -13,7 +13,7 @@ mod store;
 mod writer;
 
 use crate::Target;
-use crate::archive::{PACKS, SNAPSHOTS};
+use crate::archive::{BATCHES, PACKS, SNAPSHOTS};
 use primary::Primary;
 use shoal_state_machine::Rng;
 use store::{Health, MemoryStore};
@@ -99,9 +99,13 @@ impl World {
         self.primaries.iter_mut().for_each(|primary| primary.down_until_ms = 0);
         self.writers.iter_mut().flatten().for_each(|writer| writer.stopped_until_ms = 0);
         self.restart_ms = 0;
-        (0..CALM_MS / TICK_MS).for_each(|_| self.tick());
+        self.run_calm(CALM_MS);
         self.check_restores();
         self.check_recovery();
+    }
+
+    fn run_calm(&mut self, time_ms: u64) {
+        (0..time_ms / TICK_MS).for_each(|_| self.tick());
     }
 
     fn tick(&mut self) {
@@ -210,20 +214,32 @@ impl Drop for World {
 fn the_history_returns_with_a_folder_that_was_absent() {
     for (folder, has_writer) in [(SNAPSHOTS, true), (PACKS, true), (SNAPSHOTS, false)] {
         let mut world = World::new(0);
-        let run = |world: &mut World, time_ms| (0..time_ms / TICK_MS).for_each(|_| world.tick());
         world.has_vandal = false;
-        run(&mut world, 75_000);
+        world.run_calm(75_000);
         let put_back = world.store.hide(folder.0);
-        run(&mut world, 30_000);
+        world.run_calm(30_000);
         put_back();
         if has_writer {
-            run(&mut world, 30_000);
+            world.run_calm(30_000);
         }
         for time_ms in [10_000, 40_000, 70_000] {
             world.check_time(START_MS + time_ms);
         }
         world.check_restores();
     }
+}
+
+#[test]
+fn the_changes_after_the_last_catalog_return_with_a_batch_that_was_absent_at_a_start() {
+    let mut world = World::new(0);
+    world.run_calm(45_000);
+    world.writers[0].take().unwrap().release(&world.target);
+    let put_back = world.store.hide(&BATCHES.name(20));
+    world.primaries.iter_mut().for_each(|primary| primary.replication_id += 1);
+    world.run_calm(30_000);
+    put_back();
+    world.run_calm(30_000);
+    world.check_time(START_MS + 40_000);
 }
 
 #[test]
