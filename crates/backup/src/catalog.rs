@@ -7,7 +7,7 @@
 //! the times of the clocks.
 
 use crate::error::fail;
-use crate::slots::{Holding, text};
+use crate::slots::{Holding, minus, text};
 use crate::{ErrorKind, Outcome, object, periods};
 use serde::{Deserialize, Serialize};
 use shoal_spanning::Slots;
@@ -37,6 +37,21 @@ pub(crate) struct Catalog {
     /// The random number of the process that has written this catalog. It is 0 in version 1.
     #[serde(default)]
     pub writer: u64,
+    /// The lines as they were before an audit has cut or removed them. Their objects stay, because the missing ones can return.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub harmed: Vec<Harmed>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Harmed {
+    pub id: LineId,
+    pub line: Line,
+    /// The time of the audit.
+    pub since_ms: u64,
+    /// The first batch that was missing or damaged.
+    pub batch: Option<u64>,
+    /// The batches after the last catalog that a starting writer could not add, because the first one was missing or damaged.
+    pub unread: Range<u64>,
 }
 
 /// From this steady time on, the clocks are ahead of it by `shift_ms`.
@@ -87,6 +102,18 @@ pub(crate) struct Line {
     /// The batches that the line does not use, in their order. It had no reader then, or it has read their changes again.
     #[serde(default)]
     pub skipped: Vec<Range<u64>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gains: Vec<Gain>,
+}
+
+/// A line has got slots that it was not importing key by key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Gain {
+    pub time_ms: u64,
+    #[serde(with = "text")]
+    pub slots: Slots,
+    /// The number of its keys before.
+    pub keys: u64,
 }
 
 /// The commands of a stream have removed most keys in a short time.
@@ -171,16 +198,44 @@ pub(crate) struct Point {
 impl Catalog {
     /// Adds a chunk of the batch with this number.
     pub fn apply(&mut self, batch: u64, chunk: &Chunk) {
-        let Some(line) = self.lines.get_mut(&chunk.line) else { return };
-        line.last_batch = batch;
-        line.replication_id.clone_from(&chunk.replication_id);
-        chunk.points.iter().for_each(|point| line.apply(point));
-        chunk.keys.into_iter().for_each(|keys| line.see_keys(keys));
+        self.lines.get_mut(&chunk.line).into_iter().for_each(|line| line.add(batch, chunk));
     }
 
     /// The time of the last point of any line.
     pub fn last_ms(&self) -> Option<u64> {
-        self.lines.values().filter_map(|line| Some(line.times_ms?.1)).max()
+        self.kept_lines().filter_map(|(_, line)| Some(line.times_ms?.1)).max()
+    }
+
+    /// The lines whose objects must stay. An ID can be repeated.
+    pub fn kept_lines(&self) -> impl Iterator<Item = (LineId, &Line)> {
+        let harmed = self.harmed.iter().map(|harmed| (harmed.id, &harmed.line));
+        self.lines.iter().map(|(id, line)| (*id, line)).chain(harmed)
+    }
+
+    /// Uses a harmed line again, unless its stream was read again meanwhile. Returns whether the catalog has changed.
+    pub fn revive(&mut self, harmed: &Harmed) -> bool {
+        let Harmed { id, line, .. } = harmed;
+        // A restore must not get one shard from two lines.
+        let is_rival = |(other_id, other): (&LineId, &Line)| {
+            let is_related =
+                other_id == id || other.replaces == Some(*id) || line.replaces == Some(*other_id);
+            let times = line.usable_ms().zip(other.usable_ms());
+            !is_related
+                && (other.address == line.address
+                    || other.replication_id == line.replication_id && !line.replication_id.is_empty())
+                && times.is_some_and(|(own, other)| own.0 <= other.1 && other.0 <= own.1)
+        };
+        let is_same = |other: &Harmed| {
+            (other.id, other.since_ms, &other.unread) == (*id, harmed.since_ms, &harmed.unread)
+        };
+        if !self.harmed.iter().any(is_same) || self.lines.iter().any(is_rival) {
+            return false;
+        }
+        self.harmed.retain(|other| !is_same(other));
+        if self.lines.get(id).is_none_or(|present| present.times_ms < line.times_ms) {
+            self.lines.insert(*id, line.clone());
+        }
+        true
     }
 
     pub fn unserved_at(&self, time_ms: u64) -> Slots {
@@ -215,7 +270,7 @@ impl Catalog {
     /// Drops these lines, and the history before the others.
     pub fn drop_lines(&mut self, ids: &BTreeSet<LineId>) {
         self.lines.retain(|id, _| !ids.contains(id));
-        let first_ms = self.lines.values().filter_map(|line| Some(line.times_ms?.0)).min().unwrap_or(0);
+        let first_ms = self.kept_lines().filter_map(|(_, line)| Some(line.times_ms?.0)).min().unwrap_or(0);
         self.unserved.drain(..self.unserved.iter().rposition(|dated| dated.time_ms <= first_ms).unwrap_or(0));
         self.settings
             .drain(..self.settings.iter().rposition(|(since_ms, _)| *since_ms <= first_ms).unwrap_or(0));
@@ -253,6 +308,14 @@ impl Line {
         self.keys = Some((self.keys.map_or(keys, |(first, _)| first), keys));
     }
 
+    /// Adds a chunk of the batch with this number.
+    pub fn add(&mut self, batch: u64, chunk: &Chunk) {
+        self.last_batch = batch;
+        self.replication_id.clone_from(&chunk.replication_id);
+        chunk.points.iter().for_each(|point| self.apply(point));
+        chunk.keys.into_iter().for_each(|keys| self.see_keys(keys));
+    }
+
     /// Ends the line at the last point of this chunk, which is in the batch with this number.
     pub fn cut(&mut self, batch: u64, chunk: &Chunk) {
         let (Some(point), Some((first_ms, _))) = (chunk.points.last(), self.times_ms) else { return };
@@ -261,6 +324,7 @@ impl Line {
         self.replication_id.clone_from(&chunk.replication_id);
         self.skipped.retain(|skipped| skipped.start < batch);
         self.owned.retain(|dated| dated.time_ms <= last_ms);
+        self.gains.retain(|gain| gain.time_ms <= last_ms);
         self.undated_ms.retain(|(after_ms, _)| *after_ms < last_ms);
         self.flushes.retain(|flush| flush.time_ms < last_ms);
     }
@@ -272,6 +336,10 @@ impl Line {
         self.times_ms = Some((self.times_ms.map_or(time_ms, |(first, _)| first), time_ms));
         self.end = point.offset;
         if let Some(holding) = &point.holding {
+            if let Some((earlier, (_, keys))) = self.owned.last().zip(self.keys) {
+                let slots = minus(&minus(&holding.own, &earlier.slots), &self.holding.importing);
+                self.gains.extend((!slots.is_empty()).then_some(Gain { time_ms, slots, keys }));
+            }
             if self.owned.last().is_none_or(|dated| dated.slots != holding.own) {
                 self.owned.push(Dated { time_ms, slots: holding.own.clone() });
             }
