@@ -58,7 +58,8 @@ export function health({ state, findings, nodes, totals, form, address, name }) 
       h(
         'div.headline',
         h('h1', headline),
-        form && h('p.muted', [`${FORMS[form]} ${name ? `${name} ` : ''}at ${address}`, ...programs].join(' · ')),
+        form &&
+          h('p.muted', [`${FORMS[form]} ${name ? `${name} ` : ''}at ${address}`, ...programs].join(' · ')),
       ),
       form &&
         h(
