@@ -255,7 +255,7 @@ impl ClusterMachine {
             }
             Effect::Probe(host, bus_port) => self.links.probe(&mut self.state, host, bus_port),
             Effect::Answer(link, original) => {
-                let message = identity::bare_message(self.header(), Body::Pong, original).into();
+                let message = identity::answer(self.header(), original).into();
                 self.state.output(Output::Send { link, message });
             }
             Effect::Close(link) => self.links.close(&mut self.state, link),
@@ -352,8 +352,7 @@ impl ClusterMachine {
             return;
         }
         if self.links.is_probe(link) {
-            let header = Header { sender: NodeId::PROBE, ..self.header() };
-            let message = identity::bare_message(header, Body::Ping, None).into();
+            let message = identity::probe(self.header()).into();
             return self.state.output(Output::Send { link, message });
         }
         let Some(key) = self.links.node(link) else { return self.send_ping(link, Body::Ping) };

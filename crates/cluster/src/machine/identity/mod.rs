@@ -255,19 +255,25 @@ impl Identity {
     }
 }
 
-/// Returns a message without gossip, claims and epochs. With `original`, it tells a twin where the original runs.
-pub(super) fn bare_message(header: Header, body: fn(Gossip) -> Body, original: Option<Arc<str>>) -> Message {
+/// Returns a PING that has neither the ID nor the claims of this node.
+pub(super) fn probe(own: Header) -> Message {
     let header = Header {
+        sender: NodeId::PROBE,
         current_epoch: 0,
         config_epoch: 0,
         slots: Arc::default(),
         primary: None,
         flags: NodeFlags::PRIMARY,
-        extensions_understood: original.is_some(),
-        ..header
+        ..own
     };
+    Message { header, body: Body::Ping(Gossip::default()) }
+}
+
+/// Returns a PONG without gossip. With `original`, it refuses a twin.
+pub(super) fn answer(own: Header, original: Option<Arc<str>>) -> Message {
+    let header = Header { extensions_understood: original.is_some(), ..own };
     let extensions = Extensions { original, ..Extensions::default() };
-    Message { header, body: body(Gossip { entries: Vec::new(), extensions }) }
+    Message { header, body: Body::Pong(Gossip { entries: Vec::new(), extensions }) }
 }
 
 fn keep_out(state: &mut State, reason: &str) {
