@@ -5,6 +5,7 @@ use crate::client::{CallError, Cluster, Member};
 use crate::equipment::{Library, libraries};
 use crate::error::{Step, fail};
 use crate::operator::log;
+use shoal_protocol::quoting::split_arguments;
 use std::collections::BTreeSet;
 
 /// Loads libraries into every primary. Skips identical libraries that exist already. Returns the number of loads.
@@ -81,12 +82,13 @@ fn libraries_of(member: &mut Member) -> Step<Option<Vec<Library>>> {
     }
 }
 
-/// The name in the first line of a library, `#!lua name=NAME`.
+/// The name in the first line of a library, `#!lua name=NAME`. Servers accept quotes there, and `name` in any case.
 pub fn library_name(code: &[u8]) -> String {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let first = String::from_utf8_lossy(first);
-    let name = first.split_whitespace().find_map(|word| word.strip_prefix("name="));
-    name.unwrap_or_default().to_owned()
+    let words = split_arguments(first).unwrap_or_default();
+    let mut options = words.iter().filter_map(|word| word.split_at_checked(b"name=".len()));
+    let name = options.find(|(key, _)| key.eq_ignore_ascii_case(b"name=")).map(|(_, name)| name);
+    String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
 }
 
 #[cfg(test)]
@@ -98,6 +100,9 @@ mod tests {
         for (code, name) in [
             (&b"#!lua name=mylib\nredis.register_function('f', f)"[..], "mylib"),
             (b"#!lua   name=other \r\n", "other"),
+            (b"#!LUA NAME=upper\n", "upper"),
+            (b"#!lua name=\"quoted\"\n", "quoted"),
+            (b"#!lua 'name=whole'\n", "whole"),
             (b"return 1", ""),
         ] {
             assert_eq!(library_name(code), name);
