@@ -20,6 +20,8 @@ pub(super) struct Head {
     /// The open transactions across shards.
     pub records: Vec<Record>,
     pub libraries: Vec<Vec<u8>>,
+    /// The file is the base of an append-only file, so other files have the later writes.
+    pub is_append_only_base: bool,
 }
 
 /// An RDB file that is being written.
@@ -42,6 +44,7 @@ pub(super) fn head(path: &Path) -> Outcome<Head> {
                     ErrorKind::Damaged.error("A snapshot has invalid records of transactions.")
                 })?;
             }
+            RdbEvent::Aux { name: b"aof-base", value } => head.is_append_only_base = value == b"1",
             RdbEvent::Function(code) => head.libraries.push(code.to_vec()),
             RdbEvent::SelectDatabase(_) => return Ok(ControlFlow::Break(())),
             _ => {}

@@ -188,7 +188,15 @@ impl Content {
             if wish.time_ms.is_some() {
                 fail!(Refused: "{target} has only snapshots, and no times. Leave out --at.");
             }
-            content.files = select_all(snapshots?, selection, content.scratch.path())?;
+            let snapshots = snapshots?;
+            if let [file] = &snapshots[..]
+                && copy::head(file)?.is_append_only_base
+            {
+                warn(&format!(
+                    "{target} begins an append-only file. Its snapshot lacks the writes since the last rewrite."
+                ));
+            }
+            content.files = select_all(snapshots, selection, content.scratch.path())?;
         } else {
             let (catalog, choice) = open_at(target, wish)?;
             choice.warnings.iter().for_each(|text| warn(text));

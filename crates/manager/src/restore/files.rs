@@ -37,7 +37,7 @@ pub fn read_events<E: From<Error>>(
     let mut piece = vec![0; PIECE_BYTES];
     loop {
         match reader.next() {
-            Ok(Some(RdbEvent::End { .. })) => return Ok(()),
+            Ok(Some(RdbEvent::End { .. })) => break,
             Ok(Some(event)) => match unpack(event, &mut take)? {
                 ControlFlow::Continue(()) => continue,
                 ControlFlow::Break(()) => return Ok(()),
@@ -52,6 +52,17 @@ pub fn read_events<E: From<Error>>(
         reader.feed(piece.get(..count).unwrap_or_default());
         progress.iter().for_each(|progress| progress.advance(count as u64));
     }
+    let mut rest = reader.take_rest();
+    file.take(1).read_to_end(&mut rest).or_fail(&unreadable)?;
+    // Other bytes are harmless. `redis-cli --rdb -` leaves the end mark of its transfer there.
+    if matches!(rest.first(), Some(b'*' | b'#')) {
+        return Err(damaged(format!(
+            "[ERR] {} is an append-only file, with commands after its snapshot. Start a server with it, \
+             and save that server with `shoal backup`.",
+            path.display()
+        )));
+    }
+    Ok(())
 }
 
 /// Passes a listpack with expiring fields as single fields. Only Redis reads that listpack, and the writers do not know it.

@@ -107,3 +107,17 @@ fn redis_does_not_wait_for_a_backup_and_its_module_keys_are_reported() {
     target.run(&format!("restore TARGET {} --match last", other.address()));
     assert_eq!(call(&other, "GET last"), "1");
 }
+
+#[test]
+fn the_commands_of_an_append_only_file_are_not_dropped_silently() {
+    let server = Server::shoal("appendonly yes\nappendfsync always");
+    let target = Target::directory();
+    call(&server, "SET a 1");
+    let files = super::files_in(&server.path("appendonlydir"));
+    let [base, commands] = [0, 1].map(|index| std::fs::read(&files[index]).unwrap());
+    let restore = format!("restore TARGET {}", server.address());
+    std::fs::write(target.path(), &base).unwrap();
+    assert!(target.run(&restore).contains("lacks the writes since the last rewrite"));
+    std::fs::write(target.path(), [base, commands].concat()).unwrap();
+    target.refuse(&restore, "with commands after its snapshot");
+}
