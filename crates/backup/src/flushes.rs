@@ -6,8 +6,6 @@ use crate::catalog::{Catalog, Flush};
 const ECHO_MS: u64 = 1000;
 /// The same command on a further shard continues a series within this time. An operator may type one after another.
 const SERIES_MS: u64 = 60_000;
-/// A restore warns about a flush that was at most this long before its time.
-pub(crate) const RECENT_MS: u64 = 10 * 60_000;
 
 /// One command on one or more shards.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,9 +25,9 @@ pub(crate) fn of(catalog: &Catalog) -> Vec<Series> {
 }
 
 /// Returns the last flush that a restore of this time repeats, if it is recent. The user has probably chosen a wrong time.
-pub(crate) fn shortly_before(catalog: &Catalog, time_ms: u64) -> Option<Flush> {
+pub(crate) fn shortly_before(catalog: &Catalog, time_ms: u64, recent_ms: u64) -> Option<Flush> {
     let last = of(catalog).into_iter().rfind(|series| series.first.time_ms < time_ms)?;
-    (time_ms.saturating_sub(last.last_ms) <= RECENT_MS).then_some(last.first)
+    (time_ms.saturating_sub(last.last_ms) <= recent_ms).then_some(last.first)
 }
 
 fn join(mut flushes: Vec<(&Flush, &str)>) -> Vec<Series> {
@@ -102,7 +100,7 @@ mod tests {
     #[test]
     fn a_time_soon_after_a_flush_is_suspicious() {
         let catalog = catalog(&[&[1000], &[4000]]);
-        let suspect = |time_ms| shortly_before(&catalog, time_ms).map(|flush| flush.time_ms);
+        let suspect = |time_ms| shortly_before(&catalog, time_ms, 600_000).map(|flush| flush.time_ms);
         assert_eq!([1000, 1100, 604_000, 604_100].map(suspect), [None, Some(1000), Some(1000), None]);
     }
 }

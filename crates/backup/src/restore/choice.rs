@@ -9,7 +9,9 @@ use shoal_formats::mark::STEP_MS;
 
 /// A time this close to the beginning of a gap gets the state before the gap.
 const SHORT_GAP_MS: u64 = 900;
-/// For this long after a restart without keys, a restore needs its time from the user. Later it only warns.
+/// A restore of a named time warns about a mistake that was at most this long before it.
+const RECENT_MS: u64 = 10 * 60_000;
+/// The same for the newest time. After a restart without keys, the user must name a time for this long.
 const LOSS_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,7 +79,8 @@ pub(crate) fn options_for(catalog: &Catalog, periods: &[Period], time_ms: u64) -
 fn warn_of_mistakes(catalog: &Catalog, periods: &[Period], time_ms: u64, wish: Wish) -> Outcome<Vec<String>> {
     let advice =
         |before_ms| format!("To get the keys before it, use {}.", options_for(catalog, periods, before_ms));
-    let flush = flushes::shortly_before(catalog, time_ms);
+    let recent_ms = if wish.time_ms.is_some() { RECENT_MS } else { LOSS_MS };
+    let flush = flushes::shortly_before(catalog, time_ms, recent_ms);
     let mut warnings = Vec::from_iter(
         flush.map(|flush| format!("This time is after a {}. {}", flush.command, advice(flush.time_ms))),
     );
@@ -87,7 +90,7 @@ fn warn_of_mistakes(catalog: &Catalog, periods: &[Period], time_ms: u64, wish: W
         if loss.is_open && age_ms <= LOSS_MS && wish.time_ms.is_none() {
             fail!(Refused: "{text}\nTo get the newest state anyway, use {}.", options_for(catalog, periods, time_ms));
         }
-        warnings.extend((loss.is_open || age_ms <= flushes::RECENT_MS).then_some(text));
+        warnings.extend((loss.is_open || age_ms <= recent_ms).then_some(text));
     }
     Ok(warnings)
 }
@@ -198,5 +201,15 @@ mod tests {
         assert!(chosen(catalog, at(9000)).unwrap_err().contains("--partial"));
         assert!(choose(catalog, Wish::default()).unwrap().warnings[0].contains("--partial"));
         assert_eq!(chosen(catalog, Wish { is_partial: true, ..Wish::default() }), Ok(20_000));
+    }
+
+    #[test]
+    fn the_newest_state_warns_of_the_flushes_of_a_day() {
+        let flushes = vec![crate::catalog::Flush { time_ms: 2000, command: "FLUSHALL".into() }];
+        let catalog = &catalog([Line { flushes, ..line(&[(900, "0-16383")], LOSS_MS) }]);
+        assert_eq!(
+            [Wish::default(), at(LOSS_MS / 2)].map(|wish| choose(catalog, wish).unwrap().warnings.len()),
+            [1, 0]
+        );
     }
 }
