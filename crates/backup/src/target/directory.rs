@@ -1,13 +1,17 @@
 //! A target in the file system. Only its owner can read it, because a backup has all data and the settings.
 
 use super::{Sink, Store};
+use crate::archive::CATALOGS;
 use crate::{Error, ErrorKind, Outcome};
-use rustix::fs::{AtFlags, CWD, linkat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat};
+use rustix::process::geteuid;
 use shoal_client::io_error_text;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
+};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -28,20 +32,37 @@ impl Directory {
     }
 
     /// Lets `create` make a file, and then gives it its name.
-    fn publish(&self, name: &str, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    fn publish(&self, name: &str, create: impl FnOnce(&Path) -> io::Result<File>) -> io::Result<()> {
         let path = self.root.join(name);
         let folder = path.parent().unwrap_or(&self.root);
         match DirBuilder::new().mode(0o700).create(folder) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            created => created.and_then(|()| File::open(&self.root)?.sync_all())?,
+            created => {
+                created?;
+                let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                self.give_to_owner(&rustix::fs::open(folder, flags, Mode::empty())?.into());
+                sync_folder(&self.root)?;
+            }
         }
         let partial = folder.join(PARTIAL_FILE);
         // A writer that was killed may have left it.
         _ = fs::remove_file(&partial);
+        let stored =
+            create(&partial).inspect(|file| self.give_to_owner(file)).and_then(|file| file.sync_all());
         // A part of a file must not keep the last room of the disk.
-        create(&partial).inspect_err(|_| _ = fs::remove_file(&partial))?;
+        stored.inspect_err(|_| _ = fs::remove_file(&partial))?;
         fs::rename(&partial, &path)?;
-        File::open(folder)?.sync_all()
+        sync_folder(folder)
+    }
+
+    /// Gives a file of root to the user who has the earlier backups. Otherwise that user could not continue them.
+    fn give_to_owner(&self, file: &File) {
+        if geteuid().is_root()
+            && let Ok(catalogs) = fs::metadata(self.root.join(CATALOGS.0))
+        {
+            // Some network file systems have no owners.
+            _ = fchown(file, Some(catalogs.uid()), Some(catalogs.gid()));
+        }
     }
 }
 
@@ -98,7 +119,7 @@ impl Store for Directory {
         let create = |path: &Path| {
             let mut file = create_private(path)?;
             file.write_all(bytes)?;
-            file.sync_all()
+            Ok(file)
         };
         self.publish(name, create).map_err(failure)
     }
@@ -106,15 +127,15 @@ impl Store for Directory {
     fn write_file(&self, name: &str, mut file: &File) -> Outcome {
         self.publish(name, |path| {
             // On the same file system, the file only needs a name.
-            file.set_permissions(fs::Permissions::from_mode(PRIVATE))?;
+            let is_private = file.set_permissions(fs::Permissions::from_mode(PRIVATE)).is_ok();
             let own = format!("/proc/self/fd/{}", file.as_raw_fd());
-            if linkat(CWD, own, CWD, path, AtFlags::SYMLINK_FOLLOW).is_ok() {
-                return file.sync_all();
+            if is_private && linkat(CWD, own, CWD, path, AtFlags::SYMLINK_FOLLOW).is_ok() {
+                return file.try_clone();
             }
             let mut copy = create_private(path)?;
             file.rewind()?;
             io::copy(&mut file, &mut copy)?;
-            copy.sync_all()
+            Ok(copy)
         })
         .map_err(failure)
     }
@@ -131,7 +152,23 @@ fn failure(error: io::Error) -> Error {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::Full,
         _ => ErrorKind::Target,
     };
-    kind.error(io_error_text(&error))
+    let advice = match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            ". Run the command as the owner of the backup, or change the owner with chown -R"
+        }
+        _ => "",
+    };
+    kind.error(io_error_text(&error) + advice)
+}
+
+/// Some network file systems cannot sync a directory.
+fn sync_folder(path: &Path) -> io::Result<()> {
+    match File::open(path)?.sync_all() {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+            Ok(())
+        }
+        synced => synced,
+    }
 }
 
 fn create_private(path: &Path) -> io::Result<File> {
@@ -149,5 +186,16 @@ mod tests {
         let write = |bytes| directory.write("changes/1", bytes).map_err(|error| error.kind);
         assert_eq!([b"a", b"a", b"b"].map(|bytes| write(bytes)), [Ok(()), Ok(()), Err(ErrorKind::Taken)]);
         assert_eq!(fs::read(root.path().join("changes/1")).unwrap(), b"a");
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+    fn a_file_system_can_lack_modes_and_the_sync_of_folders() {
+        let root = tempfile::tempdir().unwrap();
+        Directory::new(root.path().into())
+            .write_file("a/1", &File::open("/proc/self/cmdline").unwrap())
+            .unwrap();
+        assert_eq!(fs::read(root.path().join("a/1")).unwrap(), fs::read("/proc/self/cmdline").unwrap());
+        sync_folder(Path::new("/proc")).unwrap();
     }
 }

@@ -121,3 +121,20 @@ fn the_commands_of_an_append_only_file_are_not_dropped_silently() {
     std::fs::write(target.path(), [base, commands].concat()).unwrap();
     target.refuse(&restore, "with commands after its snapshot");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn a_target_keeps_its_owner_after_a_backup_as_root() {
+    use std::os::unix::fs::{MetadataExt as _, chown};
+    const OWNER: u32 = 65_534;
+    let server = Server::shoal("");
+    let target = Target::directory();
+    std::fs::create_dir_all(target.path().join("catalogs")).unwrap();
+    chown(target.path().join("catalogs"), Some(OWNER), None).unwrap();
+    target.run(&format!("backup {} TARGET", server.address()));
+    for folder in ["catalogs", "changes", "snapshots"] {
+        for path in target.files(folder).into_iter().chain([target.path().join(folder)]) {
+            assert_eq!(path.metadata().unwrap().uid(), OWNER, "{path:?}");
+        }
+    }
+}
