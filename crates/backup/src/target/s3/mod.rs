@@ -30,6 +30,8 @@ const PARTS_MAX: u64 = 10_000;
 const PARTS_IN_FLIGHT: usize = 4;
 /// The number of names that one request deletes.
 const DELETIONS_MAX: usize = 1000;
+/// The number of single deletions that share one time limit.
+const SINGLE_DELETIONS_MAX: usize = 20;
 /// The time for a reply, or for the next piece of one.
 const SILENCE_LIMIT: Duration = Duration::from_secs(60);
 /// A request gets the time to send its bytes at this rate. Each timeout halves the rate, down to the second one.
@@ -55,6 +57,9 @@ pub(super) struct Bucket {
     clients: [AmazonS3; 2],
     needs_checksums: AtomicBool,
     lacks_conditions: AtomicBool,
+    /// Deletes each object with a request of its own. Some servers lack the request for many.
+    single_deleter: AmazonS3,
+    lacks_bulk_deletion: AtomicBool,
     /// Before the first reply, a failure is probably one of the address.
     has_replied: AtomicBool,
     bytes_per_s: AtomicU64,
@@ -120,6 +125,8 @@ impl Bucket {
         };
         let build = |builder: AmazonS3Builder| builder.build().map_err(|error| wrong(&error));
         Ok(Self {
+            single_deleter: build(builder.clone().with_config(Key::DisableBulkDelete, "true"))?,
+            lacks_bulk_deletion: AtomicBool::new(false),
             clients: [build(builder.clone())?, build(builder.with_checksum_algorithm(Checksum::SHA256))?],
             needs_checksums: AtomicBool::new(false),
             lacks_conditions: AtomicBool::new(false),
@@ -263,6 +270,18 @@ impl Bucket {
         Ok(())
     }
 
+    fn delete_with(&self, client: &AmazonS3, names: &[String]) -> Result<(), Failure> {
+        let request = || {
+            let places: Vec<_> = names.iter().map(|name| Ok(self.place(name))).collect();
+            let results = client.delete_stream(stream::iter(places).boxed()).map(|result| match result {
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                result => result.map(drop),
+            });
+            results.try_collect::<()>()
+        };
+        self.runtime.block_on(self.insist(WRITE_RETRY_TIME, 0, request))
+    }
+
     /// Adds the names after the last of `found`, or after `first`.
     async fn list_from(
         &self,
@@ -343,13 +362,17 @@ impl Store for Bucket {
     }
 
     fn delete(&self, names: &[String]) -> Outcome {
-        names.chunks(DELETIONS_MAX).try_for_each(|names| {
-            let request = || {
-                let places: Vec<_> = names.iter().map(|name| Ok(self.place(name))).collect();
-                self.client().delete_stream(stream::iter(places).boxed()).try_for_each(async |_| Ok(()))
-            };
-            Ok(self.runtime.block_on(self.insist(WRITE_RETRY_TIME, 0, request))?)
-        })
+        if !self.lacks_bulk_deletion.load(Relaxed) {
+            match names.chunks(DELETIONS_MAX).try_for_each(|names| self.delete_with(self.client(), names)) {
+                Err(Failure { status: Some(400 | 405 | 501), error }) if error.kind == ErrorKind::Target => {
+                    self.lacks_bulk_deletion.store(true, Relaxed);
+                }
+                deleted => return Ok(deleted?),
+            }
+        }
+        Ok(names
+            .chunks(SINGLE_DELETIONS_MAX)
+            .try_for_each(|names| self.delete_with(&self.single_deleter, names))?)
     }
 }
 

@@ -113,3 +113,16 @@ fn refusals_have_kinds() {
         assert_eq!(heads.lock().unwrap().len(), 1);
     }
 }
+
+#[test]
+fn a_server_without_bulk_deletion_gets_single_ones() {
+    let (bucket, heads) = serve(|heads| match &heads[heads.len() - 1] {
+        head if head.starts_with("post") => refusal(400, "NotImplemented", ""),
+        head if head.contains("a/1") => refusal(404, "NoSuchKey", ""),
+        _ => reply(204, "", ""),
+    });
+    for names in [["a/1", "a/2"], ["a/3", "a/4"]] {
+        bucket.delete(&names.map(String::from)).unwrap();
+    }
+    assert_eq!(["post /", "delete /"].map(|text| count(&heads.lock().unwrap(), text)), [1, 4]);
+}
