@@ -120,7 +120,8 @@ pub(crate) fn snapshot_name(line: LineId, time_ms: u64) -> String {
 }
 
 pub(crate) fn read_catalog(target: &Target, number: u64, name: &str) -> Outcome<Catalog> {
-    Ok(object::decode(number, &target.read(name)?).map_err(|fault| target.damage(name, fault))?.0)
+    let decoded = object::decode(number, &target.read(name)?);
+    Ok(decoded.map_err(|fault| fault.reworded(|text| format!("{target}/{name} {text}.")))?.0)
 }
 
 fn add_batch(catalog: &mut Catalog, number: u64, mut batch: Batch, may_overlap: bool) -> Outcome {
@@ -187,5 +188,15 @@ mod tests {
             (faults.len(), catalog.lines[&0].end, catalog.lines[&0].flushes.len())
         };
         assert_eq!([open(0), open(7)], [(0, 20, 1), (1, 10, 1)]);
+    }
+
+    #[test]
+    fn a_catalog_of_a_newer_release_is_not_skipped_as_damaged() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = Target::at(directory.path());
+        let mut bytes = object::encode(0, &Catalog::default(), &[]).unwrap();
+        bytes["SHOALBAK".len()] += 1;
+        target.write(&CATALOGS.name(0), &bytes).unwrap();
+        assert!(Archive::open(&target).is_err_and(|error| error.to_string().contains("needs a newer Shoal")));
     }
 }
