@@ -13,6 +13,11 @@ use std::ffi::OsString;
 /// The options of the client that other programs accept too, besides those for TLS.
 const SHARED: [&str; 7] = ["-a", "--pass", "--user", "--askpass", "--no-auth-warning", "-4", "-6"];
 
+/// The options for Sentinels with their own login. The client lacks them, because it uses only one server.
+const SENTINEL_USER: &[u8] = b"--sentinel-user";
+const SENTINEL_PASSWORD: &[u8] = b"--sentinel-pass";
+const SENTINEL_PASSWORD_VARIABLE: &str = "SHOAL_SENTINEL_AUTH";
+
 /// The user, the password and the TLS settings on a command line.
 pub struct AccessOptions;
 
@@ -24,7 +29,11 @@ impl AccessOptions {
       --askpass          Asks for the password
       --no-auth-warning  Prints no warning about a password on the command line
   -4, -6                 Prefers IPv4 or IPv6 addresses of a host name
-      --tls              Connects by TLS; also --cacert, --cacertdir, --cert, --key, --sni and --insecure";
+      --tls              Connects by TLS; also --cacert, --cacertdir, --cert, --key, --sni and --insecure
+
+If the Sentinels have another login than the servers:
+      --sentinel-pass <password>  Their password; SHOAL_SENTINEL_AUTH keeps it out of the process list
+      --sentinel-user <name>      Their user";
 
     /// Separates the connection options from the other arguments. Returns them in this order.
     pub fn split(arguments: Vec<OsString>) -> (Vec<Vec<u8>>, Vec<String>) {
@@ -34,7 +43,8 @@ impl AccessOptions {
             let of_row = |row: &Row| if matches!(row.action, Action::Flag(_)) { 1 } else { 2 };
             let count = TlsOptions::default()
                 .take(&rest[..rest.len().min(2)], &mut Given::default())
-                .or_else(|| Row::find(word).filter(|row| SHARED.contains(&row.name())).map(of_row));
+                .or_else(|| Row::find(word).filter(|row| SHARED.contains(&row.name())).map(of_row))
+                .or_else(|| [SENTINEL_USER, SENTINEL_PASSWORD].contains(&word.as_slice()).then_some(2));
             let (option, tail) = rest.split_at(count.unwrap_or(1).min(rest.len()));
             match count {
                 Some(_) => taken.extend_from_slice(option),
@@ -52,13 +62,27 @@ impl AccessOptions {
     /// The exit code. The message has been printed.
     pub fn apply(mut words: Vec<Vec<u8>>, url: Option<&str>) -> Result<(Access, Address), i32> {
         words.splice(..0, url.into_iter().flat_map(|url| ["-u".into(), url.into()]));
+        let sentinel_password = take_value(&mut words, SENTINEL_PASSWORD)
+            .or_else(|| std::env::var_os(SENTINEL_PASSWORD_VARIABLE).map(OsString::into_encoded_bytes));
+        let sentinel_user = take_value(&mut words, SENTINEL_USER);
         let parse = || -> Step<_> {
             let (mut options, _) = options::parse(&words)?;
             crate::ask_for_password(&mut options)?;
-            Ok((Access::new(options.for_manager()), options.server.address()))
+            let mut access = Access::new(options.for_manager());
+            if sentinel_user.is_some() || sentinel_password.is_some() {
+                let password = sentinel_password.or(options.for_manager().password);
+                access = access.with_sentinel_login(sentinel_user, password.unwrap_or_default());
+            }
+            Ok((access, options.server.address()))
         };
         parse().map_err(|Exit(code)| code)
     }
+}
+
+/// Removes an option with its value.
+fn take_value(words: &mut Vec<Vec<u8>>, name: &[u8]) -> Option<Vec<u8>> {
+    let index = words.windows(2).position(|pair| pair[0] == name)?;
+    words.drain(index..index + 2).next_back()
 }
 
 #[cfg(test)]

@@ -200,3 +200,15 @@ fn values_return_in_a_form_that_the_destination_reads() {
     target.run(&format!("restore TARGET {}", old.address()));
     assert_eq!([call(&old, "XLEN stream"), call(&old, "SMEMBERS set")], ["1", "x"]);
 }
+
+#[test]
+fn a_sentinel_can_have_its_own_password() {
+    let group = Watched::start(Kind::Shoal, &[Kind::Shoal]);
+    let target = Target::directory();
+    call(&group.sentinels[0], "ACL SETUSER default resetpass >watch");
+    let backup = format!("backup {} TARGET", group.sentinels[0].address());
+    target.refuse(&backup, "NOAUTH");
+    target.run(&format!("{backup} --sentinel-pass watch"));
+    call(&group.servers[0], "ACL SETUSER saver on >data +@all");
+    target.run(&format!("{backup} --user saver -a data --sentinel-pass watch"));
+}
