@@ -75,6 +75,8 @@ struct Auditing {
 pub(super) struct Journal {
     rules: Rules,
     now_ms: u64,
+    /// The time of the start, until a batch restores it. That batch does not wait.
+    began_ms: Option<u64>,
     catalog: Catalog,
     next_catalog: u64,
     /// The first batch that the last catalog lacks.
@@ -122,6 +124,7 @@ impl Journal {
         let mut journal = Self {
             rules,
             now_ms,
+            began_ms: Some(now_ms),
             stored: Stored { next_batch, next_catalog, newest_ms: periods::newest_ms(&catalog) },
             catalog,
             next_catalog,
@@ -357,7 +360,9 @@ impl Journal {
         let pause_ms = if is_idle { self.rules.batch_ms.max(IDLE_MS) } else { self.rules.batch_ms };
         let is_catalog_due =
             self.is_changed || self.catalog.next_batch >= self.catalogued + BATCHES_PER_CATALOG;
-        if is_catalog_due || now_ms >= self.sealed_ms.saturating_add(pause_ms) {
+        let is_first_time =
+            self.began_ms.take_if(|began_ms| periods::newest_ms(&self.catalog) >= Some(*began_ms)).is_some();
+        if is_catalog_due || is_first_time || now_ms >= self.sealed_ms.saturating_add(pause_ms) {
             self.seal()?;
         }
         if is_catalog_due {

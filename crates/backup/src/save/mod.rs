@@ -244,7 +244,7 @@ impl Recorder<'_> {
     fn record(&mut self) -> Outcome<Option<Error>> {
         let first_line = self.journal.catalog().next_line;
         let (mut reviewed_at, mut progress_at) = (Instant::now(), Instant::now());
-        let mut unannounced_since_ms = self.options.follows.then(|| self.clock.now_ms());
+        let mut unannounced_since_ms = self.options.follows.then(|| self.journal.now_ms());
         // The time of the signal, by both clocks.
         let mut stop: Option<(Instant, u64)> = None;
         loop {

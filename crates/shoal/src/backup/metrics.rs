@@ -7,22 +7,25 @@ use shoal_metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-/// The age of the newest stored time from which the backup is not healthy.
-const HEALTHY_AGE_S: f64 = 60.0;
+/// The backup is not healthy when its next batch is this late.
+const DELAY_MAX_S: f64 = 60.0;
 const BACKLOG: u32 = 128;
 
-pub(super) fn start(addresses: &[String], port: u16, status: &Arc<Status>) -> Outcome {
+/// `interval` is the time between two batches.
+pub(super) fn start(addresses: &[String], port: u16, status: &Arc<Status>, interval: Duration) -> Outcome {
     let mut listeners = Listeners::default();
     listeners
         .bind_tcp(addresses, port, BACKLOG)
         .map_err(|error| ErrorKind::Local.error(format!("Cannot open --metrics-port: {error}")))?;
-    http::serve(listeners.tcp, BackupPages { status: Arc::clone(status) })
+    http::serve(listeners.tcp, BackupPages { status: Arc::clone(status), interval_s: interval.as_secs_f64() })
         .map_err(|text| ErrorKind::Local.error(text))
 }
 
 struct BackupPages {
     status: Arc<Status>,
+    interval_s: f64,
 }
 
 impl BackupPages {
@@ -37,6 +40,7 @@ impl Pages for BackupPages {
         let gauges = [
             ("age_seconds", "The age of the newest time that the target can restore.", self.age_s()),
             ("newest_timestamp_seconds", "That time, or 0.", read(&status.newest_ms) / 1000.0),
+            ("interval_seconds", "The time between two batches of changes.", self.interval_s),
             ("streams", "The streams that are being read.", read(&status.streams)),
             ("waiting_batches", "The batches that wait for the target.", read(&status.waiting_batches)),
             ("faults", "The primaries and other parts that do not work now.", read(&status.faults)),
@@ -53,7 +57,7 @@ impl Pages for BackupPages {
                 (UNAVAILABLE, "The target can restore nothing yet.\n".to_owned())
             }
             age_s => (
-                if age_s < HEALTHY_AGE_S { OK } else { UNAVAILABLE },
+                if age_s < self.interval_s + DELAY_MAX_S { OK } else { UNAVAILABLE },
                 format!("The newest stored time is {age_s:.0} seconds old.\n"),
             ),
         }

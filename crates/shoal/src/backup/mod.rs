@@ -235,7 +235,7 @@ fn save(matches: &ArgMatches, servers: Servers) -> Outcome {
     if let Some(&port) = matches.get_one::<u16>("metrics-port") {
         let given = matches.get_many::<String>("metrics-bind");
         let addresses = given.map_or_else(|| vec!["127.0.0.1".to_owned()], |given| given.cloned().collect());
-        metrics::start(&addresses, port, &status)?;
+        metrics::start(&addresses, port, &status, options.batch_time)?;
     }
     if let Ok(Some(number @ 1..)) = database_in(address_text(matches)) {
         _ = writeln!(

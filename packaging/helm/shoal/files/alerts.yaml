@@ -84,7 +84,7 @@ groups:
       - alert: ShoalBackupBehind
         # Before the first snapshots, the age counts from the start. So only the last line finds a backup that restarts often.
         expr: >-
-          shoal_backup_age_seconds > 300
+          (shoal_backup_age_seconds > 300 unless shoal_backup_age_seconds < 300 + shoal_backup_interval_seconds)
           or up{job=~".*shoal[^/]*", container="backup"} == 0
           or (up == 0 and on (job, instance) max_over_time(shoal_backup_age_seconds[1h]))
           or (up == 0 and on (job, instance) max_over_time(ALERTS{alertname="ShoalBackupBehind"}[1h]))

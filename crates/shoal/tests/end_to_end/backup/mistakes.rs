@@ -138,3 +138,11 @@ fn a_target_keeps_its_owner_after_a_backup_as_root() {
         }
     }
 }
+
+#[test]
+fn a_backup_that_stores_rarely_has_its_first_time_at_once() {
+    let server = Server::shoal("");
+    let target = Target::directory();
+    let _follower = target.follow(&format!("{} --store-every 1h", server.address()));
+    wait_for("the backup follows", LATER, || target.log().contains("Following all shards"));
+}
