@@ -1,5 +1,7 @@
 //! Gives a stream its points. Shoal puts marks into its stream. The stream of another server gets the times of its arrival.
+//! While that stream lags, it gets the times of the probes whose offsets it reaches.
 
+use super::lag::{LAG_MAX_MS, Lag};
 use super::placing::{Placing, Probe};
 use super::scanner::Scanner;
 use crate::Outcome;
@@ -26,8 +28,10 @@ pub(super) struct Dating {
     /// The offset after the last command outside a transaction.
     boundary: u64,
     is_in_transaction: bool,
-    /// Without marks, the offset up to which the bytes were written before they could arrive.
-    late_until: Option<u64>,
+    /// `None` if the stream has marks.
+    lag: Option<Lag>,
+    /// Without marks, the slots that the cluster names for the server.
+    slots: Option<Slots>,
     /// The slots of the next point, if it must have them and the stream does not name them.
     holding: Option<Holding>,
     /// A point has had slots.
@@ -50,13 +54,12 @@ pub(super) struct Beginning {
     /// The stream continues after a point.
     pub is_continued: bool,
     pub is_cluster: bool,
-    /// The present offset of a server that writes no marks.
-    pub late_until: Option<u64>,
+    pub is_marked: bool,
 }
 
 impl Dating {
     pub fn new(
-        Beginning { offset, is_continued, is_cluster, late_until }: Beginning,
+        Beginning { offset, is_continued, is_cluster, is_marked }: Beginning,
         placing: Placing,
     ) -> Self {
         Self {
@@ -65,7 +68,8 @@ impl Dating {
             offset,
             boundary: offset,
             is_in_transaction: false,
-            late_until,
+            lag: (!is_marked).then(Lag::default),
+            slots: None,
             holding: (!is_cluster).then(Holding::everything),
             has_begun: is_continued,
             has_changes: false,
@@ -82,38 +86,20 @@ impl Dating {
     }
 
     pub fn see_probe(&mut self, probe: Probe) {
-        self.placing.see_probe(probe);
+        match &mut self.lag {
+            Some(lag) => lag.see_probe(probe),
+            None => self.placing.see_probe(probe),
+        }
     }
 
     /// Tells the steady time before the next bytes, and the slots that the cluster names for the server. Marks make both needless.
     pub fn see_clock(&mut self, now_ms: u64, slots: Option<&Slots>) {
-        let time_ms = now_ms / STEP_MS * STEP_MS;
-        let pause_ms = if self.has_changes { STEP_MS } else { IDLE_MS };
-        let has_new_slots = self.last.as_ref().is_none_or(|(_, last)| last.as_ref() != slots);
-        let is_due = has_new_slots
-            || self.last.as_ref().is_some_and(|(last_ms, _)| time_ms.abs_diff(*last_ms) >= pause_ms);
-        if is_due && self.late_until.is_some_and(|offset| self.boundary >= offset) {
-            if let Some(own) = slots.filter(|_| has_new_slots) {
-                // The slots can be older than the stream, so any key may have arrived.
-                self.holding = Some(Holding {
-                    own: own.clone(),
-                    importing: minus(&Slots::all(), own),
-                    ..Holding::default()
-                });
-            }
-            let point = self.next_point(time_ms, self.last.is_none());
-            self.unconfirmed.extend(point);
-            (self.last, self.confirmed) = (Some((time_ms, slots.cloned())), u64::MAX);
-        }
+        self.pass_time(now_ms, slots, if self.has_changes { STEP_MS } else { IDLE_MS });
     }
 
     /// As [`Dating::see_clock`], before bytes that have just arrived. They must not get the time of an old point.
     pub fn see_arrival(&mut self, now_ms: u64, slots: Option<&Slots>) {
-        let had_changes = std::mem::replace(&mut self.has_changes, true);
-        if self.last.is_some() {
-            self.see_clock(now_ms, slots);
-        }
-        self.has_changes &= had_changes;
+        self.pass_time(now_ms, slots, STEP_MS);
     }
 
     /// The bytes arrive at the steady time `now_ms`.
@@ -123,7 +109,7 @@ impl Dating {
     pub fn feed(&mut self, mut bytes: &[u8], now_ms: u64) -> Outcome {
         let end = self.offset.saturating_add(bytes.len() as u64);
         while let Some(found) = self.scanner.next(&mut bytes)? {
-            let mark = found.mark.and_then(Mark::parse).filter(|_| self.late_until.is_none());
+            let mark = found.mark.and_then(Mark::parse).filter(|_| self.lag.is_none());
             match found.name {
                 b"MULTI" => self.is_in_transaction = true,
                 b"EXEC" => self.is_in_transaction = false,
@@ -147,6 +133,7 @@ impl Dating {
                     self.unconfirmed.extend(self.placing.add(point, now_ms));
                 }
             }
+            self.reach_probes();
         }
         self.offset = end;
         if self.unconfirmed.len() - self.confirmed_count() > UNCONFIRMED_MAX {
@@ -163,6 +150,44 @@ impl Dating {
     /// The points that have become confirmed.
     pub fn take_points(&mut self) -> Vec<Point> {
         self.unconfirmed.drain(..self.confirmed_count()).collect()
+    }
+
+    fn pass_time(&mut self, now_ms: u64, slots: Option<&Slots>, pause_ms: u64) {
+        if self.slots.as_ref() != slots {
+            self.slots = slots.cloned();
+        }
+        self.reach_probes();
+        if self.lag.as_ref().is_some_and(|lag| lag.is_small(now_ms)) {
+            self.add_unmarked_point(now_ms, pause_ms);
+        }
+    }
+
+    fn reach_probes(&mut self) {
+        for time_ms in self.lag.as_mut().map(|lag| lag.reach(self.boundary)).unwrap_or_default() {
+            self.add_unmarked_point(time_ms, STEP_MS);
+        }
+    }
+
+    /// Adds no point less than `pause_ms` after the last one, unless the slots have changed.
+    fn add_unmarked_point(&mut self, time_ms: u64, pause_ms: u64) {
+        let time_ms = time_ms / STEP_MS * STEP_MS;
+        let since_ms = self.last.as_ref().map_or(u64::MAX, |(last_ms, _)| time_ms.saturating_sub(*last_ms));
+        let has_new_slots = self.last.as_ref().is_none_or(|(_, last)| *last != self.slots);
+        if since_ms < pause_ms && !has_new_slots {
+            return;
+        }
+        if let Some(own) = self.slots.as_ref().filter(|_| has_new_slots) {
+            // The slots can be older than the stream, so any key may have arrived.
+            self.holding = Some(Holding {
+                own: own.clone(),
+                importing: minus(&Slots::all(), own),
+                ..Holding::default()
+            });
+        }
+        let point = self.next_point(time_ms, since_ms > LAG_MAX_MS);
+        self.unconfirmed.extend(point);
+        self.last = Some((time_ms, self.slots.clone()));
+        self.confirmed = u64::MAX;
     }
 
     fn confirmed_count(&self) -> usize {
@@ -190,7 +215,9 @@ mod tests {
     use shoal_protocol::value::encode_request;
 
     const CLUSTER: Beginning =
-        Beginning { offset: 1000, is_continued: false, is_cluster: true, late_until: None };
+        Beginning { offset: 1000, is_continued: false, is_cluster: true, is_marked: true };
+    const UNMARKED: Beginning =
+        Beginning { is_continued: true, is_cluster: false, is_marked: false, ..CLUSTER };
 
     fn new(beginning: Beginning) -> Dating {
         Dating::new(beginning, Placing::new(Probe::default(), 0, None))
@@ -234,8 +261,8 @@ mod tests {
 
     #[test]
     fn another_server_gets_points_only_between_transactions_and_after_its_backlog() {
-        let dating =
-            &mut new(Beginning { is_continued: true, is_cluster: false, late_until: Some(1001), ..CLUSTER });
+        let dating = &mut new(UNMARKED);
+        dating.see_probe(Probe { offset: 1001, ..Probe::default() });
         dating.see_clock(110, None);
         assert_eq!(feed(dating, &["DEL", "a"]), []);
         let offset = dating.offset();
@@ -244,5 +271,21 @@ mod tests {
         feed(dating, &["DEL", "b"]);
         dating.see_arrival(399, None);
         assert_eq!(feed(dating, &["EXEC"]), [Point { offset, time_ms: 300, ..Point::default() }]);
+    }
+
+    #[test]
+    fn a_silent_server_without_marks_gets_only_the_times_of_its_probes() {
+        let times = |points: Vec<Point>| {
+            Vec::from_iter(points.iter().map(|point| (point.time_ms, point.ends_undated)))
+        };
+        let dating = &mut new(UNMARKED);
+        dating.see_probe(Probe { at_ms: 1000, offset: 1000, ..Probe::default() });
+        (1..=40).for_each(|second| dating.see_clock(second * 1000, None));
+        assert_eq!(times(dating.take_points()), [(1000, false), (2000, false)]);
+        dating.see_probe(Probe { at_ms: 41_000, offset: 1020, ..Probe::default() });
+        dating.see_probe(Probe { at_ms: 41_500, offset: 1040, ..Probe::default() });
+        dating.see_arrival(60_000, None);
+        assert_eq!(times(feed(dating, &["DEL", "a"])), [(41_000, true)]);
+        assert_eq!(times(feed(dating, &["DEL", "b"])), [(41_500, false)]);
     }
 }

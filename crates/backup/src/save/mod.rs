@@ -11,6 +11,7 @@ mod counts;
 mod dating;
 mod history;
 mod journal;
+mod lag;
 mod lease;
 mod notices;
 mod placing;
@@ -162,7 +163,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
 }
 
 pub(crate) fn fuzz(bytes: &[u8]) {
-    let beginning = dating::Beginning { offset: 0, is_continued: false, is_cluster: true, late_until: None };
+    let beginning = dating::Beginning { offset: 0, is_continued: false, is_cluster: true, is_marked: true };
     let mut dating =
         dating::Dating::new(beginning, placing::Placing::new(placing::Probe::default(), 0, None));
     drop((dating.feed(bytes, 1 << 40), dating.take_points()));

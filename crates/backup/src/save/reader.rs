@@ -8,7 +8,7 @@ use crate::error::fail;
 use crate::{Error, ErrorKind, Outcome, Target};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::{Access, snapshot};
-use shoal_protocol::info::{info_count, info_field, info_number};
+use shoal_protocol::info::{info_field, info_number};
 use shoal_replication::ARRAYS_CAPABILITY;
 use shoal_spanning::Slots;
 use std::fs::File;
@@ -118,15 +118,11 @@ impl Reader {
         let (ids, probe) = (ids.map(|id| id.trim().to_owned()).collect(), reading.probe);
         self.report(Report::Greeted { ids, reading, is_marked, answer })?;
         let (offset, earlier) = self.synchronise(client, answered.recv().map_err(|_| not_needed())?, keys)?;
-        let present = || {
-            Outcome::Ok(info_count(&self.connect()?.text(&["INFO", "replication"])?, "master_repl_offset"))
-        };
-        let late_until = if is_marked { None } else { Some(present()?) };
         let (is_continued, is_cluster) = (earlier.is_some(), info_number(&info, "cluster_enabled") == 1);
         let placing = Placing::new(probe, self.usual_lead_ms, earlier);
-        let dating = Dating::new(Beginning { offset, is_continued, is_cluster, late_until }, placing);
+        let dating = Dating::new(Beginning { offset, is_continued, is_cluster, is_marked }, placing);
         let (prober, (sender, readings)) = (self.clone(), mpsc::sync_channel(1));
-        super::spawn("prober", move || prober.probe(&sender))?;
+        super::spawn("prober", move || prober.probe(&sender, info_field(&info, "run_id")))?;
         self.follow(client, dating, &readings, is_marked)
     }
 
@@ -135,15 +131,16 @@ impl Reader {
     }
 
     /// Runs in a thread of its own, until the reader ends. The stream shows the failures of the server.
-    fn probe(&self, readings: &SyncSender<Option<Reading>>) {
+    fn probe(&self, readings: &SyncSender<Option<Reading>>, run_id: Option<&str>) {
         let mut client = None;
         loop {
             let taken = client.take().map_or_else(|| self.connect(), Ok).and_then(|mut connection| {
-                let (reading, _) = Reading::take(&mut connection, self.clock)?;
+                let (reading, info) = Reading::take(&mut connection, self.clock)?;
                 client = Some(connection);
-                Ok(reading)
+                // Another process at this address says nothing about the stream.
+                Ok((info_field(&info, "run_id") == run_id).then_some(reading))
             });
-            if readings.send(taken.ok()).is_err() {
+            if readings.send(taken.ok().flatten()).is_err() {
                 return;
             }
             std::thread::sleep(PROBE_TIME);

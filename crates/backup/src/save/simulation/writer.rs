@@ -196,7 +196,7 @@ impl Running {
             }
         };
         let beginning =
-            Beginning { offset, is_continued: earlier.is_some(), is_cluster: true, late_until: None };
+            Beginning { offset, is_continued: earlier.is_some(), is_cluster: true, is_marked: true };
         let placing = Placing::new(probe, labels::shift_ms(self.journal.catalog(), u64::MAX), earlier);
         self.readers.push(Reader { shard, line, replication_id, dating: Dating::new(beginning, placing) });
         Ok(())
