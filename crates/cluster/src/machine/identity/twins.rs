@@ -7,6 +7,7 @@
 
 use crate::machine::state::State;
 use crate::messages::Header;
+use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{LinkId, LogLevel};
 use shoal_state_machine::Monotonic;
@@ -15,6 +16,8 @@ use std::sync::Arc;
 
 /// The original must be heard this long after the first call. Earlier messages may have left before its end.
 const PROOF_MS: u64 = 500;
+/// The first call to the address of a node gets this time. Until its end, the original may run there unheard.
+const FIRST_CALL_MS: u64 = 1000;
 /// The time for which this node remembers a caller, and for which views name a twin.
 const MEMORY_MS: u64 = 60_000;
 /// Further callers are refused without a verdict.
@@ -57,7 +60,8 @@ impl Twins {
         let is_at_known_address =
             node.link == Some(link) || *node.host == *peer && node.bus_port == header.bus_port;
         let is_heard = node.is_link_open && node.is_up() && node.data_received.is_some();
-        if node.process == header.process || is_at_known_address || !is_heard {
+        let is_awaited = link.is_accepted() && is_in_first_call(node, now);
+        if node.process == header.process || is_at_known_address || !(is_heard || is_awaited) {
             node.process = header.process;
             return Verdict::Original;
         }
@@ -85,4 +89,10 @@ impl Twins {
         }
         Verdict::Twin(original.into())
     }
+}
+
+/// Whether this node has just learned or loaded the address of a node, and has no result from there.
+fn is_in_first_call(node: &Node, now: Monotonic) -> bool {
+    let is_pending = node.connected_at.is_none() || node.link.is_some();
+    is_pending && node.is_up() && !node.host.is_empty() && now.ms_since(node.created) < FIRST_CALL_MS
 }

@@ -58,6 +58,16 @@ fn a_twin_is_named_and_the_original_keeps_its_address() {
 }
 
 #[test]
+fn a_node_that_has_just_started_tries_the_known_address_first() {
+    let mut bench = Bench::start(ClusterConfig::default(), Some(&saved(0)));
+    call(&mut bench, 1);
+    assert_eq!(&*bench.node(1).host, "10.0.0.1");
+    bench.after(1000);
+    call(&mut bench, 2);
+    assert_eq!(&*bench.node(1).host, "10.9.0.1");
+}
+
+#[test]
 fn a_node_that_has_moved_is_admitted_when_its_old_link_ends() {
     let mut bench = Bench::new(0);
     bench.pong(of_process(1, 11));
