@@ -93,11 +93,7 @@ impl Archive {
             }
             Ok(ControlFlow::Break(()))
         })?;
-        if !catalog.harmed.is_empty() {
-            for harmed in Audit::of_harmed(catalog).run(target)?.returned {
-                catalog.revive(&harmed);
-            }
-        }
+        Audit::of_harmed(catalog).revive(target, catalog)?;
         Ok(archive)
     }
 

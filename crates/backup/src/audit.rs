@@ -1,8 +1,10 @@
 //! Compares a catalog with the objects of its target. A person, or a lifecycle rule of a bucket, may have deleted some.
+//!
+//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen lines.
 
-use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
+use crate::archive::{self, BATCHES, CATALOGS, SNAPSHOTS};
 use crate::catalog::{Catalog, Chunk, Harmed, Line, LineId, union};
-use crate::{Error, Outcome, Target, batches};
+use crate::{Error, ErrorKind, Outcome, Target, batches};
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
@@ -17,6 +19,8 @@ pub(crate) struct Audit {
     /// A batch that is known to be damaged.
     pub damaged: Option<u64>,
     pub harmed: Vec<Harmed>,
+    /// The lines whose objects are also read.
+    pub lines_to_read: BTreeSet<LineId>,
 }
 
 #[derive(Debug, Default)]
@@ -54,7 +58,21 @@ impl Audit {
 
     /// Looks only for the parts of the harmed lines.
     pub fn of_harmed(catalog: &Catalog) -> Self {
-        Self { lines: Vec::new(), batches: 0..0, damaged: None, harmed: catalog.harmed.clone() }
+        Self {
+            lines: Vec::new(),
+            batches: 0..0,
+            damaged: None,
+            harmed: catalog.harmed.clone(),
+            lines_to_read: BTreeSet::new(),
+        }
+    }
+
+    /// Uses the harmed lines again that are whole.
+    pub fn revive(self, target: &Target, catalog: &mut Catalog) -> Outcome {
+        if !self.harmed.is_empty() {
+            self.run(target)?.returned.iter().for_each(|harmed| _ = catalog.revive(harmed));
+        }
+        Ok(())
     }
 
     /// # Errors
@@ -71,18 +89,12 @@ impl Audit {
         let packs = batches::packs(target, first_batch)?;
         let next_unmerged = packs.last().map_or(0, |pack| pack.end);
         let present = union(singles.chain(packs));
+        let damaged = self.damaged_batches(target)?;
         let mut harms = Vec::new();
         for (id, line) in &self.lines {
-            if let Some(snapshot) =
-                line.snapshot.as_ref().filter(|snapshot| !snapshots.contains(&snapshot.name))
-            {
-                harms.push(Harm {
-                    line: *id,
-                    fault: target.missing(&snapshot.name),
-                    batch: None,
-                    last_whole: None,
-                });
-            } else if let Some(number) = self.first_lost(line, &present) {
+            if let Some(fault) = self.snapshot_fault(target, *id, line, &snapshots)? {
+                harms.push(Harm { line: *id, fault, batch: None, last_whole: None });
+            } else if let Some(number) = self.first_lost(line, &present, &damaged) {
                 let name = BATCHES.name(number);
                 let is_present = present.iter().any(|range| range.contains(&number));
                 let fault =
@@ -100,10 +112,11 @@ impl Audit {
             let is_present = |needed: Range<u64>| {
                 present.iter().any(|range| range.start <= needed.start && needed.end <= range.end)
             };
-            if harmed.line.snapshot.as_ref().is_some_and(|snapshot| snapshots.contains(&snapshot.name))
+            if (!harmed.has_damaged_snapshot || self.lines_to_read.contains(&harmed.id))
                 && harmed.line.batches().all(is_present)
                 && (harmed.unread.is_empty() || is_present(harmed.unread.clone()))
                 && harmed.batch.map_or(Ok(true), |number| is_readable(target, number))?
+                && self.snapshot_fault(target, harmed.id, &harmed.line, &snapshots)?.is_none()
             {
                 returned.push(with_unread(target, harmed.clone())?);
             }
@@ -112,14 +125,47 @@ impl Audit {
         Ok(Findings { harms, next_catalog, next_unmerged, returned })
     }
 
-    fn first_lost(&self, line: &Line, present: &[Range<u64>]) -> Option<u64> {
+    fn snapshot_fault(
+        &self,
+        target: &Target,
+        id: LineId,
+        line: &Line,
+        present: &BTreeSet<String>,
+    ) -> Outcome<Option<Error>> {
+        let checked = match &line.snapshot {
+            Some(snapshot) if !present.contains(&snapshot.name) => Err(target.missing(&snapshot.name)),
+            Some(snapshot) if self.lines_to_read.contains(&id) => {
+                archive::read_snapshot(target, snapshot, |_| Ok(()))
+            }
+            _ => Ok(()),
+        };
+        match checked {
+            Err(error) if !error.is_loss() => Err(error),
+            checked => Ok(checked.err()),
+        }
+    }
+
+    /// Reads the batches of the chosen lines.
+    fn damaged_batches(&self, target: &Target) -> Outcome<BTreeSet<u64>> {
+        let mut damaged = BTreeSet::from_iter(self.damaged);
+        let lines = self.lines.iter().filter(|(id, _)| self.lines_to_read.contains(id));
+        for numbers in union(lines.flat_map(|(_, line)| line.batches())) {
+            batches::for_each(target, numbers.start..numbers.end.min(self.batches.end), |number, found| {
+                damaged.extend(found.and_then(|found| found.decode()).is_err().then_some(number));
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(damaged)
+    }
+
+    fn first_lost(&self, line: &Line, present: &[Range<u64>], damaged: &BTreeSet<u64>) -> Option<u64> {
         let missing = line.batches().find_map(|needed| {
             let first = needed.start.max(self.batches.start);
             let lacking =
                 present.iter().find(|range| range.contains(&first)).map_or(first, |range| range.end);
             (lacking < needed.end.min(self.batches.end)).then_some(lacking)
         });
-        missing.into_iter().chain(self.damaged.filter(|number| line.needs(*number))).min()
+        missing.into_iter().chain(damaged.iter().copied().find(|number| line.needs(*number))).min()
     }
 }
 
@@ -136,6 +182,7 @@ impl Findings {
                     since_ms: now_ms,
                     batch: *batch,
                     unread: 0..0,
+                    has_damaged_snapshot: batch.is_none() && fault.kind == ErrorKind::Damaged,
                 });
             }
             match last_whole {

@@ -52,6 +52,9 @@ pub(crate) struct Harmed {
     pub batch: Option<u64>,
     /// The batches after the last catalog that a starting writer could not add, because the first one was missing or damaged.
     pub unread: Range<u64>,
+    /// The snapshot exists, but had wrong bytes. Only reading it shows a repair.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_damaged_snapshot: bool,
 }
 
 /// From this steady time on, the clocks are ahead of it by `shift_ms`.

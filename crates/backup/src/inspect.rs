@@ -78,7 +78,7 @@ pub fn verify(target: &Target) -> Outcome {
     let (catalog, faults) = check(target, |catalog| verify_parts(target, catalog))?;
     if let Some(fault) = Error::join(&faults) {
         return Err(
-            fault.reworded(|text| format!("{text}\nA restore of a time that needs such a part fails."))
+            fault.reworded(|text| format!("{text}\nA restore of a time that needs such a part fails. To make the present safe, take a new backup, or restart a running one."))
         );
     }
     if periods::newest_ms(&catalog).is_none() {

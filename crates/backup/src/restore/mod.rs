@@ -217,6 +217,9 @@ impl Content {
 /// Reads the catalog, and chooses the time. A damaged part is an error if the time could need it.
 pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::Choice)> {
     let Archive { mut catalog, faults, .. } = Archive::open_existing(target)?;
+    // The user may have replaced a damaged snapshot with a copy.
+    let lines_to_read = catalog.harmed.iter().map(|harmed| harmed.id).collect();
+    Audit { lines_to_read, ..Audit::of_harmed(&catalog) }.revive(target, &mut catalog)?;
     let lost =
         if wish.is_partial { Audit::of(&catalog).run(target)?.apply(&mut catalog, 0) } else { Vec::new() };
     let mut choice = match (choice::choose(&catalog, wish), Error::join(&faults)) {

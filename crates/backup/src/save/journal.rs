@@ -27,6 +27,8 @@ const PACK_MS: u64 = 60_000;
 const PACK_BATCHES: (u64, u64) = (60, 1200);
 /// The least and the greatest time between two audits. The second is also the pause after a failed merge.
 const AUDIT_MS: (u64, u64) = (1000, 20_000);
+/// A line that was read this recently counts as whole when others are deleted. The shards drop their lines in turn.
+const READ_VALID_MS: u64 = 3_600_000;
 /// A longer time without a point is a gap. The clocks may have stepped while no writer was running.
 const SILENCE_MAX_MS: u64 = 600_000;
 /// The maximum number of versions of the settings. The first one and the newest ones stay.
@@ -70,6 +72,7 @@ struct Auditing {
     /// The lines that are dropped if it finds no harm.
     obsolete: BTreeSet<LineId>,
     next_catalog: u64,
+    read_lines: BTreeSet<LineId>,
 }
 
 pub(super) struct Journal {
@@ -95,6 +98,10 @@ pub(super) struct Journal {
     stored: Stored,
     auditing: Option<Auditing>,
     audit_due_ms: u64,
+    /// The lines of earlier processes that no audit has read. A reader must not continue a damaged one.
+    inherited: BTreeSet<LineId>,
+    /// The times at which audits have read lines.
+    read_ms: BTreeMap<LineId, u64>,
     /// A batch that a merge could not read. The next audit takes it.
     damaged: Option<u64>,
     next_unmerged: u64,
@@ -103,7 +110,15 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// `now_ms` is the result of [`labels::begin`]. `findings` are those of [`Audit::of`].
+    /// The audit that a start needs. It reads the newest state if the start deletes older ones.
+    pub fn first_audit(catalog: &Catalog, keep_ms: Option<u64>) -> Audit {
+        let deletes =
+            keep_ms.is_some_and(|keep_ms| !retention::obsolete(catalog, keep_ms, |_| false).is_empty());
+        let lines_to_read = if deletes { retention::vital(catalog) } else { BTreeSet::new() };
+        Audit { lines_to_read, ..Audit::of(catalog) }
+    }
+
+    /// `now_ms` is the result of [`labels::begin`]. `findings` are those of [`Journal::first_audit`].
     pub fn new(archive: Archive, findings: &Findings, rules: Rules, now_ms: u64) -> (Self, Vec<Error>) {
         let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
         catalog.lines.retain(|_, line| line.snapshot.is_some() && line.times_ms.is_some());
@@ -111,7 +126,14 @@ impl Journal {
         let is_recent = |line: &Line| line.times_ms.is_some_and(|times| last_ms - times.1 <= SILENCE_MAX_MS);
         for (&id, line) in catalog.lines.iter().filter(|(_, line)| !unread.is_empty() && is_recent(line)) {
             let (line, batch, unread) = (line.clone(), Some(unread.start), unread.clone());
-            catalog.harmed.push(Harmed { id, line, since_ms: now_ms, batch, unread });
+            catalog.harmed.push(Harmed {
+                id,
+                line,
+                since_ms: now_ms,
+                batch,
+                unread,
+                has_damaged_snapshot: false,
+            });
         }
         let is_damaged = !faults.is_empty();
         faults.extend(findings.apply(&mut catalog, now_ms));
@@ -126,6 +148,8 @@ impl Journal {
             now_ms,
             began_ms: Some(now_ms),
             stored: Stored { next_batch, next_catalog, newest_ms: periods::newest_ms(&catalog) },
+            inherited: catalog.lines.keys().copied().collect(),
+            read_ms: BTreeMap::new(),
             catalog,
             next_catalog,
             catalogued: next_batch,
@@ -144,8 +168,10 @@ impl Journal {
             merge_due_ms: Some(now_ms),
         };
         // A full target needs the room first.
-        journal.forget_old_harms();
-        journal.drop_lines(&journal.obsolete());
+        if findings.harms.is_empty() {
+            journal.forget_old_harms();
+            journal.drop_lines(&journal.obsolete());
+        }
         (journal, faults)
     }
 
@@ -200,6 +226,9 @@ impl Journal {
         if !unused.is_empty() {
             line.skipped.pop_if(|skipped| skipped.start == unused.start);
             line.skipped.push(unused);
+        }
+        if self.inherited.contains(&id) {
+            self.audit_due_ms = self.audit_due_ms.min(self.now_ms + AUDIT_MS.0);
         }
         self.live.insert(id, Counts::default());
         self.write_catalog()?;
@@ -419,10 +448,20 @@ impl Journal {
             let live = self.live.keys().filter_map(|id| self.catalog.lines.get(id));
             audit.batches.start = live.map(|line| line.first_batch).min().unwrap_or(audit.batches.end);
         }
-        self.auditing = Some(Auditing { obsolete, next_catalog: self.stored.next_catalog });
+        audit.lines_to_read = self.lines_to_read(!obsolete.is_empty());
+        let read_lines = audit.lines_to_read.clone();
+        self.auditing = Some(Auditing { obsolete, next_catalog: self.stored.next_catalog, read_lines });
         self.audit_due_ms = self.now_ms
             + self.rules.keep_ms.map_or(u64::MAX, |keep_ms| keep_ms / 4).clamp(AUDIT_MS.0, AUDIT_MS.1);
         self.jobs.push(Job::Upkeep(Upkeep::Audit(audit)));
+    }
+
+    fn lines_to_read(&mut self, deletes: bool) -> BTreeSet<LineId> {
+        let valid_ms = self.rules.keep_ms.map_or(0, |keep_ms| keep_ms / 4).min(READ_VALID_MS);
+        self.read_ms.retain(|_, read_ms| self.now_ms < *read_ms + valid_ms);
+        let vital = if deletes { retention::vital(&self.catalog) } else { BTreeSet::new() };
+        let continued = self.live.keys().copied().filter(|id| self.inherited.contains(id));
+        vital.into_iter().filter(|id| !self.read_ms.contains_key(id)).chain(continued).collect()
     }
 
     fn see_findings(
@@ -446,6 +485,8 @@ impl Journal {
         let harmed: Vec<LineId> = findings.harms.iter().map(|harm| harm.line).collect();
         self.is_changed |= findings.next_catalog < auditing.next_catalog || !harmed.is_empty();
         self.damaged.take_if(|number| self.catalog.lines.values().all(|line| !line.needs(*number)));
+        self.inherited.retain(|id| !auditing.read_lines.contains(id));
+        self.read_ms.extend(auditing.read_lines.iter().map(|id| (*id, self.now_ms)));
         if harmed.is_empty() {
             self.forget_old_harms();
             self.drop_lines(&(&self.obsolete() & &auditing.obsolete));

@@ -29,7 +29,6 @@ mod uploads;
 pub use crate::servers::Servers;
 
 use crate::archive::{Archive, SNAPSHOTS};
-use crate::audit::Audit;
 use crate::catalog::{Catalog, LineId};
 use crate::error::fail;
 use crate::servers::{Survey, Surveyor};
@@ -126,7 +125,8 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     tenure.set_predecessor(archive.catalog.writer);
     refuse_unsuitable(options, &target, &archive)?;
     warn_of_other_servers(&target, &archive.catalog, &survey);
-    let findings = Audit::of(&archive.catalog).run(&target)?;
+    let findings =
+        Journal::first_audit(&archive.catalog, options.keep.map(time::duration_ms)).run(&target)?;
     let (clock, first_line) =
         (begin_clock(options, &survey, &mut archive.catalog), archive.catalog.next_line);
     let rules = Rules {

@@ -30,6 +30,13 @@ pub(crate) fn obsolete(
     old.map(|(id, _)| *id).filter(|id| !pinned.contains(id) && !is_in_use(*id)).collect()
 }
 
+/// The lines that must be readable before others are deleted: those of the newest state, and of the last one before a loss.
+pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<LineId> {
+    let periods = periods::of(catalog);
+    let newest = periods.last().map(|newest| periods::lines_at(catalog, newest.1)).unwrap_or_default();
+    newest.into_iter().map(|(id, _)| id).chain(around_open_losses(catalog, &periods)).collect()
+}
+
 /// Gives up the lines that have lacked a part for `keep_ms`. Returns whether there was one.
 pub(crate) fn forget_old_harms(catalog: &mut Catalog, keep_ms: u64) -> bool {
     let count = catalog.harmed.len();
@@ -112,6 +119,7 @@ mod tests {
             since_ms: 8 * DAY,
             batch: None,
             unread: 0..0,
+            has_damaged_snapshot: false,
         };
         let mut catalog = Catalog { harmed: vec![harmed], ..catalog([line(&[(DAY, "0-16383")], 10 * DAY)]) };
         assert_eq!([3 * DAY, DAY].map(|keep_ms| forget_old_harms(&mut catalog, keep_ms)), [false, true]);

@@ -35,13 +35,13 @@ impl MemoryStore {
         std::mem::replace(&mut self.0.lock().unwrap().health, health)
     }
 
-    /// Deletes an object, or damages a batch. Returns the event.
+    /// Deletes or damages an object. Returns the event.
     pub fn harm(&self, rng: &mut Rng) -> String {
         let folder = rng.choose(&[BATCHES, BATCHES, PACKS, SNAPSHOTS, CATALOGS]).unwrap().0;
         let objects = &mut self.0.lock().unwrap().objects;
         let names: Vec<String> = objects.keys().filter(|name| name.starts_with(folder)).cloned().collect();
         match rng.choose(&names).filter(|_| folder != CATALOGS.0 || names.len() > 2) {
-            Some(name) if folder == BATCHES.0 && rng.chance(1, 3) => {
+            Some(name) if folder != CATALOGS.0 && rng.chance(1, 3) => {
                 objects.get_mut(name).unwrap().pop();
                 format!("{name} is damaged")
             }

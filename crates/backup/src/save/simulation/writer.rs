@@ -3,7 +3,6 @@
 use super::primary::Primary;
 use super::{ERROR_MS, KEEP_MS};
 use crate::archive::{Archive, snapshot_name};
-use crate::audit::Audit;
 use crate::catalog::{Line, LineId, Snapshot};
 use crate::save::dating::{Beginning, Dating};
 use crate::save::journal::{Job, Journal, Rules};
@@ -115,7 +114,7 @@ impl Writer {
     fn start(&mut self, now_ms: u64, own_ms: u64, clocks_ms: &[u64], target: &Target) -> Outcome<Running> {
         let mut archive = Archive::open(target)?;
         self.lease.set_predecessor(archive.catalog.writer);
-        let findings = Audit::of(&archive.catalog).run(target)?;
+        let findings = Journal::first_audit(&archive.catalog, Some(KEEP_MS)).run(target)?;
         let began_ms = labels::begin(&mut archive.catalog, own_ms, clocks_ms);
         let rules = Rules { follows: true, batch_ms: 1000, keep_ms: Some(KEEP_MS), writer: self.id };
         let (readers, unstored, slow) = Default::default();

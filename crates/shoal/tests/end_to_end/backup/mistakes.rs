@@ -146,3 +146,30 @@ fn a_backup_that_stores_rarely_has_its_first_time_at_once() {
     let _follower = target.follow(&format!("{} --store-every 1h", server.address()));
     wait_for("the backup follows", LATER, || target.log().contains("Following all shards"));
 }
+
+#[test]
+fn a_damaged_snapshot_is_neither_continued_nor_the_reason_to_delete_a_whole_one() {
+    let server = Server::shoal("");
+    let target = Target::directory();
+    call(&server, "SET a 1");
+    let backup = format!("backup {} TARGET", server.address());
+    target.run(&backup);
+    let newest = target.files("snapshots").remove(0);
+    let newest_ms = target.periods().last().unwrap().1;
+    let bytes = std::fs::read(&newest).unwrap();
+    std::fs::write(&newest, vec![0; bytes.len()]).unwrap();
+    let follower = target.follow(&server.address());
+    wait_for("a new snapshot is stored", LATER, || target.log().contains("Stored a snapshot"));
+    target.wait_for_present();
+    stop(follower);
+    target.run("backup verify TARGET");
+    std::fs::write(&newest, bytes).unwrap();
+    target.run(&format!("restore TARGET {} --replace --at {newest_ms}", server.address()));
+
+    let whole = target.files("snapshots").pop().unwrap();
+    target.run(&backup);
+    std::fs::write(target.files("snapshots").pop().unwrap(), "").unwrap();
+    call(&server, "ACL SETUSER default -psync");
+    target.refuse(&format!("{backup} --keep 0s"), "is damaged");
+    assert!(whole.exists());
+}
