@@ -8,6 +8,7 @@
 
 use crate::error::fail;
 use crate::slots::{Holding, minus, text};
+use crate::source::{Fingerprint, SourceId};
 use crate::{ErrorKind, Outcome, object, periods};
 use serde::{Deserialize, Serialize};
 use shoal_spanning::Slots;
@@ -40,6 +41,12 @@ pub(crate) struct Catalog {
     /// The lines as they were before an audit has cut or removed them. Their objects stay, because the missing ones can return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmed: Vec<Harmed>,
+    /// The clusters and servers that have lines here. Earlier catalogs lack them.
+    #[serde(default)]
+    pub sources: BTreeMap<SourceId, Fingerprint>,
+    /// The source of new lines.
+    #[serde(default)]
+    pub source: SourceId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +75,8 @@ pub(crate) struct Label {
 pub(crate) struct Line {
     /// The primary that has sent the snapshot.
     pub address: String,
+    #[serde(default)]
+    pub source: SourceId,
     /// The earlier line of the same shard.
     pub replaces: Option<LineId>,
     /// `None` until it is stored.
@@ -252,7 +261,9 @@ impl Catalog {
     /// The newest line that a primary with these replication IDs can continue. A reader that has ended just after a new snapshot
     /// can leave a gap before it. Then the earlier line is the better one.
     pub fn line_to_continue(&self, ids: &[String]) -> Option<(LineId, &Line)> {
-        let fits = |line: &Line| line.times_ms.is_some() && ids.contains(&line.replication_id);
+        let may_be_own = |line: &Line| line.source == self.source || !self.sources.contains_key(&line.source);
+        let fits =
+            |line: &Line| may_be_own(line) && line.times_ms.is_some() && ids.contains(&line.replication_id);
         let (&id, newest) = self.lines.iter().rfind(|(_, line)| fits(line))?;
         let earlier = newest.replaces.and_then(|id| Some((id, self.lines.get(&id)?)));
         let is_better = |(_, earlier): &(LineId, &Line)| {

@@ -12,7 +12,7 @@
 //! | `periods`, `labels`, `flushes`, `losses` | the times that a catalog can restore, their names by the clocks, and mistakes in them |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `catalog`, `object`, `slots` | the stored format |
-//! | `target`, `scratch`, `servers`, `time` | directories and S3; temporary files; the primaries behind an address; times as users write them |
+//! | `target`, `scratch`, `servers`, `source`, `time` | directories and S3; temporary files; the primaries behind an address, and their identity; times as users write them |
 //!
 //! Messages go to the operator of `shoal-manager`.
 
@@ -33,6 +33,7 @@ pub mod save;
 mod scratch;
 mod servers;
 mod slots;
+mod source;
 mod target;
 pub mod time;
 

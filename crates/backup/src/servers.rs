@@ -3,6 +3,7 @@
 use crate::catalog::Settings;
 use crate::error::fail;
 use crate::slots::minus;
+use crate::source::Fingerprint;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
@@ -15,8 +16,10 @@ use std::time::Duration;
 
 /// The time for a connection, and for each reply. Another server is asked after it.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
-/// The number of surveys after which a view with an older epoch counts. The cluster may be a new one.
-const OLDER_VIEWS_MAX: u32 = 40;
+/// The number of views after which one of other servers, or with an older epoch, counts. The cluster may be a new one.
+const DOUBTED_VIEWS_MAX: u32 = 40;
+/// The maximum number of replicas on the way to a primary.
+const CHAIN_MAX: usize = 8;
 
 /// The servers to save, or to restore to.
 #[derive(Clone)]
@@ -33,6 +36,7 @@ pub(crate) struct Primary {
     pub address: Address,
     /// `None` outside a cluster.
     pub slots: Option<Slots>,
+    pub node_id: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +49,17 @@ pub(crate) struct Survey {
     pub settings: Option<Settings>,
     /// The server of the user is a replica without a link to its primary.
     pub is_cut_off: bool,
+    pub fingerprint: Fingerprint,
+    /// The node that has answered, if it belongs to a cluster.
+    pub node: Option<Address>,
     epoch: u64,
+}
+
+/// The answer of one server.
+struct View {
+    survey: Survey,
+    /// The other servers that can answer.
+    peers: Vec<Address>,
 }
 
 /// Asks one server after another, because each can fail or be cut off.
@@ -55,13 +69,20 @@ pub(crate) struct Surveyor {
     known: Vec<Address>,
     /// The digest of the last shared settings, and these.
     settings: Option<(String, Settings)>,
-    epoch: u64,
-    older_views: u32,
+    /// The fingerprint and the epoch of the last survey.
+    last: Option<(Fingerprint, u64)>,
+    doubted_views: u32,
+}
+
+impl Primary {
+    fn alone(address: Address) -> Self {
+        Self { address, slots: None, node_id: None }
+    }
 }
 
 impl Surveyor {
     pub fn new(servers: Servers) -> Self {
-        Self { known: vec![servers.address.clone()], servers, settings: None, epoch: 0, older_views: 0 }
+        Self { known: vec![servers.address.clone()], servers, settings: None, last: None, doubted_views: 0 }
     }
 
     /// # Errors
@@ -71,26 +92,37 @@ impl Surveyor {
         for _ in 0..self.known.len() {
             let address = self.known[0].clone();
             self.known.rotate_left(1);
-            match self.ask(&address) {
-                Ok(survey) if survey.epoch < self.epoch && self.older_views < OLDER_VIEWS_MAX => {
-                    self.older_views += 1;
-                }
-                Ok(survey) => {
-                    (self.epoch, self.older_views) = (survey.epoch, 0);
-                    return Ok(survey);
-                }
+            match self.ask(&address).and_then(|view| self.accept(&address, view)) {
+                Ok(survey) => return Ok(survey),
                 Err(error) => {
                     _ = first_error
                         .get_or_insert(error.reworded(|text| format!("Cannot ask {address}: {text}")));
                 }
             }
         }
-        Err(first_error.unwrap_or_else(|| {
-            ErrorKind::Server.error("All nodes that answer have an old view of the cluster.")
-        }))
+        Err(first_error.unwrap_or_else(|| ErrorKind::Server.error("No server is known.")))
     }
 
-    fn ask(&mut self, address: &Address) -> Outcome<Survey> {
+    /// Only the address of the user can lead to a new cluster, and only while the old one is silent.
+    fn accept(&mut self, address: &Address, View { survey, peers }: View) -> Outcome<Survey> {
+        if let Some((fingerprint, epoch)) = &self.last {
+            self.doubted_views = self.doubted_views.saturating_add(1);
+            let has_waited = self.doubted_views > DOUBTED_VIEWS_MAX.max(self.known.len() as u32);
+            let may_differ = has_waited && *address == self.servers.address;
+            if !fingerprint.matches(&survey.fingerprint) && !may_differ {
+                fail!(Server: "it belongs to another cluster or group now.");
+            }
+            if survey.epoch < *epoch && !has_waited {
+                fail!(Server: "it has an old view of the cluster.");
+            }
+        }
+        self.last = Some((survey.fingerprint.clone(), survey.epoch));
+        self.doubted_views = 0;
+        self.learn(peers);
+        Ok(survey)
+    }
+
+    fn ask(&mut self, address: &Address) -> Outcome<View> {
         let describe = |error: ClientError| match error.is_timeout() {
             true => ErrorKind::Server
                 .error(format!("it does not reply within {} seconds.", ANSWER_LIMIT.as_secs())),
@@ -105,12 +137,18 @@ impl Surveyor {
             self.ask_sentinel(client, &info)
         } else if info_number(&info, "cluster_enabled") == 1 {
             self.ask_node(client, address, &info)
+        } else if let Some(node) =
+            self.servers.access.ordinary_port((address, client), &info, Timeouts::all(ANSWER_LIMIT))?
+        {
+            let client = &mut self.servers.access.connect(&node, Timeouts::all(ANSWER_LIMIT))?;
+            let info = client.text(&["INFO"])?;
+            self.ask_node(client, &node, &info)
         } else {
             self.ask_server(address, &info)
         }
     }
 
-    fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<Survey> {
+    fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<View> {
         let nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?)
             .ok_or_else(|| ErrorKind::Server.error("its list of nodes is invalid"))?;
         // A node learns its own address from the others.
@@ -123,14 +161,26 @@ impl Surveyor {
         let is_alive = |node: &&Node| has_address(node) && !node.has_flag("fail");
         let primaries = || nodes.iter().filter(|node| !node.is_replica());
         let slots_of = |node: &Node| Slots::from_iter(node.slots.iter().copied());
-        let primary = |node| Primary { address: address_of(node), slots: Some(slots_of(node)) };
+        let primary = |node: &Node| Primary {
+            address: address_of(node),
+            slots: Some(slots_of(node)),
+            node_id: Some(node.id.clone()),
+        };
         let mut served = Slots::default();
         primaries().for_each(|node| served.add(&slots_of(node)));
         if served.is_empty() {
             fail!(Server: "its cluster has no slots yet.");
         }
-        self.learn(nodes.iter().filter(is_alive).map(address_of));
-        Ok(Survey {
+        let mut fingerprint = Fingerprint::default();
+        for node in nodes.iter().filter(has_address) {
+            fingerprint.add_node(
+                &node.id,
+                &node.address(),
+                info_field(info, "cluster_name").unwrap_or_default(),
+            );
+        }
+        let survey = Survey {
+            fingerprint,
             primaries: primaries().filter(is_alive).map(primary).collect(),
             unserved: minus(&Slots::all(), &served),
             failed: primaries()
@@ -139,11 +189,13 @@ impl Surveyor {
                 .collect(),
             settings: self.shared_settings(client, info)?,
             is_cut_off: false,
+            node: Some(address.clone()),
             epoch: nodes.iter().map(|node| node.epoch).max().unwrap_or(0),
-        })
+        };
+        Ok(View { survey, peers: nodes.iter().filter(is_alive).map(address_of).collect() })
     }
 
-    fn ask_sentinel(&mut self, client: &mut Client, info: &str) -> Outcome<Survey> {
+    fn ask_sentinel(&mut self, client: &mut Client, info: &str) -> Outcome<View> {
         let names: Vec<&str> =
             numbered_fields(info, "master").filter_map(|(_, list)| property(list, ',', "name")).collect();
         let name = match (self.servers.group.as_deref(), names.as_slice()) {
@@ -156,30 +208,49 @@ impl Surveyor {
         let address_of = |server: &Value| address(&text(server, "ip")?, &text(server, "port")?);
         let (primary, others) =
             (client.run(&["SENTINEL", "MASTER", &name])?, client.run(&["SENTINEL", "SENTINELS", &name])?);
-        self.learn(others.as_elements().into_iter().flatten().filter_map(address_of));
+        let others = others.as_elements().unwrap_or_default();
+        let replicas = client.call(&["SENTINEL", "REPLICAS", &name])?;
+        let mut fingerprint = Fingerprint::default();
+        for server in replicas.as_elements().into_iter().flatten().chain([&primary]).filter_map(address_of) {
+            fingerprint.add_server(&server.to_string());
+        }
+        for id in others.iter().filter_map(|other| text(other, "runid")) {
+            fingerprint.add_id(&format!("{id} watches {name}"));
+        }
         self.servers.group = Some(name);
-        Ok(Survey {
-            primaries: Vec::from_iter(address_of(&primary).map(|address| Primary { address, slots: None })),
+        let survey = Survey {
+            fingerprint,
+            primaries: Vec::from_iter(address_of(&primary).map(Primary::alone)),
             epoch: text(&primary, "config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0),
             ..Survey::default()
-        })
+        };
+        Ok(View { survey, peers: others.iter().filter_map(address_of).collect() })
     }
 
     /// A replica leads to its primary.
-    fn ask_server(&self, own: &Address, info: &str) -> Outcome<Survey> {
+    fn ask_server(&self, own: &Address, info: &str) -> Outcome<View> {
         if self.servers.group.is_some() {
             fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
-        let primary = info_field(info, "master_host").zip(info_field(info, "master_port"));
-        let address =
-            primary.and_then(|(host, port)| address(host.trim(), port.trim())).unwrap_or_else(|| own.clone());
+        let next = |replica: &Address| {
+            let client = self.servers.access.connect(replica, Timeouts::all(ANSWER_LIMIT));
+            primary_in(&client.ok()?.text(&["INFO", "replication"]).ok()?)
+        };
+        let address = std::iter::successors(primary_in(info), next)
+            .take(CHAIN_MAX)
+            .last()
+            .unwrap_or_else(|| own.clone());
+        let mut fingerprint = Fingerprint::default();
+        [own, &address].iter().for_each(|address| fingerprint.add_server(&address.to_string()));
+        replication_ids(info).iter().for_each(|id| fingerprint.add_id(id));
         let is_cut_off = info_field(info, "master_link_status").is_some_and(|status| status.trim() != "up");
-        Ok(Survey { primaries: vec![Primary { address, slots: None }], is_cut_off, ..Survey::default() })
+        let survey =
+            Survey { primaries: vec![Primary::alone(address)], is_cut_off, fingerprint, ..Survey::default() };
+        Ok(View { survey, peers: Vec::new() })
     }
 
     /// The address of the user always stays, because its name can lead to new servers.
-    fn learn(&mut self, addresses: impl Iterator<Item = Address>) {
-        let addresses: Vec<Address> = addresses.collect();
+    fn learn(&mut self, addresses: Vec<Address>) {
         self.known.retain(|known| *known == self.servers.address || addresses.contains(known));
         for address in addresses {
             if !self.known.contains(&address) {
@@ -213,6 +284,16 @@ impl Surveyor {
 
 /// The field of INFO that a node with shared settings has.
 const SETTINGS_DIGEST: &str = "shared_settings_digest";
+
+/// The present and the previous ID of a server's stream.
+pub(crate) fn replication_ids(info: &str) -> Vec<String> {
+    let ids = ["master_replid", "master_replid2"].iter().filter_map(|name| info_field(info, name));
+    ids.map(|id| id.trim().to_owned()).collect()
+}
+
+fn primary_in(info: &str) -> Option<Address> {
+    address(info_field(info, "master_host")?.trim(), info_field(info, "master_port")?.trim())
+}
 
 fn address(host: &str, port: &str) -> Option<Address> {
     Some(Address::Tcp { host: host.to_owned(), port: port.parse().ok()? })

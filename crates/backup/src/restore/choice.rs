@@ -4,7 +4,7 @@ use crate::catalog::Catalog;
 use crate::error::fail;
 use crate::labels::{self, Span};
 use crate::periods::{self, HANDOVER_MS, Period};
-use crate::{Outcome, flushes, losses, time};
+use crate::{Outcome, flushes, losses, source, time};
 use shoal_formats::mark::STEP_MS;
 
 /// A time this close to the beginning of a gap gets the state before the gap.
@@ -64,6 +64,9 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
             "The backup has all shards only up to {all}, but some up to {some}. --partial restores these."
         ));
     }
+    if wish.time_ms.is_none() {
+        warnings.extend(warn_of_other_source(catalog, &whole, time_ms));
+    }
     Ok(Choice { time_ms, warnings })
 }
 
@@ -93,6 +96,19 @@ fn warn_of_mistakes(catalog: &Catalog, periods: &[Period], time_ms: u64, wish: W
         warnings.extend((loss.is_open || age_ms <= recent_ms).then_some(text));
     }
     Ok(warnings)
+}
+
+fn warn_of_other_source(catalog: &Catalog, periods: &[Period], time_ms: u64) -> Option<String> {
+    let (_, newest) = periods::lines_at(catalog, time_ms).pop()?;
+    let others = source::only(catalog, |id| id != newest.source);
+    let other_ms = periods::newest_ms(&others)?;
+    let (_, other) = periods::lines_at(&others, other_ms).pop()?;
+    Some(format!(
+        "The newest state is from {}. The backup also has another cluster or server, which was at {}. To get that one, use {}.",
+        newest.address,
+        other.address,
+        options_for(catalog, periods, other_ms)
+    ))
 }
 
 /// The last step of the marks up to the wanted time.

@@ -118,7 +118,7 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
     let Some(primary) = survey.primaries.first() else {
         fail!(Server: "The cluster has no working primary.")
     };
-    let entry = if primary.slots.is_some() { address } else { &primary.address };
+    let entry = survey.node.as_ref().unwrap_or(&primary.address);
     let mut destination = Destination::open(entry, access, options.existing, options.wish.is_partial)?;
     if primary.slots.is_none() {
         destination.follow_primary(move || Some(surveyor.survey().ok()?.primaries.pop()?.address));

@@ -8,6 +8,7 @@ use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
 use crate::audit::{Audit, Findings};
 use crate::catalog::{Batch, Catalog, Chunk, Dated, Harmed, Line, LineId, Point, Settings, Snapshot, union};
+use crate::source::{self, Fingerprint};
 use crate::{Error, Outcome, labels, object, periods};
 use shoal_spanning::Slots;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -205,7 +206,10 @@ impl Journal {
         let earlier =
             line.replaces.filter(|id| self.live.contains_key(id)).and_then(|id| self.catalog.lines.get(&id));
         let is_renewal = earlier.is_some_and(|earlier| earlier.replication_id == line.replication_id);
-        self.catalog.lines.insert(id, Line { first_batch: batch, last_batch: batch, is_renewal, ..line });
+        let source = self.catalog.source;
+        self.catalog
+            .lines
+            .insert(id, Line { source, first_batch: batch, last_batch: batch, is_renewal, ..line });
         self.live.insert(id, Counts::default());
         self.write_catalog()?;
         Ok(id)
@@ -226,6 +230,11 @@ impl Journal {
         if !unused.is_empty() {
             line.skipped.pop_if(|skipped| skipped.start == unused.start);
             line.skipped.push(unused);
+        }
+        // The stream proves the source of lines that have no fingerprint.
+        let earlier = line.source;
+        for line in self.catalog.lines.values_mut().filter(|line| line.source == earlier) {
+            line.source = self.catalog.source;
         }
         if self.inherited.contains(&id) {
             self.audit_due_ms = self.audit_due_ms.min(self.now_ms + AUDIT_MS.0);
@@ -252,6 +261,13 @@ impl Journal {
             (line.snapshot, line.margin_ms) = (Some(snapshot), margin_ms);
         }
         (self.is_changed, self.must_clean) = (true, true);
+    }
+
+    /// Returns whether these are other servers than before.
+    pub fn see_source(&mut self, fingerprint: &Fingerprint) -> bool {
+        let earlier = self.catalog.source;
+        self.is_changed |= source::choose(&mut self.catalog, fingerprint, |_| false);
+        self.catalog.source != earlier
     }
 
     pub fn see_cluster(&mut self, unserved: &Slots, settings: Option<&Settings>) {

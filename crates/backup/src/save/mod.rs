@@ -32,7 +32,7 @@ use crate::archive::{Archive, SNAPSHOTS};
 use crate::catalog::{Catalog, LineId};
 use crate::error::fail;
 use crate::servers::{Survey, Surveyor};
-use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, say, time, warn};
+use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, say, source, time, warn};
 use history::History;
 use journal::{Journal, Rules};
 use notices::Notices;
@@ -124,7 +124,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     let mut archive = Archive::open(&target)?;
     tenure.set_predecessor(archive.catalog.writer);
     refuse_unsuitable(options, &target, &archive)?;
-    warn_of_other_servers(&target, &archive.catalog, &survey);
+    choose_source(&target, &mut archive.catalog, &survey);
     let findings =
         Journal::first_audit(&archive.catalog, options.keep.map(time::duration_ms)).run(&target)?;
     let (clock, first_line) =
@@ -197,13 +197,14 @@ fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) 
     Ok(())
 }
 
-fn warn_of_other_servers(target: &Target, catalog: &Catalog, survey: &Survey) {
-    let is_known =
-        |address: &String| survey.primaries.iter().any(|primary| primary.address.to_string() == *address);
-    let mut saved = catalog.lines.values().map(|line| &line.address);
-    if let Some(address) = saved.clone().next_back().filter(|_| !saved.any(is_known)) {
+fn choose_source(target: &Target, catalog: &mut Catalog, survey: &Survey) {
+    source::choose(catalog, &survey.fingerprint, |line| {
+        survey.primaries.iter().any(|primary| primary.address.to_string() == line.address)
+    });
+    if let Some(other) = catalog.lines.values().rfind(|line| line.source != catalog.source) {
         warn(&format!(
-            "{target} has backups of other servers, such as {address}. They stay, unless --keep removes them."
+            "{target} has backups of other servers, such as {}. --keep leaves them. Give each cluster its own target.",
+            other.address
         ));
     }
 }
@@ -365,6 +366,14 @@ impl Recorder<'_> {
             let is_primary =
                 |subject: &str| survey.primaries.iter().any(|primary| primary.address.to_string() == subject);
             self.notices.keep_servers(is_primary);
+            if self.journal.see_source(&survey.fingerprint) {
+                self.streams.end_all(&mut self.journal);
+                warn(&format!(
+                    "{} The saved servers do not answer, and {} leads to others now. Saving those; --keep leaves the earlier backups.",
+                    time::show(time::now_ms()),
+                    self.options.servers.address
+                ));
+            }
             self.journal.see_cluster(&survey.unserved, survey.settings.as_ref());
             self.streams.follow(&survey.primaries, &mut self.journal)?;
         }

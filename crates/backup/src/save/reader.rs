@@ -5,9 +5,11 @@ use super::placing::Placing;
 use super::prober::{Reading, SteadyClock};
 use crate::catalog::{LineId, Point};
 use crate::error::fail;
+use crate::servers::replication_ids;
 use crate::{Error, ErrorKind, Outcome, Target};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::{Access, snapshot};
+use shoal_protocol::cluster_nodes::parse_nodes;
 use shoal_protocol::info::{info_field, info_number};
 use shoal_replication::ARRAYS_CAPABILITY;
 use shoal_spanning::Slots;
@@ -85,6 +87,8 @@ pub(super) type Leash = Mutex<Option<Slots>>;
 pub(super) struct Reader {
     pub id: ReaderId,
     pub address: Address,
+    /// The node that the cluster expects at the address.
+    pub node_id: Option<String>,
     pub access: Arc<Access>,
     pub target: Arc<Target>,
     /// The time for which the primary writes marks after the end of this reader.
@@ -112,10 +116,11 @@ impl Reader {
         let Some(keys) = reading.keys.filter(|_| !reading.is_shutting_down) else {
             fail!(Server: "it is loading its data, or shutting down")
         };
+        self.check_node(client)?;
         let is_marked = self.greet(client)?;
-        let ids = ["master_replid", "master_replid2"].iter().filter_map(|name| info_field(&info, name));
+        let ids = replication_ids(&info);
         let (answer, answered) = mpsc::sync_channel(1);
-        let (ids, probe) = (ids.map(|id| id.trim().to_owned()).collect(), reading.probe);
+        let probe = reading.probe;
         self.report(Report::Greeted { ids, reading, is_marked, answer })?;
         let (offset, earlier) = self.synchronise(client, answered.recv().map_err(|_| not_needed())?, keys)?;
         let (is_continued, is_cluster) = (earlier.is_some(), info_number(&info, "cluster_enabled") == 1);
@@ -128,6 +133,16 @@ impl Reader {
 
     fn connect(&self) -> Outcome<Client> {
         Ok(self.access.connect(&self.address, Timeouts::all(ANSWER_LIMIT))?)
+    }
+
+    /// The cluster needs some time to notice that another node has the address of a primary.
+    fn check_node(&self, client: &mut Client) -> Outcome {
+        let Some(id) = &self.node_id else { return Ok(()) };
+        let nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?).unwrap_or_default();
+        if !nodes.iter().any(|node| node.has_flag("myself") && node.id == *id) {
+            fail!(Server: "another node than {id} has this address now");
+        }
+        Ok(())
     }
 
     /// Runs in a thread of its own, until the reader ends. The stream shows the failures of the server.

@@ -1,29 +1,31 @@
 //! Decides which lines `--keep` removes. It reads no clock: ages count back from the newest time that can be restored.
 
 use crate::catalog::{Catalog, LineId};
-use crate::losses;
 use crate::periods::{self, Period};
+use crate::{losses, source};
 use std::collections::BTreeSet;
 
 /// A gap counts for at most this part of the kept time. So neither an outage nor a wrong clock at a start removes all before it.
 const GAP_DIVISOR: u64 = 4;
 
 /// The lines that only serve times before the last `keep_ms`. The last state before a loss of keys stays until the keys are back.
+/// The lines of other sources always stay.
 pub(crate) fn obsolete(
     catalog: &Catalog,
     keep_ms: u64,
     is_in_use: impl Fn(LineId) -> bool,
 ) -> BTreeSet<LineId> {
-    let periods = periods::of(catalog);
-    let Some(oldest_ms) = oldest_ms(&periods, keep_ms) else { return BTreeSet::new() };
-    let mut pinned = around_open_losses(catalog, &periods);
+    let own = of_present_source(catalog);
+    let Some(oldest_ms) = oldest_ms(&periods::of(&own), keep_ms) else { return BTreeSet::new() };
+    let mut pinned = around_open_losses(catalog, &periods::of(catalog));
+    pinned.extend(around_open_losses(&own, &periods::of(&own)));
     if !catalog.harmed.is_empty() {
         // The last state before a loss needs all its lines if a missing one returns.
         let mut whole = catalog.clone();
         catalog.harmed.iter().for_each(|harmed| _ = whole.revive(harmed));
         pinned.extend(around_open_losses(&whole, &periods::of(&whole)));
     }
-    let old = catalog.lines.iter().filter(|(_, line)| {
+    let old = own.lines.iter().filter(|(_, line)| {
         let last_ms = line.usable_ms().map(|(_, last_ms)| last_ms);
         line.snapshot.is_some() && last_ms.is_none_or(|last_ms| last_ms < oldest_ms)
     });
@@ -32,6 +34,7 @@ pub(crate) fn obsolete(
 
 /// The lines that must be readable before others are deleted: those of the newest state, and of the last one before a loss.
 pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<LineId> {
+    let catalog = &of_present_source(catalog);
     let periods = periods::of(catalog);
     let newest = periods.last().map(|newest| periods::lines_at(catalog, newest.1)).unwrap_or_default();
     newest.into_iter().map(|(id, _)| id).chain(around_open_losses(catalog, &periods)).collect()
@@ -46,6 +49,10 @@ pub(crate) fn forget_old_harms(catalog: &mut Catalog, keep_ms: u64) -> bool {
         catalog.harmed.retain(|harmed| harmed.since_ms >= oldest_ms);
     }
     catalog.harmed.len() < count
+}
+
+fn of_present_source(catalog: &Catalog) -> Catalog {
+    source::only(catalog, |id| id == catalog.source)
 }
 
 fn around_open_losses(catalog: &Catalog, periods: &[Period]) -> BTreeSet<LineId> {

@@ -30,6 +30,7 @@ const LEAD_ERROR_MAX_MS: i64 = 500;
 
 struct Stream {
     address: Address,
+    node_id: Option<String>,
     leash: Arc<Leash>,
     /// The line that a new snapshot would replace.
     earlier: Option<LineId>,
@@ -147,7 +148,11 @@ impl Streams {
             .filter(|(first_ms, _)| *first_ms < oldest_ms);
         if let Some((_, stream)) = due.min_by_key(|(first_ms, _)| *first_ms) {
             let slots = stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            self.start(Primary { address: stream.address.clone(), slots }, stream.line, journal)?;
+            self.start(
+                Primary { address: stream.address.clone(), slots, node_id: stream.node_id.clone() },
+                stream.line,
+                journal,
+            )?;
         }
         self.end_where(journal, |_, stream| stream.line.is_some() && replaced.contains(&stream.line));
         Ok(())
@@ -259,12 +264,13 @@ impl Streams {
     }
 
     fn start(&mut self, primary: Primary, renewed: Option<LineId>, journal: &Journal) -> Outcome {
-        let Primary { address, slots } = primary;
+        let Primary { address, slots, node_id } = primary;
         let leash = Arc::new(Mutex::new(slots));
         self.next_id += 1;
         let reader = Reader {
             id: self.next_id,
             address: address.clone(),
+            node_id: node_id.clone(),
             access: Arc::clone(&self.servers.access),
             target: Arc::clone(&self.target),
             lease_s: if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S },
@@ -276,6 +282,7 @@ impl Streams {
         let is_renewal = renewed.is_some();
         let stream = Stream {
             address,
+            node_id,
             leash,
             earlier: renewed,
             is_renewal,

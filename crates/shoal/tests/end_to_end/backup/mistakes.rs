@@ -173,3 +173,19 @@ fn a_damaged_snapshot_is_neither_continued_nor_the_reason_to_delete_a_whole_one(
     target.refuse(&format!("{backup} --keep 0s"), "is damaged");
     assert!(whole.exists());
 }
+
+#[test]
+fn keep_leaves_the_backups_of_another_server() {
+    let [production, staging] = [(); 2].map(|()| Server::shoal(""));
+    let target = Target::directory();
+    call(&production, "SET a production");
+    call(&staging, "SET a staging");
+    for server in [&production, &staging, &staging] {
+        target.run(&format!("backup {} TARGET --keep 0s", server.address()));
+    }
+    assert_eq!(target.files("snapshots").len(), 2);
+    let restore = format!("restore TARGET {} --replace", staging.address());
+    assert!(target.run(&restore).contains(&format!("which was at {}", production.address())));
+    target.run(&format!("{restore} --at {}", target.periods()[0].0));
+    assert_eq!(call(&staging, "GET a"), "production");
+}

@@ -212,3 +212,32 @@ fn a_sentinel_can_have_its_own_password() {
     call(&group.servers[0], "ACL SETUSER saver on >data +@all");
     target.run(&format!("{backup} --user saver -a data --sentinel-pass watch"));
 }
+
+#[test]
+fn a_backup_stays_with_its_cluster_when_another_one_gets_its_address() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]);
+    cluster.join(1);
+    let target = Target::directory();
+    let follower = target.follow(&cluster.nodes[1].address());
+    for line in ["RESET HARD", "SET-CONFIG-EPOCH 99", "ADDSLOTSRANGE 0 16383"] {
+        assert_eq!(call(&cluster.nodes[1], &format!("CLUSTER {line}")), "OK");
+    }
+    wait_for("the new cluster serves", LATER, || call(&cluster.nodes[1], "SET a foreign") == "OK");
+    target.wait_for_present();
+    call(&cluster.nodes[0], "SET a own");
+    target.wait_for_present();
+    stop(follower);
+    let other = Server::shoal("");
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!((call(&other, "GET a"), target.files("snapshots").len()), ("own".to_owned(), 1));
+}
+
+#[test]
+fn a_chain_of_replicas_leads_to_its_primary() {
+    let follow = |server: &Server| Server::shoal(&format!("replicaof 127.0.0.1 {}", server.port()));
+    let primary = Server::shoal("");
+    let middle = follow(&primary);
+    let last = follow(&middle);
+    let output = Target::directory().run(&format!("backup {} TARGET", last.address()));
+    assert!(output.contains(&format!("snapshot of {}", primary.address())), "{output}");
+}

@@ -1,0 +1,109 @@
+//! Tells one cluster, group or server from another. An address cannot do that, because addresses are reused.
+
+use crate::catalog::{Catalog, Line};
+use serde::{Deserialize, Serialize};
+use shoal_formats::crc64::crc64;
+use shoal_protocol::cluster_nodes::parse_address;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// The number of a source in its catalog.
+pub(crate) type SourceId = u64;
+
+/// The digests of facts about a source. Its servers change one at a time, so one common fact shows the same source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fingerprint(BTreeSet<u64>);
+
+impl Fingerprint {
+    /// A fork keeps the IDs of its nodes, but has another name and other addresses.
+    pub fn add_node(&mut self, id: &str, address: &str, cluster_name: &str) {
+        self.add_id(&format!("{id} at {address}"));
+        self.add_id(&format!("{id} of {cluster_name}"));
+    }
+
+    /// A loopback address means another server on each machine.
+    pub fn add_server(&mut self, address: &str) {
+        let (host, ..) = parse_address(address).unwrap_or_default();
+        let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let system = rustix::system::uname();
+        let machine = if is_local { system.nodename() } else { c"" };
+        self.add_id(&format!("{address} on {}", machine.to_string_lossy()));
+    }
+
+    /// An ID of zeros means none.
+    pub fn add_id(&mut self, id: &str) {
+        if id.bytes().any(|byte| byte != b'0') {
+            self.0.insert(crc64(id.as_bytes()));
+        }
+    }
+
+    pub fn matches(&self, other: &Self) -> bool {
+        !self.0.is_disjoint(&other.0)
+    }
+}
+
+/// Makes these servers the source of new lines. Returns whether the catalog has changed.
+///
+/// `is_own` judges the lines of a catalog that has no fingerprints yet.
+pub(crate) fn choose(
+    catalog: &mut Catalog,
+    fingerprint: &Fingerprint,
+    is_own: impl Fn(&Line) -> bool,
+) -> bool {
+    if catalog.sources.get(&catalog.source) == Some(fingerprint) {
+        return false;
+    }
+    let used: BTreeSet<SourceId> = catalog.kept_lines().map(|(_, line)| line.source).collect();
+    let is_same = |id: &SourceId| match catalog.sources.get(id) {
+        Some(known) => known.matches(fingerprint),
+        None => catalog.lines.values().any(|line| line.source == *id && is_own(line)),
+    };
+    let same = [catalog.source].into_iter().chain(used.iter().copied()).find(is_same);
+    catalog.source = same.unwrap_or_else(|| used.last().map_or(0, |last| last.saturating_add(1)));
+    catalog.sources.retain(|id, _| used.contains(id));
+    catalog.sources.insert(catalog.source, fingerprint.clone());
+    true
+}
+
+/// The catalog without the lines of the sources that `is_wanted` refuses.
+pub(crate) fn only(catalog: &Catalog, is_wanted: impl Fn(SourceId) -> bool) -> Catalog {
+    let mut part = catalog.clone();
+    part.lines.retain(|_, line| is_wanted(line.source));
+    part
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster(name: &str, nodes: &[(&str, &str)]) -> Fingerprint {
+        let mut fingerprint = Fingerprint::default();
+        nodes.iter().for_each(|(id, address)| fingerprint.add_node(id, address, name));
+        fingerprint
+    }
+
+    #[test]
+    fn a_cluster_stays_the_same_source_while_its_nodes_change() {
+        let mut catalog = Catalog::default();
+        for (case, fingerprint, source) in [
+            ("first", cluster("", &[("a", "h:1"), ("b", "h:2")]), 0),
+            ("named", cluster("shop", &[("a", "h:1"), ("c", "h:2")]), 0),
+            ("forked", cluster("staging", &[("a", "i:1"), ("c", "i:2")]), 1),
+            ("moved", cluster("shop", &[("c", "j:2")]), 0),
+            ("new at that address", cluster("shop", &[("d", "j:2")]), 2),
+        ] {
+            assert!(choose(&mut catalog, &fingerprint, |_| true), "{case}");
+            assert_eq!(catalog.source, source, "{case}");
+            catalog.lines.insert(source, Line { source, ..Line::default() });
+        }
+    }
+
+    #[test]
+    fn lines_without_a_fingerprint_are_judged_by_the_caller() {
+        for (is_own, source) in [(true, 0), (false, 1)] {
+            let mut catalog = Catalog { lines: [(0, Line::default())].into(), ..Catalog::default() };
+            choose(&mut catalog, &cluster("", &[("a", "h:1")]), |_| is_own);
+            assert_eq!(catalog.source, source);
+        }
+    }
+}
