@@ -146,10 +146,13 @@ fn check_vote_request(state: &State, replica: NodeKey, header: &Header) -> Resul
     if !primary.is_failed() && !header.force_ack {
         return Err("its master is up".to_owned());
     }
-    let has_members = primary.is_durable != Some(false)
-        && state.nodes().replicas_of(key).any(|(_, replica)| replica.is_durable == Some(true));
-    if has_members && node.is_durable == Some(false) && !header.force_ack {
-        return Err("it may lack confirmed writes, because only other replicas have 'durability'".to_owned());
+    let has_durable_replica =
+        || state.nodes().replicas_of(key).any(|(_, replica)| replica.is_durable == Some(true));
+    if primary.is_durable.unwrap_or_else(has_durable_replica)
+        && node.is_durable == Some(false)
+        && !header.force_ack
+    {
+        return Err("it lacks the 'durability' of its shard, and may lack confirmed writes. CLUSTER FAILOVER FORCE promotes it".to_owned());
     }
     let rest_ms = vote_rest_ms(state);
     if let Some((voted_at, voted_for)) = primary.voted_at {
@@ -193,7 +196,11 @@ mod tests {
     #[test]
     fn votes_are_refused() {
         type Change = fn(&mut State, &mut Header);
-        let cases: [(&str, Change); 8] = [
+        let cases: [(&str, Change); 9] = [
+            ("lacks the 'durability' of its shard", |state, _| {
+                state.node_mut(NodeKey(2)).unwrap().is_durable = Some(true);
+                state.node_mut(NodeKey(5)).unwrap().is_durable = Some(false);
+            }),
             ("its master is up", |_, header| *header = in_epoch(4, 7)),
             ("reqEpoch (5) < curEpoch(6)", |_, header| header.current_epoch = 5),
             ("already voted for epoch 7", |state, _| state.record_vote(7)),
