@@ -311,7 +311,8 @@ impl Replication {
 
     /// Takes over the results of loading the files at the start.
     pub fn restore(&mut self, below: &mut Below<'_>, restored: Restored) {
-        self.guard.record_start(!below.dataset.keys().is_empty());
+        self.guard
+            .record_start(!below.dataset.keys().is_empty(), restored.as_ref().map(|(place, _)| place.offset));
         let Some((place, expired)) = restored else { return };
         // Without its selected database, the stream cannot be continued.
         let database = usize::try_from(place.database)

@@ -55,6 +55,8 @@ pub(crate) struct Guard {
     process: u64,
     /// The files had keys when the process started. Sentinels tell from it whether a primary has lost its data.
     has_started_with_keys: bool,
+    /// The offset of the data in the files, until this process has followed a primary. No backlog has the writes before it.
+    loaded_offset: Option<u64>,
     /// The name of the primary in the cluster.
     node: Option<NodeId>,
     consent: Consent,
@@ -83,8 +85,9 @@ impl Guard {
         self.has_started_with_keys
     }
 
-    pub fn record_start(&mut self, has_keys: bool) {
+    pub fn record_start(&mut self, has_keys: bool, offset: Option<u64>) {
         self.has_started_with_keys = has_keys;
+        self.loaded_offset = offset;
     }
 
     /// The facts by which a replica recognises this server. `standing` is `None` on a primary.
@@ -130,6 +133,12 @@ impl Guard {
     /// Whether a full synchronisation deletes data that the primary may never have had.
     pub fn is_unrelated(&self) -> bool {
         self.is_unrelated
+    }
+
+    /// Whether the server of the present attempt lacks writes that this one has loaded, and no operator has chosen it.
+    pub fn has_newer_files(&self) -> bool {
+        let is_newer = self.common_end.zip(self.loaded_offset).is_some_and(|(from, offset)| from <= offset);
+        is_newer && !matches!(self.consent, Consent::Process(_))
     }
 
     pub fn common_end(&self) -> Option<u64> {
@@ -233,6 +242,7 @@ impl Guard {
             node: self.node,
             sentinel_seen_at: self.sentinel_seen_at,
             vouched_until: None,
+            loaded_offset: None,
             ..self.reset()
         };
     }
@@ -242,6 +252,7 @@ impl Guard {
         Self {
             has_started_with_keys: self.has_started_with_keys,
             vouched_until: self.vouched_until,
+            loaded_offset: self.loaded_offset,
             ..Self::new(self.process)
         }
     }

@@ -34,8 +34,8 @@ fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Res
     below.host.received_snapshot().keep_old()
 }
 
-/// Keeps the dataset in a file if the new one has almost no keys, or another history. A primary that has lost its data, for
-/// example after a start without its files, would otherwise delete the last copy. A member also keeps data with confirmed
+/// Keeps the dataset in a file if the new one has almost no keys, another history, or older files. A primary that has lost its data,
+/// for example after a start without its files, would otherwise delete the last copy. A member also keeps data with confirmed
 /// writes that the primary may lack, as after a forced promotion.
 ///
 /// # Errors
@@ -48,12 +48,21 @@ pub(super) fn keep_old_dataset(
 ) -> Result<(), String> {
     let keys = below.dataset.keys().len() as u64;
     let is_vital = guard.risks_confirmed_writes() && guard.has_keys_of_shard(below, Some(Standing::Down));
-    if keys == 0 || keys <= new_keys.saturating_mul(LOSS_FACTOR) && !guard.is_unrelated() && !is_vital {
+    // A member has loaded writes that were never confirmed.
+    let is_newer = guard.has_newer_files() && below.core.config.durability == Durability::Async;
+    let is_doubtful =
+        is_vital || is_newer || guard.is_unrelated() || keys > new_keys.saturating_mul(LOSS_FACTOR);
+    if keys == 0 || !is_doubtful {
         return Ok(());
     }
     cancel_snapshot_for_load(below);
-    let doubt =
-        if is_vital { "This member has no proof that its primary has all confirmed writes. " } else { "" };
+    let doubt = if is_vital {
+        "This member has no proof that its primary has all confirmed writes. "
+    } else if is_newer {
+        "The files of this replica had writes that its primary lacks. "
+    } else {
+        ""
+    };
     let sizes = format!("{doubt}The primary has {new_keys} keys, and this replica had {keys}.");
     match save_before_sync(below, persistence) {
         Ok(name) => below.warn(&format!(

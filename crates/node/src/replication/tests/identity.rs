@@ -110,3 +110,17 @@ fn a_sentinel_consents_to_one_history() {
         net.check(1, "DBSIZE", keys);
     }
 }
+
+#[test]
+fn a_replica_keeps_files_that_are_newer_than_those_of_its_primary() {
+    let mut net = pair("no");
+    let old = snapshot(&mut net, 0);
+    net.check(0, "SET last v", "+OK");
+    let new = snapshot(&mut net, 1);
+    let primary = format!("127.0.0.1 {}", net.info(1, "master_port"));
+    net.cut(1);
+    net.restart(1, &[("replicaof", &primary)], &new);
+    restart_primary(&mut net, &old);
+    net.check(1, "EXISTS last", ":0");
+    assert!(net.node(1).host.has_logged("kept in the file dump.rdb.before-sync"));
+}
