@@ -604,6 +604,7 @@ impl Node {
         self.look_after_clients(now, host);
         self.spanning.iter_mut().for_each(|spanning| spanning.tick(&mut self.base.below(now, host)));
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
+            persistence.aof.replace_deleted(below);
             persistence.aof.rewrite_if_due(below);
             persistence.saves.save_if_due(below, &persistence.aof);
             if let Some(request) = shutdown.take_asked() {

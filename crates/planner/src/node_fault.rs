@@ -2,8 +2,10 @@
 
 use shoal_protocol::info::{info_field, info_number};
 
+const USE_DIRECTORY: &str = "use its directory, which was deleted";
 /// A field, its value after a failure, and the work that fails.
-const DISK_WORK: [(&str, &str, &str); 4] = [
+const DISK_WORK: [(&str, &str, &str); 5] = [
+    ("dir_deleted", "1", USE_DIRECTORY),
     ("aof_last_write_status", "err", "write its append-only file"),
     ("durability_state", "cannot_save", "save its files"),
     ("rdb_last_bgsave_status", "err", "save a snapshot"),
@@ -41,6 +43,9 @@ impl NodeFault {
 
     pub fn advice(self) -> &'static str {
         match self {
+            Self::Disk { work: USE_DIRECTORY, .. } => {
+                "Its data are only in memory. If no other node has them, run `shoal backup`. Then restart it."
+            }
             Self::Disk { .. } => "Free disk space. Its log names the error.",
             Self::Full => "Increase maxmemory, delete large keys, or choose a maxmemory-policy that evicts.",
             Self::TooFewReplicas => "Start or add replicas, or lower min-replicas-to-write.",

@@ -367,6 +367,10 @@ impl Process for ShellHost {
         shoal_system::facts::disk_free_bytes(Path::new("."))
     }
 
+    fn is_directory_deleted(&mut self) -> bool {
+        std::env::current_dir().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+    }
+
     fn pages(&mut self) -> Pages {
         process_stats::pages()
     }

@@ -17,6 +17,7 @@ use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::common::{COMMON_FILE, Common};
 use super::options::JoinOptions;
+use super::others;
 use super::share::{self, Held};
 use crate::Failure;
 use crate::directory::Lock;
@@ -187,16 +188,37 @@ impl Machine {
     pub(super) fn process(&self, port: u16) -> Option<i32> {
         let process = fs::read_to_string(format!("{port}/redis.pid")).ok()?.trim().parse().ok()?;
         let own = fs::canonicalize(port.to_string()).ok()?;
-        (shoal_system::working_directory(process)? == own).then_some(process)
+        let works_in = shoal_system::working_directory(process)?;
+        // Linux adds this word to the path of a deleted directory.
+        (works_in == own || works_in == own.with_file_name(format!("{port} (deleted)"))).then_some(process)
+    }
+
+    /// Writes the process ID of a running node again, if it was deleted. Other commands find the node only by it.
+    pub(super) fn renew_process(&self, port: u16, process: u32) -> io::Result<()> {
+        let file = PathBuf::from(format!("{port}/redis.pid"));
+        if file.exists() {
+            return Ok(());
+        }
+        fs::create_dir_all(port.to_string())?;
+        fs::write(file, format!("{process}\n"))
     }
 
     /// Connects to a running node. The socket in a copied directory could lead to the original.
     pub(super) fn connect(&self, port: u16) -> Result<Client, String> {
         self.process(port).ok_or("is not running")?;
-        let socket = Address::Unix(format!("{port}/socket").into());
+        let common = Common::read();
+        let socket = PathBuf::from(format!("{port}/socket"));
+        // A node that is starting has its configuration, and no socket yet.
+        let address = if socket.exists() || socket.with_file_name("redis.conf").exists() {
+            Address::Unix(socket)
+        } else {
+            others::use_certificates(&common)?;
+            let bound = common.value("bind-source-addr").and_then(|ip| String::from_utf8(ip).ok());
+            Address::Tcp { host: bound.unwrap_or_else(|| "127.0.0.1".to_owned()), port: port.into() }
+        };
         let mut client =
-            Client::connect(&socket, Timeouts::all(NODE_TIMEOUT)).map_err(|_| "does not answer")?;
-        log_in(&mut client, &Common::read()).map_err(|_| "does not answer")?;
+            Client::connect(&address, Timeouts::all(NODE_TIMEOUT)).map_err(|_| "does not answer")?;
+        log_in(&mut client, &common).map_err(|_| "does not answer")?;
         Ok(client)
     }
 

@@ -98,7 +98,7 @@ fn examine(line: &Node, common: &Common) -> Result<Facts, NoAnswer> {
 }
 
 /// Makes the TCP connections of this program use TLS, if the links between the nodes do.
-fn use_certificates(common: &Common) -> Result<(), String> {
+pub(super) fn use_certificates(common: &Common) -> Result<(), String> {
     let text = |name| String::from_utf8_lossy(&common.value(name).unwrap_or_default()).into_owned();
     if !text("tls-cluster").eq_ignore_ascii_case("yes") {
         return Ok(());

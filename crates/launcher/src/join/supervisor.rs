@@ -112,6 +112,10 @@ impl Supervisor<'_> {
 
     /// Prints the state of the cluster when it has changed, and reviews the shares of memory.
     fn report(&mut self) {
+        for (port, child) in self.nodes.iter().filter_map(|node| Some((node.port, node.child.as_ref()?))) {
+            // After a failure, the report lacks the node.
+            let _ = self.machine.renew_process(port, child.id());
+        }
         let report = Report::of_machine(self.machine);
         self.has_worked |= report.facts().next().is_some();
         report.held.into_iter().for_each(|held| held.review(self.machine, &report));

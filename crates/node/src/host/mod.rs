@@ -635,6 +635,10 @@ pub trait Process {
         None
     }
 
+    fn is_directory_deleted(&mut self) -> bool {
+        false
+    }
+
     /// The certificates for TLS. Empty without TLS.
     fn certificates(&mut self) -> Vec<CertificateInfo> {
         Vec::new()

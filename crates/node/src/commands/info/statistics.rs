@@ -22,6 +22,9 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     if let Some(bytes) = writes_files.then(|| host.process().disk_free_bytes()).flatten() {
         lines.field("disk_free_bytes", bytes);
     }
+    if writes_files && host.process().is_directory_deleted() {
+        lines.field("dir_deleted", 1);
+    }
     let at_start = node.persistence.startup_load().as_ref().map(StartupLoad::progress);
     if let Some(progress) = at_start.or_else(|| node.replication.upstream()?.load_progress()) {
         lines.field("loading_start_time", progress.began_unix_s);

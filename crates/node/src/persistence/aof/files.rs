@@ -4,11 +4,16 @@ use crate::base::{Base, Below};
 use crate::persistence::damaged_name;
 use shoal_formats::aof::{BaseForm, Manifest};
 use shoal_formats::crc64::crc64;
+use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::SavedWithoutAof;
+
+/// The time between two searches for deleted files.
+const SEARCH_INTERVAL_MS: u64 = 1000;
 
 #[derive(Debug, Default)]
 pub(super) struct AofFiles {
     manifest: Manifest,
+    searched_at: Monotonic,
 }
 
 impl AofFiles {
@@ -49,6 +54,17 @@ impl AofFiles {
             .map_err(|reason| format!("Fail to persist the AOF manifest file {name}: {reason}"))?;
         self.manifest = manifest;
         Ok(())
+    }
+
+    /// Returns a file that a start would need and not find, if a search is due.
+    pub fn find_deleted(&mut self, below: &mut Below<'_>) -> Option<String> {
+        if below.now.monotonic.ms_since(self.searched_at) < SEARCH_INTERVAL_MS {
+            return None;
+        }
+        self.searched_at = below.now.monotonic;
+        let present = below.host.aof_files().list().ok()?;
+        let listed = self.manifest.files().map(|file| file.name.clone());
+        listed.chain([manifest_name(below)]).find(|name| !present.contains(name))
     }
 
     /// Deletes files that were replaced. Files that remain do no harm.

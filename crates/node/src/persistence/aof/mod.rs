@@ -322,6 +322,21 @@ impl Aof {
         }
     }
 
+    /// Replaces files that were deleted under a node of a durable or healing shard. Writes to them would still succeed.
+    pub fn replace_deleted(&mut self, below: &mut Below<'_>) {
+        let config = &below.core.config;
+        let is_watched = config.durability != Durability::Async || !config.cluster_join.is_empty();
+        if is_watched
+            && self.state == AofState::On
+            && let Some(name) = self.files.find_deleted(below)
+        {
+            let reason = format!("{name} was deleted");
+            below.warn(&format!("The file {reason}."));
+            self.flush(below);
+            self.abandon_files(below, reason);
+        }
+    }
+
     /// Starts a rewrite if one is scheduled, or if the file has grown enough.
     pub fn rewrite_if_due(&mut self, below: &mut Below<'_>) {
         if below.snapshots().running().is_some()
@@ -440,8 +455,12 @@ impl Aof {
             below.host.process().crash(Crash::Abort);
         }
         below.warn(&format!("Fail to fsync the AOF file: {reason}"));
+        self.abandon_files(below, reason.to_owned());
+    }
+
+    fn abandon_files(&mut self, below: &mut Below<'_>, reason: String) {
         below.warn("The AOF file is not written to any more; a rewrite replaces it.");
-        self.write_error = Some(reason.to_owned());
+        self.write_error = Some(reason);
         self.leave_files(AofState::Starting);
         self.rewrites.schedule(true);
         below.changes.aof.close();

@@ -266,3 +266,28 @@ fn a_copy_on_the_same_machine_leaves_the_original_alone() {
     }
     assert_eq!((original.pid(0), original.cli(0, "ping").as_str()), (process, "PONG"));
 }
+
+fn node_path(place: &Place, name: u16) -> std::path::PathBuf {
+    place.directory.path().join(format!("shoal-data/{name}"))
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn deleted_files_are_written_again_or_reported() {
+    let place = Place::with_ports("", 2);
+    succeed(&mut up(&place, 2, "--durable --detach"));
+    wait_until_well(&place);
+    assert_eq!(place.cli(0, "set key kept"), "OK");
+    let folders = [0, 1].map(|node| node_path(&place, place.port + node).join("appendonlydir"));
+    folders.iter().for_each(|folder| fs::rename(folder, folder.with_extension("moved")).unwrap());
+    wait_for("new files", LATER, || {
+        folders.iter().all(|folder| folder.join("appendonly.aof.manifest").exists())
+    });
+    wait_until_well(&place);
+
+    wait_for("the deletion", LATER, || fs::remove_dir_all(node_path(&place, place.port + 1)).is_ok());
+    wait_for("the finding", LATER, || place.status()["findings"].to_string().contains("which was deleted"));
+    wait_for("the node is listed", LATER, || place.status()["nodes"][1]["pid"].is_u64());
+    place.succeed("down --force");
+    assert!(!place.cli(1, "ping").contains("PONG"));
+}
