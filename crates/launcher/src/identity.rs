@@ -53,7 +53,7 @@ pub(super) fn set_aside_lost(
     Ok(done)
 }
 
-fn read(node_path: &Path) -> Option<NodesConf> {
+pub(super) fn read(node_path: &Path) -> Option<NodesConf> {
     let text = fs::read_to_string(node_path.join("nodes.conf")).ok()?;
     NodesConf::parse(&text).ok()?.filter(|_| !NodesConf::is_cut_off(&text))
 }

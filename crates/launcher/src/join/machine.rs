@@ -16,7 +16,7 @@ use shoal_protocol::cluster_nodes::Node;
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::common::{COMMON_FILE, Common};
-use super::options::JoinOptions;
+use super::options::{JoinOptions, NODES_MAX};
 use super::others;
 use super::share::{self, Held};
 use crate::Failure;
@@ -71,9 +71,7 @@ impl Machine {
             }
             return Ok(machine);
         }
-        let mark: Value =
-            serde_json::from_slice(&fs::read(MARK_FILE).unwrap_or_default()).unwrap_or_default();
-        match mark["port"].as_u64().filter(|_| mark["version"] == MARK_VERSION) {
+        match saved_port() {
             Some(saved) if saved == u64::from(port) => Ok(machine),
             Some(saved) => Err(format!("the nodes in {shown} begin at port {saved}. Use --port {saved}.")),
             None => Err(format!("{shown}/{MARK_FILE} cannot be read (another version?).")),
@@ -102,6 +100,12 @@ impl Machine {
         replace(&SystemDisk, &Path::new(".").join(MARK_FILE), format!("{mark}\n").as_bytes())
             .map_err(|error| self.cannot_write(MARK_FILE, &error))?;
         for port in options.ports() {
+            if let Some(original) = original_of(port) {
+                return Err(format!(
+                    "{}/{port} is a copy of the node on port {original}. Move it away; a new node starts empty.",
+                    self.shown.display()
+                ));
+            }
             let name = port.to_string();
             fs::create_dir_all(&name).map_err(|error| self.cannot_write(&name, &error))?;
         }
@@ -165,11 +169,17 @@ impl Machine {
         Ok(line.split(' ').map(str::to_owned).collect())
     }
 
-    /// The ports of all nodes that have a directory.
+    /// The ports of all nodes that have a directory. An operator may keep copies beside them.
     pub(super) fn ports(&self) -> Vec<u16> {
         let entries = fs::read_dir(".").into_iter().flatten().flatten().filter(|entry| entry.path().is_dir());
         let mut ports: Vec<u16> =
             entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+        let first = saved_port().and_then(|port| u16::try_from(port).ok());
+        let is_near = |port: &u16| {
+            first
+                .is_none_or(|first| port.checked_sub(first).is_some_and(|index| i64::from(index) < NODES_MAX))
+        };
+        ports.retain(|port| is_near(port) && original_of(*port).is_none());
         ports.sort_unstable();
         ports
     }
@@ -245,6 +255,20 @@ impl Machine {
     fn cannot_write(&self, name: &str, error: &io::Error) -> Failure {
         format!("cannot write {}/{name}: {error}", self.shown.display())
     }
+}
+
+/// The first port, as the mark of the directory has it.
+fn saved_port() -> Option<u64> {
+    let mark: Value = serde_json::from_slice(&fs::read(MARK_FILE).ok()?).ok()?;
+    mark["port"].as_u64().filter(|_| mark["version"] == MARK_VERSION)
+}
+
+/// The port of the node whose directory was copied to that of this port.
+fn original_of(port: u16) -> Option<u16> {
+    let saved = |port: u16| crate::identity::read(Path::new(&port.to_string()))?.myself().cloned();
+    let own = saved(port)?;
+    let original = own.bus_port.checked_sub(10_000).filter(|original| *original != port)?;
+    (saved(original)?.id == own.id).then_some(original)
 }
 
 /// Removes the `dir` that CONFIG REWRITE has saved before the directory was copied. The node would use the files of the original.

@@ -21,7 +21,7 @@ const SECRET_MIN_BYTES: usize = 16;
 /// The limit of `cluster-name`.
 const NAME_MAX_BYTES: usize = 64;
 /// More nodes would reach the forwarding ports, which begin 1000 above the first port.
-const NODES_MAX: i64 = 1000;
+pub(super) const NODES_MAX: i64 = 1000;
 /// The bus port is 10000 above the port for clients.
 const PORT_MAX: u16 = u16::MAX - 10_000;
 /// The options for TLS, each with its directive. They are given together.

@@ -291,3 +291,16 @@ fn deleted_files_are_written_again_or_reported() {
     place.succeed("down --force");
     assert!(!place.cli(1, "ping").contains("PONG"));
 }
+
+#[test]
+fn a_copy_beside_the_nodes_is_not_started() {
+    let place = Place::with_ports("", 3);
+    succeed(&mut up(&place, 2, "--detach"));
+    wait_until_well(&place);
+    place.succeed("down");
+    fs::create_dir(node_path(&place, 1230)).unwrap();
+    succeed(Command::new("cp").arg("-a").args([0, 2].map(|node| node_path(&place, place.port + node))));
+    assert!(refusal(&mut up(&place, 3, "--detach")).contains("is a copy of the node"));
+    succeed(&mut up(&place, 2, "--detach"));
+    assert_eq!(wait_until_well(&place)["nodes"].as_array().unwrap().len(), 2);
+}
