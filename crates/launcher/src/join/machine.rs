@@ -115,7 +115,11 @@ impl Machine {
         changed.remove(share::DIRECTIVE);
         ports.iter().try_for_each(|port| self.mark_outdated(*port, &changed))?;
         let shares = Held::of(&saved, ports.len()).map_or(ports.len(), |held| held.shares);
-        self.save_common(&[b"# `shoal up` replaces this file.\n", directives].concat(), shares)?;
+        self.save_common(
+            &[b"# `shoal up` replaces this file.\n", directives].concat(),
+            share::DIRECTIVE,
+            &shares.to_string(),
+        )?;
         Ok(ports)
     }
 
@@ -136,18 +140,19 @@ impl Machine {
         words.filter(|_| is_current).map(str::to_owned).collect()
     }
 
-    /// Changes the number of shares of memory for later starts of nodes.
-    pub(super) fn save_shares(&self, shares: usize) -> Result<(), Failure> {
+    /// Changes a directive for later starts of nodes.
+    pub(super) fn save_directive(&self, name: &str, value: &str) -> Result<(), Failure> {
         let text = fs::read(COMMON_FILE).map_err(|error| self.cannot_write(COMMON_FILE, &error))?;
-        let is_kept = |line: &&[u8]| !line.starts_with(share::DIRECTIVE.as_bytes());
+        let is_kept = |line: &&[u8]| Common::parse(line).value(name).is_none();
         self.save_common(
             &Vec::from_iter(text.split_inclusive(|byte| *byte == b'\n').filter(is_kept)).concat(),
-            shares,
+            name,
+            value,
         )
     }
 
-    fn save_common(&self, directives: &[u8], shares: usize) -> Result<(), Failure> {
-        let text = [directives, format!("{} {shares}\n", share::DIRECTIVE).as_bytes()].concat();
+    fn save_common(&self, directives: &[u8], name: &str, value: &str) -> Result<(), Failure> {
+        let text = [directives, format!("{name} {value}\n").as_bytes()].concat();
         replace_private(&SystemDisk, &Path::new(".").join(COMMON_FILE), &text)
             .map_err(|error| self.cannot_write(COMMON_FILE, &error))
     }

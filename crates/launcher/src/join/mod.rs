@@ -11,6 +11,7 @@
 //! All its commands work inside the directory, because the path of a socket must be short.
 
 mod common;
+mod credentials;
 mod machine;
 mod options;
 mod others;

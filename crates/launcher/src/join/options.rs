@@ -44,7 +44,8 @@ pub(crate) struct JoinOptions {
     cluster_name: Option<String>,
     fork: bool,
     secret_file: Option<PathBuf>,
-    password_file: Option<PathBuf>,
+    /// The path is absolute, because the supervisor reads it again in the data directory.
+    pub(super) password_file: Option<PathBuf>,
     /// The files for TLS, each with its directive. Empty without TLS.
     tls_files: Vec<(&'static str, PathBuf)>,
     durable: bool,
@@ -87,7 +88,8 @@ pub(crate) fn parse(arguments: Vec<OsString>) -> Result<JoinOptions, i32> {
         cluster_name: value(&matches, "name"),
         fork: matches.get_flag("fork"),
         secret_file: value(&matches, "secret-file"),
-        password_file: value(&matches, "password-file"),
+        password_file: value(&matches, "password-file")
+            .map(|path: PathBuf| std::path::absolute(&path).unwrap_or(path)),
         tls_files: tls_files.collect(),
         durable: matches.get_flag("durable"),
         forwarding: matches.get_flag("forwarding"),

@@ -64,7 +64,8 @@ impl Held {
         let has_changed =
             |port: &u16| machine.connect(*port).is_ok_and(|mut client| client.run(&words).is_ok());
         // After a failure, the next review tries again.
-        if ports.iter().all(has_changed) && machine.save_shares(self.nodes).is_ok() {
+        if ports.iter().all(has_changed) && machine.save_directive(DIRECTIVE, &self.nodes.to_string()).is_ok()
+        {
             say(&format!("The {} nodes of this machine now have equal shares of its memory.\n", self.nodes));
         }
     }

@@ -13,7 +13,7 @@ use shoal_system::signals::Signals;
 use super::machine::{Machine, signal};
 use super::options::{JoinOptions, SECRET_VARIABLE};
 use super::report::Report;
-use super::stop;
+use super::{credentials, stop};
 use crate::{Failure, say};
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -110,12 +110,14 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Prints the state of the cluster when it has changed, and reviews the shares of memory.
+    /// Prints the state of the cluster when it has changed, and reviews the credentials and the shares of memory.
     fn report(&mut self) {
         for (port, child) in self.nodes.iter().filter_map(|node| Some((node.port, node.child.as_ref()?))) {
             // After a failure, the report lacks the node.
             let _ = self.machine.renew_process(port, child.id());
         }
+        // The next report tries again.
+        let _ = credentials::review(self.machine, self.options.password_file.as_deref());
         let report = Report::of_machine(self.machine);
         self.has_worked |= report.facts().next().is_some();
         report.held.into_iter().for_each(|held| held.review(self.machine, &report));

@@ -79,7 +79,7 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
         Some(cause) => (format!("The {role} {address} does not answer. {cause}."), remedy(cause)),
         None => (
             format!("Other nodes cannot reach the {role} {address}."),
-            "If it has just returned, wait. Otherwise check the network between the nodes.",
+            "If it has just returned, wait. Otherwise check the network between the nodes, and their cluster-secret.",
         ),
     };
     let serves = layout.serves(node);

@@ -304,3 +304,26 @@ fn a_copy_beside_the_nodes_is_not_started() {
     succeed(&mut up(&place, 2, "--detach"));
     assert_eq!(wait_until_well(&place)["nodes"].as_array().unwrap().len(), 2);
 }
+
+#[test]
+fn a_restarted_node_gets_the_present_secret_and_password() {
+    let place = Place::with_ports("", 2);
+    let password_file = place.directory.path().join("password");
+    fs::write(&password_file, "old").unwrap();
+    succeed(&mut up(&place, 2, "--password-file password --detach"));
+    wait_until_well(&place);
+    let killed = place.pid(1);
+    fs::write(&password_file, "new").unwrap();
+    for node in 0..2 {
+        let change = "config set cluster-secret another-secret-of-this-test requirepass new";
+        assert_eq!(place.cli(node, &format!("--no-auth-warning -a old {change}")), "OK");
+    }
+    let saved = || fs::read_to_string(place.directory.path().join("shoal-data/shoal.conf")).unwrap();
+    wait_for("the saved secret", LATER, || saved().contains("another-secret"));
+    signal(killed, "KILL");
+    wait_for("a new process", LATER, || {
+        place.status()["nodes"][1]["pid"].as_u64().is_some_and(|pid| pid != u64::from(killed))
+    });
+    wait_until_well(&place);
+    assert_eq!(place.cli(1, "--no-auth-warning -a new ping"), "PONG");
+}

@@ -1,0 +1,55 @@
+//! Follows a change of the secret or the password in the running nodes. A node that restarts with the old ones could not rejoin.
+
+use std::path::Path;
+
+use shoal_client::Client;
+use shoal_protocol::quoting::quote;
+use shoal_protocol::secret_text::SecretText;
+
+use super::common::Common;
+use super::machine::Machine;
+use crate::{Failure, say};
+
+const SECRETS: [&str; 2] = ["cluster-secret", "cluster-secret-previous"];
+const PASSWORD: &str = "requirepass";
+
+/// Saves the values on which all running nodes agree. Only its file can tell a new password, because the nodes ask for it.
+pub(super) fn review(machine: &Machine, password_file: Option<&Path>) -> Result<(), Failure> {
+    let ports = machine.ports();
+    // The nodes of an earlier supervisor must not undo the options of this one.
+    if ports.iter().any(|port| !machine.outdated(*port).is_empty()) {
+        return Ok(());
+    }
+    let saved = Common::read();
+    let is_new = |name: &str, value: &[u8]| saved.value(name).unwrap_or_default() != value;
+    let mut nodes: Vec<Client> = ports.iter().filter_map(|port| machine.connect(*port).ok()).collect();
+    if let Some(password) = password_file.and_then(read_again).filter(|password| is_new(PASSWORD, password))
+        && !nodes.is_empty()
+        && nodes
+            .iter_mut()
+            .all(|node| node.run(&["PING"]).is_err() && node.run(&[b"AUTH".as_slice(), &password]).is_ok())
+    {
+        machine.save_directive(PASSWORD, &quote(&password))?;
+    }
+    for name in SECRETS {
+        let mut values: Vec<Vec<u8>> = nodes.iter_mut().filter_map(|node| value_at(node, name)).collect();
+        values.dedup();
+        if let [value] = &values[..]
+            && is_new(name, value)
+        {
+            machine.save_directive(name, &quote(value))?;
+            say(&format!("The nodes have another {name} now. Give it to the next `shoal up` too.\n"));
+        }
+    }
+    Ok(())
+}
+
+/// A pipe can be read only once.
+fn read_again(file: &Path) -> Option<Vec<u8>> {
+    let bytes = file.is_file().then(|| std::fs::read(file))?.ok()?;
+    Some(SecretText::read(&bytes).secret)
+}
+
+fn value_at(node: &mut Client, name: &str) -> Option<Vec<u8>> {
+    Some(node.run(&["CONFIG", "GET", name]).ok()?.field(name)?.as_bytes()?.to_vec())
+}
