@@ -278,3 +278,21 @@ fn reclaiming_loses_no_change_under_cuts_and_restarts() {
         }
     }
 }
+
+#[test]
+fn a_busy_peer_sends_its_table_once_for_many_questions() {
+    let mut group = Group::new();
+    group.set_many(0, 0..100, Some("on"));
+    group.run_ms(100);
+    group.nodes[1] = started(1, Table::default(), 2);
+    for _ in 0..10 {
+        group.now_ms += 300;
+        group.nodes[1].tick(Monotonic::from_ms(group.now_ms), &mut group.rng);
+    }
+    group.cut_off = Some(2);
+    group.carried_entries = 0;
+    group.run_ms(100);
+    assert_eq!(group.counts()[1], 100);
+    // Each of the two nodes can ask the other.
+    assert!(group.carried_entries <= 200, "{}", group.carried_entries);
+}
