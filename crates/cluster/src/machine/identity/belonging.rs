@@ -92,12 +92,7 @@ impl Belonging {
             return false;
         }
         (self.mark, self.name) = (Some(forked_mark(self.mark, name)), Some(Arc::clone(name)));
-        for (_, node) in state.nodes_mut().iter_mut().filter(|(_, node)| node.is_peer()) {
-            (node.host, node.hostname, node.client) = Default::default();
-            node.flags.set(NodeFlags::NO_ADDRESS);
-        }
-        state.me_mut().host = HostAddress::unknown();
-        state.health_changed();
+        forget_addresses(state);
         let text =
             format!("This node keeps its data, and is a member of the new cluster {name} from now on.");
         state.log(LogLevel::Warning, text);
@@ -136,6 +131,18 @@ impl Belonging {
         }
         is_foreign
     }
+}
+
+/// Keeps this node from calling the machines in its nodes.conf. It finds its peers through `cluster-join`.
+pub(super) fn forget_addresses(state: &mut State) {
+    for (_, node) in state.nodes_mut().iter_mut().filter(|(_, node)| node.is_peer()) {
+        (node.host, node.hostname, node.client) = Default::default();
+        node.flags.set(NodeFlags::NO_ADDRESS);
+    }
+    if state.config().announce_host.is_none() {
+        state.me_mut().host = HostAddress::unknown();
+    }
+    state.health_changed();
 }
 
 /// Whether the sender of these extensions has another `cluster-join` than this node.

@@ -237,6 +237,10 @@ impl Identity {
             .map(|old_peers| old_peers.finding(state.now(), (state.me().id, self.process)))
         {
             Some(Finding::Admitted) => self.admit(state),
+            Some(Finding::Moved) => {
+                belonging::forget_addresses(state);
+                self.admit(state);
+            }
             Some(Finding::Copy(reason)) => keep_out(state, &reason),
             Some(Finding::Open) | None => {}
         }

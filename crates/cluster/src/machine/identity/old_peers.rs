@@ -6,7 +6,7 @@
 //! | the list leads to an old peer | the old peers answer | result |
 //! |---|---|---|
 //! | yes | either | the node has stayed in its cluster |
-//! | no | no | the cluster has moved |
+//! | no | no | the cluster has moved, or is only stopped. So the node never calls the old addresses |
 //! | no | yes | the node runs on a copy. It waits, also if they fall silent later |
 
 use crate::machine::state::State;
@@ -54,6 +54,8 @@ struct Known {
 pub(super) enum Finding {
     Open,
     Admitted,
+    /// The node is admitted at a new place.
+    Moved,
     /// The reason why this node waits.
     Copy(String),
 }
@@ -112,9 +114,12 @@ impl OldPeers {
         if self.names_old_peer()
             || self.is_list_unknown && has_stayed
             || running.iter().any(|(_, answer)| is_behind_list(*answer))
-            || is_over && (running.is_empty() || self.is_list_unknown && self.seeds.is_empty())
+            || is_over && self.is_list_unknown && self.seeds.is_empty()
         {
             return Finding::Admitted;
+        }
+        if is_over && running.is_empty() {
+            return if has_stayed { Finding::Admitted } else { Finding::Moved };
         }
         running.first().filter(|_| is_over).map_or(Finding::Open, |(Known { place: (host, _), port, .. }, _)| {
             Finding::Copy(format!(

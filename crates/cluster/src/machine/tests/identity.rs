@@ -170,6 +170,9 @@ fn a_moved_primary_continues_when_the_old_addresses_stay_silent() {
     assert!(exclusion(&bench).is_some());
     assert!(!bench.after(200).view().is_ok, "it waits for news, as after a start");
     assert_eq!(exclusion(&bench), None);
+    assert_eq!(bench.after(5000).connects("10.0.0.1"), [], "the old machines may only be stopped");
+    bench.restart();
+    assert_eq!(bench.outputs.connects("10.0.0.1"), []);
 }
 
 #[test]
