@@ -20,6 +20,7 @@ mod tests;
 
 pub(crate) use failover::FailoverOptions;
 pub(crate) use primary::{Primary, Replica, WithoutKeys};
+pub use quorum::has_confirmed_writes_on_disk;
 pub(crate) use quorum::{Leading, Quorum, record_damage};
 pub(crate) use replica::{LoadKind, Stop, Upstream};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};

@@ -160,7 +160,22 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
             "WARNING The users and passwords in {name} are not in force without cluster-shared-settings."
         );
     }
+    if run.mode == Mode::Server {
+        keep_append_only_file(&mut config);
+    }
     Ok(config)
+}
+
+/// Without this file, a member would load an older snapshot, and later take that for its newest data.
+fn keep_append_only_file(config: &mut Config) {
+    if !config.appendonly && shoal_node::has_confirmed_writes_on_disk(config, |name| std::fs::read(name).ok())
+    {
+        config.appendonly = true;
+        log_line!(
+            Warning,
+            "This node uses 'appendonly yes', because it has confirmed writes with 'durability disk'."
+        );
+    }
 }
 
 /// Takes the secret of the cluster from its file or from the environment.

@@ -119,6 +119,17 @@ impl MembersFile {
     }
 }
 
+/// Whether the last process has acknowledged writes as a member with `durability disk`. Only its append-only file has them all.
+/// `read` returns the content of a file in `dir`.
+pub fn has_confirmed_writes_on_disk(config: &Config, read: impl Fn(&str) -> Option<Vec<u8>>) -> bool {
+    let file = MembersFile::new(config);
+    let saved = read(&file.name).and_then(|bytes| Stored::parse(&bytes).ok()).map(|stored| stored.saved);
+    let receipt = read(&file.receipt_name()).and_then(|bytes| Receipt::parse(&bytes));
+    saved.zip(receipt).is_some_and(|(saved, receipt)| {
+        saved.id == receipt.id && saved.members.is_some_and(|members| members.needs_disk)
+    })
+}
+
 fn read(files: &mut dyn Configuration, name: &str) -> Result<Option<Stored>, String> {
     let refusal = |reason: &str| {
         format!(

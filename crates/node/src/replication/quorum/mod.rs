@@ -30,6 +30,7 @@ use crate::base::{Base, Below, Event, Gate, Hold};
 use crate::persistence::Aof;
 use campaign::{Campaign, Founding};
 use file::MembersFile;
+pub use file::has_confirmed_writes_on_disk;
 use following::Following;
 use own::Own;
 use peers::Peers;
@@ -263,7 +264,7 @@ impl Quorum {
             _ if is_on(below) => {}
             None => return Ok(()),
             Some(members) if members.all().count() == 1 => {}
-            Some(_) => keep_promise(below, wiring),
+            Some(members) => keep_promise(below, wiring, members.needs_disk),
         }
         wiring.aof.flush(below);
         let facts = facts_of(below, wiring.aof);
@@ -661,12 +662,15 @@ impl Quorum {
 }
 
 /// Turns `durability` on in a member that starts without it. As a primary, it would replace the data of the other members.
-fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
-    below.warn(
-        "This node is a member of a durable shard, so it uses 'durability replicated' although its configuration says 'async'. \
+fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool) {
+    let level =
+        if needs_disk && below.core.config.appendonly { Durability::Disk } else { Durability::Replicated };
+    below.warn(&format!(
+        "This node is a member of a durable shard, so it uses 'durability {}' although its configuration says 'async'. \
          CONFIG REWRITE saves that. CONFIG SET durability async ends the membership.",
-    );
-    below.core.config.durability = Durability::Replicated;
+        level.name()
+    ));
+    below.core.config.durability = level;
     if let Some(upstream) = wiring.upstream {
         upstream.drop_link(below);
         upstream.set_permit(below, wiring.aof, Permit::Nothing);

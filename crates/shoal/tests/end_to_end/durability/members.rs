@@ -204,3 +204,18 @@ fn a_silent_member_is_replaced() {
     wait_for("the new member", LATER, || field(&new, "is_member") == "1");
     wait_for_members(&servers[0], 3);
 }
+
+#[test]
+fn members_that_restart_without_the_directive_load_their_append_only_files() {
+    let mut servers = [(); 2].map(|()| Server::shoal(""));
+    servers.iter().for_each(|server| assert_eq!(server.call(&["CONFIG", "SET", "durability", "disk"]), "OK"));
+    follow(&servers[1], &servers[0]);
+    wait_for_members(&servers[0], 2);
+    servers.iter().for_each(|server| assert_eq!(server.call(&["SAVE"]), "OK"));
+    assert_eq!(servers[0].call(&["SET", "key", "1"]), "OK");
+    servers.iter_mut().for_each(Server::kill);
+    servers.iter_mut().for_each(Server::start);
+    follow(&servers[1], &servers[0]);
+    assert_eq!(insist(&servers[0], &["INCR", "key"]), "2");
+    assert_eq!(servers[0].info("replication", "durability").unwrap(), "disk");
+}
