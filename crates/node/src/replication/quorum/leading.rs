@@ -16,6 +16,9 @@ const STALL_MS: u64 = 500;
 /// The longest time that members get to repeat a slow command, beyond the usual limits.
 const REPEAT_MAX_MS: u64 = 60_000;
 
+/// The shortest time without a confirmation after which a leader is stuck. Otherwise it is twice `durability-timeout`.
+const STUCK_MIN_MS: u64 = 10_000;
+
 #[derive(Debug)]
 pub(crate) struct Leading {
     leader: Leader,
@@ -24,6 +27,7 @@ pub(crate) struct Leading {
     /// The time since which commands have been stopped.
     stopped_since: Option<Monotonic>,
     has_majority: bool,
+    is_stuck: bool,
     /// The end of the lease for replies.
     replies_until: Monotonic,
     last_turn: Need,
@@ -54,6 +58,7 @@ impl Leading {
             began_at: now,
             stopped_since: None,
             has_majority: false,
+            is_stuck: false,
             replies_until: Monotonic(0),
             last_turn: Need { offset: 0, at: now },
             excused_until: now,
@@ -75,7 +80,12 @@ impl Leading {
 
     /// Whether changes wait for members that answer, but do not advance.
     pub fn is_stalled(&self) -> bool {
-        self.last_turn.at.ms_since(self.progress_at.max(self.excused_until)) > 2 * PATIENCE_MS
+        self.stalled_ms() > 2 * PATIENCE_MS
+    }
+
+    /// Whether the stall has lasted so long that another member should lead. A link may drop only large packets.
+    pub fn is_stuck(&self) -> bool {
+        self.is_stuck
     }
 
     pub fn held_bytes(&self) -> usize {
@@ -157,6 +167,7 @@ impl Leading {
         self.sort_output(below, facts.now, ran_at);
         self.excuse_stall(Need { offset: below.changes.stream.changed_until(), at: facts.now });
         let timeout_ms = u64::from(below.core.config.durability_timeout_ms);
+        self.is_stuck = self.has_majority && self.stalled_ms() > (2 * timeout_ms).max(STUCK_MIN_MS);
         let is_overdue = |at: Monotonic| facts.now.ms_since(at.max(self.excused_until)) >= timeout_ms;
         if self.held.oldest().is_some_and(is_overdue) {
             let count = self.held.give_up(below, |need| is_overdue(need.at));
@@ -212,6 +223,10 @@ impl Leading {
         let now = below.host.now().monotonic;
         self.sort_output(below, now, now);
         below.stats.unknown_outcomes += self.held.give_up(below, |_| true);
+    }
+
+    fn stalled_ms(&self) -> u64 {
+        self.last_turn.at.ms_since(self.progress_at.max(self.excused_until))
     }
 
     /// Whether the own file has the safe slots.

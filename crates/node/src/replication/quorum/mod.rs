@@ -418,8 +418,10 @@ impl Quorum {
                 following.notice().is_none() || !wiring.upstream.as_ref().is_some_and(has_stream)
             }
             (Role::Candidate(_) | Role::Leader(_), _) if !self.has_disk => true,
-            (Role::Leader(_), Some(members)) => {
-                !members.is_majority(answers) || wiring.primary.replicas().count() < members.current.len() / 2
+            (Role::Leader(leading), Some(members)) => {
+                leading.is_stuck()
+                    || !members.is_majority(answers)
+                    || wiring.primary.replicas().count() < members.current.len() / 2
             }
             (Role::Candidate(campaign), _) => campaign.lacks_voters(own, &self.peers),
             _ => false,

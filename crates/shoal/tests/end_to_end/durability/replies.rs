@@ -274,6 +274,7 @@ fn members_that_confirm_nothing_show_in_the_state() {
     pause_replicas(&servers, &["CLIENT", "PAUSE", "60000", "WRITE"]);
     assert_eq!(servers[0].connect().try_call(&["INCR", "counter"]), None);
     wait_for_state(&servers[0], "stalled");
+    wait_for("the primary wants a successor", LATER, || field(&servers[0], "outage_ms") != "0");
     pause_replicas(&servers, &["CLIENT", "UNPAUSE"]);
     wait_for_state(&servers[0], "ok");
 }
