@@ -328,7 +328,9 @@ fn bus_links(layout: &Layout) -> Vec<Finding<'_>> {
 /// While a node is absent or impaired, or without any replica, other findings name the risk.
 fn weak_domains(layout: &Layout) -> Vec<Finding<'_>> {
     let is_impaired = |node: &Node| {
-        !domains::can_serve(node) || node.facts().is_some_and(|facts| !facts.suspects.is_empty())
+        !domains::can_serve(node)
+            || domains::is_unlinked(node)
+            || node.facts().is_some_and(|facts| !facts.suspects.is_empty())
     };
     if !layout.has_replicas() || layout.nodes.iter().any(is_impaired) {
         return Vec::new();

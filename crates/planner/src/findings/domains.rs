@@ -168,6 +168,10 @@ pub(super) fn can_serve(node: &Node) -> bool {
         && node.durability().is_none_or(|report| report.state != "cannot_save")
 }
 
+pub(super) fn is_unlinked(node: &Node) -> bool {
+    node.facts().and_then(|facts| facts.link.as_ref()).is_some_and(|link| !link.is_up)
+}
+
 /// One sentence about the zones and one about the machines, if the cluster has several.
 pub fn answers(layout: &Layout) -> Vec<String> {
     let answer = |losses: &[(Domain<'_>, Option<Harm<'_>>)]| {
@@ -196,7 +200,10 @@ struct Shard<'a> {
 impl<'a> Shard<'a> {
     fn new(layout: &'a Layout, primary: &'a Node) -> Self {
         let voters = layout.shard(primary).find_map(Node::facts).and_then(|facts| facts.durability.as_ref());
-        let working = layout.shard(primary).filter(|node| can_serve(node)).collect();
+        let working = layout
+            .shard(primary)
+            .filter(|node| can_serve(node) && (primary.is_lost() || !is_unlinked(node)))
+            .collect();
         Self { primary, working, voters: voters.map(|report| report.members) }
     }
 

@@ -164,3 +164,10 @@ fn an_orderly_stop_does_harm_only_without_enough_other_members() {
     assert_eq!(harm("abC bCa", DURABLE).unwrap(), "the durable shard of a:00 would have no majority");
     assert_eq!(harm("bc aC", "").unwrap(), "no member of the shard of a:10 would be left");
 }
+
+#[test]
+fn a_replica_without_its_link_is_not_counted_on() {
+    let mut layout = layout("abc bca cab", DURABLE);
+    facts_of(&mut layout.nodes[2]).link.as_mut().unwrap().is_up = false;
+    assert_eq!(domains::answers(&layout), ["The cluster can lose any one machine except a and b."]);
+}
