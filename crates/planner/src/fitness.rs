@@ -25,6 +25,10 @@ pub struct Condition {
     pub limit_bytes: u64,
     /// The memory that a successor needs for the data of this node.
     pub needed_bytes: u64,
+    /// The number of databases. 0 means that it is not known.
+    pub databases: u64,
+    /// The number that a successor needs for the keys of this node.
+    pub needed_databases: u64,
     /// The shortest of the recent syncs, for which writes have waited. 0 means that none was measured.
     pub sync_ms: u64,
 }
@@ -53,6 +57,7 @@ pub enum Unfitness {
     NotDurable,
     NoDisk,
     TooSmall,
+    FewDatabases,
     Unreachable,
     Slow,
     /// The node has failed or was promoted several times, a short time ago.
@@ -76,6 +81,10 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
             (is_weaker, Unfitness::NotDurable),
             (!own.has_disk, Unfitness::NoDisk),
             (is_small, Unfitness::TooSmall),
+            (
+                primary.is_some_and(|primary| (1..primary.needed_databases).contains(&own.databases)),
+                Unfitness::FewDatabases,
+            ),
             (own.sync_ms >= SLOW_SYNC_MS && is_most(faster.count()), Unfitness::Slow),
         ];
         faults.into_iter().find_map(|(applies, unfitness)| applies.then_some(unfitness))
@@ -108,10 +117,11 @@ impl Level {
 }
 
 impl Unfitness {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NotDurable,
         Self::NoDisk,
         Self::TooSmall,
+        Self::FewDatabases,
         Self::Unreachable,
         Self::Slow,
         Self::Unstable,
@@ -134,6 +144,7 @@ impl Unfitness {
             Self::NotDurable => "not-durable",
             Self::NoDisk => "no-disk",
             Self::TooSmall => "too-small",
+            Self::FewDatabases => "few-databases",
             Self::Unreachable => "unreachable",
             Self::Slow => "slow",
             Self::Unstable => "unstable",
@@ -152,6 +163,10 @@ impl fmt::Display for Unfitness {
             }
             Self::NoDisk => "cannot write to its disk, and does not count as a member. Free the disk, or add a spare.",
             Self::TooSmall => "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory.",
+            Self::FewDatabases => {
+                "lacks a database that its shard uses, and is not promoted. Give it the same cluster-databases, which \
+                 shoal up --forwarding sets."
+            }
             Self::Unreachable => {
                 "does not answer its primary at its port for clients, and is not promoted. Check its firewall."
             }
@@ -173,6 +188,8 @@ pub(crate) mod tests {
         is_steady: true,
         limit_bytes: 100,
         needed_bytes: 50,
+        databases: 16,
+        needed_databases: 4,
         sync_ms: 1,
     };
 
@@ -209,5 +226,11 @@ pub(crate) mod tests {
         for times in [[900, 226, 1], [900, 900, 900], [99, 1, 1], [900, 0, 0]] {
             assert_eq!(judge(times.map(syncing)), [None; 3], "{times:?}");
         }
+    }
+
+    #[test]
+    fn fewer_databases_count_only_if_the_keys_need_more() {
+        let with = |databases| Condition { databases, ..FIT };
+        assert_eq!(judge([16, 3, 4, 0].map(with)), [None, Some(Unfitness::FewDatabases), None, None]);
     }
 }

@@ -268,6 +268,8 @@ impl Checkup {
             is_steady: fields.value("steady")?,
             limit_bytes: fields.value("limit")?,
             needed_bytes: fields.value("needed")?,
+            databases: fields.value("databases").unwrap_or(0),
+            needed_databases: fields.value("needed-databases").unwrap_or(0),
             sync_ms: fields.value("sync")?,
         };
         Some(Self {
@@ -280,7 +282,16 @@ impl Checkup {
 
 impl fmt::Display for Checkup {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Condition { level, has_disk, is_steady, limit_bytes, needed_bytes, sync_ms } = &self.condition;
+        let Condition {
+            level,
+            has_disk,
+            is_steady,
+            limit_bytes,
+            needed_bytes,
+            databases,
+            needed_databases,
+            sync_ms,
+        } = &self.condition;
         fields::write(
             formatter,
             &[
@@ -289,6 +300,8 @@ impl fmt::Display for Checkup {
                 ("steady", is_steady),
                 ("limit", limit_bytes),
                 ("needed", needed_bytes),
+                ("databases", databases),
+                ("needed-databases", needed_databases),
                 ("sync", sync_ms),
                 ("open-ports", &fields::list(&self.open_ports)),
                 ("closed-ports", &fields::list(&self.closed_ports)),

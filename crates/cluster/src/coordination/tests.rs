@@ -42,6 +42,8 @@ fn every_message_survives_a_round_trip() {
                 is_steady: false,
                 limit_bytes: 1,
                 needed_bytes: 2,
+                databases: 16,
+                needed_databases: 4,
                 sync_ms: 3,
             },
             open_ports: vec![id(b'a'), id(b'b')],

@@ -48,6 +48,8 @@ fn condition(facts: &Facts) -> Condition {
         is_steady: true,
         limit_bytes: facts.memory_max_bytes,
         needed_bytes: needed_bytes(facts.counted_memory_bytes, facts.memory_max_bytes, facts.evicts),
+        databases: 0,
+        needed_databases: 0,
         sync_ms: 0,
     }
 }

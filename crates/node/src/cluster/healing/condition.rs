@@ -36,12 +36,15 @@ impl ConditionWatch {
         let limit_bytes = config.maxmemory_bytes;
         let evicts = config.maxmemory_policy != MaxmemoryPolicy::NoEviction;
         let sync_ms = persistence.aof.sync_ms(now);
+        let used = (1..).zip(below.dataset.keys().databases()).filter(|(_, database)| !database.is_empty());
         Condition {
             level,
             has_disk,
             is_steady: now.ms_since(since) >= u64::from(config.cluster_replace_after_seconds) * 1000,
             limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
             needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
+            databases: config.database_count().into(),
+            needed_databases: used.last().map_or(0, |(count, _)| count),
             sync_ms: sync_ms
                 .map_or(0, |sync_ms| if sync_ms < SLOW_SYNC_MS / 4 { 1 } else { coarse(sync_ms) }),
         }
