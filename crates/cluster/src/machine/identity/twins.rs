@@ -2,8 +2,8 @@
 //!
 //! Each header has a random number of its process. The process at the known address of a node is the original. Another
 //! number from another address can also be that node after a move. So this node refuses the caller, and pings the known
-//! address. If the original keeps answering, the caller is a twin. Otherwise the link to the original ends, and the caller
-//! is admitted at its next attempt.
+//! address. If the original keeps answering, the caller is a twin. Otherwise the link to the original ends, a new one fails, and
+//! the caller is admitted at its next attempt.
 
 use crate::machine::state::State;
 use crate::messages::Header;
@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 /// The original must be heard this long after the first call. Earlier messages may have left before its end.
 const PROOF_MS: u64 = 500;
-/// The first call to the address of a node gets this time. Until its end, the original may run there unheard.
-const FIRST_CALL_MS: u64 = 1000;
+/// A caller waits at most this long for a connection to the known address.
+const CONNECT_MS: u64 = 1000;
 /// The time for which this node remembers a caller, and for which views name a twin.
 const MEMORY_MS: u64 = 60_000;
 /// Further callers are refused without a verdict.
@@ -60,7 +60,8 @@ impl Twins {
         let is_at_known_address =
             node.link == Some(link) || *node.host == *peer && node.bus_port == header.bus_port;
         let is_heard = node.is_link_open && node.is_up() && node.data_received.is_some();
-        let is_awaited = link.is_accepted() && is_in_first_call(node, now);
+        let first_call = self.callers.get(&(key, header.process)).copied().unwrap_or(now);
+        let is_awaited = link.is_accepted() && may_answer(node) && now.ms_since(first_call) < CONNECT_MS;
         if node.process == header.process || is_at_known_address || !(is_heard || is_awaited) {
             node.process = header.process;
             return Verdict::Original;
@@ -69,8 +70,7 @@ impl Twins {
         if self.callers.len() < CALLERS_MAX {
             self.callers.entry((key, header.process)).or_insert(now);
         }
-        let first_call = self.callers.get(&(key, header.process));
-        if first_call.is_none_or(|at| heard_at < Some(at.plus_ms(PROOF_MS))) {
+        if heard_at < Some(first_call.plus_ms(PROOF_MS)) {
             return Verdict::Doubtful(key);
         }
         self.name(state, peer, header, original)
@@ -91,8 +91,8 @@ impl Twins {
     }
 }
 
-/// Whether this node has just learned or loaded the address of a node, and has no result from there.
-fn is_in_first_call(node: &Node, now: Monotonic) -> bool {
-    let is_pending = node.connected_at.is_none() || node.link.is_some();
-    is_pending && node.is_up() && !node.host.is_empty() && now.ms_since(node.created) < FIRST_CALL_MS
+/// Whether no call to a node has failed since its last message. Links to running nodes also end, as after each handshake.
+fn may_answer(node: &Node) -> bool {
+    let is_pending = node.link.is_some() || node.connected_at <= node.data_received;
+    is_pending && node.is_up() && !node.host.is_empty()
 }

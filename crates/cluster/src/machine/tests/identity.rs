@@ -68,7 +68,7 @@ fn a_node_that_has_just_started_tries_the_known_address_first() {
 }
 
 #[test]
-fn a_node_that_has_moved_is_admitted_when_its_old_link_ends() {
+fn a_node_that_has_moved_is_admitted_when_its_old_address_refuses() {
     let mut bench = Bench::new(0);
     bench.pong(of_process(1, 11));
     call(&mut bench, 1);
@@ -78,6 +78,10 @@ fn a_node_that_has_moved_is_admitted_when_its_old_link_ends() {
     assert_eq!(call(&mut bench, 2).first().body.gossip().unwrap().extensions.original.as_deref(), Some("?"));
     bench.break_link(1);
     call(&mut bench, 3);
+    assert_eq!(&*bench.node(1).host, "10.0.0.1");
+    bench.after(100);
+    bench.give(Input::LinkRefused { link: bench.link(1), by_peer: true });
+    call(&mut bench, 4);
     assert_eq!(&*bench.node(1).host, "10.9.0.1");
 }
 
