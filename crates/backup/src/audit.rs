@@ -30,8 +30,15 @@ pub(crate) struct Findings {
     pub next_catalog: u64,
     /// The number after the last merged batch.
     pub next_unmerged: u64,
-    /// The harmed lines that have all their parts again.
-    pub returned: Vec<Harmed>,
+    pub returned: Vec<Returned>,
+}
+
+/// A harmed line whose first missing part is back.
+#[derive(Debug)]
+pub(crate) struct Returned {
+    /// Its line ends before the batch that is still lost.
+    pub harmed: Harmed,
+    pub lost_batch: Option<u64>,
 }
 
 /// A line that lacks a part.
@@ -70,7 +77,10 @@ impl Audit {
     /// Uses the harmed lines again that are whole.
     pub fn revive(self, target: &Target, catalog: &mut Catalog) -> Outcome {
         if !self.harmed.is_empty() {
-            self.run(target)?.returned.iter().for_each(|harmed| _ = catalog.revive(harmed));
+            self.run(target)?
+                .returned
+                .iter()
+                .for_each(|returned| _ = catalog.revive(&returned.harmed, returned.lost_batch));
         }
         Ok(())
     }
@@ -109,20 +119,35 @@ impl Audit {
         }
         let mut returned = Vec::new();
         for harmed in &self.harmed {
-            let is_present = |needed: Range<u64>| {
-                present.iter().any(|range| range.start <= needed.start && needed.end <= range.end)
-            };
-            if (!harmed.has_damaged_snapshot || self.lines_to_read.contains(&harmed.id))
-                && harmed.line.batches().all(is_present)
-                && (harmed.unread.is_empty() || is_present(harmed.unread.clone()))
-                && harmed.batch.map_or(Ok(true), |number| is_readable(target, number))?
-                && self.snapshot_fault(target, harmed.id, &harmed.line, &snapshots)?.is_none()
-            {
-                returned.push(with_unread(target, harmed.clone())?);
-            }
+            returned.extend(self.look_for_return(target, harmed, &snapshots, &present)?);
         }
         let next_catalog = CATALOGS.list(target, 0)?.last().map_or(0, |last| last.0 + 1);
         Ok(Findings { harms, next_catalog, next_unmerged, returned })
+    }
+
+    fn look_for_return(
+        &self,
+        target: &Target,
+        harmed: &Harmed,
+        snapshots: &BTreeSet<String>,
+        present: &[Range<u64>],
+    ) -> Outcome<Option<Returned>> {
+        let lost_batch = harmed.line.batches().find_map(|needed| first_absent(needed, present));
+        let is_back = (!harmed.has_damaged_snapshot || self.lines_to_read.contains(&harmed.id))
+            && (lost_batch.is_none() || lost_batch > harmed.batch)
+            && first_absent(harmed.unread.clone(), present).is_none()
+            && harmed.batch.map_or(Ok(true), |number| is_readable(target, number))?
+            && self.snapshot_fault(target, harmed.id, &harmed.line, snapshots)?.is_none();
+        let harmed = match lost_batch {
+            _ if !is_back => None,
+            None => Some(with_unread(target, harmed.clone())?),
+            Some(lost) => last_whole(target, harmed.id, &harmed.line, lost)?.map(|(batch, chunk)| {
+                let mut part = harmed.clone();
+                part.line.cut(batch, &chunk);
+                part
+            }),
+        };
+        Ok(harmed.map(|harmed| Returned { harmed, lost_batch }))
     }
 
     fn snapshot_fault(
@@ -160,10 +185,7 @@ impl Audit {
 
     fn first_lost(&self, line: &Line, present: &[Range<u64>], damaged: &BTreeSet<u64>) -> Option<u64> {
         let missing = line.batches().find_map(|needed| {
-            let first = needed.start.max(self.batches.start);
-            let lacking =
-                present.iter().find(|range| range.contains(&first)).map_or(first, |range| range.end);
-            (lacking < needed.end.min(self.batches.end)).then_some(lacking)
+            first_absent(needed.start.max(self.batches.start)..needed.end.min(self.batches.end), present)
         });
         missing.into_iter().chain(damaged.iter().copied().find(|number| line.needs(*number))).min()
     }
@@ -195,6 +217,12 @@ impl Findings {
         }
         faults
     }
+}
+
+fn first_absent(needed: Range<u64>, present: &[Range<u64>]) -> Option<u64> {
+    let first =
+        present.iter().find(|range| range.contains(&needed.start)).map_or(needed.start, |range| range.end);
+    needed.contains(&first).then_some(first)
 }
 
 fn with_unread(target: &Target, mut harmed: Harmed) -> Outcome<Harmed> {

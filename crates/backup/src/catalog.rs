@@ -225,7 +225,8 @@ impl Catalog {
     }
 
     /// Uses a harmed line again, unless its stream was read again meanwhile. Returns whether the catalog has changed.
-    pub fn revive(&mut self, harmed: &Harmed) -> bool {
+    /// With a `lost_batch`, the line also stays among the harmed ones.
+    pub fn revive(&mut self, harmed: &Harmed, lost_batch: Option<u64>) -> bool {
         let Harmed { id, line, .. } = harmed;
         // A restore must not get one shard from two lines.
         let is_rival = |(other_id, other): (&LineId, &Line)| {
@@ -243,7 +244,8 @@ impl Catalog {
         if !self.harmed.iter().any(is_same) || self.lines.iter().any(is_rival) {
             return false;
         }
-        self.harmed.retain(|other| !is_same(other));
+        self.harmed.retain(|other| !is_same(other) || lost_batch.is_some());
+        self.harmed.iter_mut().filter(|other| is_same(other)).for_each(|other| other.batch = lost_batch);
         if self.lines.get(id).is_none_or(|present| present.times_ms < line.times_ms) {
             self.lines.insert(*id, line.clone());
         }

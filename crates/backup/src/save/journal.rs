@@ -6,7 +6,7 @@ use super::counts::Counts;
 use super::retention;
 use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
-use crate::audit::{Audit, Findings};
+use crate::audit::{Audit, Findings, Returned};
 use crate::catalog::{Batch, Catalog, Chunk, Dated, Harmed, Line, LineId, Point, Settings, Snapshot, union};
 use crate::source::{self, Fingerprint};
 use crate::{Error, Outcome, labels, object, periods};
@@ -490,12 +490,12 @@ impl Journal {
             self.seal()?;
         }
         let faults = findings.apply(&mut self.catalog, self.now_ms);
-        for harmed in &findings.returned {
+        for Returned { harmed, lost_batch } in &findings.returned {
             // A reader continues the present form of its line.
             let is_behind =
                 self.catalog.lines.get(&harmed.id).is_none_or(|line| line.times_ms < harmed.line.times_ms);
-            self.is_changed |=
-                !(is_behind && self.live.contains_key(&harmed.id)) && self.catalog.revive(harmed);
+            self.is_changed |= !(is_behind && self.live.contains_key(&harmed.id))
+                && self.catalog.revive(harmed, *lost_batch);
         }
         self.next_unmerged = self.next_unmerged.max(findings.next_unmerged);
         let harmed: Vec<LineId> = findings.harms.iter().map(|harm| harm.line).collect();

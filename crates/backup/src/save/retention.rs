@@ -22,7 +22,7 @@ pub(crate) fn obsolete(
     if !catalog.harmed.is_empty() {
         // The last state before a loss needs all its lines if a missing one returns.
         let mut whole = catalog.clone();
-        catalog.harmed.iter().for_each(|harmed| _ = whole.revive(harmed));
+        catalog.harmed.iter().for_each(|harmed| _ = whole.revive(harmed, None));
         pinned.extend(around_open_losses(&whole, &periods::of(&whole)));
     }
     let old = own.lines.iter().filter(|(_, line)| {

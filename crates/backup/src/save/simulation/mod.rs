@@ -243,6 +243,18 @@ fn the_changes_after_the_last_catalog_return_with_a_batch_that_was_absent_at_a_s
 }
 
 #[test]
+fn the_history_returns_with_a_volume_that_has_missed_some_batches() {
+    let mut world = World::new(0);
+    world.run_calm(30_000);
+    let mount = world.store.hide("");
+    world.run_calm(45_000);
+    drop(world.store.hide(""));
+    mount();
+    world.run_calm(45_000);
+    world.check_time(START_MS + 20_000);
+}
+
+#[test]
 fn a_restore_is_right_or_refuses() {
     let seeds = std::env::var("SHOAL_BACKUP_SEEDS").unwrap_or_else(|_| "0..4".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
