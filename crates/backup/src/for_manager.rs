@@ -29,7 +29,13 @@ pub fn backup(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 /// Those of the manager's command.
 pub fn restore(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let directory = Path::new(OsStr::from_bytes(arguments.get(1).map_or(b".", |word| word)));
-    if directory.join(NODES_FILE).exists() || !directory.join(crate::archive::CATALOGS.0).exists() {
+    let has_catalogs = directory.join(crate::archive::CATALOGS.0).exists();
+    if directory.join(NODES_FILE).exists() || !has_catalogs {
+        if has_catalogs {
+            crate::warn(
+                "The directory also has a backup of `shoal backup`, which may be newer. `shoal restore` takes that one.",
+            );
+        }
         return restore::run(arguments, &restore::snapshots_in(directory)?, options);
     }
     restore::run(

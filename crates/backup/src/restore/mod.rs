@@ -24,6 +24,7 @@ use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
 use crate::{Error, Outcome, Target, count_text, labels, periods, say, size_text, time, warn};
 use shoal_client::Timeouts;
+use shoal_manager::backup::NODES_FILE;
 use shoal_manager::restore::{Destination, Look, Restored, snapshots_in};
 use shoal_spanning::Slots;
 use stage::Selection;
@@ -200,6 +201,11 @@ impl Content {
         } else {
             let (catalog, choice) = open_at(target, wish)?;
             choice.warnings.iter().for_each(|text| warn(text));
+            if wish.time_ms.is_none() && target.path().is_some_and(|root| root.join(NODES_FILE).exists()) {
+                warn(&format!(
+                    "{target} also has a backup of `--cluster backup`, which may be newer. `--cluster restore` takes that one."
+                ));
+            }
             let staged = stage::at(target, &catalog, choice.time_ms, selection, content.scratch.path())?;
             content.time_ms = Some(labels::clock_ms(&catalog, choice.time_ms));
             content.missing = stage::missing_slots(&staged, &catalog, choice.time_ms);
@@ -240,9 +246,7 @@ pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::
 /// The directory, if the target has only a backup of `--cluster backup`.
 pub(crate) fn directory_of_manager(target: &Target) -> Option<&Path> {
     let has = |root: &Path, name: &str| root.join(name).exists();
-    target
-        .path()
-        .filter(|root| has(root, shoal_manager::backup::NODES_FILE) && !has(root, crate::archive::CATALOGS.0))
+    target.path().filter(|root| has(root, NODES_FILE) && !has(root, crate::archive::CATALOGS.0))
 }
 
 fn select_all(snapshots: Vec<PathBuf>, selection: Selection<'_>, scratch: &Path) -> Outcome<Vec<PathBuf>> {

@@ -8,7 +8,7 @@ use super::survey::{self, UsedKeys};
 use crate::catalog::Catalog;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
-use crate::{Error, Outcome, Target, labels, periods};
+use crate::{Error, Outcome, Target, labels, periods, warn};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4};
 use shoal_manager::restore::library_name;
 use shoal_protocol::glob::{self, Case};
@@ -16,6 +16,9 @@ use shoal_protocol::slot::key_slot;
 use shoal_spanning::Slots;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+
+/// The maximum number of keys outside their shard that are looked for in the others.
+const STRAYS_MAX: usize = 10_000;
 
 /// The keys of one shard.
 pub(crate) struct Staged {
@@ -72,14 +75,16 @@ pub(crate) fn at(
     let clock_ms = labels::clock_ms(catalog, time_ms);
     // Any shard has all libraries, but not at the same moment. Two versions of one must not meet.
     let mut libraries = Vec::new();
+    let mut strays = BTreeSet::new();
     let (mut staged, mut arrivals) = (Vec::new(), Vec::new());
     for (index, ((id, line), used)) in lines.iter().zip(used).enumerate() {
         let path = scratch.join(format!("{id}.rdb"));
         let shard = Shard { line: &local[index], used, cut: &cut, index, clock_ms, selection };
-        arrivals.push(shard.write(&path, &mut libraries)?);
+        arrivals.push(shard.write(&path, &mut libraries, &mut strays)?);
         staged.push(Staged { address: line.address.clone(), path, slots: cut.holdings[index].own.clone() });
     }
     add_arrivals(&staged, &arrivals)?;
+    warn_of_strays(&staged, strays)?;
     Ok(staged)
 }
 
@@ -133,7 +138,13 @@ struct Shard<'a> {
 
 impl Shard<'_> {
     /// Returns a second file if the shard has keys of importing slots. `known` has the libraries of the earlier shards.
-    fn write(&self, path: &Path, known: &mut Vec<Vec<u8>>) -> Outcome<Option<PathBuf>> {
+    /// `strays` gets keys of the slots of other shards.
+    fn write(
+        &self,
+        path: &Path,
+        known: &mut Vec<Vec<u8>>,
+        strays: &mut BTreeSet<Vec<u8>>,
+    ) -> Outcome<Option<PathBuf>> {
         let Self { line, used, cut, .. } = self;
         let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
         let head = copy::head(&line.snapshot)?;
@@ -148,10 +159,14 @@ impl Shard<'_> {
         let version = common_version(version, copy::head(&changed)?.version);
         let mut outputs =
             [Output::to_file(path, version, &libraries)?, Output::to_file(&arrived, version, &[])?];
-        let route = |database, key: &[u8]| {
-            Some((output_of(holding, key).filter(|_| self.selection.has(database, key))?, database))
+        let mut route = |database, key: &[u8]| {
+            let output = self.selection.has(database, key).then(|| output_of(holding, key))?;
+            if output.is_none() && strays.len() < STRAYS_MAX {
+                strays.insert(key.to_vec());
+            }
+            Some((output?, database))
         };
-        copy::keys(&changed, &mut outputs, route)?;
+        copy::keys(&changed, &mut outputs, &mut route)?;
         copy::keys(&line.snapshot, &mut outputs, |database, key| {
             let is_replayed = database < used.databases as u64 && used.contains(key);
             route(replay.rest.place(database, key).filter(|_| !is_replayed)?, key)
@@ -207,6 +222,24 @@ fn add_arrivals(staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
         })?;
         outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
         std::fs::rename(joined, &shard.path).map_err(Error::of_spool)?;
+    }
+    Ok(())
+}
+
+/// A move of slots leaves copies for a while. But after a cancelled move by keys, the wrong node has the only ones.
+fn warn_of_strays(staged: &[Staged], mut strays: BTreeSet<Vec<u8>>) -> Outcome {
+    for shard in staged {
+        if !strays.is_empty() {
+            copy::names(&shard.path, |_, key| _ = strays.remove(key))?;
+        }
+    }
+    if let Some(key) = strays.first() {
+        warn(&format!(
+            "Left out: at least {}, such as {}, on nodes that did not own their slots. Clients could not read them. \
+             `shoal restore --keep-existing` gets them from the snapshot of such a node.",
+            crate::count_text(strays.len() as u64, "key"),
+            key.escape_ascii()
+        ));
     }
     Ok(())
 }

@@ -146,8 +146,12 @@ impl Destination {
     /// # Errors
     /// A node has failed, has refused a key, or has evicted keys. The other keys stay.
     pub fn restore(&mut self, snapshots: &[PathBuf]) -> Step<Restored> {
+        self.restore_announcing(snapshots, |_| {})
+    }
+
+    fn restore_announcing(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Step<Restored> {
         let before = self.evicted_keys()?;
-        let restored = self.send(snapshots, |_| {})?;
+        let restored = self.send(snapshots, announce)?;
         let added = |(address, count): (String, u64)| {
             count.saturating_sub(before.get(&address).copied().unwrap_or(count))
         };
@@ -208,8 +212,8 @@ pub fn run(arguments: &[Vec<u8>], snapshots: &[PathBuf], options: &Options) -> S
         is_partial: false,
         has_looked: false,
     };
-    let Restored { keys, expired, kept, libraries, .. } =
-        destination.send(snapshots, |path| log!(Information, ">>> Restoring {}\n", name_of(path)))?;
+    let Restored { keys, expired, kept, libraries, .. } = destination
+        .restore_announcing(snapshots, |path| log!(Information, ">>> Restoring {}\n", name_of(path)))?;
     operator::record("keys", json!(keys));
     operator::record("expired", json!(expired));
     operator::record("kept", json!(kept));

@@ -241,3 +241,24 @@ fn a_chain_of_replicas_leads_to_its_primary() {
     let output = Target::directory().run(&format!("backup {} TARGET", last.address()));
     assert!(output.contains(&format!("snapshot of {}", primary.address())), "{output}");
 }
+
+#[test]
+fn a_restore_names_what_it_leaves_out_or_evicts() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]);
+    cluster.join(2);
+    let target = Target::directory();
+    let address = cluster.nodes[0].address();
+    let owner = call(&cluster.nodes[0], "CLUSTER MYID");
+    call(
+        &cluster.nodes[1],
+        &format!("CLUSTER SETSLOT 3300 IMPORTING {owner}; ASKING; SET b stray; CLUSTER SETSLOT 3300 STABLE"),
+    );
+    call(&cluster.nodes[0], "DEBUG POPULATE 200 {b} 100000");
+    target.run(&format!("backup {address} TARGET"));
+    target.run(&format!("cli --cluster backup {address} TARGET"));
+    let plan = target.run(&format!("restore TARGET {address} --replace --dry-run"));
+    assert!(plan.contains("at least 1 key, such as b,") && plan.contains("may be newer"), "{plan}");
+    call(&cluster.nodes[0], "FLUSHALL; CONFIG SET maxmemory 15mb maxmemory-policy allkeys-lru");
+    let output = target.try_run(&format!("cli --cluster restore {address} TARGET")).unwrap_err();
+    assert!(output.contains("were evicted") && output.contains("may be newer"), "{output}");
+}
