@@ -83,9 +83,13 @@ impl Archive {
         archive.next_batch = catalog.next_batch.max(next_single).max(archive.next_unmerged);
         // A writer of version 1 can store a catalog that has points of the batch that it is filling.
         let open_batch = (catalog.writer == 0).then_some(catalog.next_batch);
+        let mut next_line = catalog.next_line;
         batches::for_each(target, catalog.next_batch..archive.next_batch, |number, found| {
             match found.and_then(|found| {
-                add_batch(catalog, number, found.decode()?.0, open_batch == Some(number))
+                let batch = found.decode()?.0;
+                next_line =
+                    batch.chunks.iter().map(|chunk| chunk.line.saturating_add(1)).fold(next_line, u64::max);
+                add_batch(catalog, number, batch, open_batch == Some(number))
                     .map_err(|fault| found.damage(fault))
             }) {
                 Ok(()) => return Ok(ControlFlow::Continue(())),
@@ -93,6 +97,10 @@ impl Archive {
             }
             Ok(ControlFlow::Break(()))
         })?;
+        // A catalog names each line before a batch does. A running writer may have stored it since the listing.
+        if next_line > catalog.next_line && CATALOGS.list(target, archive.next_catalog)?.is_empty() {
+            archive.faults.push(target.missing(&CATALOGS.name(archive.next_catalog)));
+        }
         Audit::of_harmed(catalog).revive(target, catalog)?;
         Ok(archive)
     }
@@ -176,7 +184,7 @@ mod tests {
         let open = |writer| {
             let directory = tempfile::tempdir().unwrap();
             let target = Target::at(directory.path());
-            let mut catalog = Catalog { writer, ..catalog([line(&[(1000, "0-16383")], 2000)]) };
+            let mut catalog = Catalog { writer, next_line: 1, ..catalog([line(&[(1000, "0-16383")], 2000)]) };
             catalog.apply(0, &early);
             target.write(&CATALOGS.name(0), &object::encode(0, &catalog, &[]).unwrap()).unwrap();
             target.write(&BATCHES.name(0), &object::encode(0, &batch, &[&[0; 20]]).unwrap()).unwrap();

@@ -226,8 +226,11 @@ pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::
     // The user may have replaced a damaged snapshot with a copy.
     let lines_to_read = catalog.harmed.iter().map(|harmed| harmed.id).collect();
     Audit { lines_to_read, ..Audit::of_harmed(&catalog) }.revive(target, &mut catalog)?;
-    let lost =
-        if wish.is_partial { Audit::of(&catalog).run(target)?.apply(&mut catalog, 0) } else { Vec::new() };
+    let mut whole = catalog.clone();
+    let lost = Audit::of(&catalog).run(target)?.apply(&mut whole, 0);
+    if wish.is_partial {
+        catalog.clone_from(&whole);
+    }
     let mut choice = match (choice::choose(&catalog, wish), Error::join(&faults)) {
         (Ok(choice), Some(fault)) if wish.time_ms.is_none() => {
             let options = choice::options_for(&catalog, &periods::of(&catalog), choice.time_ms);
@@ -239,8 +242,16 @@ pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::
         (choice, _) => choice?,
     };
     choice.warnings.extend(faults.iter().map(|fault| format!("{fault} This time does not need it.")));
-    choice.warnings.extend(lost.iter().map(|fault| format!("{fault} All that needs it is left out.")));
-    Ok((catalog, choice))
+    let periods = periods::of(&whole);
+    let is_whole = periods.iter().any(|period| (period.0..=period.1).contains(&choice.time_ms));
+    if let Some(fault) = Error::join(&lost).filter(|_| !is_whole && !wish.is_partial) {
+        return Err(fault.reworded(|text| {
+            format!("{text}\n`shoal backup list` shows the times that need no missing part.")
+        }));
+    }
+    let effect = if is_whole { "This time does not need it" } else { "All that needs it is left out" };
+    choice.warnings.extend(lost.iter().map(|fault| format!("{fault} {effect}.")));
+    Ok((whole, choice))
 }
 
 /// The directory, if the target has only a backup of `--cluster backup`.

@@ -255,6 +255,14 @@ fn the_history_returns_with_a_volume_that_has_missed_some_batches() {
 }
 
 #[test]
+fn the_earlier_line_serves_a_time_whose_new_snapshot_is_missing() {
+    let mut world = World::new(0);
+    world.run_calm(58_000);
+    drop(world.store.hide(&SNAPSHOTS.name(2)));
+    world.check_time(START_MS + 52_500);
+}
+
+#[test]
 fn a_restore_is_right_or_refuses() {
     let seeds = std::env::var("SHOAL_BACKUP_SEEDS").unwrap_or_else(|_| "0..4".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();

@@ -189,3 +189,17 @@ fn keep_leaves_the_backups_of_another_server() {
     target.run(&format!("{restore} --at {}", target.periods()[0].0));
     assert_eq!(call(&staging, "GET a"), "production");
 }
+
+#[test]
+fn a_backup_that_has_lost_its_catalogs_is_not_skipped_silently() {
+    let server = Server::shoal("");
+    let target = Target::directory();
+    target.run(&format!("backup {} TARGET", server.address()));
+    let last = target.files("catalogs").pop().unwrap();
+    let bytes = std::fs::read(&last).unwrap();
+    target.run(&format!("backup {} TARGET", server.address()));
+    target.files("catalogs").iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    std::fs::write(last, bytes).unwrap();
+    target.refuse("backup verify TARGET", "is missing");
+    target.refuse(&format!("restore TARGET {}", server.address()), "is the newest time before that part");
+}
