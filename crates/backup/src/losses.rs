@@ -1,6 +1,6 @@
 //! Finds the sudden losses of keys that no FLUSHALL or FLUSHDB explains.
 
-use crate::catalog::{Catalog, Fall, Line, LineId, slots_at};
+use crate::catalog::{Catalog, Fall, Flush, Line, LineId, slots_at};
 use crate::periods::{self, HANDOVER_MS, Period};
 use crate::slots::minus;
 use shoal_formats::mark::STEP_MS;
@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 
 /// Fewer keys must vanish completely to count as a loss.
 const KEYS_MIN: u64 = 10;
+/// A FLUSHDB that repeats within this time explains no loss. It probably empties another, small database.
+const ROUTINE_MS: u64 = 600_000;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Loss<'a> {
@@ -147,8 +149,12 @@ fn after_line<'a>(catalog: &'a Catalog, id: LineId, line: &'a Line, newest_ms: u
 fn of_fall<'a>(line: &'a Line, fall: &Fall) -> Option<Loss<'a>> {
     let near = fall.times_ms.0.saturating_sub(HANDOVER_MS)..=fall.times_ms.1.saturating_add(HANDOVER_MS);
     let moves = line.owned.iter().skip(1).map(|dated| dated.time_ms);
-    let is_explained =
-        line.flushes.iter().map(|flush| flush.time_ms).chain(moves).any(|time_ms| near.contains(&time_ms));
+    let is_routine = |flush: &Flush| {
+        let is_close = |other: &&Flush| other.time_ms.abs_diff(flush.time_ms) <= ROUTINE_MS;
+        flush.command == "FLUSHDB" && line.flushes.iter().filter(is_close).count() > 1
+    };
+    let flushes = line.flushes.iter().filter(|flush| near.contains(&flush.time_ms) && !is_routine(flush));
+    let is_explained = flushes.map(|flush| flush.time_ms).chain(moves).any(|time_ms| near.contains(&time_ms));
     // The flush may be in the next batch.
     let is_stored = line.times_ms.is_some_and(|(_, last_ms)| last_ms > fall.times_ms.1);
     (is_stored && !is_explained).then_some(Loss {
@@ -167,7 +173,7 @@ fn last_slots(line: &Line) -> Option<&Slots> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Chunk, Dated, Flush, Point};
+    use crate::catalog::{Chunk, Dated, Point};
     use crate::periods::tests::{catalog, line};
     use crate::save::retention;
     use crate::slots::Holding;
@@ -196,6 +202,8 @@ mod tests {
         let falls = vec![Fall { times_ms: (2000, 3000), keys: (1000, 0) }];
         let fallen = Line { falls, ..line(&[(1000, "0-16383")], 9000) };
         assert_eq!(found([fallen.clone()]), [(2000, false)]);
+        let flushes = [2500, 5500].map(|time_ms| Flush { time_ms, command: "FLUSHDB".into() }).into();
+        assert_eq!(found([Line { flushes, ..fallen.clone() }]), [(2000, false)]);
         assert_eq!(
             found([Line { flushes: vec![Flush { time_ms: 2500, command: "FLUSHDB".into() }], ..fallen }]),
             []
