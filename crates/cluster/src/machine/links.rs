@@ -351,8 +351,11 @@ impl Links {
         if **shown == *local || local.is_empty() || is_better_than(state, shown, &local) {
             return;
         }
+        // A link to an address that the machine has lost stays open, but its node falls silent.
+        let is_alive =
+            |link: &&Link| link.is_open && link.node.and_then(|key| state.node(key)).is_none_or(Node::is_up);
         let is_used =
-            || self.links.values().any(|link| link.is_open && link.local.as_deref() == Some(&**shown));
+            || self.links.values().filter(is_alive).any(|link| link.local.as_deref() == Some(&**shown));
         if !is_meet && !shown.is_empty() && (!is_known || is_used() && !is_better_than(state, &local, shown))
         {
             return;

@@ -96,3 +96,14 @@ fn forgotten_nodes_are_sent_to_peers_that_understand_them() {
     bench.give(Input::LinkOpened { link: bench.link(1) });
     assert_eq!(known_after(&mut bench, gossip), 6, "the ban is over");
 }
+
+#[test]
+fn the_link_of_a_silent_node_does_not_keep_an_old_own_address() {
+    let mut bench = Bench::new(0);
+    let old = bench.accept(1, "10.0.0.2", "10.0.0.0");
+    bench.receive_on(old, header(2), Body::Ping(Gossip::default()));
+    bench.fail(2);
+    let new = bench.accept(2, "10.0.0.1", "10.0.9.9");
+    bench.receive_on(new, header(1), Body::Ping(Gossip::default()));
+    assert_eq!(&*bench.me().host, "10.0.9.9");
+}
