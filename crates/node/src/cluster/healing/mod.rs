@@ -21,6 +21,7 @@ use shoal_config::Config;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{ErrorReply, errors};
 use shoal_state_machine::Monotonic;
+use std::net::IpAddr;
 
 /// A durable primary without slots waits this long for its members. Then it continues without them, unless its
 /// keys may be the only copy.
@@ -185,7 +186,7 @@ pub(crate) fn heal(
 ) {
     let Some(view) = below.view().filter(|_| cluster.healing.is_some()).cloned() else { return };
     if let Some(healing) = cluster.healing.as_mut().filter(|_| view.identity.exclusion.is_some()) {
-        let seeds = healing.coordination.addresses(|name| below.host.remote().addresses(name));
+        let seeds = healing.coordination.addresses(|name| usable_addresses(below, name));
         return below.host.cluster_bus().notify(NodeMessage::Seeds(seeds));
     }
     let is_departing = cluster.healing.as_ref().is_some_and(|healing| healing.departure.is_some());
@@ -204,7 +205,7 @@ pub(crate) fn heal(
         healing.coordination.record_trouble(&facts.message);
         healing.export = None;
     }
-    healing.coordination.look_up(|name| below.host.remote().addresses(name));
+    healing.coordination.look_up(|name| usable_addresses(below, name));
     let checkup = healing.check_up(below, persistence, replication, &view);
     // A member that confirms nothing only makes the majority larger.
     let is_replaced = !checkup.condition.has_disk
@@ -269,6 +270,17 @@ pub(crate) fn drop_old_libraries(below: &mut Below<'_>) {
         below.dataset.libraries.delete(&name);
         below.changes.add_own(0, [b"FUNCTION", &b"DELETE"[..], &name]);
     }
+}
+
+/// Leaves out the IPv4 addresses of a name with both kinds, if the nodes listen only on IPv6.
+fn usable_addresses(below: &mut Below<'_>, name: &str) -> Option<Vec<IpAddr>> {
+    let mut addresses = below.host.remote().addresses(name)?;
+    if below.core.config.bind.0.iter().all(|bound| bound.contains(':'))
+        && addresses.iter().any(IpAddr::is_ipv6)
+    {
+        addresses.retain(IpAddr::is_ipv6);
+    }
+    Some(addresses)
 }
 
 fn send(below: &mut Below<'_>, to: Vec<NodeId>, text: &str) {
