@@ -96,6 +96,8 @@ pub struct Link {
     pub is_copying: bool,
     /// The part of that snapshot that has arrived.
     pub copied_bytes: u64,
+    /// The replica does not copy its primary, because that one has lost data.
+    pub protects_data: bool,
     /// False with `replica-priority 0`.
     pub may_take_over: bool,
 }
@@ -171,6 +173,7 @@ impl Facts {
             is_up: text("master_link_status") == "up",
             is_copying: number("master_sync_in_progress") == 1,
             copied_bytes: number("master_sync_read_bytes"),
+            protects_data: matches!(text("master_sync_refused"), "empty" | "behind"),
             may_take_over: text("slave_priority") != "0",
         });
         let followers: Vec<Follower> =

@@ -170,18 +170,24 @@ impl RestartCheck {
         if self.stage == RestartStage::Settled || !self.is_loaded || self.needs_status {
             return None;
         }
+        if !self.has_served && is_cut_off(state) {
+            self.started_at = state.now();
+        }
         let (age_ms, is_empty) = (state.ms_since(self.started_at), !status.has_keys_of_shard);
-        let replicas = || {
-            state
-                .nodes()
-                .replicas_of(state.myself())
-                .filter(|(_, node)| !node.flags.has(NodeFlags::NO_FAILOVER))
-        };
+        let replicas =
+            || state.nodes().replicas_of(state.myself()).filter(|(_, node)| counts(state, node, is_empty));
         // An empty primary waits for a replica that is known to hold the keys, even if it is down now.
         let best = replicas()
             .filter(|(key, node)| self.copies.get(key).is_some_and(|&copy| holds_more(node, copy, status)))
             .filter(|(_, node)| is_empty || node.is_up())
-            .max_by_key(|(_, node)| (node.is_up(), node.replication_offset, Reverse(node.id)));
+            .max_by_key(|(_, node)| {
+                (
+                    node.is_up(),
+                    !node.flags.has(NodeFlags::NO_FAILOVER),
+                    node.replication_offset,
+                    Reverse(node.id),
+                )
+            });
         // Without any keys in sight, a silent replica may hold the last copy. It gets the whole node-timeout.
         let is_awaited = |node: &Node| match is_empty && best.is_none() {
             true => node.is_up() || age_ms < state.config().node_timeout_ms,
@@ -234,6 +240,23 @@ impl RestartCheck {
         }
         silent
     }
+}
+
+/// Whether the silence of the replicas may be the fault of this node. It could not serve without the other primaries either.
+fn is_cut_off(state: &State) -> bool {
+    let heard =
+        state.nodes().voters().filter(|(key, node)| *key == state.myself() || node.data_received.is_some());
+    is_guarded(state) && heard.count() < state.nodes().quorum()
+}
+
+/// A replica that may not take over keeps only an empty primary waiting, until an operator decides.
+fn counts(state: &State, replica: &Node, is_empty: bool) -> bool {
+    !replica.flags.has(NodeFlags::NO_FAILOVER) || is_empty && is_guarded(state)
+}
+
+/// Other clusters behave as those of Redis in these cases.
+fn is_guarded(state: &State) -> bool {
+    state.config().joins() && state.config().protects_data
 }
 
 /// Whether a replica has data that this primary has lost.

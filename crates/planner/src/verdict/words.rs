@@ -119,6 +119,10 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
         Problem::Loading(Node { address, .. }) => {
             (format!("{address} is loading its data"), "Wait. It refuses requests until then.")
         }
+        Problem::Unlinked(Node { address, .. }, link) if link.protects_data => (
+            format!("The replica {address} keeps data that its primary {} has lost", link.primary),
+            "If it does not take over by itself, promote it. In a cluster, send it CLUSTER FAILOVER.",
+        ),
         Problem::Unlinked(Node { address, .. }, link) => (
             format!("The replica {address} has no link to its primary {}", link.primary),
             "If the primary runs, check masterauth and the log of the replica.",

@@ -217,3 +217,33 @@ fn a_primary_with_a_file_from_before_its_last_claim_hands_over() {
         assert_eq!(outputs.gossip().any(|(_, ping)| ping.extensions.take_over), is_asked);
     }
 }
+
+fn restarted_with_join(has_keys: bool, offset: u64) -> Bench {
+    let mut bench = restarted(has_keys, offset);
+    bench.configure(ClusterConfig { join_digest: crate::join_digest("list"), ..config() });
+    bench
+}
+
+#[test]
+fn a_primary_that_starts_cut_off_still_compares_its_data() {
+    let mut bench = restarted_with_join(true, 99);
+    bench.after(TIMEOUT_MS * 10);
+    bench.open_links();
+    assert!(is_asked_after(&mut bench, ReplicaCopy::Live));
+}
+
+#[test]
+fn an_empty_primary_waits_beside_a_replica_that_may_not_take_over() {
+    let mut bench = restarted_with_join(false, 0);
+    let header = Header {
+        shoal_version: crate::wire::SHOAL_VERSION,
+        flags: NodeFlags::REPLICA | NodeFlags::NO_FAILOVER,
+        ..header(3)
+    };
+    bench.receive(
+        header,
+        Body::Pong(extended(Extensions { copy: Some(ReplicaCopy::Live), ..Extensions::default() })),
+    );
+    bench.after(TIMEOUT_MS * 10);
+    assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
+}
