@@ -60,6 +60,8 @@ pub struct Facts {
     pub has_append_only_file: bool,
     /// The free space of the disk with the node's files.
     pub disk_free_bytes: Option<u64>,
+    /// The file with data that the node has given up for those of its primary.
+    pub kept_file: Option<String>,
     pub has_forwarding: bool,
     pub faults: Vec<NodeFault>,
     /// The name of the cluster, if it has one.
@@ -213,6 +215,7 @@ impl Facts {
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
+            kept_file: words("rdb_kept_file"),
             has_forwarding: info_field(info, "forwarded_requests").is_some(),
             faults: NodeFault::find_all(info),
             cluster_name: words("cluster_name"),

@@ -64,6 +64,8 @@ pub enum Problem<'a> {
     Identity(&'a Node, &'a str),
     /// The node should not be a primary, for this reason.
     Unfit(&'a Node, &'a str),
+    /// The node has given up data for those of its primary, and keeps them in this file.
+    KeptFile(&'a Node, &'a str),
     /// The disk is full, but no write has failed yet.
     DiskFull(&'a Node),
     /// The disk has this number of free bytes, which is less than the node's data.
@@ -251,7 +253,8 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     let clients = percent(facts.clients, facts.clients_max);
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
     let unfit = facts.unfit.as_deref().map(|reason| Problem::Unfit(node, reason).at(Level::Warning));
-    faults.chain(disk_space(node, facts)).chain(memory).chain(clients).chain(unfit)
+    let kept = facts.kept_file.as_deref().map(|name| Problem::KeptFile(node, name).at(Level::Note));
+    faults.chain(disk_space(node, facts)).chain(kept).chain(memory).chain(clients).chain(unfit)
 }
 
 fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {

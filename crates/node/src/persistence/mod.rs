@@ -23,6 +23,8 @@ pub(crate) struct Persistence {
     pub config_file: ConfigFile,
     /// The files that are being loaded at the start.
     startup_load: Option<StartupLoad>,
+    /// The file with the dataset that a doubtful synchronisation has replaced.
+    kept_file: Option<String>,
 }
 
 impl Persistence {
@@ -32,6 +34,7 @@ impl Persistence {
             aof: Aof::default(),
             config_file: ConfigFile::new(&base.core),
             startup_load: None,
+            kept_file: None,
         }
     }
 
@@ -49,6 +52,10 @@ impl Persistence {
             Some(error) => Err(ErrorReply::from(format!("MISCONF Errors writing to the AOF file: {error}"))),
             None => Ok(()),
         }
+    }
+
+    pub fn record_kept_file(&mut self, name: &str) {
+        self.kept_file = Some(name.to_owned());
     }
 
     /// Writes a snapshot to the file. The whole server waits.
@@ -107,6 +114,11 @@ impl Persistence {
     pub fn info(&self, below: &mut Below<'_>, lines: &mut Lines) {
         self.saves.info(below, lines);
         self.aof.info(below, lines);
+        let exists =
+            |name: &&String| below.host.configuration().names().is_ok_and(|names| names.contains(name));
+        if let Some(name) = self.kept_file.as_ref().filter(exists) {
+            lines.field("rdb_kept_file", name);
+        }
     }
 }
 

@@ -136,6 +136,10 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
         {
             (format!("{} {fault}, because its disk is full", node.address), FREE_SPACE)
         }
+        Problem::KeptFile(Node { address, .. }, name) => (
+            format!("{address} had data that its primary may lack, and has saved them as {name}"),
+            "If keys are missing, `shoal restore` takes that file. Delete it otherwise.",
+        ),
         Problem::DiskFull(Node { address, .. }) => (format!("The disk of {address} is full"), FREE_SPACE),
         Problem::DiskNear(Node { address, .. }, bytes) => (
             format!(

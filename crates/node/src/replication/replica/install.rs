@@ -31,7 +31,7 @@ fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Res
         // Usually the file does not exist.
         let _ = below.host.configuration().rename(&last, &format!("{last}.older"));
     }
-    below.host.received_snapshot().keep_old()
+    below.host.received_snapshot().keep_old().inspect(|name| persistence.record_kept_file(name))
 }
 
 /// Keeps the dataset in a file if the new one has almost no keys, another history, or older files. A primary that has lost its data,

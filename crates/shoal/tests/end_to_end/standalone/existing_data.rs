@@ -238,6 +238,7 @@ fn a_replica_keeps_the_data_that_its_primary_has_lost() {
     primary.start();
     wait_for("the new copy", SOON, || replica.call(&["DBSIZE"]) == "0");
     assert!(replica.log().contains("They are kept in the file dump.rdb.before-sync"), "{}", replica.log());
+    assert_eq!(replica.info("persistence", "rdb_kept_file").unwrap(), "dump.rdb.before-sync");
     replica.stop();
     let kept = ["--dbfilename", "dump.rdb.before-sync", "--dir"];
     let directory = replica.directory().display().to_string();
