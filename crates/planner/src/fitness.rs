@@ -21,6 +21,8 @@ pub struct Condition {
     pub has_disk: bool,
     /// The two facts above are older than `cluster-replace-after`. So they are not a part of a short change.
     pub is_steady: bool,
+    /// Protected mode refuses the clients of other machines.
+    pub is_protected: bool,
     /// The most memory that the node may use for data. 0 means no limit.
     pub limit_bytes: u64,
     /// The memory that a successor needs for the data of this node.
@@ -58,6 +60,7 @@ pub enum Unfitness {
     NoDisk,
     TooSmall,
     FewDatabases,
+    Protected,
     Unreachable,
     Slow,
     /// The node has failed or was promoted several times, a short time ago.
@@ -84,6 +87,10 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
             (
                 primary.is_some_and(|primary| (1..primary.needed_databases).contains(&own.databases)),
                 Unfitness::FewDatabases,
+            ),
+            (
+                own.is_protected && is_most(conditions().filter(|other| !other.is_protected).count()),
+                Unfitness::Protected,
             ),
             (own.sync_ms >= SLOW_SYNC_MS && is_most(faster.count()), Unfitness::Slow),
         ];
@@ -117,11 +124,12 @@ impl Level {
 }
 
 impl Unfitness {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NotDurable,
         Self::NoDisk,
         Self::TooSmall,
         Self::FewDatabases,
+        Self::Protected,
         Self::Unreachable,
         Self::Slow,
         Self::Unstable,
@@ -145,6 +153,7 @@ impl Unfitness {
             Self::NoDisk => "no-disk",
             Self::TooSmall => "too-small",
             Self::FewDatabases => "few-databases",
+            Self::Protected => "protected",
             Self::Unreachable => "unreachable",
             Self::Slow => "slow",
             Self::Unstable => "unstable",
@@ -163,6 +172,7 @@ impl fmt::Display for Unfitness {
             }
             Self::NoDisk => "cannot write to its disk, and does not count as a member. Free the disk, or add a spare.",
             Self::TooSmall => "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory.",
+            Self::Protected => "has no password, so it refuses remote clients, and is not promoted. Give it the password.",
             Self::FewDatabases => {
                 "lacks a database that its shard uses, and is not promoted. Give it the same cluster-databases, which \
                  shoal up --forwarding sets."
@@ -188,6 +198,7 @@ pub(crate) mod tests {
         is_steady: true,
         limit_bytes: 100,
         needed_bytes: 50,
+        is_protected: false,
         databases: 16,
         needed_databases: 4,
         sync_ms: 1,
@@ -232,5 +243,12 @@ pub(crate) mod tests {
     fn fewer_databases_count_only_if_the_keys_need_more() {
         let with = |databases| Condition { databases, ..FIT };
         assert_eq!(judge([16, 3, 4, 0].map(with)), [None, Some(Unfitness::FewDatabases), None, None]);
+    }
+
+    #[test]
+    fn protected_mode_counts_only_beside_open_members() {
+        let protected = Condition { is_protected: true, ..FIT };
+        assert_eq!(judge([FIT, FIT, protected]), [None, None, Some(Unfitness::Protected)]);
+        assert_eq!(judge([protected; 3]), [None; 3]);
     }
 }

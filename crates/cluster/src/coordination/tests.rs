@@ -40,6 +40,7 @@ fn every_message_survives_a_round_trip() {
                 level: Level::Replicated,
                 has_disk: true,
                 is_steady: false,
+                is_protected: true,
                 limit_bytes: 1,
                 needed_bytes: 2,
                 databases: 16,

@@ -46,6 +46,7 @@ fn condition(facts: &Facts) -> Condition {
         level: Level::ALL.into_iter().find(|level| level.word() == word).unwrap_or(Level::Async),
         has_disk: !facts.has_full_disk(),
         is_steady: true,
+        is_protected: false,
         limit_bytes: facts.memory_max_bytes,
         needed_bytes: needed_bytes(facts.counted_memory_bytes, facts.memory_max_bytes, facts.evicts),
         databases: 0,

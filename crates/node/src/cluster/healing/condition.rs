@@ -41,6 +41,7 @@ impl ConditionWatch {
             level,
             has_disk,
             is_steady: now.ms_since(since) >= u64::from(config.cluster_replace_after_seconds) * 1000,
+            is_protected: below.core.is_protected(),
             limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
             needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
             databases: config.database_count().into(),
