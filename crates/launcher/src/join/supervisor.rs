@@ -142,7 +142,9 @@ impl Supervisor<'_> {
 impl Node {
     fn start(&mut self, machine: &Machine, options: &JoinOptions, program: &Path) -> io::Result<()> {
         self.start_at = Instant::now();
-        let mut command = Command::new(program);
+        // An upgrade may have removed the directory of this release. Linux can still start the running program.
+        let mut command = Command::new(if program.exists() { program } else { Path::new("/proc/self/exe") });
+        command.arg0(program);
         command.args(machine.prepare_node(self.port)?).env_remove(SECRET_VARIABLE);
         command.args(options.port_arguments(self.port));
         let log = File::options().create(true).append(true).open(format!("{}/log", self.port))?;
