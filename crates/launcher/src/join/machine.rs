@@ -237,6 +237,11 @@ impl Machine {
         Ok(client)
     }
 
+    /// An error is a reply too.
+    pub(super) fn replies(&self, port: u16) -> bool {
+        self.connect(port).is_ok_and(|mut client| client.call(&["PING"]).is_ok())
+    }
+
     /// The facts of a node and the nodes that it knows, or the reason why they are missing.
     pub(super) fn examine(&self, port: u16) -> Result<(Facts, Vec<Node>), String> {
         let mut client = self.connect(port)?;

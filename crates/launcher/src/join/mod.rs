@@ -89,6 +89,7 @@ fn detach(options: &JoinOptions, directives: &[u8]) -> Result<i32, Failure> {
 pub(crate) fn down(directory: &Path, force: bool) -> Result<i32, Failure> {
     let machine = Machine::open(directory)?;
     stop::warn(&Report::of_cluster(&machine));
+    stop::hung_nodes(&machine, force);
     stop::supervisor(&machine)?;
     // Nodes outlive a supervisor that was killed, or that could not stop them.
     stop::nodes(&machine, force, |port| machine.process(port))

@@ -13,6 +13,8 @@ use crate::{Failure, say};
 
 /// The time limit for one node to hand over and to save its data.
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
+/// A node hangs if it is silent for this time.
+const HANG_TIME: Duration = Duration::from_secs(10);
 /// The interval between two lines about the wait for the supervisor.
 const NEWS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -24,6 +26,24 @@ pub(super) fn warn(report: &Report) {
             "Warning: The cluster cannot serve all keys without this machine, because {harm}. Requests fail until \
              enough nodes run again."
         );
+    }
+}
+
+/// Finds the nodes that hang, before any is told to stop. Later, a node that saves is just as silent.
+/// With `force`, kills them.
+pub(super) fn hung_nodes(machine: &Machine, force: bool) {
+    let hangs = |port: &u16| machine.process(*port).is_some() && !machine.replies(*port);
+    let mut ports: Vec<u16> = machine.ports().into_iter().filter(hangs).collect();
+    let _ = wait_for("an answer of all nodes", HANG_TIME, || {
+        ports.retain(hangs);
+        ports.is_empty()
+    });
+    for (port, process) in ports.into_iter().filter_map(|port| Some((port, machine.process(port)?))) {
+        let plan = if force { "Killing it." } else { "If it hangs, `shoal down --force` kills it." };
+        say(&format!("The node on port {port} (pid {process}) does not answer. {plan}\n"));
+        if force {
+            signal(process, Signal::KILL);
+        }
     }
 }
 

@@ -327,3 +327,12 @@ fn a_restarted_node_gets_the_present_secret_and_password() {
     wait_until_well(&place);
     assert_eq!(place.cli(1, "--no-auth-warning -a new ping"), "PONG");
 }
+
+#[test]
+fn down_can_force_a_node_that_hangs() {
+    let place = Place::with_ports("", 1);
+    succeed(&mut up(&place, 1, "--detach"));
+    signal(place.pid(0), "STOP");
+    assert!(place.succeed("down --force").contains("does not answer. Killing it."));
+    assert_eq!(place.status()["state"], "stopped");
+}
