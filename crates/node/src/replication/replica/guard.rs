@@ -55,8 +55,10 @@ pub(crate) struct Guard {
     process: u64,
     /// The files had keys when the process started. Sentinels tell from it whether a primary has lost its data.
     has_started_with_keys: bool,
-    /// The offset of the data in the files, until this process has followed a primary. No backlog has the writes before it.
-    loaded_offset: Option<u64>,
+    /// The offset of data that may be the last copy: those from the files, or from an earlier process of the same primary.
+    unshared_offset: Option<u64>,
+    /// The link to this node of the cluster has been up.
+    has_followed_node: bool,
     /// The name of the primary in the cluster.
     node: Option<NodeId>,
     consent: Consent,
@@ -87,7 +89,7 @@ impl Guard {
 
     pub fn record_start(&mut self, has_keys: bool, offset: Option<u64>) {
         self.has_started_with_keys = has_keys;
-        self.loaded_offset = offset;
+        self.unshared_offset = offset;
     }
 
     /// The facts by which a replica recognises this server. `standing` is `None` on a primary.
@@ -135,9 +137,9 @@ impl Guard {
         self.is_unrelated
     }
 
-    /// Whether the server of the present attempt lacks writes that this one has loaded, and no operator has chosen it.
-    pub fn has_newer_files(&self) -> bool {
-        let is_newer = self.common_end.zip(self.loaded_offset).is_some_and(|(from, offset)| from <= offset);
+    /// Whether the server of the present attempt lacks writes that may exist only here, and no operator has chosen it.
+    pub fn has_newer_data(&self) -> bool {
+        let is_newer = self.common_end.zip(self.unshared_offset).is_some_and(|(from, offset)| from <= offset);
         is_newer && !matches!(self.consent, Consent::Process(_))
     }
 
@@ -217,6 +219,9 @@ impl Guard {
             self.consent = Consent::Process(other.process);
         }
         (self.objection, self.was_primary, self.common_end) = (None, false, own.common_end(other));
+        if self.has_followed_node {
+            self.unshared_offset = own.end.checked_sub(1);
+        }
         // A history that continues this one through several failovers is ahead.
         self.is_unrelated = own.has_keys
             && !self.consent.covers(other)
@@ -242,7 +247,8 @@ impl Guard {
             node: self.node,
             sentinel_seen_at: self.sentinel_seen_at,
             vouched_until: None,
-            loaded_offset: None,
+            unshared_offset: None,
+            has_followed_node: self.node.is_some(),
             ..self.reset()
         };
     }
@@ -252,7 +258,7 @@ impl Guard {
         Self {
             has_started_with_keys: self.has_started_with_keys,
             vouched_until: self.vouched_until,
-            loaded_offset: self.loaded_offset,
+            unshared_offset: self.unshared_offset,
             ..Self::new(self.process)
         }
     }

@@ -49,7 +49,7 @@ pub(super) fn keep_old_dataset(
     let keys = below.dataset.keys().len() as u64;
     let is_vital = guard.risks_confirmed_writes() && guard.has_keys_of_shard(below, Some(Standing::Down));
     // A member has loaded writes that were never confirmed.
-    let is_newer = guard.has_newer_files() && below.core.config.durability == Durability::Async;
+    let is_newer = guard.has_newer_data() && below.core.config.durability == Durability::Async;
     let is_doubtful =
         is_vital || is_newer || guard.is_unrelated() || keys > new_keys.saturating_mul(LOSS_FACTOR);
     if keys == 0 || !is_doubtful {
@@ -59,7 +59,7 @@ pub(super) fn keep_old_dataset(
     let doubt = if is_vital {
         "This member has no proof that its primary has all confirmed writes. "
     } else if is_newer {
-        "The files of this replica had writes that its primary lacks. "
+        "This replica had writes that its primary lacks. "
     } else {
         ""
     };
