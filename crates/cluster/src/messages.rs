@@ -153,6 +153,8 @@ pub struct Extensions {
     pub cluster_name: Option<Arc<str>>,
     /// The digest of the sender's `cluster-join`. The MEET of an operator has none (Shoal).
     pub join_digest: Option<u64>,
+    /// See [`crate::nodes_conf::NodesConf::fork_id`] (Shoal).
+    pub fork_id: Option<u64>,
     /// The address of another running process with the ID of the receiver. The sender refuses the receiver (Shoal).
     pub original: Option<Arc<str>>,
     /// The sender's `replica-priority`, if it is not the default (Shoal).

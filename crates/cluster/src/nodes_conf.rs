@@ -45,6 +45,8 @@ const MARK: &str = "clusterMark";
 const NAME: &str = "clusterName";
 /// The variable for [`NodesConf::join_digest`].
 const JOIN_DIGEST: &str = "joinDigest";
+/// The variable for [`NodesConf::fork_id`].
+const FORK_ID: &str = "forkId";
 /// Shoal's own variable for the zones of nodes. The format is `NODE=ZONE`, separated by commas.
 const ZONES: &str = "availabilityZones";
 
@@ -81,6 +83,8 @@ pub struct NodesConf {
     pub name: Option<Arc<str>>,
     /// The [`crate::join_digest`] of the last `cluster-join` with which this node has taken part in its cluster.
     pub join_digest: Option<u64>,
+    /// A random number from the moment in which `cluster-fork` has acted on this directory.
+    pub fork_id: Option<u64>,
     /// Whether to write the auxiliary fields of 7.2.
     pub auxiliary: bool,
 }
@@ -196,6 +200,7 @@ impl NodesConf {
                     value if is(HAD_KEYS) => self.had_keys = value != 0,
                     value if is(MARK) => self.mark = Some(value),
                     value if is(JOIN_DIGEST) => self.join_digest = Some(value),
+                    value if is(FORK_ID) => self.fork_id = Some(value),
                     value if is(PROVISIONAL) => self.is_provisional = value != 0,
                     value if is(LAST_RATIFICATION) => self.last_ratification = value,
                     value if is("lastVoteEpoch") => self.last_vote_epoch = value,
@@ -453,7 +458,7 @@ impl fmt::Display for NodesConf {
             let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
             write!(formatter, "{before}{id}={zone}")?;
         }
-        for (name, value) in [(MARK, self.mark), (JOIN_DIGEST, self.join_digest)] {
+        for (name, value) in [(MARK, self.mark), (JOIN_DIGEST, self.join_digest), (FORK_ID, self.fork_id)] {
             value.into_iter().try_for_each(|value| write!(formatter, " {name} {value}"))?;
         }
         self.name.iter().try_for_each(|name| write!(formatter, " {NAME} {name}"))?;

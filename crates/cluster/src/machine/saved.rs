@@ -89,6 +89,7 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         mark: None,
         name: None,
         join_digest: None,
+        fork_id: None,
         is_provisional: state.me().is_provisional,
         last_ratification: state.last_ratification(),
         auxiliary: !state.config().nodes_conf_without_auxiliary,

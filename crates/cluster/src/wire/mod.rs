@@ -89,6 +89,7 @@ const EXTENSION_MARK: u16 = 0x5311;
 const EXTENSION_CLUSTER_NAME: u16 = 0x5312;
 const EXTENSION_JOIN_DIGEST: u16 = 0x5313;
 const EXTENSION_ORIGINAL: u16 = 0x5314;
+const EXTENSION_FORK_ID: u16 = 0x5315;
 
 /// The reasons why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

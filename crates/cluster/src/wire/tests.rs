@@ -68,6 +68,7 @@ fn bodies() -> Vec<Body> {
         mark: Some(77),
         cluster_name: Some("production".into()),
         join_digest: Some(9),
+        fork_id: Some(10),
         original: Some("10.0.0.1:6379".into()),
         forgotten: vec![(name(b'f'), 60)],
         client: client(),

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`belonging`] | a node of another cluster |
 //! | [`twins`] | a second process with the ID of a node |
+//! | [`forks`] | a node that was forked from a later copy than its cluster |
 //! | [`old_peers`] | that this node runs on a copy, while the original cluster runs elsewhere |
 //!
 //! A node that must not take part is *kept out* ([`State::exclusion`]). It only probes, and answers probes. Its views hide
 //! the addresses of all peers, so its executor calls none of them either.
 
 mod belonging;
+mod forks;
 mod old_peers;
 mod twins;
 
@@ -22,6 +24,7 @@ use crate::tables::Node;
 use crate::view::IdentityFacts;
 use crate::{Contact, LinkId, LogLevel, MachineMessage, NodeFlags, NodeId};
 use belonging::Belonging;
+use forks::Forks;
 use old_peers::{Finding, OldPeers};
 use shoal_state_machine::Monotonic;
 use std::sync::Arc;
@@ -31,6 +34,10 @@ use twins::{Twins, Verdict};
 const ESTABLISHED_MS: u64 = 3000;
 /// The address in a refusal whose sender does not know yet whether the original runs.
 const UNCERTAIN: &str = "?";
+/// The same in the refusal of a second fork, and the reason that the refused node then gives.
+const FORKED_AGAIN: &str = "!";
+const FORKED_AGAIN_REASON: &str = "This node is kept out, because its cluster has had another fork of the same node. Empty \
+    this directory, or stop all nodes and start them all from new copies.";
 
 #[derive(Debug)]
 pub(super) struct Identity {
@@ -38,6 +45,9 @@ pub(super) struct Identity {
     process: u64,
     belonging: Belonging,
     twins: Twins,
+    forks: Forks,
+    /// See [`NodesConf::fork_id`].
+    fork_id: Option<u64>,
     /// `Some` while this node may not call its peers yet.
     old_peers: Option<OldPeers>,
     /// The line of this node in nodes.conf, until it takes part. A restart of a copy must find the old address again.
@@ -54,6 +64,8 @@ impl Identity {
             process,
             belonging: Belonging::new(saved),
             twins: Twins::default(),
+            forks: Forks::default(),
+            fork_id: saved.and_then(|saved| saved.fork_id),
             old_peers: None,
             old_line: saved.and_then(NodesConf::myself).cloned(),
             join_digest: saved.and_then(|saved| saved.join_digest),
@@ -61,6 +73,9 @@ impl Identity {
             is_established: false,
         };
         let is_forked = identity.belonging.fork(state);
+        if is_forked {
+            identity.fork_id = Some(process);
+        }
         let has_other_list = state.config().joins() && state.config().join_digest != identity.join_digest;
         if let Some(reason) = identity.belonging.conflict(state.config()) {
             keep_out(state, &reason);
@@ -76,6 +91,8 @@ impl Identity {
     /// Forgets the cluster, because this node has left it.
     pub fn reset(&mut self, state: &mut State) {
         self.belonging = Belonging::default();
+        self.forks = Forks::default();
+        self.fork_id = None;
         self.admit(state);
     }
 
@@ -99,7 +116,7 @@ impl Identity {
             (own.host, own.port, own.bus_port) = (old.host.clone(), old.port, old.bus_port);
         }
         let (mark, name) = (self.belonging.mark(), self.belonging.lasting_name().cloned());
-        NodesConf { mark, name, join_digest: self.join_digest, ..contents }
+        NodesConf { mark, name, join_digest: self.join_digest, fork_id: self.fork_id, ..contents }
     }
 
     /// Adds the facts by which a receiver recognises this cluster. Redis 7.0 would log a warning for each of them.
@@ -108,6 +125,7 @@ impl Identity {
             return;
         }
         (extensions.mark, extensions.cluster_name) = (self.belonging.mark(), self.belonging.name().cloned());
+        extensions.fork_id = self.fork_id;
         let is_of_operator = receiver.is_some_and(|node| node.flags.has(NodeFlags::MEET) && !node.is_sought);
         extensions.join_digest = self.join_digest.filter(|_| !is_of_operator);
     }
@@ -167,6 +185,9 @@ impl Identity {
             true => Effect::Answer(link, Some(original)),
             false => Effect::Close(link),
         };
+        if self.forks.is_repeated(state, header, gossip.and_then(|gossip| gossip.extensions.fork_id)) {
+            return Some(vec![refuse(FORKED_AGAIN.into())]);
+        }
         match self.judge(state, link, origin.peer(), header) {
             Verdict::Original => {}
             Verdict::Doubtful(key) => return Some(vec![refuse(UNCERTAIN.into()), Effect::Ping(key)]),
@@ -216,7 +237,7 @@ impl Identity {
 
     /// Handles the answer of a peer that knows another process with the ID of this node.
     fn on_refusal(&mut self, state: &mut State, link: LinkId, original: &str) -> Vec<Effect> {
-        if self.is_established || original == UNCERTAIN {
+        if self.is_established && original != FORKED_AGAIN || original == UNCERTAIN {
             state.record_doubt();
             return vec![Effect::Close(link)];
         }
@@ -225,7 +246,7 @@ impl Identity {
              or start all copies with a new cluster-name and cluster-fork yes (shoal up --name NAME --fork). If the node \
              has moved, stop the old process and restart this one."
         );
-        keep_out(state, &reason);
+        keep_out(state, if original == FORKED_AGAIN { FORKED_AGAIN_REASON } else { &reason });
         let links = state.nodes().iter().flat_map(|(_, node)| [node.link, node.accepted_link]);
         links.flatten().chain([link]).map(Effect::Close).collect()
     }

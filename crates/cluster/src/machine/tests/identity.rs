@@ -251,3 +251,18 @@ fn loopback_addresses_do_not_reach_other_machines() {
     bench.receive(header(1), Body::Pong(Gossip { entries, ..Gossip::default() }));
     assert_eq!(&*bench.node(6).host, "10.0.0.1");
 }
+
+#[test]
+fn a_second_fork_of_a_node_is_kept_out() {
+    let forked = |id| Body::Ping(extended(Extensions { fork_id: Some(id), ..Extensions::default() }));
+    let mut bench = Bench::new(0);
+    bench.receive(of_process(1, 11), forked(1));
+    let later = Header { current_epoch: 99, ..of_process(1, 22) };
+    let refusal = bench.receive(later.clone(), forked(2)).first().body.clone();
+    bench.receive(later, Body::Fail { node: id(2) });
+    assert_eq!((bench.machine.current_epoch(), bench.node(2).is_failed()), (6, false));
+
+    let mut copy = Bench::new(1);
+    copy.receive(header(0), refusal);
+    assert!(exclusion(&copy).unwrap().contains("another fork"));
+}
