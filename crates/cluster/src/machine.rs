@@ -355,15 +355,14 @@ impl ClusterMachine {
             let message = identity::probe(self.header()).into();
             return self.state.output(Output::Send { link, message });
         }
-        let Some(key) = self.links.node(link) else { return self.send_ping(link, Body::Ping) };
-        let is_meet = self.state.node(key).is_some_and(|node| node.flags.has(NodeFlags::MEET));
-        self.send_ping(link, if is_meet { Body::Meet } else { Body::Ping });
-        // If this node may not send now, it sends the MEET over the next link.
-        if !self.state.is_silent()
-            && let Some(node) = self.state.node_mut(key)
-        {
-            node.flags.clear(NodeFlags::MEET);
+        let node = self.links.node(link).and_then(|key| self.state.node(key));
+        // A handshake sends one message on each link. So it needs another link, if this node may not send now.
+        if self.state.is_silent() && node.is_some_and(Node::is_in_handshake) {
+            return self.links.close(&mut self.state, link);
         }
+        // The flag lasts until the answer. After a lost MEET, a PING would introduce only the other node.
+        let is_meet = node.is_some_and(|node| node.flags.has(NodeFlags::MEET));
+        self.send_ping(link, if is_meet { Body::Meet } else { Body::Ping });
     }
 
     fn on_node_message(&mut self, message: NodeMessage) {

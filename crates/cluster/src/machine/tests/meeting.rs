@@ -25,6 +25,23 @@ fn meeting_adds_a_node_on_both_sides() {
     assert!(matches!(other.after(100).connects("10.0.0.9")[..], [(_, 17000)]));
 }
 
+#[test]
+fn a_meeting_survives_a_broken_link_and_a_stuck_executor() {
+    let mut bench = Bench::start(config(), None);
+    let (host, reached_at) = ("10.0.0.9".into(), "10.0.0.8".into());
+    let outputs = bench.command(ClusterCommand::Meet { host, port: 7000, bus_port: None, reached_at });
+    let [(link, _)] = outputs.connects("10.0.0.9")[..] else { panic!("{outputs:?}") };
+    bench.give(Input::LinkOpened { link });
+    bench.give(Input::LinkClosed { link, over_limit: false });
+
+    let [(link, _)] = bench.after(100).connects("10.0.0.9")[..] else { panic!("no second link") };
+    bench.now = bench.now.plus_us((TIMEOUT_MS / 2 + 1) * 1000);
+    assert!(bench.give(Input::LinkOpened { link }).messages.is_empty());
+
+    let [(link, _)] = bench.after(200).connects("10.0.0.9")[..] else { panic!("no third link") };
+    assert!(matches!(bench.give(Input::LinkOpened { link }).first().body, Body::Meet(_)));
+}
+
 /// `redis-cli --cluster add-node` waits one second after the meeting. Then it may name any node as the primary to follow.
 #[test]
 fn a_joining_node_learns_about_all_nodes() {
