@@ -11,6 +11,7 @@ use crate::choice::NoReplica;
 use crate::common::Common;
 use crate::group::{Group, Member, Reconfiguration};
 use crate::handover::{Handover, Progress};
+use crate::info::Role;
 use crate::interface::{Address, Output};
 use crate::lineage::Standing;
 use crate::links::Asked;
@@ -403,11 +404,15 @@ impl Group {
     }
 
     /// Makes a server a master, or a replica of `master`. Its clients are disconnected, so that they ask for the address again.
-    /// Returns false if the link is down, or if the server must keep its data.
+    /// Returns false if the link is down, or if the server must keep its data or its role.
     pub fn send_role(&self, common: &mut Common, member: &Member, master: Option<&Address>) -> bool {
         let Some(server) = self.server(member) else { return false };
         let followed = master.map(|address| self.replicas.get(address).unwrap_or(&self.master));
         if followed.is_some_and(|followed| !self.may_follow(server, followed)) {
+            return false;
+        }
+        // A later failover may have promoted this server, because the other one has died. The group would have no master.
+        if server.role == Role::Master && followed.is_some_and(|followed| !followed.is_reachable(common)) {
             return false;
         }
         let (host, port) = match master.map(|master| common.shown(master)) {

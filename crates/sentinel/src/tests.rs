@@ -19,6 +19,10 @@ struct Fixture {
     connections: Vec<(ConnectionId, u16)>,
     /// Servers on these ports refuse connections.
     refusing: Vec<u16>,
+    /// Connections to these ports neither open nor fail.
+    unreachable: Vec<u16>,
+    /// The replica on this port reports the role of a master.
+    promoted: Option<u16>,
     outputs: Vec<Output>,
     saves_fail: bool,
 }
@@ -49,6 +53,8 @@ impl Fixture {
             now_ms: 1,
             connections: Vec::new(),
             refusing: Vec::new(),
+            unreachable: Vec::new(),
+            promoted: None,
             outputs: Vec::new(),
             saves_fail: false,
         };
@@ -71,6 +77,7 @@ impl Fixture {
                     let reason = "Connection refused".to_owned();
                     self.input(Input::Unreachable { connection, is_refused: true, reason });
                 }
+                Output::Connect { address, .. } if self.unreachable.contains(&address.port) => {}
                 Output::Connect { connection, address } => {
                     self.connections.push((connection, address.port));
                     let local_ip = "10.0.0.8".to_owned();
@@ -92,6 +99,7 @@ impl Fixture {
         for words in requests {
             let info = match port {
                 MASTER => format!("run_id:{}\r\nrole:master\r\n", id('f')),
+                _ if self.promoted == Some(port) => "role:master\r\n".to_owned(),
                 _ => format!(
                     "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:{MASTER}\r\nmaster_link_status:up\r\n\
                      slave_repl_offset:{port}\r\nslave_priority:100\r\n"
@@ -218,6 +226,34 @@ fn a_single_sentinel_replaces_a_dead_process_at_once() {
     assert_eq!(fixture.sentinel.failover(GROUP), Some((Phase::WaitPromotion, 5)));
 }
 
+/// Other Sentinels can promote the old master again, while this one still waits for a replica.
+#[test]
+fn a_master_does_not_follow_its_dead_successor() {
+    for is_successor_dead in [false, true] {
+        let mut fixture = Fixture::new(1, &[]);
+        fixture.pass_ms(500);
+        fixture.kill(MASTER);
+        fixture.pass_ms(200);
+        fixture.promoted = Some(6381);
+        fixture.pass_ms(1100);
+        assert_eq!(fixture.sentinel.failover(GROUP), Some((Phase::ReconfigureReplicas, 5)));
+        fixture.refusing.clear();
+        if is_successor_dead {
+            // The address does not refuse connections, so the server is not down at once.
+            fixture.unreachable.push(6381);
+            fixture.end_connections(6381);
+        }
+        fixture.outputs.clear();
+        fixture.pass_ms(600);
+        let is_master = |id: &ConnectionId| fixture.connections.contains(&(*id, MASTER));
+        let is_demoted = fixture.outputs.iter().any(|output| {
+            matches!(output, Output::Send { connection, requests }
+                if is_master(connection) && requests.iter().any(|words| words[0] == "SLAVEOF"))
+        });
+        assert_eq!(is_demoted, !is_successor_dead);
+    }
+}
+
 #[test]
 fn silence_takes_longer() {
     let mut fixture = Fixture::new(1, &[]);
@@ -231,7 +267,6 @@ fn silence_takes_longer() {
     assert!(fixture.events().contains(&"+sdown"));
 }
 
-/// The master can start a moment later than its Sentinel.
 /// CLIENT KILL and changes of the password end connections of a healthy server, maybe several times within a second.
 #[test]
 fn a_master_that_ends_connections_is_not_down() {
@@ -249,6 +284,7 @@ fn a_master_that_ends_connections_is_not_down() {
     assert_eq!(fixture.events(), Vec::<&str>::new());
 }
 
+/// The master can start a moment later than its Sentinel.
 #[test]
 fn refused_connections_count_only_after_an_answer() {
     let mut fixture = Fixture::new(1, &[]);
