@@ -154,11 +154,19 @@ impl<'a> Delivery<'a> {
 
     /// Sends one request, and waits for its answer.
     pub fn call(&mut self, request: Request) -> Step<Answer> {
-        self.finish()?;
-        self.queue(request)?;
-        self.finish()?;
-        let Some(answer) = self.answers.pop() else { fail!(Node: "[ERR] A request has lost its reply.") };
+        let Some(answer) = self.call_all([request])?.pop() else {
+            fail!(Node: "[ERR] A request has lost its reply.")
+        };
         Ok(answer)
+    }
+
+    /// Sends these requests together, and waits for their answers.
+    pub fn call_all(&mut self, requests: impl IntoIterator<Item = Request>) -> Step<Vec<Answer>> {
+        self.finish()?;
+        let earlier = self.answers.len();
+        requests.into_iter().try_for_each(|request| self.send(request))?;
+        self.finish()?;
+        Ok(self.answers.split_off(earlier))
     }
 
     /// Waits until all requests have their answers.

@@ -258,7 +258,7 @@ fn refuse(address: &str, key: &[u8], text: &str) -> Step {
 }
 
 /// The lowest RDB version that supports a layout. So old servers accept as many payloads as possible.
-fn version_for(layout: ValueLayout) -> u16 {
+pub(super) fn version_for(layout: ValueLayout) -> u16 {
     match layout {
         layout if layout.byte() < FIRST_NEWER_LAYOUT => VERSION_OF_REDIS_7_0,
         _ => VERSION,

@@ -4,6 +4,7 @@
 //! command, unless `--cluster-replace` or `--cluster-if-needed` is given.
 
 mod delivery;
+mod division;
 mod files;
 mod functions;
 mod keys;

@@ -1,18 +1,14 @@
-//! Sends a list, set, hash or sorted set that is too large for one RESTORE. It is built under another name, and then renamed. So no
+//! Sends a collection or a stream that is too large for one RESTORE. It is built under another name, and then renamed. So no
 //! client sees a part of it, and an existing key stays until the end.
 
 use super::delivery::{Answer, Delivery, Request};
+use super::division::{Division, Indivisible, Pipeline};
 use crate::error::{Step, fail};
-use shoal_formats::dump_payload;
-use shoal_formats::listpack::{self, Listpack};
-use shoal_formats::rdb::{Element, RdbElement, ValueEvent, ValueLayout as L};
-use shoal_formats::ziplist::Ziplist;
 use shoal_protocol::slot::{key_slot, tag_of_slot};
 use shoal_protocol::value::Value;
 
-/// The size from which the elements go into the next command. Each word also counts for its framing.
-const PART_BYTES: usize = 256 * 1024;
-const FRAMING_BYTES: usize = 16;
+/// Parts of errors that follow from lost or repeated commands. The key is then built again.
+const AFTEREFFECTS: [&str; 3] = ["no such key", "equal or smaller", "NOGROUP"];
 /// The number of times that a key is built, if connections break meanwhile.
 const ATTEMPTS_MAX: usize = 5;
 /// The number of names that are tried to find one in the same slot. About 16,384 are needed.
@@ -33,64 +29,75 @@ pub(super) enum Sent {
     Exists,
 }
 
-/// The command that counts the elements of a key, and the number that it must find.
-type Check = Option<(&'static str, u64)>;
-
 impl LargeKey<'_> {
     /// # Errors
     /// The value cannot be divided.
     pub fn require_divisible(&self) -> Step {
-        self.divide(b"", &mut |_| Ok(())).map(drop)
+        let check = || {
+            let mut division = Division::new(self.payload, b"", self.bytes_max)?;
+            while division.next_part()?.is_some() {}
+            Ok(())
+        };
+        check().or_else(|Indivisible| self.refuse())
     }
 
     pub fn send(&self, delivery: &mut Delivery<'_>, replaces: bool) -> Step<Sent> {
         let (name, mut processes) = (name_beside(self.key), delivery.processes());
-        let call = |words: Vec<Vec<u8>>| {
-            let Answer { request, address, reply } = delivery.call(Request::new(self.database, words))?;
-            match reply.as_error().map(|text| text.into_owned()) {
-                Some(text) if !text.contains("no such key") => {
+        let call = |commands: Pipeline| {
+            let requests = commands.into_iter().map(|words| Request::new(self.database, words));
+            let (mut last, mut is_doubtful) = (Value::Integer(0), false);
+            for Answer { request, address, reply } in delivery.call_all(requests)? {
+                let error = reply.as_error();
+                if let Some(text) = error.filter(|text| !AFTEREFFECTS.iter().any(|part| text.contains(part)))
+                {
                     // The parts must not keep their memory.
                     _ = delivery.call(Request::new(self.database, vec![b"UNLINK".into(), name.clone()]));
-                    fail!(Node: "[ERR] Node {address} refused the key {}: {text}", self.key.escape_ascii())
+                    fail!(Node: "[ERR] Node {address} refused the key {}: {text}", self.key.escape_ascii());
                 }
-                _ => {
-                    let earlier = std::mem::replace(&mut processes, delivery.processes());
-                    Ok((reply, request.is_doubtful || !earlier.is_subset(&processes)))
-                }
+                is_doubtful |= request.is_doubtful;
+                last = reply;
             }
+            let earlier = std::mem::replace(&mut processes, delivery.processes());
+            Ok((last, is_doubtful || !earlier.is_subset(&processes)))
         };
         self.build(&name, replaces, call)
     }
 
-    /// `call` returns the reply and a doubt. With a doubt, the command may have run twice, or at a new primary that lacks parts.
+    /// `call` returns the last reply and a doubt. With a doubt, a command may have run twice, or at a new primary that lacks parts.
     fn build(
         &self,
         name: &[u8],
         mut replaces: bool,
-        mut call: impl FnMut(Vec<Vec<u8>>) -> Step<(Value, bool)>,
+        mut call: impl FnMut(Pipeline) -> Step<(Value, bool)>,
     ) -> Step<Sent> {
+        let command = |words: &[&[u8]]| vec![words.iter().map(|word| word.to_vec()).collect()];
         for _ in 0..ATTEMPTS_MAX {
-            call(vec![b"UNLINK".into(), name.into()])?;
-            if !replaces && call(vec![b"EXISTS".into(), self.key.into()])?.0.as_integer() == Some(1) {
+            call(command(&[b"UNLINK", name]))?;
+            if !replaces && call(command(&[b"EXISTS", self.key]))?.0.as_integer() == Some(1) {
                 return Ok(Sent::Exists);
             }
+            let mut division =
+                Division::new(self.payload, name, self.bytes_max).or_else(|_| self.refuse())?;
             let mut is_doubtful = false;
-            let check = self.divide(name, &mut |words| call(words).map(|(_, doubt)| is_doubtful |= doubt))?;
-            if let Some((command, count)) = check {
-                is_doubtful =
-                    call(vec![command.into(), name.into()])?.0.as_integer() != i64::try_from(count).ok();
+            while let Some(part) = division.next_part().or_else(|_| self.refuse())? {
+                for pipeline in part {
+                    is_doubtful |= call(pipeline)?.1;
+                }
             }
-            if let Some(expiry_ms) = self.expiry_ms.filter(|_| !is_doubtful) {
-                is_doubtful = call(vec![b"PEXPIREAT".into(), name.into(), expiry_ms.to_string().into()])?.1;
+            let check = division.check();
+            if let Some((counter, count)) = check {
+                is_doubtful =
+                    call(command(&[counter.as_bytes(), name]))?.0.as_integer() != i64::try_from(count).ok();
+            }
+            let expiry =
+                self.expiry_ms.map(|at_ms| command(&[b"PEXPIREAT", name, at_ms.to_string().as_bytes()]));
+            for pipeline in division.into_closing().into_iter().map(|words| vec![words]).chain(expiry) {
+                is_doubtful = is_doubtful || call(pipeline)?.1;
             }
             if is_doubtful {
                 continue;
             }
-            match call(vec![
-                if replaces { "RENAME" } else { "RENAMENX" }.into(),
-                name.into(),
-                self.key.into(),
-            ])? {
+            match call(command(&[if replaces { b"RENAME" } else { b"RENAMENX" }, name, self.key]))? {
                 (Value::Error(_), false) if self.expiry_ms.is_some() || check.is_none() => {
                     return Ok(Sent::Expired);
                 }
@@ -101,47 +108,6 @@ impl LargeKey<'_> {
             }
         }
         fail!(Node: "[ERR] The parts of the key {} have not arrived whole.", self.key.escape_ascii())
-    }
-
-    /// Passes the commands that build the value under this name to `take`.
-    fn divide(&self, name: &[u8], take: &mut dyn FnMut(Vec<Vec<u8>>) -> Step) -> Step<Check> {
-        let Ok(mut reader) = dump_payload::read(self.payload, false) else { return self.refuse() };
-        let Ok(Some(ValueEvent::Open { layout, .. })) = reader.next() else { return self.refuse() };
-        let (command, counter) = match layout {
-            L::List | L::Quicklist | L::Quicklist2 => ("RPUSH", Some("LLEN")),
-            L::Set => ("SADD", Some("SCARD")),
-            L::Hash => ("HSET", Some("HLEN")),
-            // Fields can expire meanwhile.
-            L::TimedHash | L::TimedHashPreview | L::ValkeyTimedHash => ("HSET", None),
-            L::SortedSet | L::SortedSetText => ("ZADD", Some("ZCARD")),
-            _ => return self.refuse(),
-        };
-        let (mut words, mut expiries, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
-        loop {
-            let (items, expiry) = match reader.next() {
-                Ok(Some(ValueEvent::Element(element))) => {
-                    (items_of(&element, layout), expiry_of(&element, name))
-                }
-                Ok(Some(ValueEvent::Close)) => break,
-                _ => (None, None),
-            };
-            let Some(items) = items else { return self.refuse() };
-            for item in items {
-                let size: usize = item.iter().map(|word| word.len() + FRAMING_BYTES).sum();
-                if size > self.bytes_max {
-                    return self.refuse();
-                }
-                if bytes + size > PART_BYTES {
-                    flush(command, name, &mut words, &mut expiries, take)?;
-                    bytes = 0;
-                }
-                words.extend(item);
-                (bytes, count) = (bytes + size, count + 1);
-            }
-            expiries.extend(expiry);
-        }
-        flush(command, name, &mut words, &mut expiries, take)?;
-        Ok(counter.map(|counter| (counter, count)))
     }
 
     fn refuse<T>(&self) -> Step<T> {
@@ -169,44 +135,11 @@ pub(super) fn name_beside(key: &[u8]) -> Vec<u8> {
     [b"{", tag_of_slot(slot).as_slice(), b"}shoal-restore"].concat()
 }
 
-/// The words for each element.
-fn items_of(element: &RdbElement<'_>, layout: L) -> Option<Vec<Vec<Vec<u8>>>> {
-    let item = |element: listpack::Element<'_>| vec![element.to_vec()];
-    Some(match *element {
-        Element::Member(text) | Element::Node { plain: true, bytes: text } => vec![vec![text.into()]],
-        Element::Field { name, value } | Element::TimedField { name, value, .. } => {
-            vec![vec![name.into(), value.into()]]
-        }
-        Element::Scored { member, score } => vec![vec![format!("{score:e}").into(), member.into()]],
-        Element::Node { bytes, .. } if layout == L::Quicklist => {
-            Ziplist::new(bytes).ok()?.iter().map(item).collect()
-        }
-        Element::Node { bytes, .. } => Listpack::from_bytes(bytes).ok()?.iter().map(item).collect(),
-        _ => return None,
-    })
-}
-
-fn expiry_of(element: &RdbElement<'_>, key: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let Element::TimedField { name, expiry_ms: Some(expiry_ms), .. } = *element else { return None };
-    Some([b"HPEXPIREAT", key, expiry_ms.to_string().as_bytes(), b"FIELDS", b"1", name].map(Vec::from).into())
-}
-
-fn flush(
-    command: &str,
-    name: &[u8],
-    words: &mut Vec<Vec<u8>>,
-    expiries: &mut Vec<Vec<Vec<u8>>>,
-    take: &mut dyn FnMut(Vec<Vec<u8>>) -> Step,
-) -> Step {
-    if !words.is_empty() {
-        take([command.into(), name.into()].into_iter().chain(words.drain(..)).collect())?;
-    }
-    expiries.drain(..).try_for_each(take)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_formats::dump_payload;
+    use shoal_formats::rdb::{Element, ValueLayout as L};
 
     #[test]
     fn the_other_name_has_the_slot_and_the_prefix_of_its_key() {
@@ -228,7 +161,8 @@ mod tests {
         for (replaces, failing) in [(false, "PEXPIREAT"), (false, "RENAMENX"), (true, "RENAME")] {
             // The numbers of members under the two names.
             let (mut built, mut stored, mut failing) = (0, 0, Some(failing));
-            let call = |words: Vec<Vec<u8>>| {
+            let call = |commands: Pipeline| {
+                let words = &commands[0];
                 let fails = failing.take_if(|command| command.as_bytes() == words[0]).is_some();
                 built -= i64::from(fails);
                 let reply = match words[0].as_slice() {

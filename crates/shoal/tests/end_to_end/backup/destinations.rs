@@ -45,6 +45,26 @@ fn large_collections_are_sent_in_parts() {
 }
 
 #[test]
+fn a_large_stream_is_sent_in_parts_with_its_groups() {
+    let (server, small) = (Server::shoal(""), Server::shoal("proto-max-bulk-len 1mb"));
+    let script = "for i = 1, 600 do redis.call('xadd', 'log', i .. '-1', 'f' .. i % 3 / 2, string.rep('x', 2500), 'n', i) end";
+    server.call(&["EVAL", script, "0"]);
+    call(
+        &server,
+        "XGROUP CREATE log busy 0; XGROUP CREATE log idle $; XREADGROUP GROUP busy ann COUNT 5 STREAMS log >",
+    );
+    call(&server, "XACK log busy 1-1; XDEL log 2-1 300-1 600-1; EXPIREAT log 4000000000");
+    saved(&server).run(&format!("restore TARGET {}", small.address()));
+    let state = |server: &Server| {
+        let reply = server.connect().call(&["XINFO", "STREAM", "log", "FULL", "COUNT", "0"]);
+        // The nodes have other sizes without the deleted entries.
+        let names = ["entries", "groups", "last-generated-id", "max-deleted-entry-id", "entries-added"];
+        (names.map(|name| reply.field(name).unwrap().clone()), call(server, "EXPIRETIME log; KEYS *"))
+    };
+    assert!(state(&small) == state(&server));
+}
+
+#[test]
 fn a_plan_counts_expired_keys_and_few_rights_keep_a_newer_library() {
     let server = Server::shoal("user team on >word ~app:* +info +exists +restore +select +function");
     call(&server, &format!("{LIBRARY}; DEBUG SET-ACTIVE-EXPIRE 0; SET app:a 1; SET app:brief 1 PX 1"));
