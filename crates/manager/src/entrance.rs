@@ -6,6 +6,9 @@ use shoal_planner::facts::{Facts, Form};
 use shoal_protocol::cluster_nodes::parse_address;
 use shoal_protocol::info::{info_field, info_fields, info_number, numbered_fields, property};
 
+/// The refusal of a pool in the format of twemproxy.
+pub(crate) const NO_INFO: &str = "unsupported command 'info'";
+
 /// A server of a proxy's pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolServer {
@@ -14,6 +17,19 @@ pub struct PoolServer {
     pub is_replica: bool,
     /// Whether the proxy avoids the server after failures.
     pub is_away: bool,
+}
+
+/// Asks any port for INFO. A pool in the format of twemproxy accepts only the form that names its servers.
+///
+/// # Errors
+/// The connection has failed, or the command is refused.
+pub fn ask_for_info(client: &mut Client) -> Result<String, ClientError> {
+    match client.text(&["INFO"]) {
+        Err(ClientError::Refused(text)) if text.contains(NO_INFO) => {
+            client.text(&["INFO", "proxy", "server"]).map_err(|_| ClientError::Refused(text))
+        }
+        outcome => outcome,
+    }
 }
 
 /// Reads the servers from the INFO of a proxy. `None` for other programs. Earlier releases of the proxy list none.
@@ -94,7 +110,7 @@ impl Access {
     /// Finds a node of the cluster behind a forwarding port or a proxy.
     pub(crate) fn node_behind(&self, address: &Address, timeouts: Timeouts) -> Option<Address> {
         let mut client = self.connect(address, timeouts).ok()?;
-        let info = client.text(&["INFO"]).ok()?;
+        let info = ask_for_info(&mut client).ok()?;
         let Some(pool) = pool_of(&info) else {
             return self.ordinary_port((address, &mut client), &info, timeouts).ok()?;
         };

@@ -3,6 +3,7 @@
 use crate::access::Access;
 use crate::check;
 use crate::client::{self, Cluster};
+use crate::entrance::NO_INFO;
 use crate::error::Step;
 use crate::health::Health;
 use crate::info::KeyCounts;
@@ -59,7 +60,8 @@ fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
     Cluster::load(&host, port, options).or_else(|error| {
         let timeouts = Timeouts::all(milliseconds(options.connect_timeout_ms));
         let behind = || Access::new(options.clone()).node_behind(&Address::Tcp { host, port }, timeouts);
-        match error.to_string().contains(client::NOT_A_NODE).then(behind).flatten() {
+        let is_other_port = [client::NOT_A_NODE, NO_INFO].iter().any(|text| error.to_string().contains(text));
+        match is_other_port.then(behind).flatten() {
             Some(Address::Tcp { host, port }) => Cluster::load(&host, port, options),
             _ => Err(error),
         }

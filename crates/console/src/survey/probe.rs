@@ -8,7 +8,7 @@ use crate::nodes::{TIMEOUT, connect};
 use crate::text::{bytes_of, count, elements};
 use shoal_client::{Client, ClientError, Timeouts};
 use shoal_manager::Access;
-use shoal_manager::entrance::{PoolServer, address_of, pool_of};
+use shoal_manager::entrance::{PoolServer, address_of, ask_for_info, pool_of};
 use shoal_planner::facts::{Facts, Form, zones_in};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 
@@ -49,7 +49,7 @@ impl Probe {
     /// Connects to a node. A forwarding port leads to the ordinary port of its node.
     pub fn open(access: &Access, address: &str) -> Result<Self, ClientError> {
         let (mut client, mut address) = (connect(access, address)?, address.to_owned());
-        let info = client.text(&["INFO"])?;
+        let info = ask_for_info(&mut client)?;
         let given = (&address_of(&address), &mut client);
         if let Some(ordinary) = access.ordinary_port(given, &info, Timeouts::all(TIMEOUT))? {
             address = ordinary.to_string();
@@ -71,7 +71,7 @@ impl Probe {
     /// The connection cannot be used again.
     pub fn read(&mut self, is_witness: bool) -> Result<Reading, ClientError> {
         let asked_ms = now_ms();
-        let info = self.client.text(&["INFO"])?;
+        let info = ask_for_info(&mut self.client)?;
         let answered_ms = now_ms();
         if let pool @ Some(_) = pool_of(&info) {
             return Ok(Reading { pool, ..Reading::default() });

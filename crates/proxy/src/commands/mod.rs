@@ -22,6 +22,9 @@ struct Rule {
     route: Route,
 }
 
+/// The rule for `INFO proxy`.
+const SERVERS: Rule = Rule { words_min: 2, words_max: usize::MAX, access: Access::Read, route: Route::Here };
+
 /// What a pool does with a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
@@ -91,7 +94,11 @@ impl ListedRules {
     pub fn find(&self, request: &Request<'_>) -> Result<Found, ErrorReply> {
         let name = request.argument(0);
         let command = Command::lookup(name);
-        let listed = command.and_then(|command| self.rules[command.id as usize].as_ref());
+        let listed = command.and_then(|command| {
+            self.rules[command.id as usize]
+                .as_ref()
+                .or_else(|| asks_for_servers(command, request).then_some(&SERVERS))
+        });
         let custom = || self.custom.iter().find(|(custom, _)| custom.as_bytes().eq_ignore_ascii_case(name));
         let rule = listed
             .or_else(|| custom().map(|(_, rule)| rule))
@@ -106,4 +113,9 @@ impl ListedRules {
         }
         Ok(Found { command, access: rule.access, route: rule.route })
     }
+}
+
+/// `shoal status` needs `INFO proxy` in every pool, also where other forms of INFO are refused.
+fn asks_for_servers(command: &Command, request: &Request<'_>) -> bool {
+    command.id == CommandId::Info && request.len() > 1 && request.argument(1).eq_ignore_ascii_case(b"proxy")
 }

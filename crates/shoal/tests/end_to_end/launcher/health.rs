@@ -98,8 +98,12 @@ fn every_port_gives_the_verdict_of_the_cluster() {
         let (listen, node) = (ports[0].number(), place.port);
         format!("[pools.a]\nlisten = '127.0.0.1:{listen}'\ncluster = ['127.0.0.1:{node}']\n")
     });
+    let old_proxy = Proxy::start(Program::Shoal, 1, |ports| {
+        let (listen, node) = (ports[0].number(), place.port);
+        format!("a:\n  listen: 127.0.0.1:{listen}\n  redis: true\n  servers:\n    - 127.0.0.1:{node}:1\n")
+    });
     let at_port = |port| ["status", "cli --cluster check"].map(|judge| format!("{judge} 127.0.0.1:{port}"));
-    let judges = [place.port + 1000, proxy.port()].map(at_port).concat();
+    let judges = [place.port + 1000, proxy.port(), old_proxy.port()].map(at_port).concat();
     wait_for("all is well", LATER, || judges.iter().all(|judge| place.run(judge).status.success()));
     assert_eq!(place.cli(2, "config set min-replicas-to-write 1"), "OK");
     for judge in judges {
