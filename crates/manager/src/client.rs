@@ -446,13 +446,24 @@ impl Cluster {
         if node.host.is_empty() || node.port == 0 {
             return self.unreachable.push(node);
         }
+        let has_slots = node.has_flag("master") && !node.slots.is_empty();
         match self.members[0].reach(&node, options) {
             Ok(member) if !node.has_flag("noaddr") && !node.has_flag("fail") => {
-                return self.members.push(member);
+                if member.node.id == node.id || node.has_flag("handshake") {
+                    return self.members.push(member);
+                }
+                log!(
+                    Error,
+                    "[ERR] Another node than {} answers at {}, and is left alone. All nodes must have their own addresses from \
+                     here; a tunnel to one of them is not enough.\n",
+                    node.id,
+                    node.address()
+                );
+                self.unreachable_primaries += usize::from(has_slots);
             }
             Ok(member) => self.failed_members.extend((member.node.id == node.id).then_some(member)),
             Err(error) => {
-                self.unreachable_primaries += usize::from(node.has_flag("master") && !node.slots.is_empty());
+                self.unreachable_primaries += usize::from(has_slots);
                 let reply = error.text.lines().find(|line| is_login_error(line) && !node.has_flag("fail"));
                 self.login_errors.extend(reply.map(|reply| (node.id.clone(), reply.to_owned())));
             }
