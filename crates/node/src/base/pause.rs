@@ -105,6 +105,13 @@ impl Pauses {
         entries.max_by_key(|(_, (kind, _))| *kind).map(|(reason, (_, until))| (reason, until))
     }
 
+    /// Whether a failover or a shutdown waits for a replica.
+    pub fn awaits_replica(&self) -> bool {
+        [PauseReason::Shutdown, PauseReason::Failover]
+            .iter()
+            .any(|reason| self.entries[*reason as usize].is_some())
+    }
+
     /// The time when the next pause ends.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.entries.iter().flatten().map(|&(_, until)| until).min()

@@ -7,9 +7,6 @@ use shoal_formats::mark::{Mark, STEP_MS};
 use shoal_state_machine::{Monotonic, Now};
 use std::sync::Arc;
 
-/// The time between two marks of a stream without changes.
-const IDLE_MS: u64 = 500;
-
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
     /// The end of the lease.
@@ -68,8 +65,8 @@ impl Marks {
         (self.marked_slots, self.has_new_view, self.due_us) = (None, true, 0);
     }
 
-    /// Returns whether the stream has had no mark for a while. `confirmed` is for the next marks.
-    pub fn tick(&mut self, now: Now, confirmed: Option<u64>) -> bool {
+    /// Returns whether the stream has had no mark for `idle_ms`. `confirmed` is for the next marks.
+    pub fn tick(&mut self, now: Now, confirmed: Option<u64>, idle_ms: u64) -> bool {
         // The clock may have been set back.
         (self.now_us, self.confirmed) = (now.unix_us, confirmed);
         if self.due_us > self.now_us + STEP_MS * 1000 {
@@ -78,7 +75,7 @@ impl Marks {
         self.until = self.until.filter(|until| *until > now.monotonic);
         self.lease_s = self.until.map_or(0, |until| until.ms_since(now.monotonic).div_ceil(1000));
         self.is_unbroken &= self.are_on();
-        self.are_on() && self.now_us >= self.due_us + (IDLE_MS - STEP_MS) * 1000
+        self.are_on() && self.now_us >= self.due_us + (idle_ms - STEP_MS) * 1000
     }
 
     /// Lets the next mark end the present step and the one after it, so that a backup can restore all changes up to now.

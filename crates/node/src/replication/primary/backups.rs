@@ -3,19 +3,26 @@
 use super::replicas::ReplicaTable;
 use crate::base::Below;
 
+/// The time between two marks of a stream without changes.
+const IDLE_MS: u64 = 500;
+/// The same during CLIENT PAUSE. Its client may wait for equal offsets, which replicas confirm once a second.
+const PAUSED_IDLE_MS: u64 = 3000;
+
 /// Runs at each tick. `confirmed` is the offset that a majority has, with `durability`.
 pub(in crate::replication) fn mark_stream(
     below: &mut Below<'_>,
     replicas: &ReplicaTable,
     confirmed: Option<u64>,
 ) {
-    let (now, is_paused) = (below.now, below.pauses.reason().is_some());
+    let now = below.now;
+    // The stream must not grow while a failover or a shutdown waits for a replica to reach its end.
+    let is_held = below.pauses.awaits_replica();
+    let idle_ms = if below.pauses.kind().is_some() { PAUSED_IDLE_MS } else { IDLE_MS };
     let changes = &mut below.base.changes;
     for lease_s in replicas.readers().filter_map(|(_, reader)| reader.backup_lease_s) {
         changes.stream.marks.extend(now.monotonic, lease_s);
     }
-    // The stream must not grow while a failover or a shutdown waits for a replica to reach its end.
-    if changes.stream.marks.tick(now, confirmed) && !is_paused && changes.stream.takes_effects() {
+    if changes.stream.marks.tick(now, confirmed, idle_ms) && !is_held && changes.stream.takes_effects() {
         changes.stream.append_mark();
         changes.note_place();
     }
