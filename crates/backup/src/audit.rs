@@ -158,6 +158,7 @@ impl Audit {
         present: &BTreeSet<String>,
     ) -> Outcome<Option<Error>> {
         let checked = match &line.snapshot {
+            _ if line.is_bridged => Ok(()),
             Some(snapshot) if !present.contains(&snapshot.name) => Err(target.missing(&snapshot.name)),
             Some(snapshot) if self.lines_to_read.contains(&id) => {
                 archive::read_snapshot(target, snapshot, |_| Ok(()))

@@ -116,6 +116,19 @@ pub(crate) struct Line {
     pub skipped: Vec<Range<u64>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gains: Vec<Gain>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown: Option<UnknownCommand>,
+    /// The snapshot is lost, and [`crate::bridges`] replaces it.
+    #[serde(skip)]
+    pub is_bridged: bool,
+}
+
+/// The first command of a line that Shoal does not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UnknownCommand {
+    /// The last time that does not need it.
+    pub time_ms: u64,
+    pub name: String,
 }
 
 /// A line has got slots that it was not importing key by key.
@@ -202,6 +215,9 @@ pub(crate) struct Point {
     /// The flushes since the previous point.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub flushes: Vec<String>,
+    /// The first command since the previous point that Shoal does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown: Option<String>,
     /// [`Line::lead_ms`], if it has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead_ms: Option<i64>,
@@ -343,6 +359,7 @@ impl Line {
         self.gains.retain(|gain| gain.time_ms <= last_ms);
         self.undated_ms.retain(|(after_ms, _)| *after_ms < last_ms);
         self.flushes.retain(|flush| flush.time_ms < last_ms);
+        self.unknown.take_if(|unknown| unknown.time_ms >= last_ms);
     }
 
     fn apply(&mut self, point: &Point) {
@@ -361,11 +378,24 @@ impl Line {
             }
             self.holding = holding.clone();
         }
+        if let Some(name) = point.unknown.as_ref().filter(|_| self.unknown.is_none()) {
+            self.unknown =
+                Some(UnknownCommand { time_ms: previous_ms.unwrap_or(time_ms), name: name.clone() });
+        }
         let Some(previous_ms) = previous_ms else { return };
         self.undated_ms.extend(point.ends_undated.then_some((previous_ms, time_ms)));
         self.flushes
             .extend(point.flushes.iter().map(|name| Flush { time_ms: previous_ms, command: name.clone() }));
         self.flushes.drain(..self.flushes.len().saturating_sub(FLUSHES_MAX));
+    }
+}
+
+impl UnknownCommand {
+    pub fn warning(address: &str, name: &str) -> String {
+        format!(
+            "{address} has written the unknown command {name}. Up to the next snapshot, a restore of a later time needs \
+             --rename-command OLD {name}. It cannot replay the commands of modules."
+        )
     }
 }
 

@@ -13,7 +13,9 @@ pub enum ErrorKind {
     Access,
     /// A server cannot be reached, or has replied with an error. Another attempt may succeed.
     Server,
-    /// The same for the target.
+    /// A server runs, but has no time for requests now.
+    Busy,
+    /// The target cannot be reached, or has replied with an error.
     Target,
     /// The target has no room.
     Full,
@@ -79,6 +81,8 @@ impl Error {
             ErrorKind::Access.error(text)
         } else if begins(&["ERR unknown", "ERR unsupported"]) {
             ErrorKind::Refused.error(text)
+        } else if begins(&["BUSY ", "LOADING "]) {
+            ErrorKind::Busy.error(text)
         } else {
             ErrorKind::Server.error(text)
         }

@@ -1,13 +1,14 @@
 //! `shoal backup list` and `shoal backup verify`.
 
 use crate::archive::{self, Archive, BATCHES};
-use crate::audit::Audit;
-use crate::catalog::{Catalog, Chunk, LineId, Snapshot};
+use crate::catalog::{Catalog, Chunk, LineId, Snapshot, UnknownCommand};
 use crate::error::fail;
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
 use crate::restore::directory_of_manager;
-use crate::{Error, ErrorKind, Outcome, Target, batches, count_text, flushes, losses, say, size_text, time};
+use crate::{
+    Error, ErrorKind, Outcome, Target, batches, bridges, count_text, flushes, losses, say, size_text, time,
+};
 use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::{RdbEvent, RdbReader};
@@ -41,7 +42,7 @@ pub fn list(target: &Target, is_json: bool) -> Outcome {
     if directory_of_manager(target).is_some() {
         fail!(Refused: "{target} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it.");
     }
-    let (catalog, faults) = check(target, |catalog| Ok(Audit::of(catalog).run(target)?.apply(catalog, 0)))?;
+    let (catalog, faults) = check(target, |catalog| bridges::audit(target, catalog))?;
     let periods = periods::of(&catalog);
     let (spans, mistakes) = (labels::spans(&catalog, &periods), mistakes(&catalog, &periods));
     if is_json {
@@ -49,6 +50,7 @@ pub fn list(target: &Target, is_json: bool) -> Outcome {
     } else {
         show_times(&catalog, &spans);
         show_mistakes(&catalog, &mistakes);
+        unknown_commands(&catalog).for_each(|text| say(&text));
         let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
         say(&format!(
             "Stored: {}, with {}.",
@@ -62,7 +64,7 @@ pub fn list(target: &Target, is_json: bool) -> Outcome {
 /// Reads all parts that a restore can need.
 ///
 /// # Errors
-/// The parts that are missing or damaged, or that have keys of modules.
+/// The parts that are missing or damaged, or that have keys of modules or unknown commands.
 pub fn verify(target: &Target) -> Outcome {
     if let Some(directory) = directory_of_manager(target) {
         let snapshots = snapshots_in(directory)?;
@@ -80,6 +82,9 @@ pub fn verify(target: &Target) -> Outcome {
         return Err(
             fault.reworded(|text| format!("{text}\nA restore of a time that needs such a part fails. To make the present safe, take a new backup, or restart a running one."))
         );
+    }
+    if let Some(text) = unknown_commands(&catalog).last() {
+        return Err(ErrorKind::Refused.error(text));
     }
     if periods::newest_ms(&catalog).is_none() {
         fail!(Missing: "{target} can restore no time. No backup into it has finished.");
@@ -155,6 +160,7 @@ fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Er
         "gaps": gaps.map(span).collect::<Vec<_>>(),
         "flushes": mistakes.iter().map(mistake).collect::<Vec<_>>(),
         "snapshots": snapshots(catalog).map(|snapshot| json!({"name": snapshot.name, "bytes": snapshot.bytes})).collect::<Vec<_>>(),
+        "unknown_commands": unknown_commands(catalog).collect::<Vec<_>>(),
         "faults": faults.iter().map(Error::to_string).collect::<Vec<_>>(),
     })
 }
@@ -222,6 +228,14 @@ fn show_mistakes(catalog: &Catalog, mistakes: &[Mistake]) {
         let keys = keys.map_or_else(String::new, |keys| format!(", {}", losses::keys_text(keys)));
         say(&format!("  {}  {command} on {place}{keys}", labels::show(catalog, *time_ms)));
     }
+}
+
+/// A warning for each line that a restore cannot replay to its end.
+fn unknown_commands(catalog: &Catalog) -> impl Iterator<Item = String> {
+    catalog.lines.values().filter_map(|line| {
+        let UnknownCommand { time_ms, name } = line.unknown.as_ref()?;
+        Some(format!("{} {}", labels::show(catalog, *time_ms), UnknownCommand::warning(&line.address, name)))
+    })
 }
 
 fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {

@@ -19,6 +19,7 @@
 mod archive;
 mod audit;
 mod batches;
+mod bridges;
 mod catalog;
 mod error;
 mod flushes;

@@ -103,6 +103,15 @@ impl Surveyor {
         Err(first_error.unwrap_or_else(|| ErrorKind::Server.error("No server is known.")))
     }
 
+    /// As [`Surveyor::survey`]. A server that loads its data or runs a long command gets this much time.
+    pub fn first_survey(&mut self, limit: Duration) -> Outcome<Survey> {
+        let ask = || {
+            Some(self.survey())
+                .filter(|survey| !matches!(survey, Err(error) if error.kind == ErrorKind::Busy))
+        };
+        shoal_client::wait_for("an answer", limit, ask).unwrap_or_else(|_| self.survey())
+    }
+
     /// Only the address of the user can lead to a new cluster, and only while the old one is silent.
     fn accept(&mut self, address: &Address, View { survey, peers }: View) -> Outcome<Survey> {
         if let Some((fingerprint, epoch)) = &self.last {
@@ -124,8 +133,9 @@ impl Surveyor {
 
     fn ask(&mut self, address: &Address) -> Outcome<View> {
         let describe = |error: ClientError| match error.is_timeout() {
-            true => ErrorKind::Server
-                .error(format!("it does not reply within {} seconds.", ANSWER_LIMIT.as_secs())),
+            true => {
+                ErrorKind::Busy.error(format!("it does not reply within {} seconds.", ANSWER_LIMIT.as_secs()))
+            }
             false => Error::from(error),
         };
         let client =

@@ -52,7 +52,7 @@ const LAYERS: &[Layer] = &[
     shell("sentinel-shell", &["sentinel", "metrics", "client"]),
     shell("proxy-shell", &["proxy", "metrics", "transport"]),
     shell("manager", &["planner", "client", "formats"]),
-    shell("backup", &["manager", "store", "spanning", "replication"]),
+    shell("backup", &["manager", "store", "spanning", "replication", "config"]),
     shell("cli", &["backup"]),
     shell("console", &["cli"]),
     // Of `cluster`, it uses only the reader of nodes.conf.

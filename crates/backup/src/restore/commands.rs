@@ -3,7 +3,7 @@
 use super::download::LocalLine;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_protocol::request::Limits;
-use shoal_protocol::{Command, Request, RequestReader};
+use shoal_protocol::{Command, OwnedRequest, Request, RequestReader};
 use std::fs::File;
 use std::io::Read as _;
 
@@ -29,7 +29,17 @@ pub(super) fn for_each(
         }
         while let Some(request) = reader.next(&LIMITS).map_err(|_| invalid(offset))? {
             offset += request.encoded_bytes() as u64;
-            take(offset, request)?;
+            match line
+                .renamed
+                .iter()
+                .find(|renamed| renamed.new_name.eq_ignore_ascii_case(request.argument(0)))
+            {
+                Some(renamed) => {
+                    let words = [renamed.name.as_slice()].into_iter().chain(request.iter().skip(1));
+                    take(offset, OwnedRequest::new(words).as_request())?;
+                }
+                None => take(offset, request)?,
+            }
         }
     }
 }

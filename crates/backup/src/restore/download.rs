@@ -1,10 +1,11 @@
 //! Gets the snapshots and streams that a time needs into local files, and checks them.
 
 use crate::archive;
-use crate::catalog::{Line, LineId, Point, Snapshot, union};
+use crate::catalog::{Catalog, Chunk, Line, LineId, Point, union};
 use crate::error::fail;
 use crate::periods::HANDOVER_MS;
-use crate::{Error, Outcome, Target, batches, labels, time};
+use crate::{Error, Outcome, Target, batches, bridges, labels, time, warn};
+use shoal_config::RenamedCommand;
 use shoal_manager::Progress;
 use shoal_manager::operator::Unit;
 use std::fs::File;
@@ -14,6 +15,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// A line in local files.
+#[derive(Default)]
 pub(super) struct LocalLine {
     pub snapshot: PathBuf,
     /// The bytes after the offset `origin`.
@@ -21,6 +23,9 @@ pub(super) struct LocalLine {
     pub origin: u64,
     /// The points near the wanted time, and all that have slots. Their times do not decrease.
     pub points: Vec<Point>,
+    pub renamed: Vec<RenamedCommand>,
+    /// The replication ID that the next chunk must have, because it continues the stream of an earlier line.
+    history: Option<String>,
     /// See [`crate::catalog::Chunk::follow`].
     ends: (u64, u64),
     last_ms: u64,
@@ -31,6 +36,7 @@ pub(super) struct LocalLine {
 /// Returns the lines in their order.
 pub(super) fn lines(
     target: &Target,
+    catalog: &Catalog,
     lines: &[(LineId, &Line)],
     time_ms: u64,
     scratch: &Path,
@@ -39,21 +45,27 @@ pub(super) fn lines(
         lines.iter().filter_map(|(_, line)| line.snapshot.as_ref()).map(|snapshot| snapshot.bytes).sum();
     let progress = Progress::alone("Reading", Unit::Bytes, Some(total));
     let mut local = Vec::new();
-    for (id, line) in lines {
-        let Some(snapshot) = &line.snapshot else { fail!(Missing: "A line lacks its snapshot.") };
-        let snapshot = fetch_snapshot(target, snapshot, scratch.join(format!("{id}.snapshot")), &progress)?;
+    for &(id, line) in lines {
         let stream = scratch.join(format!("{id}.stream"));
         File::create(&stream).map_err(Error::of_spool)?;
-        let origin = line.origin;
-        local.push(LocalLine {
-            snapshot,
-            stream,
-            origin,
-            points: Vec::new(),
-            ends: (origin, origin),
-            last_ms: 0,
-            pause_ms: None,
-        });
+        // The line, and its predecessors up to one with a whole snapshot.
+        let mut chain = vec![(id, line)];
+        let (snapshot, origin) = loop {
+            let (base_id, base) = chain[chain.len() - 1];
+            let fetched = fetch_snapshot(target, base, scratch.join(format!("{id}.snapshot")), &progress);
+            match (fetched, bridges::predecessor(catalog, base_id, base)) {
+                (Err(fault), Some(earlier)) if fault.is_loss() => {
+                    warn(&format!("{fault} The snapshot before it and its changes take its place."));
+                    chain.push(earlier);
+                }
+                (fetched, _) => break (fetched?, base.origin),
+            }
+        };
+        let mut fetched = LocalLine { snapshot, stream, origin, ..LocalLine::default() };
+        for pair in chain.windows(2).rev() {
+            fetched.fetch_predecessor(target, pair[1], pair[0].1.origin)?;
+        }
+        local.push(LocalLine { ends: (line.origin, line.origin), ..fetched });
     }
     drop(progress);
     fetch_streams(target, lines, time_ms, &mut local)?;
@@ -61,12 +73,8 @@ pub(super) fn lines(
 }
 
 /// Returns the file, which in a directory is the stored one.
-fn fetch_snapshot(
-    target: &Target,
-    snapshot: &Snapshot,
-    path: PathBuf,
-    progress: &Progress,
-) -> Outcome<PathBuf> {
+fn fetch_snapshot(target: &Target, line: &Line, path: PathBuf, progress: &Progress) -> Outcome<PathBuf> {
+    let Some(snapshot) = &line.snapshot else { fail!(Missing: "A line lacks its snapshot.") };
     let stored = target.path().map(|root| root.join(&snapshot.name));
     let mut copy = stored.is_none().then(|| File::create(&path)).transpose().map_err(Error::of_spool)?;
     archive::read_snapshot(target, snapshot, |piece| {
@@ -96,7 +104,7 @@ fn fetch_streams(
                     else {
                         continue;
                     };
-                    chunk.follow(&mut local[index].ends).map_err(|fault| found.damage(fault))?;
+                    local[index].follow(chunk).map_err(|fault| found.damage(fault))?;
                     local[index].add(chunk.start, bytes, &chunk.points, time_ms)?;
                 }
                 Ok(())
@@ -124,6 +132,48 @@ fn fetch_streams(
 }
 
 impl LocalLine {
+    /// Gets the stream of an earlier line up to the offset `end`, at which the next one begins.
+    fn fetch_predecessor(&mut self, target: &Target, (id, line): (LineId, &Line), end: u64) -> Outcome {
+        let mut history = None;
+        self.ends = (line.origin, line.origin);
+        for numbers in line.batches() {
+            batches::for_each(target, numbers, |_, found| {
+                if self.ends.0 >= end && history.is_some() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                let found = found?;
+                let (batch, data) = found.decode()?;
+                for (chunk, bytes) in batch.with_data(&data).map_err(|fault| found.damage(fault))? {
+                    if chunk.line == id {
+                        self.follow(chunk).map_err(|fault| found.damage(fault))?;
+                        self.write(chunk.start, bytes)?;
+                        history =
+                            (chunk.start <= end).then(|| chunk.replication_id.clone()).or(history.take());
+                    }
+                }
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        if self.ends.0 < end || history.is_none() {
+            fail!(Missing: "{target} lacks changes that follow snapshot {id}.");
+        }
+        self.history = history;
+        Ok(())
+    }
+
+    /// See [`Chunk::follow`]. After a failover, two streams can have other bytes at the same offsets.
+    fn follow(&mut self, chunk: &Chunk) -> Outcome {
+        if self.history.take().is_some_and(|history| history != chunk.replication_id) {
+            fail!(Damaged: "has another history than the snapshot before the lost one");
+        }
+        chunk.follow(&mut self.ends)
+    }
+
+    fn write(&self, start: u64, bytes: &[u8]) -> Outcome {
+        let file = File::options().write(true).open(&self.stream);
+        file.and_then(|file| file.write_all_at(bytes, start - self.origin)).map_err(Error::of_spool)
+    }
+
     fn is_past(&self, time_ms: u64) -> bool {
         self.points.last().is_some_and(|last| last.time_ms > time_ms.saturating_add(HANDOVER_MS))
     }
@@ -152,8 +202,7 @@ impl LocalLine {
     fn add(&mut self, start: u64, bytes: &[u8], points: &[Point], time_ms: u64) -> Outcome {
         let is_needed = !self.is_past(time_ms);
         if is_needed {
-            let file = File::options().write(true).open(&self.stream);
-            file.and_then(|file| file.write_all_at(bytes, start - self.origin)).map_err(Error::of_spool)?;
+            self.write(start, bytes)?;
         }
         for point in points {
             self.check_order(point, time_ms)?;
@@ -180,16 +229,7 @@ mod tests {
             [1000, 2000, 900_000, 903_000, 5000, 6000].map(|time_ms| Point { time_ms, ..Point::default() });
         let file = tempfile::NamedTempFile::new().unwrap();
         let is_accepted = |time_ms| {
-            let (snapshot, stream) = (PathBuf::new(), file.path().to_owned());
-            let mut line = LocalLine {
-                snapshot,
-                stream,
-                origin: 0,
-                points: Vec::new(),
-                ends: (0, 0),
-                last_ms: 0,
-                pause_ms: None,
-            };
+            let mut line = LocalLine { stream: file.path().to_owned(), ..LocalLine::default() };
             line.add(0, b"", &points, time_ms).is_ok()
         };
         assert_eq!([2000, 3000, 5500, 902_900, 904_000].map(is_accepted), [true, false, false, false, true]);

@@ -10,10 +10,12 @@ mod copy;
 mod cut;
 mod download;
 mod replay;
+mod settings;
 pub(crate) mod stage;
 mod survey;
 
 pub use choice::Wish;
+pub use shoal_config::RenamedCommand;
 pub use shoal_manager::restore::Existing;
 
 use crate::archive::Archive;
@@ -22,18 +24,15 @@ use crate::catalog::{Catalog, Settings};
 use crate::error::fail;
 use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
-use crate::{Error, Outcome, Target, count_text, labels, periods, say, size_text, time, warn};
-use shoal_client::Timeouts;
+use crate::{Error, Outcome, Target, bridges, count_text, labels, periods, say, size_text, time, warn};
 use shoal_manager::backup::NODES_FILE;
 use shoal_manager::restore::{Destination, Look, Restored, snapshots_in};
 use shoal_spanning::Slots;
 use stage::Selection;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 const INTERRUPTED: &str =
     "The restore was interrupted. After its plan, it may have restored a part of the keys.";
-const SETTINGS_LIMIT: Duration = Duration::from_secs(30);
 
 pub struct RestoreOptions {
     pub servers: Servers,
@@ -45,6 +44,8 @@ pub struct RestoreOptions {
     /// The database that the address names.
     pub database_of_address: Option<u64>,
     pub existing: Existing,
+    /// The `rename-command` lines of the saved servers.
+    pub renamed: Vec<RenamedCommand>,
     /// Also restores the shared directives and the users.
     pub has_settings: bool,
     /// Ends after the plan.
@@ -66,7 +67,7 @@ pub(crate) struct Content {
 /// The text tells whether anything was changed.
 pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
     let unchanged = |error: Error| error.reworded(|text| format!("{text}\nNothing was changed."));
-    let (mut destination, content) = plan(options, target).map_err(unchanged)?;
+    let (mut destination, content, look) = plan(options, target).map_err(unchanged)?;
     if options.is_dry_run {
         say("Nothing was changed, because of --dry-run.");
         return Ok(());
@@ -76,7 +77,9 @@ pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
         Error::from(error).reworded(|text| format!("{text}\n{advice}"))
     })?;
     if let Some(settings) = content.settings.filter(|_| options.has_settings) {
-        restore_settings(&options.servers, &settings).map_err(|error| {
+        let primaries = look.arrivals.keys().map(|address| (address.as_str(), 0));
+        let room = settings::require_room(&options.servers, &settings, primaries);
+        room.and_then(|()| settings::restore(&options.servers, &settings)).map_err(|error| {
             error.reworded(|text| format!("The keys are restored, but not all settings: {text}"))
         })?;
     }
@@ -103,13 +106,14 @@ impl RestoreOptions {
             patterns: &self.patterns,
             database: self.database,
             into,
+            renamed: &self.renamed,
             is_partial: self.wish.is_partial,
         }
     }
 }
 
 /// Checks all that can be checked, and shows the plan.
-fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Content)> {
+fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Content, Look)> {
     let Servers { address, access, .. } = &options.servers;
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.survey()?;
@@ -130,6 +134,10 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
     }
     let look = destination.look(&content.files)?;
     show_plan(options, target, &content, &look);
+    if let Some(settings) = content.settings.as_ref().filter(|_| options.has_settings) {
+        let primaries = look.arrivals.iter().map(|(address, arrival)| (address.as_str(), arrival.bytes));
+        settings::require_room(&options.servers, settings, primaries)?;
+    }
     let present: u64 = look.arrivals.values().map(|arrival| arrival.present).sum();
     match options.existing {
         _ if present == 0 => {}
@@ -139,7 +147,7 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
         Existing::Replace => say("  These keys are replaced. Keys that the backup lacks stay."),
         Existing::Keep => say("  These keys keep their values."),
     }
-    Ok((destination, content))
+    Ok((destination, content, look))
 }
 
 fn show_plan(options: &RestoreOptions, target: &Target, content: &Content, look: &Look) {
@@ -226,8 +234,9 @@ pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::
     // The user may have replaced a damaged snapshot with a copy.
     let lines_to_read = catalog.harmed.iter().map(|harmed| harmed.id).collect();
     Audit { lines_to_read, ..Audit::of_harmed(&catalog) }.revive(target, &mut catalog)?;
+    bridges::build(&mut catalog);
     let mut whole = catalog.clone();
-    let lost = Audit::of(&catalog).run(target)?.apply(&mut whole, 0);
+    let lost = bridges::audit(target, &mut whole)?;
     if wish.is_partial {
         catalog.clone_from(&whole);
     }
@@ -269,21 +278,4 @@ fn select_all(snapshots: Vec<PathBuf>, selection: Selection<'_>, scratch: &Path)
         stage::select(snapshot, &path, selection).map(|()| path)
     };
     snapshots.iter().enumerate().map(select).collect()
-}
-
-/// The users come last, because they can end the rights of this connection.
-fn restore_settings(servers: &Servers, settings: &Settings) -> Outcome {
-    let mut client = servers.access.connect(&servers.address, Timeouts::all(SETTINGS_LIMIT))?;
-    if !settings.directives.is_empty() {
-        let pairs = settings.directives.iter().flat_map(|(name, value)| [name.as_str(), value]);
-        client.run(&["CLUSTER", "CONFIG", "SET"].into_iter().chain(pairs).collect::<Vec<_>>())?;
-    }
-    let own = client.text(&["ACL", "WHOAMI"])?;
-    let mut users: Vec<Vec<&str>> =
-        settings.users.iter().map(|line| line.split(' ').skip(1).collect()).collect();
-    users.sort_by_key(|words| words.first() == Some(&own.as_str()));
-    for (name, rules) in users.iter().filter_map(|words| words.split_first()) {
-        client.run(&[&["ACL", "SETUSER", name, "reset"], rules].concat())?;
-    }
-    Ok(())
 }

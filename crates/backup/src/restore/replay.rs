@@ -171,7 +171,7 @@ impl Replay {
             return Ok(());
         }
         let command = command_of(&request).ok_or_else(|| {
-            refusal("Shoal does not know it. A module or `rename-command` may have written it")
+            refusal("it belongs to a module, or it needs --rename-command with the words of the server's directive")
         })?;
         match command.id {
             CommandId::Select => {

@@ -9,6 +9,7 @@ use crate::catalog::Catalog;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
 use crate::{Error, Outcome, Target, labels, periods, warn};
+use shoal_config::RenamedCommand;
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4};
 use shoal_manager::restore::library_name;
 use shoal_protocol::glob::{self, Case};
@@ -37,6 +38,8 @@ pub(crate) struct Selection<'a> {
     pub database: Option<u64>,
     /// The database that gets the keys. Without it, each key keeps its own.
     pub into: Option<u64>,
+    /// The names that the streams have for some commands.
+    pub renamed: &'a [RenamedCommand],
     /// Slots can be missing.
     pub is_partial: bool,
 }
@@ -63,7 +66,8 @@ pub(crate) fn at(
     scratch: &Path,
 ) -> Outcome<Vec<Staged>> {
     let lines = periods::lines_at(catalog, time_ms);
-    let local = download::lines(target, &lines, time_ms, scratch)?;
+    let mut local = download::lines(target, catalog, &lines, time_ms, scratch)?;
+    local.iter_mut().for_each(|line| line.renamed = selection.renamed.to_vec());
     let (mut histories, mut used) = (Vec::new(), Vec::new());
     for line in &local {
         let (events, keys) = survey::run(line, time_ms)?;

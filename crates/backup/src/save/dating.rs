@@ -9,6 +9,7 @@ use crate::catalog::Point;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
 use shoal_formats::mark::{Mark, STEP_MS};
+use shoal_protocol::Command;
 use shoal_spanning::Slots;
 use std::collections::VecDeque;
 
@@ -41,6 +42,8 @@ pub(super) struct Dating {
     /// The same since [`Dating::take_activity`].
     is_active: bool,
     flushes: Vec<String>,
+    /// See [`Point::unknown`].
+    unknown: Option<String>,
     /// Without marks, the time of the last point and the slots at that time.
     last: Option<(u64, Option<Slots>)>,
     unconfirmed: VecDeque<Point>,
@@ -75,6 +78,7 @@ impl Dating {
             has_changes: false,
             is_active: false,
             flushes: Vec::new(),
+            unknown: None,
             last: None,
             unconfirmed: VecDeque::new(),
             confirmed: 0,
@@ -120,6 +124,10 @@ impl Dating {
                     let is_listed =
                         matches!(name, b"FLUSHALL" | b"FLUSHDB") && self.flushes.len() < FLUSHES_MAX;
                     self.flushes.extend(is_listed.then(|| String::from_utf8_lossy(name).into_owned()));
+                    // Only the stream of Redis has SFLUSH.
+                    if self.unknown.is_none() && Command::lookup(name).is_none() && name != b"SFLUSH" {
+                        self.unknown = Some(name.escape_ascii().to_string());
+                    }
                 }
             }
             if self.is_in_transaction {
@@ -203,6 +211,7 @@ impl Dating {
             holding: self.holding.take(),
             ends_undated: std::mem::take(&mut self.has_changes) && is_first,
             flushes: std::mem::take(&mut self.flushes),
+            unknown: self.unknown.take_if(|_| self.has_begun),
             lead_ms: None,
         };
         self.has_begun.then_some(point)

@@ -117,7 +117,7 @@ impl Status {
 /// its credentials are refused.
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
-    let survey = surveyor.survey()?;
+    let survey = surveyor.first_survey(FAULT_LIMIT)?;
     refuse_lone_replica(options, &survey)?;
     let target = Arc::new(target);
     let tenure = Tenure::win(&target, &status.must_stop)?;

@@ -169,7 +169,8 @@ fn continues(earlier_ms: u64, time_ms: u64) -> bool {
 fn follow(undated: Option<Point>, point: Point) -> Point {
     let Some(earlier) = undated else { return point };
     let flushes = earlier.flushes.into_iter().chain(point.flushes).take(FLUSHES_MAX).collect();
-    Point { holding: point.holding.or(earlier.holding), flushes, ends_undated: true, ..point }
+    let unknown = earlier.unknown.or(point.unknown);
+    Point { holding: point.holding.or(earlier.holding), flushes, unknown, ends_undated: true, ..point }
 }
 
 #[cfg(test)]

@@ -35,6 +35,8 @@ const FAREWELL_TIME: Duration = Duration::from_millis(800);
 const PIECE_BYTES: usize = 256 * 1024;
 /// The newest Valkey whose snapshots a restore reads.
 const VALKEY_VERSION: &str = "9.1.2";
+const BROKEN_SNAPSHOT: &str = "the connection has ended during the snapshot. The server's log has the reason. On a slow line, \
+    the writes meanwhile can exceed `client-output-buffer-limit replica`";
 
 pub(super) type ReaderId = u64;
 
@@ -215,6 +217,7 @@ impl Reader {
 
     fn take_snapshot(&self, client: &mut Client) -> Outcome {
         let (mut file, mut checksum) = (self.target.spool_file()?, Xxh3::new());
+        let broken = |_| ErrorKind::Server.error(BROKEN_SNAPSHOT);
         let payload = snapshot::announcement(client)?;
         // The errors of the manager have other kinds.
         let mut written = Ok(());
@@ -223,7 +226,7 @@ impl Reader {
             written = self.slots().and_then(|_| file.write_all(piece).map_err(Error::of_spool));
             Ok(written.clone()?)
         });
-        let bytes = written.and(bytes.map_err(Error::from))?;
+        let bytes = written.and(bytes.map_err(broken))?;
         self.report(Report::Snapshot { file, bytes, checksum: checksum.digest() })
     }
 
@@ -267,6 +270,9 @@ impl Reader {
                     bytes.extend_from_slice(&buffer[..count]);
                 }
                 Err(error) if error.is_timeout() && heard_at.elapsed() < SILENCE_LIMIT => {}
+                Err(error) if error.is_timeout() => {
+                    fail!(Server: "it has sent nothing for {} seconds", SILENCE_LIMIT.as_secs())
+                }
                 Err(ClientError::Io(error)) if error.kind() == std::io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error.into()),
             }

@@ -5,8 +5,8 @@ use shoal_formats::mark::PREFIX;
 
 /// The maximum length of a line with a count or a length.
 const LINE_MAX_BYTES: usize = 24;
-/// The length of the longest name that matters.
-const NAME_MAX_BYTES: u64 = 16;
+/// The length of the longest name that is kept. `rename-command` often gives long ones.
+const NAME_MAX_BYTES: u64 = 256;
 /// The maximum length of a mark. One with every second slot has about 100 KB.
 const MARK_MAX_BYTES: u64 = 512 * 1024;
 

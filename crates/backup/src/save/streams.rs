@@ -6,7 +6,7 @@ use super::reader::{Continuation, Leash, Reader, ReaderId, Report};
 use super::uploads::Uploads;
 use super::{Notices, SaveOptions};
 use crate::archive::snapshot_name;
-use crate::catalog::{Line, LineId, Snapshot};
+use crate::catalog::{Line, LineId, Snapshot, UnknownCommand};
 use crate::periods::HANDOVER_MS;
 use crate::servers::{Primary, Servers};
 use crate::{ErrorKind, Outcome, Target, labels, say, size_text, time};
@@ -22,6 +22,8 @@ const REPORTS_MAX: usize = 32;
 /// The time between two readers of a primary. It doubles with each snapshot that fails, so that a primary is not kept busy.
 const RETRY_TIME: Duration = Duration::from_millis(200);
 const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
+/// The greatest age of a snapshot whose stream has a command that a restore does not know.
+const BLOCKED_AGE: Duration = Duration::from_secs(900);
 /// The leases of the marks. A follower gets the time for a restart.
 const FOLLOWING_LEASE_S: u64 = 3600;
 const ONCE_LEASE_S: u64 = 5;
@@ -133,7 +135,16 @@ impl Streams {
         };
         let replaced: Vec<_> =
             self.streams.values().filter_map(line_of).filter(is_done).map(|new| new.replaces).collect();
-        let oldest_ms = journal.now_ms().saturating_sub(time::duration_ms(age));
+        let due_ms = |line: &Line| {
+            let first_ms = line.usable_ms()?.0;
+            // A server that writes such commands all the time would gain nothing.
+            let is_blocked = line.unknown.as_ref().is_some_and(|unknown| unknown.time_ms > first_ms);
+            Some(first_ms.saturating_add(time::duration_ms(if is_blocked {
+                age.min(BLOCKED_AGE)
+            } else {
+                age
+            })))
+        };
         let is_alone = |stream: &Stream| {
             self.streams.values().filter(|other| other.address == stream.address).count() == 1
         };
@@ -144,9 +155,9 @@ impl Streams {
             .values()
             .filter(|stream| !is_busy && is_alone(stream) && self.may_start(&stream.address));
         let due = candidates
-            .filter_map(|stream| Some((line_of(stream)?.usable_ms()?.0, stream)))
-            .filter(|(first_ms, _)| *first_ms < oldest_ms);
-        if let Some((_, stream)) = due.min_by_key(|(first_ms, _)| *first_ms) {
+            .filter_map(|stream| Some((due_ms(line_of(stream)?)?, stream)))
+            .filter(|(due_ms, _)| *due_ms < journal.now_ms());
+        if let Some((_, stream)) = due.min_by_key(|(due_ms, _)| *due_ms) {
             let slots = stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone();
             self.start(
                 Primary { address: stream.address.clone(), slots, node_id: stream.node_id.clone() },
@@ -239,6 +250,9 @@ impl Streams {
                 let is_new = journal.catalog().lines.get(&line).is_some_and(|line| line.times_ms.is_none());
                 if is_new && !points.is_empty() {
                     self.retries.remove(&address);
+                }
+                if let Some(name) = points.iter().find_map(|point| point.unknown.as_ref()) {
+                    notices.remark("unknown", &UnknownCommand::warning(&address, name));
                 }
                 journal.add_stream(line, &stream.replication_id, start, &bytes, points)?;
             }

@@ -55,6 +55,12 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
                 .into_iter()
                 .find(|(name, _)| matches.get_flag(name))
                 .map_or(Existing::Refuse, |choice| choice.1),
+            renamed: matches
+                .get_occurrences("rename-command")
+                .into_iter()
+                .flatten()
+                .map(renamed_command)
+                .collect(),
             has_settings: matches.get_flag("settings"),
             is_dry_run: matches.get_flag("dry-run"),
         };
@@ -112,6 +118,7 @@ fn restore_command() -> Command {
         .arg(option("database", "N").value_parser(value_parser!(u64)).help("Restores only this database; a URL with /M puts its keys into database M"))
         .arg(flag("partial").help("Leaves out the shards that the backup lacks at that time, or that are down here"))
         .arg(option("match", "PATTERN").action(ArgAction::Append).help("Restores only the keys that match; can be repeated"))
+        .arg(option("rename-command", "OLD").num_args(2).value_names(["OLD", "NEW"]).action(ArgAction::Append).help("A directive of that name that the saved servers had; can be repeated"))
         .arg(flag("replace").help("Overwrites existing keys and libraries"))
         .arg(flag("keep-existing").conflicts_with("replace").help("Leaves existing keys and libraries as they are"))
         .arg(flag("settings").help("Also sets the shared directives and the users of the backup"))
@@ -168,6 +175,11 @@ fn check_address(text: &str) -> Result<String, &'static str> {
     } else {
         Err("write it as host:port, such as 127.0.0.1:6379")
     }
+}
+
+fn renamed_command<'a>(mut names: impl Iterator<Item = &'a String>) -> restore::RenamedCommand {
+    let mut next = || names.next().cloned().unwrap_or_default().into_bytes();
+    restore::RenamedCommand { name: next(), new_name: next() }
 }
 
 /// The database that a URL names. A restore into another one would overwrite keys that the user wants to keep.

@@ -40,6 +40,51 @@ fn lost_changes_are_read_again() {
 }
 
 #[test]
+fn the_snapshot_before_a_lost_one_takes_its_place() {
+    let (server, other, target) = (Server::shoal(""), Server::shoal(""), Target::directory());
+    let follower = target.follow(&format!("{} --snapshot-every 1s", server.address()));
+    wait_for("the snapshot was replaced three times", LATER, || {
+        call(&server, "INCR a") != "0" && target.files("snapshots").len() > 3
+    });
+    target.wait_for_present();
+    stop(follower);
+    let snapshots = target.files("snapshots");
+    for (index, snapshot) in snapshots.iter().enumerate().skip(1).rev() {
+        if index % 2 == 1 { std::fs::write(snapshot, "damaged") } else { std::fs::remove_file(snapshot) }
+            .unwrap();
+        target.run(&format!("restore TARGET {} --replace", other.address()));
+        assert_eq!(call(&other, "GETDEL a"), call(&server, "GET a"));
+    }
+    target.refuse("backup verify TARGET", "is missing");
+}
+
+#[test]
+fn a_renamed_command_is_reported_at_once_and_can_be_replayed() {
+    let (server, target) = (Server::shoal("rename-command DEL del-7f3a"), Target::directory());
+    let follower = target.follow(&server.address());
+    call(&server, "MSET a 1 b 2; del-7f3a a");
+    target.wait_for_present();
+    stop(follower);
+    let (other, advice) = (Server::shoal(""), "--rename-command OLD DEL-7F3A");
+    assert!(target.log().contains(advice) && target.run("backup list TARGET").contains(advice));
+    target.refuse("backup verify TARGET", advice);
+    target.refuse(&format!("restore TARGET {}", other.address()), "--rename-command");
+    target.run(&format!("restore TARGET {} --rename-command DEL del-7f3a", other.address()));
+    assert_eq!(call(&other, "KEYS *"), "b");
+}
+
+#[test]
+fn a_paused_and_a_busy_server_are_saved() {
+    let (server, other, target) = (Server::shoal(""), Server::shoal(""), Target::directory());
+    call(&server, "SET a 1; CLIENT PAUSE 600000 WRITE");
+    let mut sleeper = server.connect();
+    sleeper.send(&["DEBUG", "SLEEP", "3"]);
+    target.run(&format!("backup {} TARGET", server.address()));
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, "GET a"), "1");
+}
+
+#[test]
 fn a_follower_ends_when_its_directory_gets_another_history() {
     let (server, real, target) = (Server::shoal(""), Target::directory(), Target::directory());
     for _ in 0..3 {

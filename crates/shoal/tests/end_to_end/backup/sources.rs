@@ -109,6 +109,22 @@ fn shared_settings_are_restored_on_request() {
 }
 
 #[test]
+fn restored_settings_evict_no_key() {
+    let setup =
+        Cluster::setup(Kind::Shoal).conf(&format!("cluster-shared-settings yes\ncluster-secret {SECRET}"));
+    let [source, other] = [2, 1].map(|count| Cluster::start(vec![setup.clone(); count]));
+    [&source, &other].into_iter().for_each(|cluster| cluster.join(cluster.nodes.len()));
+    call(&source.nodes[0], "CLUSTER CONFIG SET maxmemory 15mb maxmemory-policy allkeys-lru");
+    for (index, node) in source.nodes.iter().enumerate() {
+        call(node, &format!("SETRANGE {} 9000000 x", key_of(index, 2, 0)));
+    }
+    let target = Target::directory();
+    target.run(&format!("backup {} TARGET", source.nodes[0].address()));
+    target.refuse(&format!("restore TARGET {} --settings", other.nodes[0].address()), "would set maxmemory");
+    assert_eq!(call(&other.nodes[0], "DBSIZE"), "0");
+}
+
+#[test]
 fn the_keys_of_an_open_slot_are_restored_once() {
     let (cluster, target, other) =
         (Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]), Target::directory(), Server::shoal(""));

@@ -1,0 +1,62 @@
+//! Restores the shared directives and the users.
+
+use crate::catalog::Settings;
+use crate::error::fail;
+use crate::servers::Servers;
+use crate::{Outcome, size_text};
+use shoal_client::Timeouts;
+use shoal_manager::entrance::address_of;
+use shoal_protocol::info::info_count;
+use std::time::Duration;
+
+const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+
+/// Checks that the `maxmemory` of the settings has room for the data of each primary. `primaries` has their addresses, each with the
+/// bytes that it is about to get.
+pub(super) fn require_room<'a>(
+    servers: &Servers,
+    settings: &Settings,
+    primaries: impl Iterator<Item = (&'a str, u64)>,
+) -> Outcome {
+    let Some(limit) = settings.directives.get("maxmemory") else { return Ok(()) };
+    for (address, coming_bytes) in primaries {
+        let mut client = servers.access.connect(&address_of(address), Timeouts::all(ANSWER_LIMIT))?;
+        let info = client.text(&["INFO", "memory"])?;
+        let used_bytes =
+            info_count(&info, "used_memory").saturating_sub(info_count(&info, "mem_not_counted_for_evict"));
+        let needed_bytes = used_bytes.max(coming_bytes);
+        if (1..needed_bytes).contains(&limit_bytes(limit, info_count(&info, "total_system_memory"))) {
+            fail!(
+                Refused: "--settings would set maxmemory to {limit}, but the data of {address} need {}. The node would evict keys, or \
+                 refuse writes. Restore into more shards, or without --settings.",
+                size_text(needed_bytes)
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The users come last, because they can end the rights of this connection.
+pub(super) fn restore(servers: &Servers, settings: &Settings) -> Outcome {
+    let mut client = servers.access.connect(&servers.address, Timeouts::all(ANSWER_LIMIT))?;
+    if !settings.directives.is_empty() {
+        let pairs = settings.directives.iter().flat_map(|(name, value)| [name.as_str(), value]);
+        client.run(&["CLUSTER", "CONFIG", "SET"].into_iter().chain(pairs).collect::<Vec<_>>())?;
+    }
+    let own = client.text(&["ACL", "WHOAMI"])?;
+    let mut users: Vec<Vec<&str>> =
+        settings.users.iter().map(|line| line.split(' ').skip(1).collect()).collect();
+    users.sort_by_key(|words| words.first() == Some(&own.as_str()));
+    for (name, rules) in users.iter().filter_map(|words| words.split_first()) {
+        client.run(&[&["ACL", "SETUSER", name, "reset"], rules].concat())?;
+    }
+    Ok(())
+}
+
+/// 0 means no limit.
+fn limit_bytes(value: &str, memory_bytes: u64) -> u64 {
+    match value.strip_suffix('%') {
+        Some(percent) => (memory_bytes / 100).saturating_mul(percent.parse().unwrap_or(0)),
+        None => shoal_config::parse_memory(value.as_bytes()).unwrap_or(0),
+    }
+}
