@@ -33,8 +33,6 @@ pub(crate) const FIRST_CONNECTION: usize = 64;
 pub(crate) const FIRST_OPENING: usize = usize::MAX / 2;
 
 const EVENTS_PER_TURN: usize = 1024;
-/// The descriptors that connections beyond `maxclients` leave to the files of the server.
-const KEPT_FILES: u64 = 8;
 /// Waking up a little late is better than too early. A poll that ends before the deadline would only cause another turn.
 const LATENESS: Duration = Duration::from_micros(500);
 
@@ -247,9 +245,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
     pub(crate) fn welcome<S: ClientService<Link = L>>(&mut self, service: &mut S, mut stream: Stream) {
         let mut identity = stream.identity(&self.unix_path);
         identity.certificate_names = stream.certificate_names(service.core().config.tls_auth_clients_user);
-        // The system gives out the lowest free descriptor.
-        identity.takes_last_files = service.core().needs_spare_file()
-            && u64::from(identity.descriptor.unsigned_abs()) + KEPT_FILES >= shoal_system::file_limit();
+        identity.files_left = service.core().files_left(identity.descriptor, shoal_system::file_limit);
         match service.core_mut().connect(self.clock.now(), identity) {
             Ok(handle) => {
                 let security = self.listeners.security();

@@ -10,7 +10,7 @@
 
 use crate::client_core::{ClientCore, PROTECTED_MODE};
 use crate::clients::Handle;
-use crate::session::{Close, Identity, Session};
+use crate::session::{Close, FilesLeft, Identity, Session};
 use shoal_acl::UserId;
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request};
@@ -22,6 +22,11 @@ pub const LINK_NAME: &str = "shoal-node";
 const UNUSED_MS: u64 = 1000;
 /// A further waiting connection replaces the oldest, so silent clients cannot keep nodes out.
 const WAITING_MAX: usize = 256;
+/// The descriptors that connections leave to the files of the server.
+const DATA_FILES: u64 = 8;
+/// The clients of a cluster node leave this part of all descriptors to its links, but at most this number.
+const LINK_FILES_DIVISOR: u64 = 16;
+const LINK_FILES_MAX: u64 = 256;
 
 const TOO_MANY_CLIENTS: ErrorReply = ErrorReply::new("ERR max number of clients reached");
 
@@ -49,9 +54,20 @@ impl Place {
 }
 
 impl ClientCore {
-    /// Whether a further connection needs a file descriptor beyond those for `maxclients`.
-    pub fn needs_spare_file(&self) -> bool {
-        self.clients.count() >= self.config.maxclients as usize
+    /// Judges the descriptor of a new connection by the limit of the process. The system gives out the lowest free one.
+    pub fn files_left(&self, descriptor: i32, limit: impl FnOnce() -> u64) -> FilesLeft {
+        let is_cluster = self.config.cluster_enabled;
+        if !is_cluster && self.clients.count() < self.config.maxclients as usize {
+            return FilesLeft::Enough;
+        }
+        let limit = limit();
+        match limit.saturating_sub(descriptor.unsigned_abs().into()) {
+            ..=DATA_FILES => FilesLeft::ForData,
+            left if is_cluster && left <= (limit / LINK_FILES_DIVISOR).min(LINK_FILES_MAX) => {
+                FilesLeft::ForLinks
+            }
+            _ => FilesLeft::Enough,
+        }
     }
 
     /// Whether a connection has come to a port that nodes use.
@@ -70,14 +86,19 @@ impl ClientCore {
     }
 
     pub(crate) fn find_place(&self, identity: &Identity) -> Result<Place, ErrorReply> {
-        let may_wait = self.accepts_links(identity) && !identity.takes_last_files;
+        let may_wait = self.accepts_links(identity) && identity.files_left != FilesLeft::ForData;
         if self.is_protected_from(identity) {
             let may_be_node = may_wait && !self.config.link_secrets().is_empty();
             return if may_be_node { Ok(Place::Waiting) } else { Err(ErrorReply::new(PROTECTED_MODE)) };
         }
-        let count =
-            if identity.takes_last_files { self.clients.count() } else { self.clients.limited_count() };
-        match count.checked_sub(self.config.maxclients as usize) {
+        let maxclients = self.config.maxclients as usize;
+        let over = match identity.files_left {
+            FilesLeft::Enough => self.clients.limited_count().checked_sub(maxclients),
+            FilesLeft::ForLinks => Some(self.clients.limited_count().saturating_sub(maxclients)),
+            FilesLeft::ForData if self.config.cluster_enabled => return Err(TOO_MANY_CLIENTS),
+            FilesLeft::ForData => self.clients.count().checked_sub(maxclients),
+        };
+        match over {
             None => Ok(Place::Client),
             Some(over) if identity.is_local && over < self.config.maxclients_admin_reserve as usize => {
                 Ok(Place::Reserve)
@@ -184,7 +205,8 @@ impl ClientCore {
 
     fn take_free_place(&mut self, session: &mut Session) -> bool {
         let others = self.clients.limited_count() - usize::from(session.place.is_limited());
-        let is_free = others < self.config.maxclients as usize && !self.needs_secret(session);
+        let has_file = session.identity.files_left != FilesLeft::ForLinks;
+        let is_free = others < self.config.maxclients as usize && has_file && !self.needs_secret(session);
         if is_free {
             self.assign(session, Place::Client);
         }

@@ -72,8 +72,18 @@ pub struct Identity {
     pub certificate_names: Vec<String>,
     /// The number of the file descriptor, for `CLIENT LIST`.
     pub descriptor: i32,
-    /// The process has few file descriptors left, and needs them for its data.
-    pub takes_last_files: bool,
+    pub files_left: FilesLeft,
+}
+
+/// The file descriptors that the process has beside that of a new connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FilesLeft {
+    #[default]
+    Enough,
+    /// The cluster needs the rest for its links.
+    ForLinks,
+    /// The server needs the rest for its data.
+    ForData,
 }
 
 /// The user of another node for which a transaction runs. It only takes rights away, so it needs no proof.

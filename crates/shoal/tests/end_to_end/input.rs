@@ -116,6 +116,25 @@ fn refused_clients_do_not_use_up_the_descriptors() {
     assert!(!server.log().contains("Accepting client connection"), "{}", server.log());
 }
 
+/// The links of a node are not clients, so `maxclients` alone would leave it no descriptor.
+#[test]
+fn a_node_with_many_links_and_clients_can_still_save() {
+    let limited = ["sh", "-c", "ulimit -n 300 && exec \"$@\"", "sh"];
+    let server = Setup::shoal().conf("cluster-enabled yes").through(&limited).start();
+    let mut operator = server.connect();
+    let links =
+        Vec::from_iter((0..40).map(|_| TcpStream::connect((server.host(), server.bus_port())).unwrap()));
+    let mut clients = Vec::new();
+    let is_refused = (0..300).any(|_| {
+        let mut client = server.connect();
+        let reply = client.text(&["DBSIZE"]);
+        clients.push(client);
+        reply == "ERR max number of clients reached"
+    });
+    assert!(is_refused && clients.len() > 200, "{} clients beside {} links", clients.len(), links.len());
+    assert_eq!([operator.text(&["CLUSTER", "SAVECONFIG"]), operator.text(&["SAVE"])], ["OK", "OK"]);
+}
+
 /// A client sends more than the server runs in one turn, and then ends its side. The server still answers everything.
 #[test]
 fn requests_before_the_end_of_the_input_are_answered() {
