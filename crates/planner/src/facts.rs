@@ -64,6 +64,10 @@ pub struct Facts {
     pub kept_file: Option<String>,
     pub has_forwarding: bool,
     pub faults: Vec<NodeFault>,
+    /// The time until the first of the node's own certificates expires.
+    pub certificate_left_s: Option<i64>,
+    /// The IP address of a peer that has just shown another `cluster-secret`.
+    pub secret_mismatch: Option<String>,
     /// The name of the cluster, if it has one.
     pub cluster_name: Option<String>,
     /// The node's sentence about a second process with the identity of a member, or about another cluster.
@@ -218,6 +222,8 @@ impl Facts {
             kept_file: words("rdb_kept_file"),
             has_forwarding: info_field(info, "forwarded_requests").is_some(),
             faults: NodeFault::find_all(info),
+            certificate_left_s: certificate_left_s(info),
+            secret_mismatch: words("cluster_secret_mismatch"),
             cluster_name: words("cluster_name"),
             identity_fault: words("cluster_identity_fault"),
             unfit: words("cluster_unfit"),
@@ -263,6 +269,14 @@ impl Facts {
     pub fn keys(&self) -> u64 {
         self.databases.iter().fold(0, |sum, (_, keys)| sum.saturating_add(*keys))
     }
+}
+
+fn certificate_left_s(info: &str) -> Option<i64> {
+    let left_s = |role| {
+        info_field(info, &format!("tls_{role}_cert_serial")).filter(|serial| *serial != "none")?;
+        Some(info_number(info, &format!("tls_{role}_cert_expires_in_seconds")))
+    };
+    ["server", "client"].into_iter().filter_map(left_s).min()
 }
 
 /// Reads a list such as `ip=127.0.0.1,port=30004,state=online,offset=14,lag=0`.

@@ -22,6 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const NEAR_PERCENT: u64 = 90;
 /// A replica that lacks more bytes of the replication stream gets a warning.
 const LAG_BYTES_MAX: u64 = 16 << 20;
+/// A certificate gets a note for this time before its end.
+const CERTIFICATE_NOTE_S: i64 = 7 * 24 * 3600;
 
 /// The weight of a finding or an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +64,10 @@ pub enum Problem<'a> {
     Fault(&'a Node, NodeFault),
     /// The node has noticed a second process with the identity of a member, or another cluster.
     Identity(&'a Node, &'a str),
+    /// The links between the node and this machine end for lack of a common secret.
+    OtherSecret(&'a Node, &'a str),
+    /// The certificate of the node is valid for this number of seconds.
+    Certificate(&'a Node, i64),
     /// The node should not be a primary, for this reason.
     Unfit(&'a Node, &'a str),
     /// The node has given up data for those of its primary, and keeps them in this file.
@@ -161,6 +167,8 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
     });
     // These faults cause others, so they come first.
     let mut found: Vec<_> = layout.nodes.iter().filter_map(identity).collect();
+    found.extend(layout.nodes.iter().find_map(|node| other_secret(layout, node)));
+    found.extend(certificate(layout));
     found.extend(bus_links(layout));
     for node in layout.nodes.iter().chain(&layout.sentinels) {
         if node.is_lost() && is_at_goal && !node.refuses_login() {
@@ -209,6 +217,21 @@ fn identity(node: &Node) -> Option<Finding<'_>> {
     let facts = node.facts()?;
     let problem = Problem::Identity(node, facts.identity_fault.as_deref()?);
     Some(problem.at(Level::critical_if(facts.is_cluster_down)))
+}
+
+/// The nodes of other clusters can call too. They are harmless while the node reaches all members.
+fn other_secret<'a>(layout: &Layout, node: &'a Node) -> Option<Finding<'a>> {
+    let machine = node.facts().filter(|facts| !facts.suspects.is_empty())?.secret_mismatch.as_deref()?;
+    let is_of_member = layout.nodes.iter().any(|other| other.place.machine == machine);
+    is_of_member.then(|| Problem::OtherSecret(node, machine).at(Level::Critical))
+}
+
+/// Nodes often share a certificate, so only the one that ends first is named.
+fn certificate(layout: &Layout) -> Option<Finding<'_>> {
+    let nodes = layout.nodes.iter().filter_map(|node| Some((node, node.facts()?.certificate_left_s?)));
+    let (node, left_s) = nodes.min_by_key(|(_, left_s)| *left_s)?;
+    let level = if left_s > 0 { Level::Note } else { Level::Critical };
+    (left_s < CERTIFICATE_NOTE_S).then(|| Problem::Certificate(node, left_s).at(level))
 }
 
 /// A node that has just returned can know less than the others, so each running node counts.

@@ -288,6 +288,10 @@ fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
     }
     let running = || layout.nodes.iter().filter(|node| !node.is_lost());
     let staying = running().filter(|node| shards.stays(node)).count();
+    let has_no_disk = |node: &&Node| node.progress.condition.is_some_and(|condition| !condition.has_disk);
+    if let Some(node) = running().find(has_no_disk).filter(|_| staying >= goal.nodes()) {
+        return Some(Obstacle::Unfit(node, Unfitness::NoDisk));
+    }
     let too_few = match running().count() - staying {
         0 => Obstacle::TooFewNodes { present: staying, wanted: goal.nodes() },
         leaving => Obstacle::TooFewStay { leaving, staying, wanted: goal.nodes() },

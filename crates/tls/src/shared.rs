@@ -1,7 +1,12 @@
 //! The current certificates, settings and secrets, for all threads.
 
 use crate::{Secrets, Tls};
+use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::{Duration, Instant};
+
+/// The time for which a failed proof of the secret is reported.
+const MISMATCH_TIME: Duration = Duration::from_secs(10);
 
 /// All copies refer to the same settings. Connections keep those with which they were opened.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +18,8 @@ struct Current {
     secrets: Option<Arc<Secrets>>,
     /// A known node of the cluster lacks the secret. The bus reports this also before this node has a secret.
     is_mixed: bool,
+    /// The last peer that had another secret.
+    mismatch: Option<(IpAddr, Instant)>,
 }
 
 impl SharedTls {
@@ -33,6 +40,17 @@ impl SharedTls {
     pub fn replace_secrets(&self, secrets: Secrets) {
         let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
         current.secrets = Some(Arc::new(secrets.with_mixed(current.is_mixed)));
+    }
+
+    /// Records that a link of the bus has ended for lack of a common secret.
+    pub fn record_mismatch(&self, peer: IpAddr) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).mismatch = Some((peer, Instant::now()));
+    }
+
+    /// The peer of the last such link, if that was recent.
+    pub fn mismatch(&self) -> Option<IpAddr> {
+        let (peer, at) = self.0.read().unwrap_or_else(PoisonError::into_inner).mismatch?;
+        (at.elapsed() < MISMATCH_TIME).then_some(peer)
     }
 
     /// Records whether a known node of the cluster lacks the secret.

@@ -384,6 +384,10 @@ impl Process for ShellHost {
         self.heap
     }
 
+    fn secret_mismatch(&mut self) -> Option<String> {
+        self.listeners.security().mismatch().map(|peer| peer.to_string())
+    }
+
     fn certificates(&mut self) -> Vec<CertificateInfo> {
         let Some(tls) = self.listeners.security().current() else { return Vec::new() };
         let now_s = self.clock.now().unix_s().cast_signed();

@@ -639,6 +639,11 @@ pub trait Process {
         false
     }
 
+    /// The address of a peer that has just shown another `cluster-secret`.
+    fn secret_mismatch(&mut self) -> Option<String> {
+        None
+    }
+
     /// The certificates for TLS. Empty without TLS.
     fn certificates(&mut self) -> Vec<CertificateInfo> {
         Vec::new()

@@ -174,10 +174,12 @@ pub(super) fn is_unlinked(node: &Node) -> bool {
 
 /// One sentence about the zones and one about the machines, if the cluster has several.
 pub fn answers(layout: &Layout) -> Vec<String> {
+    // The last copy of a stopped shard can be anywhere.
+    let is_down = layout.owners().any(Node::is_lost);
     let answer = |losses: &[(Domain<'_>, Option<Harm<'_>>)]| {
         let kind = losses.first()?.0.kind.name();
         let names = |is_harmless| -> Vec<&str> {
-            let chosen = losses.iter().filter(|(_, harm)| harm.is_none() == is_harmless);
+            let chosen = losses.iter().filter(|(_, harm)| (harm.is_none() && !is_down) == is_harmless);
             chosen.map(|(domain, _)| domain.name).collect()
         };
         Some(match (&names(true)[..], &names(false)[..]) {

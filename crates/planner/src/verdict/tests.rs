@@ -117,6 +117,35 @@ fn a_cut_link_is_a_fault_and_makes_the_third_machine_necessary() {
 }
 
 #[test]
+fn a_certificate_is_named_before_and_after_its_end() {
+    let with = |left_s: i64| {
+        let own = format!("tls_server_cert_serial:01\ntls_server_cert_expires_in_seconds:{left_s}\n");
+        let unused = "tls_client_cert_serial:none\ntls_client_cert_expires_in_seconds:0\n";
+        texts(&layout(SPREAD, &format!("{DURABLE}{own}{unused}")))
+    };
+    assert_eq!(with(30 * 24 * 3600), [""; 0]);
+    assert_eq!(with(7200), ["note: The certificate of a:00 expires in 2 hours."]);
+    assert_eq!(with(-8), ["critical: The certificate of a:00 has expired, so new connections fail."]);
+}
+
+#[test]
+fn another_secret_is_named_if_it_cuts_off_a_member() {
+    let first = |machine: &str, suspects: &[&str]| {
+        texts(&with_change("", |facts| {
+            facts.secret_mismatch = Some(machine.to_owned());
+            facts.suspects = suspects.iter().map(|id| (*id).to_owned()).collect();
+        }))
+        .into_iter()
+        .find(|text| text.contains("secret"))
+    };
+    assert_eq!(
+        first("a", &["n00"]).unwrap(),
+        "critical: c:02 has another cluster-secret than the nodes at a."
+    );
+    assert_eq!([first("a", &[]), first("stranger", &["n00"])], [None, None]);
+}
+
+#[test]
 fn a_member_that_cannot_save_has_no_vote() {
     let layout = with_change("", |facts| facts.durability.as_mut().unwrap().state = "cannot_save".into());
     assert_eq!(domains::answers(&layout), ["The cluster can lose any one machine except a and b."]);

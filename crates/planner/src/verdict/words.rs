@@ -45,7 +45,10 @@ pub(super) fn remedy(cause: &str) -> &'static str {
             "The user default takes no password there. Name your user with --user, or leave the password out.",
         ),
         ("NOPERM", "Give the user the right to run this command."),
-        ("BUSY", "Wait for the script, or end it with SCRIPT KILL."),
+        (
+            "BUSY",
+            "Wait for the script, or end it with SCRIPT KILL. If it has written, SHUTDOWN NOSAVE ends the node.",
+        ),
         (
             "Timeout",
             "Check whether its process is stopped or runs a slow command, and whether the network is up.",
@@ -98,7 +101,7 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
         (Some(heir), Form::Server) => format!(" REPLICAOF NO ONE at {heir} makes that replica a primary."),
         (Some(heir), Form::Cluster) if lacks_majority(layout) => format!(
             " No majority of the primaries answers. If it is lost and no replica takes over by itself, send CLUSTER \
-             FAILOVER TAKEOVER to {heir}."
+             FAILOVER TAKEOVER to {heir}. That loses the writes that this replica lacks."
         ),
         (Some(heir), _) => format!(" If no replica takes over by itself, fail over to {heir}."),
     };
@@ -154,6 +157,17 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
         Problem::Unfit(Node { address, .. }, sentence) => (
             format!("{address} should not be a primary. {sentence}"),
             "Remove the cause, or replace the node.",
+        ),
+        Problem::OtherSecret(Node { address, .. }, machine) => (
+            format!("{address} has another cluster-secret than the nodes at {machine}"),
+            "Start all nodes with the present secret of the cluster.",
+        ),
+        Problem::Certificate(Node { address, .. }, left_s) => (
+            match left_s {
+                ..=0 => format!("The certificate of {address} has expired, so new connections fail"),
+                _ => format!("The certificate of {address} expires in {} hours", left_s / 3600),
+            },
+            "Replace its file. The node loads the new one by itself.",
         ),
         Problem::Fault(Node { address, .. }, fault) => (format!("{address} {fault}"), fault.advice()),
         Problem::MemoryNear(Node { address, .. }, share) => (

@@ -121,7 +121,11 @@ impl Strangers {
 
     /// Logs the failure of a link if the secret is its cause.
     pub fn record_failure(&mut self, peer: IpAddr, error: &io::Error) {
-        if lacks_secret(error) && Instant::now() >= self.warn_at {
+        if !lacks_secret(error) {
+            return;
+        }
+        self.security.record_mismatch(peer);
+        if Instant::now() >= self.warn_at {
             self.warn_at = Instant::now() + WARNING_INTERVAL;
             let text = format!(
                 "A link of the cluster bus with {peer} has ended without a common cluster-secret. If this repeats, give \

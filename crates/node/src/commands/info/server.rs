@@ -84,6 +84,9 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
     if !config.link_secrets().is_empty() {
         lines.field("cluster_secret_required", config.cluster_secret_required.name());
     }
+    if let Some(peer) = facts.host.process().secret_mismatch() {
+        lines.field("cluster_secret_mismatch", peer);
+    }
     if let Some(forwarding) = &facts.node.cluster.forwarding {
         forwarding.info(&facts.node.base, lines);
     }
