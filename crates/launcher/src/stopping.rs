@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use shoal_client::Client;
+use shoal_client::{Client, ClientError};
 use shoal_planner::NodeFault;
 use shoal_planner::facts::Facts;
 use shoal_protocol::info::{info_field, info_number};
@@ -13,6 +13,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const NEWS_INTERVAL: Duration = Duration::from_secs(5);
 /// A node that answers for this time without a shutdown has cancelled it. It begins one within a second, even with `hz 1`.
 const REFUSAL_TIME: Duration = Duration::from_secs(2);
+/// A script gets this time to end. The signal itself ends one that has not written.
+const SCRIPT_TIME: Duration = Duration::from_secs(10);
 
 /// The times count from the signal.
 #[derive(Debug, Default)]
@@ -41,7 +43,13 @@ impl Stopping {
         if elapsed < self.looked_at + LOOK_INTERVAL {
             return None;
         }
-        self.judge(elapsed, connect().and_then(|mut client| client.text(&["INFO"]).ok()).as_deref())
+        match connect().map(|mut client| client.text(&["INFO"])) {
+            Some(Err(error)) if is_busy(&error) && elapsed >= SCRIPT_TIME => {
+                self.looked_at = elapsed;
+                Some(News::Refuses("it runs a script that has written, and does not end".to_owned()))
+            }
+            info => self.judge(elapsed, info.and_then(Result::ok).as_deref()),
+        }
     }
 
     fn judge(&mut self, elapsed: Duration, info: Option<&str>) -> Option<News> {
@@ -64,7 +72,13 @@ impl Stopping {
 
 /// Makes a node end although it cannot save. Returns whether it has accepted that.
 pub(super) fn force(client: Option<Client>) -> bool {
-    client.is_some_and(|mut client| !client.call(&["SHUTDOWN", "FORCE"]).is_ok_and(|reply| reply.is_error()))
+    client.is_some_and(|mut client| {
+        let outcome = match client.run(&["SHUTDOWN", "FORCE"]) {
+            Err(error) if is_busy(&error) => client.run(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]),
+            outcome => outcome,
+        };
+        !matches!(outcome, Err(ClientError::Refused(_)))
+    })
 }
 
 /// The advice after a refusal. `option` selects the directory.
@@ -73,6 +87,10 @@ pub(super) fn advice(option: &str) -> String {
         "Remove the cause, and repeat the command. `shoal down --force{option}` stops such a node without saving. That \
          loses the changes that no other node has."
     )
+}
+
+fn is_busy(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused(text) if text.starts_with("BUSY "))
 }
 
 fn refusal(info: &str) -> String {

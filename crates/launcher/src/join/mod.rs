@@ -12,6 +12,7 @@
 
 mod common;
 mod credentials;
+mod home;
 mod machine;
 mod options;
 mod others;
@@ -26,6 +27,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::{Failure, say};
+use home::Home;
 use machine::Machine;
 use options::{DETACHED_VARIABLE, JoinOptions};
 use report::Report;
@@ -48,10 +50,9 @@ pub(crate) fn up(options: &JoinOptions) -> Result<i32, Failure> {
         let _ = rustix::process::setsid();
     }
     let machine = Machine::create(&options.directory, options.port)?;
-    let _lock = machine.lock()?;
-    let ports = machine.prepare(options, &directives)?;
+    let (mut home, ports) = Home::take(&machine, options, directives)?;
     say(&options.remarks(&ports));
-    supervisor::run(&machine, options, &ports)
+    supervisor::run(&machine, options, &mut home, &ports)
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.

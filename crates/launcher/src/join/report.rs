@@ -54,7 +54,9 @@ impl Report {
         if report.facts().any(|facts| facts.identity_fault.is_some()) {
             return report;
         }
-        let is_asked = |line: &&cluster_nodes::Node| report.own(line).is_none() && !line.has_flag("fail");
+        let is_asked = |line: &&cluster_nodes::Node| {
+            report.own(line).is_none() && !line.has_flag("fail") && !line.host.is_empty()
+        };
         let others = others::ask(&report.view().filter(is_asked).collect::<Vec<_>>());
         Self { others, ..report }
     }

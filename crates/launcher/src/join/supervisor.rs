@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use shoal_system::signals::Signals;
 
+use super::home::Home;
 use super::machine::{Machine, signal};
 use super::options::{JoinOptions, SECRET_VARIABLE};
 use super::report::Report;
@@ -48,7 +49,12 @@ struct Node {
 }
 
 /// Runs the nodes on these ports. Returns the exit code.
-pub(super) fn run(machine: &Machine, options: &JoinOptions, ports: &[u16]) -> Result<i32, Failure> {
+pub(super) fn run(
+    machine: &Machine,
+    options: &JoinOptions,
+    home: &mut Home,
+    ports: &[u16],
+) -> Result<i32, Failure> {
     let (signals, _wakes) =
         Signals::install(|text| shoal_system::write_descriptor(STANDARD_OUTPUT, text.as_bytes()))
             .map_err(|error| format!("cannot take over the signals: {error}"))?;
@@ -72,6 +78,8 @@ pub(super) fn run(machine: &Machine, options: &JoinOptions, ports: &[u16]) -> Re
                 .for_each(|process| signal(process, Signal::HUP));
         }
         if reported_at.elapsed() >= REPORT_INTERVAL {
+            // The next round tries again.
+            let _ = home.renew(machine, options);
             supervisor.report();
             reported_at = Instant::now();
         }

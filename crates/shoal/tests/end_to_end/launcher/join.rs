@@ -293,6 +293,35 @@ fn deleted_files_are_written_again_or_reported() {
 }
 
 #[test]
+fn down_stops_the_nodes_of_a_deleted_directory() {
+    let place = Place::with_ports("", 2);
+    succeed(&mut up(&place, 2, "--durable --detach"));
+    wait_until_well(&place);
+    let directory = node_path(&place, place.port).parent().unwrap().to_owned();
+    wait_for("the deletion", LATER, || fs::remove_dir_all(&directory).is_ok());
+    wait_for("the finding", LATER, || super::text(&place.run("status").stdout).contains("which was deleted"));
+    wait_for("both nodes are listed", LATER, || {
+        [0, 1].iter().all(|node| place.status()["nodes"][node]["pid"].is_u64())
+    });
+    place.succeed("down --force");
+    assert!(!place.cli(0, "ping").contains("PONG"));
+}
+
+#[test]
+fn down_with_force_stops_an_endless_script() {
+    let place = Place::with_ports("", 2);
+    succeed(&mut up(&place, 2, "--detach"));
+    wait_until_well(&place);
+    let primary = u16::from(place.status()["nodes"][0]["role"] != "primary");
+    assert_eq!(place.cli(primary, "config set busy-reply-threshold 10"), "OK");
+    let mut caller = crate::support::Connection::open("127.0.0.1", place.port + primary).unwrap();
+    caller.send(&["EVAL", "redis.call('set', KEYS[1], 1) while true do end", "1", "a"]);
+    wait_for("the script runs", LATER, || place.cli(primary, "ping").contains("BUSY"));
+    place.succeed("down --force");
+    assert!(!place.cli(primary, "ping").contains("BUSY"));
+}
+
+#[test]
 fn a_copy_beside_the_nodes_is_not_started() {
     let place = Place::with_ports("", 3);
     succeed(&mut up(&place, 2, "--detach"));

@@ -1,0 +1,44 @@
+//! The supervisor's hold on its data directory. Other commands find the nodes only through the files there.
+
+use std::path::{Path, PathBuf};
+
+use super::machine::{Machine, is_marked};
+use super::options::JoinOptions;
+use crate::directory::Lock;
+use crate::{Failure, say};
+
+pub(super) struct Home {
+    path: PathBuf,
+    directives: Vec<u8>,
+    lock: Option<Lock>,
+}
+
+impl Home {
+    /// Locks the working directory, and writes its files. Also returns the ports of all nodes.
+    pub(super) fn take(
+        machine: &Machine,
+        options: &JoinOptions,
+        directives: Vec<u8>,
+    ) -> Result<(Self, Vec<u16>), Failure> {
+        let path = std::env::current_dir()
+            .map_err(|error| format!("cannot find {}: {error}", machine.shown.display()))?;
+        let lock = Some(machine.lock()?);
+        let ports = machine.prepare(options, &directives)?;
+        Ok((Self { path, directives, lock }, ports))
+    }
+
+    /// Writes the directory again if it was deleted, unless another one has taken its place.
+    pub(super) fn renew(&mut self, machine: &Machine, options: &JoinOptions) -> Result<(), Failure> {
+        if is_marked(Path::new(".")) || is_marked(&self.path) {
+            return Ok(());
+        }
+        std::fs::create_dir_all(&self.path)
+            .and_then(|()| std::env::set_current_dir(&self.path))
+            .map_err(|error| format!("cannot make {}: {error}", self.path.display()))?;
+        self.lock = None;
+        self.lock = Some(machine.lock()?);
+        machine.prepare(options, &self.directives)?;
+        say(&format!("{} was deleted while its nodes were running.\n", machine.shown.display()));
+        Ok(())
+    }
+}
