@@ -103,7 +103,10 @@ fn predixy_failover(kind: Kind) {
         failover.join().unwrap()
     });
     write();
-    assert!(lost <= 1, "{lost} writes");
+    // A Sentinel repeats its order if an older report of the primary was on its way. Each order closes the clients, and then the subscribers.
+    let kills = group.servers[0].info("commandstats", "cmdstat_client|kill").unwrap();
+    let kills: u32 = shoal_protocol::info::property(&kills, ',', "calls").unwrap().parse().unwrap();
+    assert!(lost <= kills / 2, "{lost} writes after {kills} kills");
     let mut primary = group.servers[now].connect();
     assert_eq!(primary.text(&["SET", "k1", "w"]), "OK");
     assert_eq!(primary.text(&["WAIT", "2", "10000"]), "2");
