@@ -39,7 +39,7 @@ fn a_replica_without_durability_is_not_promoted() {
     assert_eq!(cluster.nodes[0].call(&["SET", &key, "1"]), "OK");
     assert_eq!(cluster.nodes[6].call(&["CONFIG", "SET", "cluster-replica-no-failover", "yes"]), "OK");
     cluster.nodes[0].kill();
-    cluster.nodes[1].wait_for_log("only other replicas have 'durability'");
+    cluster.nodes[1].wait_for_log("lacks the 'durability' of its shard");
     assert_eq!(cluster.nodes[6].call(&["CONFIG", "SET", "cluster-replica-no-failover", "no"]), "OK");
     cluster.wait_for_promotion(6);
 }
