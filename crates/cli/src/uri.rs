@@ -41,7 +41,8 @@ pub(crate) fn parse(uri: &[u8]) -> Result<ServerUri, UriError> {
     let plain = strip_scheme(uri, b"redis://").or(strip_scheme(uri, b"valkey://"));
     let mut rest = encrypted.or(plain).ok_or(UriError::Scheme)?;
     server.tls = encrypted.is_some();
-    if let Some(end) = find(rest, b'@') {
+    // A password can have this character without its encoding, but a host cannot.
+    if let Some(end) = rest.iter().rposition(|byte| *byte == b'@') {
         let mut userinfo = &rest[..end];
         if let Some(colon) = find(userinfo, b':') {
             server.user = Some(decode_percent(&userinfo[..colon])?);
@@ -121,6 +122,7 @@ mod tests {
             ("redis://h:1/2", (None, None, Some("h"), Some(1), Some(2))),
             ("redis://p@h:1/", (None, Some("p"), Some("h"), Some(1), None)),
             ("redis://u:p%40%2f@h", (Some("u"), Some("p@/"), Some("h"), None, None)),
+            ("redis://u:a@b/c@h", (Some("u"), Some("a@b/c"), Some("h"), None, None)),
             ("redis:///3", (None, None, None, None, Some(3))),
             ("redis://[::1]:7/1", (None, None, Some("::1"), Some(7), Some(1))),
         ];

@@ -185,7 +185,7 @@ fn renamed_command<'a>(mut names: impl Iterator<Item = &'a String>) -> restore::
 /// The database that a URL names. A restore into another one would overwrite keys that the user wants to keep.
 fn database_in(address: &str) -> Result<Option<u64>, &'static str> {
     let rest = address.split_once("://").map_or("", |(_, rest)| rest);
-    let rest = rest.split_once('@').map_or(rest, |(_, rest)| rest);
+    let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest);
     let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
     let wrong = "write the database of the URL as a number after the port, such as redis://127.0.0.1:6379/3";
     if query.split('&').any(|pair| pair.starts_with("db=") || pair.starts_with("database=")) {
