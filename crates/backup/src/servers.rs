@@ -47,7 +47,9 @@ pub(crate) struct Survey {
     /// The addresses of failed primaries with slots.
     pub failed: Vec<String>,
     pub settings: Option<Settings>,
-    /// The server of the user is a replica without a link to its primary.
+    /// The server of the user is a replica outside a cluster.
+    pub is_replica: bool,
+    /// It also lacks the link to its primary.
     pub is_cut_off: bool,
     pub fingerprint: Fingerprint,
     /// The node that has answered, if it belongs to a cluster.
@@ -198,6 +200,7 @@ impl Surveyor {
                 .map(Node::address)
                 .collect(),
             settings: self.shared_settings(client, info)?,
+            is_replica: false,
             is_cut_off: false,
             node: Some(address.clone()),
             epoch: nodes.iter().map(|node| node.epoch).max().unwrap_or(0),
@@ -254,8 +257,14 @@ impl Surveyor {
         [own, &address].iter().for_each(|address| fingerprint.add_server(&address.to_string()));
         replication_ids(info).iter().for_each(|id| fingerprint.add_id(id));
         let is_cut_off = info_field(info, "master_link_status").is_some_and(|status| status.trim() != "up");
-        let survey =
-            Survey { primaries: vec![Primary::alone(address)], is_cut_off, fingerprint, ..Survey::default() };
+        let is_replica = primary_in(info).is_some();
+        let survey = Survey {
+            primaries: vec![Primary::alone(address)],
+            is_replica,
+            is_cut_off,
+            fingerprint,
+            ..Survey::default()
+        };
         Ok(View { survey, peers: Vec::new() })
     }
 

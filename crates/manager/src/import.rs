@@ -151,7 +151,7 @@ pub(crate) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
     let of_member = |(at, (keys, present)): (usize, (u64, u64))| {
         let node = &cluster.members[at].node;
         let text = format!("import keys of {host}:{port} to {}", node.address());
-        let arrival = Arrival { keys, bytes: keys * bytes_per_key, present };
+        let arrival = Arrival { keys, bytes: keys * bytes_per_key, present, new_bytes: 0 };
         (keys > 0).then(|| step::arrival(Action::ImportKeys, text, node, arrival, options.arrival_rules()))
     };
     Ok(seen.into_iter().enumerate().filter_map(of_member).collect())

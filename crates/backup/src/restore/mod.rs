@@ -24,7 +24,9 @@ use crate::catalog::{Catalog, Settings};
 use crate::error::fail;
 use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
-use crate::{Error, Outcome, Target, bridges, count_text, labels, periods, say, size_text, time, warn};
+use crate::{
+    Error, ErrorKind, Outcome, Target, bridges, count_text, labels, periods, say, size_text, time, warn,
+};
 use shoal_manager::backup::NODES_FILE;
 use shoal_manager::restore::{Destination, Look, Restored, snapshots_in};
 use shoal_spanning::Slots;
@@ -123,6 +125,12 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
     let Some(primary) = survey.primaries.first() else {
         fail!(Server: "The cluster has no working primary.")
     };
+    if survey.is_replica {
+        fail!(
+            Refused: "{address} is a replica of {0}. To restore into it alone, send it REPLICAOF NO ONE first. To change both, name {0}.",
+            primary.address
+        );
+    }
     let entry = survey.node.as_ref().unwrap_or(&primary.address);
     let mut destination = Destination::open(entry, access, options.existing, options.wish.is_partial)?;
     if primary.slots.is_none() {
@@ -214,7 +222,8 @@ impl Content {
                     "{target} also has a backup of `--cluster backup`, which may be newer. `--cluster restore` takes that one."
                 ));
             }
-            let staged = stage::at(target, &catalog, choice.time_ms, selection, content.scratch.path())?;
+            let staged = stage::at(target, &catalog, choice.time_ms, selection, content.scratch.path())
+                .map_err(|error| explain_removal(target, choice.time_ms, error))?;
             content.time_ms = Some(labels::clock_ms(&catalog, choice.time_ms));
             content.missing = stage::missing_slots(&staged, &catalog, choice.time_ms);
             content.settings = catalog.settings_at(choice.time_ms).cloned();
@@ -261,6 +270,24 @@ pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::
     let effect = if is_whole { "This time does not need it" } else { "All that needs it is left out" };
     choice.warnings.extend(lost.iter().map(|fault| format!("{fault} {effect}.")));
     Ok((whole, choice))
+}
+
+/// A running backup can delete the parts of an old time while they are being read.
+fn explain_removal(target: &Target, time_ms: u64, error: Error) -> Error {
+    let Some(Archive { catalog, .. }) =
+        error.is_loss().then(|| Archive::open_existing(target).ok()).flatten()
+    else {
+        return error;
+    };
+    let periods = periods::of(&catalog);
+    match periods.first().filter(|(oldest_ms, _)| *oldest_ms > time_ms && catalog.harmed.is_empty()) {
+        Some(&(oldest_ms, _)) => ErrorKind::Refused.error(format!(
+            "The running backup has just deleted this time, because it is older than its --keep. The oldest one is now {}. \
+             Stop the backup while you restore such an old time.",
+            choice::options_for(&catalog, &periods, oldest_ms)
+        )),
+        None => error,
+    }
 }
 
 /// The directory, if the target has only a backup of `--cluster backup`.

@@ -36,6 +36,8 @@ pub(super) struct Request {
     pub words: Vec<Vec<u8>>,
     /// An earlier attempt has lost its reply, so it may have run.
     pub is_doubtful: bool,
+    /// The size of the key that a plan asks about, with its value.
+    pub subject_bytes: u64,
     /// The member that an ASK has named.
     asked: Option<usize>,
 }
@@ -77,7 +79,7 @@ pub(super) struct Delivery<'a> {
 
 impl Request {
     pub fn new(database: u64, words: Vec<Vec<u8>>) -> Self {
-        Self { database, words, is_doubtful: false, asked: None }
+        Self { database, words, is_doubtful: false, subject_bytes: 0, asked: None }
     }
 
     pub fn key(&self) -> &[u8] {

@@ -3,6 +3,7 @@
 use super::delivery::{Answer, Delivery, Request};
 use super::files::read_all;
 use super::parts::{LargeKey, Sent, name_beside};
+use super::room::Evictions;
 use super::{Existing, Restored};
 use crate::error::{Step, fail};
 use shoal_formats::dump_payload::PayloadWriter;
@@ -45,6 +46,7 @@ pub(super) struct Restoration<'a, 'b> {
     is_partial: bool,
     /// A check has found none of the keys. So one that exists after a lost reply is from this pass.
     pub is_checked: bool,
+    pub evictions: Option<&'a mut Evictions>,
     /// The keys for the address of each primary, if nothing is restored.
     pub seen: BTreeMap<Rc<str>, Arrival>,
     /// The types of values that each primary has tried.
@@ -72,6 +74,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
             pass,
             is_partial,
             is_checked: false,
+            evictions: None,
             seen,
             tried,
             database: 0,
@@ -152,6 +155,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
             payload: &payload,
             bytes_max,
         });
+        let bytes = key.len() + payload.len();
         match (self.pass, large) {
             (Pass::Restore(existing), Some(large)) => {
                 match large.send(self.delivery, existing == Existing::Replace)? {
@@ -178,9 +182,12 @@ impl<'a, 'b> Restoration<'a, 'b> {
                     None => {}
                 }
                 self.seen.entry(address).or_default().bytes += payload.len() as u64;
-                self.delivery.send(Request::new(database, vec![b"EXISTS".into(), key.into()]))?;
+                let mut question = Request::new(database, vec![b"EXISTS".into(), key.into()]);
+                question.subject_bytes = bytes as u64;
+                self.delivery.send(question)?;
             }
         }
+        self.evictions.iter_mut().try_for_each(|evictions| evictions.see(self.delivery, bytes))?;
         self.take_answers()
     }
 
@@ -200,7 +207,10 @@ impl<'a, 'b> Restoration<'a, 'b> {
                 found => {
                     let seen = self.seen.entry(address).or_default();
                     seen.keys += 1;
-                    seen.present += u64::from(found.as_integer() == Some(1));
+                    match found.as_integer() {
+                        Some(1) => seen.present += 1,
+                        _ => seen.new_bytes += request.subject_bytes,
+                    }
                 }
             }
         }

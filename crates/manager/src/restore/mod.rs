@@ -9,13 +9,14 @@ mod files;
 mod functions;
 mod keys;
 mod parts;
+mod room;
 
 pub use files::{read_events, snapshots_in};
 pub use functions::library_name;
 
 use crate::access::Access;
 use crate::check;
-use crate::client::{self, Cluster, Member};
+use crate::client::{self, Cluster};
 use crate::databases;
 use crate::error::{Step, fail};
 use crate::operator::{self, Transcript, log};
@@ -23,11 +24,11 @@ use crate::options::Options;
 use delivery::{Delivery, Locate, has_slots};
 use functions::{refuse_other_libraries, restore_libraries};
 use keys::{Pass, Restoration, refuse_module};
+use room::Evictions;
 use serde_json::json;
 use shoal_client::Address;
 use shoal_formats::rdb::RdbEvent;
 use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep, Risk};
-use shoal_protocol::info::info_count;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -133,12 +134,8 @@ impl Destination {
         let mut arrivals: BTreeMap<String, Arrival> =
             seen.into_iter().map(|(address, seen)| (address.to_string(), seen)).collect();
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
-            let address = member.node.address();
-            let bytes = arrivals.entry(address.clone()).or_default().bytes;
-            let memory_bytes = info_count(&member.text(&["INFO", "memory"])?, "maxmemory");
-            if memory_bytes > 0 && bytes > memory_bytes {
-                fail!("The values for {address} have {bytes} bytes, but its maxmemory is {memory_bytes}.");
-            }
+            let arrival = *arrivals.entry(member.node.address()).or_default();
+            room::require(member, arrival)?;
         }
         self.has_looked = true;
         Ok(Look { arrivals, expired, unserved })
@@ -147,37 +144,19 @@ impl Destination {
     /// # Errors
     /// A node has failed, has refused a key, or has evicted keys. The other keys stay.
     pub fn restore(&mut self, snapshots: &[PathBuf]) -> Step<Restored> {
-        self.restore_announcing(snapshots, |_| {})
-    }
-
-    fn restore_announcing(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Step<Restored> {
-        let before = self.evicted_keys()?;
-        let restored = self.send(snapshots, announce)?;
-        let added = |(address, count): (String, u64)| {
-            count.saturating_sub(before.get(&address).copied().unwrap_or(count))
-        };
-        match self.evicted_keys()?.into_iter().map(added).sum() {
-            0u64 => Ok(restored),
-            count => fail!("{count} keys were evicted during the restore. Raise maxmemory."),
-        }
-    }
-
-    fn evicted_keys(&mut self) -> Step<BTreeMap<String, u64>> {
-        let delivery = Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
-        let evicted = |member: &mut Member| {
-            Ok((member.node.address(), info_count(&member.text(&["INFO", "stats"])?, "evicted_keys")))
-        };
-        delivery.cluster.members.iter_mut().map(evicted).collect()
+        self.send(snapshots, |_| {})
     }
 
     /// A primary that fails can take keys with it that it has confirmed. So all keys are sent again after that.
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Step<Restored> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
         let (mut existing, mut first) = (self.existing.0, None);
+        let mut evictions = Evictions::new(delivery);
         for _ in 0..PASSES_MAX {
             let processes = delivery.processes();
             let mut restoration = Restoration::new(delivery, Pass::Restore(existing), self.is_partial);
             restoration.is_checked = self.has_looked;
+            restoration.evictions = Some(&mut evictions);
             for path in snapshots {
                 announce(path);
                 restoration.read_snapshot(path)?;
@@ -185,6 +164,7 @@ impl Destination {
             let Restoration { restored, libraries, .. } = restoration;
             let first = *first.get_or_insert(restored);
             delivery.look_again()?;
+            evictions.check(delivery)?;
             if processes.is_subset(&delivery.processes()) {
                 let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
                 let keys = (first.keys + first.unserved).saturating_sub(restored.unserved);
@@ -213,8 +193,8 @@ pub fn run(arguments: &[Vec<u8>], snapshots: &[PathBuf], options: &Options) -> S
         is_partial: false,
         has_looked: false,
     };
-    let Restored { keys, expired, kept, libraries, .. } = destination
-        .restore_announcing(snapshots, |path| log!(Information, ">>> Restoring {}\n", name_of(path)))?;
+    let Restored { keys, expired, kept, libraries, .. } =
+        destination.send(snapshots, |path| log!(Information, ">>> Restoring {}\n", name_of(path)))?;
     operator::record("keys", json!(keys));
     operator::record("expired", json!(expired));
     operator::record("kept", json!(kept));

@@ -147,6 +147,8 @@ pub struct Arrival {
     pub bytes: u64,
     /// The number of these keys that the primary already has.
     pub present: u64,
+    /// The bytes of the other keys, if they are known.
+    pub new_bytes: u64,
 }
 
 /// The options of `restore` and `import` that decide their risk.
@@ -165,7 +167,7 @@ pub fn arrival(
     arrival: Arrival,
     options: ArrivalRules,
 ) -> PlannedStep {
-    let Arrival { keys, bytes, present } = arrival;
+    let Arrival { keys, bytes, present, .. } = arrival;
     let (risk, why) = if present > 0 && options.replace {
         (Risk::High, "keys that are there already lose the values they have now")
     } else if present > 0 && !(options.if_needed && action == Action::RestoreKeys) {

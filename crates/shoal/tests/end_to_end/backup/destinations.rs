@@ -26,6 +26,28 @@ fn the_database_of_a_url_gets_the_keys() {
 }
 
 #[test]
+fn the_address_of_a_replica_does_not_change_its_primary() {
+    let primary = Server::shoal("");
+    call(&primary, "SET a old");
+    let (target, replica) =
+        (saved(&primary), Server::shoal(&format!("replicaof 127.0.0.1 {}", primary.port())));
+    call(&primary, "SET a live");
+    target.refuse(&format!("restore TARGET {} --replace", replica.address()), "REPLICAOF NO ONE");
+    assert_eq!(call(&primary, "GET a"), "live");
+}
+
+#[test]
+fn a_restore_does_not_push_live_keys_out() {
+    let server = Server::shoal("maxmemory 30mb\nmaxmemory-policy allkeys-lru");
+    call(&server, "DEBUG POPULATE 200 old 100000");
+    let (target, restore) = (saved(&server), format!("restore TARGET {}", server.address()));
+    target.run(&format!("{restore} --replace"));
+    call(&server, "FLUSHALL; DEBUG POPULATE 150 live 100000");
+    target.refuse(&format!("{restore} --keep-existing"), "It would evict keys");
+    assert_eq!(call(&server, "DBSIZE"), "150");
+}
+
+#[test]
 fn large_collections_are_sent_in_parts() {
     let (server, small) = (Server::shoal(""), Server::shoal("proto-max-bulk-len 1mb"));
     let script = "for i = 1, 300 do local v = i .. string.rep('x', 4000) redis.call('rpush', 'list', v) \

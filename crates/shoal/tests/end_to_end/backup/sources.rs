@@ -277,4 +277,6 @@ fn a_restore_names_what_it_leaves_out_or_evicts() {
     call(&cluster.nodes[0], "FLUSHALL; CONFIG SET maxmemory 15mb maxmemory-policy allkeys-lru");
     let output = target.try_run(&format!("cli --cluster restore {address} TARGET")).unwrap_err();
     assert!(output.contains("were evicted") && output.contains("may be newer"), "{output}");
+    let evicted: u64 = cluster.nodes[0].info("stats", "evicted_keys").unwrap().parse().unwrap();
+    assert!(evicted < 25, "the restore has continued, and has evicted {evicted} keys");
 }
