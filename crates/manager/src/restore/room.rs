@@ -1,6 +1,6 @@
 //! Keeps a restore from evicting keys. The keys of the destination may be in no backup.
 
-use super::delivery::Delivery;
+use super::delivery::{Delivery, has_slots};
 use crate::client::Member;
 use crate::error::{Step, fail};
 use shoal_planner::facts::Facts;
@@ -9,12 +9,21 @@ use shoal_protocol::info::info_count;
 use std::collections::BTreeMap;
 
 /// The size of the values after which the nodes are asked again. The plan cannot know the memory that a value needs.
-const CHECK_BYTES: usize = 1024 * 1024;
+const CHECK_BYTES: usize = 256 * 1024;
 
-/// The numbers of evicted keys before a restore, for the addresses of the nodes that have a limit.
+/// Watches the nodes that evict keys at a limit.
 pub(super) struct Evictions {
-    before: BTreeMap<String, u64>,
+    /// For the address of each such node, before the restore and at the last check.
+    first: BTreeMap<String, Reading>,
+    last: BTreeMap<String, Reading>,
     unchecked_bytes: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Reading {
+    evicted_keys: u64,
+    has_keys: bool,
+    free_bytes: u64,
 }
 
 /// Refuses keys that cannot fit beside those of a primary.
@@ -35,27 +44,46 @@ pub(super) fn require(member: &mut Member, arrival: Arrival) -> Step {
 
 impl Evictions {
     pub fn new(delivery: &mut Delivery<'_>) -> Self {
-        Self { before: counts(delivery), unchecked_bytes: 0 }
+        let first = readings(delivery);
+        Self { last: first.clone(), first, unchecked_bytes: 0 }
     }
 
     /// Records a value that was sent, and asks the nodes if that is due.
+    ///
+    /// # Errors
+    /// A node has evicted keys, or is about to evict some that it had before.
     pub fn see(&mut self, delivery: &mut Delivery<'_>, bytes: usize) -> Step {
         self.unchecked_bytes += bytes;
-        if self.unchecked_bytes < CHECK_BYTES { Ok(()) } else { self.check(delivery) }
+        if self.unchecked_bytes < CHECK_BYTES {
+            return Ok(());
+        }
+        // The plan has counted the bytes of a large value.
+        let scale = std::mem::take(&mut self.unchecked_bytes) / CHECK_BYTES;
+        let earlier = self.last.clone();
+        self.check(delivery)?;
+        for (address, now) in &self.last {
+            let grown_bytes =
+                earlier.get(address).map_or(0, |earlier| earlier.free_bytes.saturating_sub(now.free_bytes));
+            let had_keys = self.first.get(address).is_some_and(|first| first.has_keys);
+            if had_keys && now.free_bytes < 2 * grown_bytes / scale as u64 {
+                fail!("{address} is about to evict keys, so the restore has stopped. Raise maxmemory.");
+            }
+        }
+        Ok(())
     }
 
     /// # Errors
     /// A node has evicted keys.
     pub fn check(&mut self, delivery: &mut Delivery<'_>) -> Step {
-        self.unchecked_bytes = 0;
-        if self.before.is_empty() {
+        if self.first.is_empty() {
             return Ok(());
         }
         delivery.finish()?;
-        let added = |(address, count): (String, u64)| {
-            count.saturating_sub(self.before.get(&address).copied().unwrap_or(count))
+        self.last = readings(delivery);
+        let added = |(address, now): (&String, &Reading)| {
+            self.first.get(address).map_or(0, |first| now.evicted_keys.saturating_sub(first.evicted_keys))
         };
-        match counts(delivery).into_iter().map(added).sum() {
+        match self.last.iter().map(added).sum() {
             0u64 => Ok(()),
             count => {
                 fail!("{count} keys were evicted during the restore, so it has stopped. Raise maxmemory.")
@@ -65,11 +93,17 @@ impl Evictions {
 }
 
 /// A node that does not answer is left out. The next key notices its failure.
-fn counts(delivery: &mut Delivery<'_>) -> BTreeMap<String, u64> {
-    let count = |member: &mut Member| {
+fn readings(delivery: &mut Delivery<'_>) -> BTreeMap<String, Reading> {
+    let read = |member: &mut Member| {
         let info = member.call(&["INFO"]).ok()?.as_text()?.into_owned();
-        (info_count(&info, "maxmemory") > 0)
-            .then(|| (member.node.address(), info_count(&info, "evicted_keys")))
+        let facts =
+            Some(Facts::read(&info, "")).filter(|facts| facts.evicts && facts.memory_max_bytes > 0)?;
+        let reading = Reading {
+            evicted_keys: info_count(&info, "evicted_keys"),
+            has_keys: facts.keys() > 0,
+            free_bytes: facts.memory_max_bytes.saturating_sub(facts.counted_memory_bytes),
+        };
+        Some((member.node.address(), reading))
     };
-    delivery.cluster.members.iter_mut().filter_map(count).collect()
+    delivery.cluster.members.iter_mut().filter(|member| has_slots(member)).filter_map(read).collect()
 }

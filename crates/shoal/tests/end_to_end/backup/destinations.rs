@@ -45,6 +45,14 @@ fn a_restore_does_not_push_live_keys_out() {
     call(&server, "FLUSHALL; DEBUG POPULATE 150 live 100000");
     target.refuse(&format!("{restore} --keep-existing"), "It would evict keys");
     assert_eq!(call(&server, "DBSIZE"), "150");
+
+    // These keys need much more memory than their values, so the plan accepts them.
+    let sets = Server::shoal("");
+    sets.call(&["EVAL", "for i = 1, 150 do for j = 1, 1000 do redis.call('zadd', i, j, j) end end", "0"]);
+    let used_bytes: u64 = server.info("memory", "used_memory").unwrap().parse().unwrap();
+    call(&server, &format!("CONFIG SET maxmemory {}", used_bytes + 3_000_000));
+    saved(&sets).refuse(&restore, "is about to evict keys");
+    assert_eq!(server.info("stats", "evicted_keys").unwrap(), "0");
 }
 
 #[test]

@@ -80,9 +80,10 @@ fn a_destination_without_enough_memory_is_reported() {
     target.run(&format!("backup {} TARGET", server.address()));
     let small = Server::shoal("maxmemory 19mb\nmaxmemory-policy allkeys-lru");
     let restore = format!("restore TARGET {}", small.address());
-    target.refuse(&restore, "its maxmemory is 19922944.\nNothing was changed");
+    target.refuse(&restore, "its maxmemory is 19.0 MiB");
     call(&small, "CONFIG SET maxmemory 24mb; DEBUG POPULATE 100 other 100000");
-    target.refuse(&restore, "were evicted during the restore");
+    target.refuse(&restore, "its maxmemory is 24.0 MiB");
+    assert_eq!(call(&small, "DBSIZE"), "100");
 }
 
 /// `rclone serve s3` with one bucket.
