@@ -238,7 +238,7 @@ impl ClusterMachine {
                 }
             }
             Effect::Pong(link) => self.send_pong(link, Extent::Some),
-            Effect::Send(key, body) => self.send(self.state.open_link(key), self.header(), body),
+            Effect::Send(key, body) => self.send(self.state.link_to(key), self.header(), body),
             Effect::Broadcast(body) => self.send(links::to_all(&self.state), self.header(), body),
             Effect::Update { receiver, about, granted } => {
                 let body = self.announcements.update(&self.state, about, &granted);
@@ -246,7 +246,7 @@ impl ClusterMachine {
             }
             Effect::RequestVotes { epoch, voters } => {
                 let links = match voters {
-                    Some(voters) => voters.into_iter().filter_map(|key| self.state.open_link(key)).collect(),
+                    Some(voters) => voters.into_iter().filter_map(|key| self.state.link_to(key)).collect(),
                     None => links::to_all(&self.state),
                 };
                 let header =
@@ -298,7 +298,7 @@ impl ClusterMachine {
             // same replica must not count it.
             Action::Vote { replica, epoch } => {
                 let header = Header { current_epoch: epoch, ..self.header() };
-                self.send(self.state.open_link(replica), header, Body::AuthAck);
+                self.send(self.state.link_to(replica), header, Body::AuthAck);
             }
             Action::Reply { ticket, reply, .. } => self.carry_out_one(Effect::Reply(ticket, Ok(reply))),
         }
@@ -391,7 +391,7 @@ impl ClusterMachine {
             NodeMessage::Sealed { to, bytes } => self.send_sealed(&to, bytes),
             NodeMessage::Coordination { to, bytes } => {
                 let links: Vec<_> =
-                    to.iter().filter_map(|id| state.open_link(state.nodes().find(id)?)).collect();
+                    to.iter().filter_map(|id| state.link_to(state.nodes().find(id)?)).collect();
                 self.send(links, self.header(), Body::Coordination(bytes));
             }
             NodeMessage::Meet(contact) => self.begin_meeting(contact, true),
@@ -730,7 +730,7 @@ impl ClusterMachine {
             if self.state.node(key).is_some_and(|node| node.takes_sealed == Some(false)) {
                 self.state.tell_executor(MachineMessage::Sealed { from: id, bytes: Arc::default() });
             } else {
-                links.extend(self.state.open_link(key));
+                links.extend(self.state.link_to(key));
             }
         }
         self.send(links, self.header(), Body::Sealed(bytes));

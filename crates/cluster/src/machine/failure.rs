@@ -132,7 +132,7 @@ impl FailureDetector {
         if let Some(rest) = others.get_mut(TOLD_BY_ALL..) {
             rng.shuffle(rest);
         }
-        let links = others.into_iter().take(TOLD_AT_ONCE).filter_map(|(_, _, other)| state.open_link(other));
+        let links = others.into_iter().take(TOLD_AT_ONCE).filter_map(|(_, _, other)| state.link_to(other));
         links.map(Effect::Pong).collect()
     }
 }

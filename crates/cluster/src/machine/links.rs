@@ -548,7 +548,7 @@ pub(super) fn is_better_than(state: &State, host: &str, other: &str) -> bool {
 
 /// Returns the links that this node has opened to its peers.
 pub(super) fn to_all(state: &State) -> Vec<LinkId> {
-    peers(state).filter_map(|(_, node)| node.link).collect()
+    peers(state).filter_map(|(key, node)| state.link_to(key).or(node.link)).collect()
 }
 
 /// Like [`to_all`], for the primary and the replicas of this shard.
@@ -564,7 +564,7 @@ pub(super) fn to_shard(state: &State) -> Vec<LinkId> {
 pub(super) fn to_siblings(state: &State) -> Vec<LinkId> {
     let shard = state.nodes().my_shard();
     let siblings = peers(state).filter(|(_, node)| node.is_replica() && node.primary == Some(shard));
-    siblings.filter_map(|(key, _)| state.open_link(key)).collect()
+    siblings.filter_map(|(key, _)| state.link_to(key)).collect()
 }
 
 /// Returns both links to each node. An answer to a ping may just have left over the other link, with the old state of this

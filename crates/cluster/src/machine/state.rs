@@ -250,6 +250,13 @@ impl State {
         self.node(key).filter(|node| node.is_link_open)?.link
     }
 
+    /// As [`State::open_link`]. Without that link, a node of Shoal gets messages over its own. A firewall may allow only one direction.
+    pub fn link_to(&self, key: NodeKey) -> Option<LinkId> {
+        let accepted =
+            || self.node(key).filter(|node| node.is_shoal && self.config.announces_shoal)?.accepted_link;
+        self.open_link(key).or_else(accepted)
+    }
+
     pub fn slots(&self) -> &SlotTable {
         &self.slots
     }

@@ -1,6 +1,18 @@
 //! Votes and elections, the order of replicas in elections, and the retries of elections.
 
 use super::*;
+
+#[test]
+fn a_vote_reaches_a_replica_that_accepts_no_link() {
+    let mut bench = Bench::new(0);
+    let accepted = bench.accept(100, "10.0.0.5", "10.0.0.0");
+    bench.receive_on(accepted, header(5), Body::Ping(Gossip::default()));
+    bench.give(Input::LinkClosed { link: bench.link(5), over_limit: false });
+    bench.receive_on(bench.link(1), header(1), Body::Fail { node: id(2) });
+    let outputs = bench.receive_on(accepted, in_epoch(5, 7), Body::AuthRequest);
+    let votes = pick!(outputs.all, Output::Send { link, message } if message.body == Body::AuthAck => *link);
+    assert_eq!(votes, [accepted]);
+}
 use crate::machine::election::Phase;
 
 #[test]
