@@ -11,6 +11,8 @@ use std::fmt;
 
 /// A disk with less free space counts as full.
 const DISK_FREE_MIN_BYTES: u64 = 1 << 20;
+/// A link of the bus that has not opened for this time is blocked.
+const BLOCKED_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Form {
@@ -56,6 +58,8 @@ pub struct Facts {
     pub evicts: bool,
     pub clients: u64,
     pub clients_max: u64,
+    /// Whether the server has disconnected a client or a replica at a limit of its output.
+    pub has_dropped_output: bool,
     pub durability: Option<Durability>,
     pub has_append_only_file: bool,
     /// The free space of the disk with the node's files.
@@ -216,6 +220,7 @@ impl Facts {
             evicts: text("maxmemory_policy") != "noeviction",
             clients: number("connected_clients"),
             clients_max: number("maxclients"),
+            has_dropped_output: number("client_output_buffer_limit_disconnections") > 0,
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
@@ -244,7 +249,13 @@ impl Facts {
         let myself = nodes.iter().find(|node| node.has_flag("myself"));
         self.id = myself.map(|myself| myself.id.clone());
         self.open_slots = myself.map_or(0, |myself| myself.migrating.len() + myself.importing.len());
-        let suspects = nodes.iter().filter(|node| node.has_flag("fail") || node.has_flag("fail?"));
+        // A node that still calls this one is not suspected, although the other direction is blocked.
+        let is_blocked = |node: &Node| {
+            node.has_flag("disconnected")
+                && (1..self.clock_ms.saturating_sub(BLOCKED_MS)).contains(&node.ping_sent_ms)
+        };
+        let suspects =
+            nodes.iter().filter(|node| node.has_flag("fail") || node.has_flag("fail?") || is_blocked(node));
         self.suspects = suspects.map(|node| node.id.clone()).collect();
     }
 

@@ -46,7 +46,9 @@ impl NodeFault {
             Self::Disk { work: USE_DIRECTORY, .. } => {
                 "Its data are only in memory. If no other node has them, run `shoal backup`. Then restart it."
             }
-            Self::Disk { .. } => "Free disk space. Its log names the error.",
+            Self::Disk { .. } => {
+                "Its log names the error. Check the free space, and whether the disk is read-only."
+            }
             Self::Full => "Increase maxmemory, delete large keys, or choose a maxmemory-policy that evicts.",
             Self::TooFewReplicas => "Start or add replicas, or lower min-replicas-to-write.",
         }

@@ -23,6 +23,8 @@ pub struct Node {
     pub flags: Vec<String>,
     pub primary_id: Option<String>,
     pub epoch: u64,
+    /// The time of the oldest ping without an answer, in milliseconds since 1970. 0 without one.
+    pub ping_sent_ms: u64,
     /// The slots of the node, sorted and without duplicates.
     pub slots: Vec<u16>,
     pub migrating: OpenSlots,
@@ -81,7 +83,19 @@ pub fn parse_node(line: &str) -> Option<Node> {
         flags.push("disconnected".to_owned());
     }
     let epoch = words.clone().nth(2).and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
-    let mut node = Node { id, host, port, bus_port, hostname, flags, primary_id, epoch, ..Node::default() };
+    let ping_sent_ms = words.clone().next().and_then(|time| time.parse().ok()).unwrap_or(0);
+    let mut node = Node {
+        id,
+        host,
+        port,
+        bus_port,
+        hostname,
+        flags,
+        primary_id,
+        epoch,
+        ping_sent_ms,
+        ..Node::default()
+    };
     // A primary has no primary, even if the line says so.
     if !node.is_replica() {
         node.primary_id = None;

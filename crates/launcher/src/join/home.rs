@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::machine::{Machine, is_marked};
+use super::machine::{Machine, SUPERVISOR_FILE, is_marked};
 use super::options::JoinOptions;
 use crate::directory::Lock;
 use crate::{Failure, say};
@@ -27,9 +27,15 @@ impl Home {
         Ok((Self { path, directives, lock }, ports))
     }
 
-    /// Writes the directory again if it was deleted, unless another one has taken its place.
+    /// Writes the lock or the whole directory again if it was deleted, unless another directory has taken its place.
     pub(super) fn renew(&mut self, machine: &Machine, options: &JoinOptions) -> Result<(), Failure> {
-        if is_marked(Path::new(".")) || is_marked(&self.path) {
+        if is_marked(Path::new(".")) {
+            if !Path::new(SUPERVISOR_FILE).exists() {
+                self.lock = Some(machine.lock()?);
+            }
+            return Ok(());
+        }
+        if is_marked(&self.path) {
             return Ok(());
         }
         std::fs::create_dir_all(&self.path)

@@ -1,7 +1,7 @@
 //! The files and the processes of the nodes of this machine. The working directory is their data directory.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 use shoal_client::{Address, Client, ClientError, Timeouts, wait_for};
 use shoal_planner::facts::Facts;
+use shoal_planner::layout::is_login_error;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
@@ -24,11 +25,15 @@ use crate::directory::Lock;
 
 const MARK_FILE: &str = "shoal.join";
 const MARK_VERSION: u64 = 1;
-const SUPERVISOR_FILE: &str = "shoal.pid";
+pub(super) const SUPERVISOR_FILE: &str = "shoal.pid";
 /// The process ID of a node, and the names of the directives that have changed since its start.
 const OUTDATED_FILE: &str = "shoal.outdated";
 /// The state file of a cluster on one machine.
 const LOCAL_CLUSTER_FILE: &str = "shoal.json";
+/// The user of the password in `REDISCLI_AUTH`.
+const USER_VARIABLE: &str = "SHOAL_USER";
+/// A full server sends this error instead of any reply.
+pub(super) const TOO_MANY_CLIENTS: &str = "max number of clients";
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of log lines that explain the end of a node.
@@ -56,6 +61,13 @@ impl Machine {
     pub(super) fn open(directory: &Path) -> Result<Self, Failure> {
         std::env::set_current_dir(directory)
             .map_err(|error| format!("cannot enter {}: {error}", directory.display()))?;
+        // Another user could neither see the nodes nor stop them.
+        if File::open(COMMON_FILE).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+            return Err(format!(
+                "the nodes in {} belong to another user. Run the command as that user.",
+                directory.display()
+            ));
+        }
         Ok(Self { shown: directory.to_owned() })
     }
 
@@ -233,7 +245,7 @@ impl Machine {
         };
         let mut client =
             Client::connect(&address, Timeouts::all(NODE_TIMEOUT)).map_err(|_| "does not answer")?;
-        log_in(&mut client, &common).map_err(|_| "does not answer")?;
+        log_in(&mut client, &common).map_err(|error| format!("does not answer ({error})"))?;
         Ok(client)
     }
 
@@ -246,7 +258,10 @@ impl Machine {
     pub(super) fn examine(&self, port: u16) -> Result<(Facts, Vec<Node>), String> {
         let mut client = self.connect(port)?;
         shoal_manager::examine(|words| client.text(words))
-            .map_err(|error| format!("does not answer ({error})"))
+            .map_err(|error| match is_login_error(&error.to_string()) {
+                true => format!("refuses the login ({error}). Set REDISCLI_AUTH, and {USER_VARIABLE} for another user than default"),
+                false => format!("does not answer ({error})"),
+            })
     }
 
     /// The end of the log of a node, with its path.
@@ -300,9 +315,14 @@ fn forget_original(config: &Path) -> io::Result<()> {
 
 /// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started. A refusal shows in later replies.
 pub(super) fn log_in(client: &mut Client, common: &Common) -> Result<(), ClientError> {
-    for password in [crate::password(), common.value("requirepass")].into_iter().flatten() {
-        if !client.call(&[b"AUTH".as_slice(), &password])?.is_error() {
-            break;
+    let user = std::env::var_os(USER_VARIABLE).map(OsString::into_encoded_bytes);
+    let logins = [(user, crate::password()), (None, common.value("requirepass"))];
+    for (user, password) in logins.into_iter().filter_map(|(user, password)| Some((user, password?))) {
+        match client
+            .run(&Vec::from_iter([Some(b"AUTH".to_vec()), user, Some(password)].into_iter().flatten()))
+        {
+            Err(ClientError::Refused(text)) if !text.contains(TOO_MANY_CLIENTS) => {}
+            outcome => return outcome.map(drop),
         }
     }
     Ok(())

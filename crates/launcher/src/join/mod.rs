@@ -69,8 +69,8 @@ fn detach(options: &JoinOptions, directives: &[u8]) -> Result<i32, Failure> {
     command.arg("up").args(&options.arguments).env(DETACHED_VARIABLE, "1").current_dir(origin);
     command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
     let mut child = command.spawn().map_err(failed)?;
-    // An earlier password can keep an outdated node from answering.
-    let runs = |port| machine.examine(port).is_ok() || !machine.outdated(port).is_empty();
+    // A node that refuses the login runs too.
+    let runs = |port| machine.replies(port) || !machine.outdated(port).is_empty();
     let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {
         Ok(None) => (machine.supervisor().is_some() && options.ports().all(runs)).then_some(true),
         _ => Some(false),
@@ -89,7 +89,12 @@ fn detach(options: &JoinOptions, directives: &[u8]) -> Result<i32, Failure> {
 /// Stops the nodes with a handover. With `force`, nodes that cannot save stop too.
 pub(crate) fn down(directory: &Path, force: bool) -> Result<i32, Failure> {
     let machine = Machine::open(directory)?;
-    stop::warn(&Report::of_cluster(&machine));
+    let report = Report::of_cluster(&machine);
+    if report.is_stopped() {
+        say(&format!("No node in {} was running.\n{}", directory.display(), stop::strangers(&machine)));
+        return Ok(0);
+    }
+    stop::warn(&report);
     stop::hung_nodes(&machine, force);
     stop::supervisor(&machine)?;
     // Nodes outlive a supervisor that was killed, or that could not stop them.

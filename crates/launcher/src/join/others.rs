@@ -11,7 +11,7 @@ use shoal_protocol::cluster_nodes::Node;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 
 use super::common::Common;
-use super::machine::log_in;
+use super::machine::{TOO_MANY_CLIENTS, log_in};
 
 /// The time limit for a connection and for a reply.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -77,7 +77,9 @@ impl From<ClientError> for NoAnswer {
             {
                 Self::Absent(text)
             }
-            ClientError::Refused(_) if text.starts_with("BUSY") => Self::Absent(text),
+            ClientError::Refused(_) if text.starts_with("BUSY") || text.contains(TOO_MANY_CLIENTS) => {
+                Self::Absent(text)
+            }
             // The text of protected mode is very long.
             _ => Self::Refused(text.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned()),
         }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use shoal_manager::{domains_json, goal_json, remarks_json, versions_json};
 use shoal_planner::facts::Facts;
 use shoal_planner::findings::{Level, domains};
+use shoal_planner::layout::is_login_error;
 use shoal_planner::verdict::{Remark, outlook};
 use shoal_planner::{Layout, Observation, Verdict, Versions};
 use shoal_protocol::cluster_nodes;
@@ -113,7 +114,18 @@ impl Report {
             ));
         }
         self.held.into_iter().for_each(|held| verdict.add(held.remark()));
-        if let Some(reason) = self.others.values().find_map(|answer| answer.as_ref().err()?.refusal()) {
+        let has_other_password = |line: &&cluster_nodes::Node| {
+            let refusal = self.others.get(&line.id).and_then(|answer| answer.as_ref().err()?.refusal());
+            refusal.is_some_and(is_login_error)
+        };
+        if let Some(line) = self.view().find(has_other_password) {
+            let text =
+                format!("{} refuses the password that the nodes of this machine accept.", line.address());
+            let advice =
+                "Give all machines the same password and users. Clients need one login for all nodes.";
+            verdict.add(Remark::new(Level::Warning, &text, advice));
+        } else if let Some(reason) = self.others.values().find_map(|answer| answer.as_ref().err()?.refusal())
+        {
             let text = format!("Only gossip describes some nodes of other machines. {reason}.");
             verdict.add(Remark::new(Level::Note, &text, "`shoal status ADDRESS` takes other credentials."));
         }
@@ -220,7 +232,7 @@ impl Report {
         versions
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(super) fn is_stopped(&self) -> bool {
         !self.is_supervised && self.nodes.iter().all(|node| node.process.is_none())
     }
 }

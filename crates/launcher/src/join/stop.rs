@@ -1,6 +1,7 @@
 //! Stops the supervisor and the nodes of this machine, and says what that waits for.
 
 use std::io::{self, Write as _};
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -27,6 +28,18 @@ pub(super) fn warn(report: &Report) {
              enough nodes run again."
         );
     }
+}
+
+/// A sentence about a process of another directory at the port of a stopped node. Empty without one.
+pub(super) fn strangers(machine: &Machine) -> String {
+    let is_taken = |port: &u16| {
+        TcpListener::bind(("0.0.0.0", *port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    };
+    machine.ports().into_iter().find(is_taken).map_or_else(String::new, |port| {
+        format!(
+            "Another process uses port {port}. If the directory was moved, give its new path with --dir.\n"
+        )
+    })
 }
 
 /// Finds the nodes that hang, before any is told to stop. Later, a node that saves is just as silent.

@@ -146,6 +146,25 @@ fn another_secret_is_named_if_it_cuts_off_a_member() {
 }
 
 #[test]
+fn a_link_that_opens_in_only_one_direction_is_named() {
+    let found = |ping_sent_ms: u64| {
+        let line = format!("n00 a:0@1 master - {ping_sent_ms} 0 1 disconnected");
+        let view = shoal_protocol::cluster_nodes::parse_nodes(&line).unwrap();
+        texts(&with_change("server_time_usec:60000000\n", |facts| facts.add_view(&view)))
+    };
+    assert_eq!(found(40_000), ["warning: c:02 cannot reach a:00 on the bus."]);
+    assert_eq!([found(59_000), found(0)], [[""; 0]; 2]);
+}
+
+#[test]
+fn a_copy_that_may_overflow_names_the_limit() {
+    let layout = with_change("client_output_buffer_limit_disconnections:3\n", |facts| {
+        facts.link.iter_mut().for_each(|link| link.is_copying = true);
+    });
+    assert!(Verdict::of(&layout).fault().unwrap().advice.contains("client-output-buffer-limit replica"));
+}
+
+#[test]
 fn a_member_that_cannot_save_has_no_vote() {
     let layout = with_change("", |facts| facts.durability.as_mut().unwrap().state = "cannot_save".into());
     assert_eq!(domains::answers(&layout), ["The cluster can lose any one machine except a and b."]);

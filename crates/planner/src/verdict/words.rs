@@ -25,6 +25,11 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
             format!("A failover of {group} needs {needed} Sentinels, and the console reaches {running}"),
             "Start the missing Sentinels.",
         ),
+        Problem::Copying(replica, _) | Problem::Unlinked(replica, _) if may_overflow(layout, replica) => (
+            of_node(problem)?.0,
+            "Its primary has disconnected a client whose output grew too large. If the copy begins again and again, raise \
+             client-output-buffer-limit replica there. The logs of both have the reason.",
+        ),
         _ => of_node(problem).or_else(|| difference(problem)).or_else(|| of_cluster(layout, problem))?,
     };
     Some((format!("{}.", text.trim_end_matches('.')), advice.to_owned()))
@@ -34,7 +39,8 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
 pub(super) fn remedy(cause: &str) -> &'static str {
     const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
     const START: &str = "Start the server. If it has crashed, its log names the reason.";
-    const REMEDIES: [(&str, &str); 11] = [
+    const REMEDIES: [(&str, &str); 12] = [
+        ("max number of clients", "Close idle clients, or raise maxclients and the limit of open files."),
         ("forwarding port", "Give the ordinary port of a node. Only that one shows the cluster."),
         ("No route to host", NETWORK),
         ("is unreachable", NETWORK),
@@ -106,6 +112,12 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
         (Some(heir), _) => format!(" If no replica takes over by itself, fail over to {heir}."),
     };
     (text, format!("{advice}{outlook}"))
+}
+
+fn may_overflow(layout: &Layout, replica: &Node) -> bool {
+    let primary = replica.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
+    let link = replica.facts().and_then(|facts| facts.link.as_ref());
+    primary.is_some_and(|primary| primary.has_dropped_output) && link.is_some_and(|link| !link.protects_data)
 }
 
 fn lacks_majority(layout: &Layout) -> bool {

@@ -308,6 +308,33 @@ fn down_stops_the_nodes_of_a_deleted_directory() {
 }
 
 #[test]
+fn down_finds_a_supervisor_whose_file_was_deleted() {
+    let place = Place::with_ports("", 2);
+    succeed(&mut up(&place, 2, "--detach"));
+    wait_until_well(&place);
+    fs::remove_file(node_path(&place, place.port).with_file_name("shoal.pid")).unwrap();
+    wait_until_well(&place);
+    assert!(super::text(&place.run("down").stdout).contains("have stopped"));
+    assert!(super::text(&place.run("down").stdout).contains("No node in"));
+}
+
+#[test]
+fn status_logs_in_as_another_user() {
+    let place = Place::with_ports("", 2);
+    succeed(&mut up(&place, 2, "--detach"));
+    wait_until_well(&place);
+    for node in [0, 1] {
+        assert_eq!(place.cli(node, "acl setuser admin on >word ~* &* +@all"), "OK");
+    }
+    for node in [0, 1] {
+        place.cli(node, "acl setuser default off");
+    }
+    wait_for("the advice", LATER, || super::text(&place.run("status").stdout).contains("SHOAL_USER"));
+    let status = || place.command("status").env("SHOAL_USER", "admin").env("REDISCLI_AUTH", "word").output();
+    wait_for("all is well", LATER, || status().unwrap().status.success());
+}
+
+#[test]
 fn down_with_force_stops_an_endless_script() {
     let place = Place::with_ports("", 2);
     succeed(&mut up(&place, 2, "--detach"));
