@@ -28,7 +28,7 @@ pub(crate) struct Catalog {
     pub lines: BTreeMap<LineId, Line>,
     /// The slots that no node has owned, from these times on.
     pub unserved: Vec<Dated>,
-    /// The shared settings, from these times on.
+    /// The shared settings, from these times on. Empty ones mean that they were dropped.
     pub settings: Vec<(u64, Settings)>,
     /// A process with `--follow` has written this catalog, and was not about to end.
     pub is_followed: bool,
@@ -273,7 +273,8 @@ impl Catalog {
     }
 
     pub fn settings_at(&self, time_ms: u64) -> Option<&Settings> {
-        self.settings.iter().rfind(|(since_ms, _)| *since_ms <= time_ms).map(|(_, settings)| settings)
+        let (_, settings) = self.settings.iter().rfind(|(since_ms, _)| *since_ms <= time_ms)?;
+        (*settings != Settings::default()).then_some(settings)
     }
 
     /// The newest line that a primary with these replication IDs can continue. A reader that has ended just after a new snapshot

@@ -13,7 +13,7 @@ pub enum ErrorKind {
     Access,
     /// A server cannot be reached, or has replied with an error. Another attempt may succeed.
     Server,
-    /// A server runs, but has no time for requests now.
+    /// A server or the target runs, but has no time for requests now.
     Busy,
     /// The target cannot be reached, or has replied with an error.
     Target,

@@ -7,6 +7,7 @@ use crate::source::Fingerprint;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
+use shoal_manager::entrance::pool_of;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_protocol::info::{info_field, info_number, numbered_fields, property};
 use shoal_protocol::value::Value;
@@ -47,6 +48,7 @@ pub(crate) struct Survey {
     /// The addresses of failed primaries with slots.
     pub failed: Vec<String>,
     pub settings: Option<Settings>,
+    pub is_proxy: bool,
     /// The server of the user is a replica outside a cluster.
     pub is_replica: bool,
     /// It also lacks the link to its primary.
@@ -200,6 +202,7 @@ impl Surveyor {
                 .map(Node::address)
                 .collect(),
             settings: self.shared_settings(client, info)?,
+            is_proxy: false,
             is_replica: false,
             is_cut_off: false,
             node: Some(address.clone()),
@@ -245,21 +248,25 @@ impl Surveyor {
         if self.servers.group.is_some() {
             fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
-        let next = |replica: &Address| {
-            let client = self.servers.access.connect(replica, Timeouts::all(ANSWER_LIMIT));
-            primary_in(&client.ok()?.text(&["INFO", "replication"]).ok()?)
-        };
-        let address = std::iter::successors(primary_in(info), next)
-            .take(CHAIN_MAX)
-            .last()
-            .unwrap_or_else(|| own.clone());
+        let (mut address, mut ids, mut next) = (own.clone(), replication_ids(info), primary_in(info));
+        for _ in 0..CHAIN_MAX {
+            let Some(primary) = next.take() else { break };
+            let client = self.servers.access.connect(&primary, Timeouts::all(ANSWER_LIMIT));
+            let info = client
+                .ok()
+                .and_then(|mut client| client.text(&["INFO", "replication"]).ok())
+                .unwrap_or_default();
+            (address, ids, next) = (primary, replication_ids(&info), primary_in(&info));
+        }
+        // A wrong REPLICAOF gives the address of the user other data. So only the primary counts.
         let mut fingerprint = Fingerprint::default();
-        [own, &address].iter().for_each(|address| fingerprint.add_server(&address.to_string()));
-        replication_ids(info).iter().for_each(|id| fingerprint.add_id(id));
+        fingerprint.add_server(&address.to_string());
+        ids.iter().for_each(|id| fingerprint.add_id(id));
         let is_cut_off = info_field(info, "master_link_status").is_some_and(|status| status.trim() != "up");
         let is_replica = primary_in(info).is_some();
         let survey = Survey {
             primaries: vec![Primary::alone(address)],
+            is_proxy: pool_of(info).is_some(),
             is_replica,
             is_cut_off,
             fingerprint,

@@ -90,6 +90,15 @@ pub fn parse_duration(text: &str) -> Outcome<Duration> {
         .map_err(|_| ErrorKind::Refused.error("write a duration with its unit, such as 30m, 6h or 7d"))
 }
 
+/// Such as `3 minutes`, in the largest unit that fits exactly.
+pub(crate) fn in_words(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let units = [("day", 86_400), ("hour", 3600), ("minute", 60)];
+    let (noun, size) =
+        units.into_iter().find(|(_, size)| seconds.is_multiple_of(*size)).unwrap_or(("second", 1));
+    crate::count_text(seconds / size, noun)
+}
+
 fn local_ms(local: &NaiveDateTime) -> Outcome<i64> {
     if let Some(zone) = std::env::var("TZ").ok().filter(|zone| !is_known_zone(zone)) {
         fail!(Refused: "this machine lacks the rules of the zone {zone}, so add the offset of the time, such as +02:00");

@@ -2,6 +2,7 @@
 
 use std::fmt::Arguments;
 use std::io::{IsTerminal, Write, stderr, stdin, stdout};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Writes to standard output, formatted as by `format!`. Does not add a line end.
 macro_rules! out {
@@ -13,6 +14,13 @@ macro_rules! err {
     ($($argument:tt)*) => { $crate::console::write_error_line(format_args!($($argument)*)) };
 }
 pub(crate) use {err, out};
+
+static OUTLIVES_OUTPUT: AtomicBool = AtomicBool::new(false);
+
+/// Lets the program continue when its output is closed or full. The output of a backup is only its log.
+pub fn outlive_output() {
+    OUTLIVES_OUTPUT.store(true, Ordering::Relaxed);
+}
 
 /// Writes formatted text to standard output.
 pub(crate) fn write_out(text: Arguments<'_>) {
@@ -62,7 +70,7 @@ pub(crate) fn has_colors() -> bool {
 /// Ends the program when the reader of the output has closed the pipe, as in `shoal cli … | head`. SIGPIPE does the same for
 /// other programs.
 fn end_if_closed(result: std::io::Result<()>) {
-    if result.is_err() {
+    if result.is_err() && !OUTLIVES_OUTPUT.load(Ordering::Relaxed) {
         std::process::exit(1);
     }
 }

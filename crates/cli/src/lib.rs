@@ -33,6 +33,7 @@ mod uri;
 
 pub use access::AccessOptions;
 pub use cluster::{with_progress, with_terminal};
+pub use console::outlive_output;
 pub use format::tty::write as write_for_people;
 pub use text::command_of;
 

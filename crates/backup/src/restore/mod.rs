@@ -138,7 +138,7 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
     }
     let content = Content::of(target, options.wish, options.selection())?;
     if options.has_settings && content.settings.is_none() {
-        fail!(Refused: "--settings has nothing to restore, because the backup has no shared settings.");
+        fail!(Refused: "--settings has nothing to restore, because the backup has no shared settings of this time. It keeps their last 254 versions.");
     }
     let look = destination.look(&content.files)?;
     show_plan(options, target, &content, &look);
@@ -229,6 +229,7 @@ impl Content {
             content.settings = catalog.settings_at(choice.time_ms).cloned();
             content.files = staged.into_iter().map(|shard| shard.path).collect();
         }
+        stage::warn_of_misses(&content.files, selection)?;
         selection
             .into
             .into_iter()

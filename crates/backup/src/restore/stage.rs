@@ -122,6 +122,22 @@ pub(super) fn move_into(files: &mut [PathBuf], into: u64, scratch: &Path) -> Out
     Ok(())
 }
 
+/// Names the patterns and the database that have selected no key of these files. They are probably mistyped.
+pub(super) fn warn_of_misses(files: &[PathBuf], selection: Selection<'_>) -> Outcome {
+    let (mut missed, mut is_empty) = (selection.patterns.to_vec(), true);
+    for file in files.iter().filter(|_| !selection.patterns.is_empty() || selection.database.is_some()) {
+        copy::names(file, |_, key| {
+            is_empty = false;
+            missed.retain(|pattern| !glob::matches(pattern.as_bytes(), key, Case::Sensitive));
+        })?;
+    }
+    missed.iter().for_each(|pattern| warn(&format!("No key of this time matches the pattern {pattern}.")));
+    if let Some(database) = selection.database.filter(|_| is_empty && missed.is_empty()) {
+        warn(&format!("Database {database} has no keys at this time."));
+    }
+    Ok(())
+}
+
 /// Copies the selected keys of a snapshot into a new file.
 pub(super) fn select(snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
     let mut outputs = [Output::to_file(path, copy::head(snapshot)?.version, &[])?];

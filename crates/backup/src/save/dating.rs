@@ -185,11 +185,11 @@ impl Dating {
             return;
         }
         if let Some(own) = self.slots.as_ref().filter(|_| has_new_slots) {
-            // The slots can be older than the stream, so any key may have arrived.
+            // The slots can be older than the stream, so any key may have arrived or left.
             self.holding = Some(Holding {
                 own: own.clone(),
                 importing: minus(&Slots::all(), own),
-                ..Holding::default()
+                migrating: own.clone(),
             });
         }
         let point = self.next_point(time_ms, since_ms > LAG_MAX_MS);
@@ -280,6 +280,15 @@ mod tests {
         feed(dating, &["DEL", "b"]);
         dating.see_arrival(399, None);
         assert_eq!(feed(dating, &["EXEC"]), [Point { offset, time_ms: 300, ..Point::default() }]);
+    }
+
+    #[test]
+    fn any_key_of_a_node_without_marks_may_be_moving() {
+        let (dating, own) = (&mut new(Beginning { is_cluster: true, ..UNMARKED }), Slots::from_iter([7]));
+        dating.see_probe(Probe { offset: 1000, ..Probe::default() });
+        dating.see_clock(100, Some(&own));
+        let holding = dating.take_points().pop().unwrap().holding.unwrap();
+        assert!(holding.migrating == own && holding.importing.contains(8));
     }
 
     #[test]

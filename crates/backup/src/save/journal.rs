@@ -283,7 +283,9 @@ impl Journal {
             let since_ms =
                 if self.catalog.settings.is_empty() && self.catalog.lines.is_empty() { 0 } else { time_ms };
             if self.catalog.settings.len() >= SETTINGS_MAX {
-                self.catalog.settings.remove(1);
+                // The times of the dropped versions must not get the first one.
+                self.catalog.settings.remove(2);
+                self.catalog.settings[1].1 = Settings::default();
             }
             self.catalog.settings.push((since_ms, settings.clone()));
             self.is_changed = true;
@@ -576,5 +578,30 @@ impl Journal {
         let (next_batch, next_catalog) = (self.catalog.next_batch, self.next_catalog);
         self.unstored.push_back(Unstored { newest_ms, next_batch, next_catalog, needed });
         self.jobs.push(Job::Store(name, bytes));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_whose_settings_were_dropped_gets_no_others() {
+        let archive = Archive {
+            catalog: Catalog::default(),
+            next_catalog: 0,
+            next_batch: 0,
+            next_unmerged: 0,
+            faults: Vec::new(),
+        };
+        let rules = Rules { follows: true, batch_ms: 1000, keep_ms: None, writer: 1 };
+        let (mut journal, _) = Journal::new(archive, &Findings::default(), rules, 0);
+        let version = |number: u64| Settings { users: vec![number.to_string()], ..Settings::default() };
+        for number in 0..300 {
+            journal.tick(number).unwrap();
+            journal.see_cluster(&Slots::default(), Some(&version(number)));
+        }
+        let found = [0, 1, 45, 46, 299].map(|time_ms| journal.catalog().settings_at(time_ms).cloned());
+        assert_eq!(found, [Some(0), None, None, Some(46), Some(299)].map(|number| number.map(version)));
     }
 }

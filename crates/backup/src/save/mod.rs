@@ -44,6 +44,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 use streams::Streams;
 use tenure::Tenure;
+use upkeep::Upkept;
 use uploads::{News, Uploads};
 
 const SURVEY_TIME: Duration = Duration::from_millis(250);
@@ -118,6 +119,9 @@ impl Status {
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.first_survey(FAULT_LIMIT)?;
+    if survey.is_proxy {
+        fail!(Refused: "{} is a proxy, which has no data. Name a server behind it. `shoal status` with this address lists them.", options.servers.address);
+    }
     refuse_lone_replica(options, &survey)?;
     let target = Arc::new(target);
     let tenure = Tenure::win(&target, &status.must_stop)?;
@@ -136,6 +140,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         writer: tenure.writer,
     };
     let history = History { writer: tenure.writer, first_catalog: archive.next_catalog };
+    let oldest_ms = periods::of(&archive.catalog).first().map(|oldest| oldest.0);
     let (journal, faults) = Journal::new(archive, &findings, rules, clock.now_ms());
     faults.iter().for_each(|fault| warn(&format!("{fault} The backup continues without it.")));
     let (sender, surveys) = mpsc::sync_channel(0);
@@ -155,6 +160,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         notices: Notices::default(),
         can_write: false,
         unchecked_lines: Vec::new(),
+        oldest_ms,
     };
     recorder.see_survey(Ok(survey))?;
     let refusal = recorder.record()?;
@@ -239,6 +245,8 @@ struct Recorder<'a> {
     can_write: bool,
     /// The new lines that were not compared with the earlier ones yet.
     unchecked_lines: Vec<LineId>,
+    /// The oldest time that could be restored before the last cleaning.
+    oldest_ms: Option<u64>,
 }
 
 impl Recorder<'_> {
@@ -369,7 +377,7 @@ impl Recorder<'_> {
             if self.journal.see_source(&survey.fingerprint) {
                 self.streams.end_all(&mut self.journal);
                 warn(&format!(
-                    "{} The saved servers do not answer, and {} leads to others now. Saving those; --keep leaves the earlier backups.",
+                    "{} {} leads to other servers than before. Saving those; --keep leaves the earlier backups.",
                     time::show(time::now_ms()),
                     self.options.servers.address
                 ));
@@ -399,6 +407,9 @@ impl Recorder<'_> {
                 News::Upkept(upkept) => {
                     let (subject, fault) = upkept.fault();
                     self.notices.set(subject, fault);
+                    if matches!(upkept, Upkept::Cleaned(_)) {
+                        self.report_removal();
+                    }
                     let (harmed, faults) = self.journal.see_upkept(upkept)?;
                     if let Some(fault) = faults.first() {
                         let now = time::show(time::now_ms());
@@ -410,7 +421,7 @@ impl Recorder<'_> {
                 }
                 News::Failed(error) => {
                     self.can_write |= error.kind == ErrorKind::Full && self.journal.make_room();
-                    if !self.can_write {
+                    if !self.can_write && error.kind != ErrorKind::Busy {
                         return Err(error);
                     }
                     self.notices.begin("target", &error);
@@ -419,6 +430,22 @@ impl Recorder<'_> {
             }
         }
         Ok(has_stored)
+    }
+
+    /// Spells out the unit, because `m` can be mistaken for months.
+    fn report_removal(&mut self) {
+        let catalog = self.journal.catalog();
+        let oldest_ms = periods::of(catalog).first().map(|oldest| oldest.0);
+        let earlier_ms = std::mem::replace(&mut self.oldest_ms, oldest_ms);
+        if let (Some(keep), Some(oldest_ms), Some(earlier_ms)) = (self.options.keep, oldest_ms, earlier_ms)
+            && oldest_ms > earlier_ms
+        {
+            let (now, oldest) = (time::show(time::now_ms()), labels::show(catalog, oldest_ms));
+            say(&format!(
+                "{now} Deleted the times before {oldest}, because --keep is {}.",
+                time::in_words(keep)
+            ));
+        }
     }
 
     fn check_clocks(&mut self) {

@@ -29,6 +29,8 @@ const FOLLOWING_LEASE_S: u64 = 3600;
 const ONCE_LEASE_S: u64 = 5;
 /// The maximum error of a lead that counts for the margin of a line. The readers correct greater ones.
 const LEAD_ERROR_MAX_MS: i64 = 500;
+/// The usual bound for the time between the arrivals of one move in two streams without marks.
+const ARRIVALS_APART_MS: u64 = 500;
 
 struct Stream {
     address: Address,
@@ -57,6 +59,8 @@ pub(super) struct Streams {
     clock_leads_ms: BTreeMap<String, i64>,
     /// The part of each lead that its marks keep.
     lead_errors_ms: BTreeMap<String, i64>,
+    /// A primary writes no marks.
+    has_unmarked: bool,
     /// The lines whose snapshot is on its way to the target.
     uploading: BTreeSet<LineId>,
     /// The first line of this process.
@@ -78,6 +82,7 @@ impl Streams {
             clock,
             clock_leads_ms: BTreeMap::new(),
             lead_errors_ms: BTreeMap::new(),
+            has_unmarked: false,
             uploading: BTreeSet::new(),
             first_line,
         }
@@ -192,7 +197,11 @@ impl Streams {
                 size_text(snapshot.bytes)
             ));
         }
-        journal.set_snapshot(id, snapshot, self.marks_apart_ms() + STEP_MS);
+        let addresses: BTreeSet<String> =
+            self.streams.values().map(|stream| stream.address.to_string()).collect();
+        let is_unmarked_cluster = addresses.len() > 1 && self.has_unmarked;
+        let apart_ms = self.marks_apart_ms().max(if is_unmarked_cluster { ARRIVALS_APART_MS } else { 0 });
+        journal.set_snapshot(id, snapshot, apart_ms + STEP_MS);
     }
 
     /// Takes one report, or waits for it this long.
@@ -364,6 +373,7 @@ impl Streams {
                 "{address} runs Redis, Valkey or an older Shoal. Its changes get the times at which they arrive here."
             );
             notices.remark("marks", &text);
+            self.has_unmarked = true;
         }
     }
 

@@ -5,6 +5,7 @@ use crate::error::fail;
 use crate::time::uptime_ms;
 use crate::{Error, ErrorKind, Outcome, Target, warn};
 use rustix::process::{Pid, test_kill_process};
+use shoal_client::wait_for;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,6 +13,8 @@ use std::time::Duration;
 
 /// The time between two attempts to win the lease.
 const RETRY_TIME: Duration = Duration::from_millis(500);
+/// The time for which a start waits for a throttled target.
+const BUSY_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Tenure {
     /// The random number of this writer.
@@ -54,7 +57,13 @@ impl Tenure {
             renewed
         };
         let mut is_announced = false;
-        while !renew()? {
+        let is_settled =
+            |renewed: &Outcome<bool>| !matches!(renewed, Err(error) if error.kind == ErrorKind::Busy);
+        let renew_patiently = || {
+            wait_for("the target", BUSY_LIMIT, || Some(renew()).filter(is_settled))
+                .unwrap_or_else(|_| renew())
+        };
+        while !renew_patiently()? {
             if !std::mem::replace(&mut is_announced, true) {
                 warn(&format!(
                     "{target} has had another writer. Waiting up to {} seconds to see whether it runs.",

@@ -64,6 +64,7 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
             has_settings: matches.get_flag("settings"),
             is_dry_run: matches.get_flag("dry-run"),
         };
+        shoal_cli::outlive_output();
         finish(|| restore::run(&options, &target(&matches)?))
     };
     run().err().unwrap_or(0)
@@ -229,6 +230,7 @@ fn finish(work: impl FnOnce() -> Outcome) -> Result<(), i32> {
 }
 
 fn save(matches: &ArgMatches, servers: Servers) -> Outcome {
+    shoal_cli::outlive_output();
     let usual = SaveOptions::new(servers);
     let options = SaveOptions {
         batch_time: matches.get_one("store-every").copied().unwrap_or(usual.batch_time),

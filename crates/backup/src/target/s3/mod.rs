@@ -60,7 +60,6 @@ pub(super) struct Bucket {
     /// Deletes each object with a request of its own. Some servers lack the request for many.
     single_deleter: AmazonS3,
     lacks_bulk_deletion: AtomicBool,
-    /// Before the first reply, a failure is probably one of the address.
     has_replied: AtomicBool,
     bytes_per_s: AtomicU64,
     prefix: ObjectPath,
@@ -78,6 +77,8 @@ struct Failure {
 /// The failures of one request since its last progress.
 struct Retries {
     limit: Duration,
+    /// Before the first reply of a bucket, a failure is probably one of its address.
+    has_replied: bool,
     first_at: Option<Instant>,
     pause: Duration,
 }
@@ -150,8 +151,7 @@ impl Bucket {
     }
 
     fn retries(&self, limit: Duration) -> Retries {
-        let limit = if self.has_replied.load(Relaxed) { limit } else { WRITE_RETRY_TIME };
-        Retries { limit, first_at: None, pause: PAUSES.0 }
+        Retries { limit, has_replied: self.has_replied.load(Relaxed), first_at: None, pause: PAUSES.0 }
     }
 
     /// Waits for one request that sends this many bytes.
@@ -379,7 +379,9 @@ impl Store for Bucket {
 impl Retries {
     /// Waits before the next attempt. Returns the failure if there must be none.
     async fn wait(&mut self, failure: Failure) -> Result<(), Failure> {
-        if !failure.can_pass() || self.first_at.get_or_insert_with(Instant::now).elapsed() > self.limit {
+        self.has_replied |= failure.error.kind == ErrorKind::Busy;
+        let limit = if self.has_replied { self.limit } else { WRITE_RETRY_TIME };
+        if !failure.can_pass() || self.first_at.get_or_insert_with(Instant::now).elapsed() > limit {
             return Err(failure);
         }
         tokio::time::sleep(self.pause).await;
@@ -400,6 +402,7 @@ impl Failure {
             (_, Some(code)) if ACCESS_CODES.contains(&code) => ErrorKind::Access,
             (_, None) if matches!(status, Some(401 | 403)) => ErrorKind::Access,
             (_, Some("QuotaExceeded" | "XMinioStorageFull")) => ErrorKind::Full,
+            _ if matches!(status, Some(429 | 503)) => ErrorKind::Busy,
             _ => ErrorKind::Target,
         };
         let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
@@ -414,7 +417,7 @@ impl Failure {
     fn can_pass(&self) -> bool {
         let is_passing =
             |status| matches!(status, 408 | 409 | 429 | 500 | 502..) || self.names(&["requesttimeout"]);
-        self.error.kind == ErrorKind::Target && self.status.is_none_or(is_passing)
+        matches!(self.error.kind, ErrorKind::Target | ErrorKind::Busy) && self.status.is_none_or(is_passing)
     }
 
     /// The words are in lower case.

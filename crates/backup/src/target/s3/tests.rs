@@ -101,6 +101,17 @@ fn a_broken_download_continues_at_its_byte() {
 }
 
 #[test]
+fn a_first_request_outlasts_a_throttled_bucket() {
+    let until = Instant::now() + WRITE_RETRY_TIME + PAUSES.1;
+    let (bucket, _) = serve(move |_| match Instant::now() < until {
+        true => refusal(503, "SlowDown", ""),
+        false => refusal(404, "NoSuchKey", ""),
+    });
+    let read = bucket.read("a", &mut |_| std::ops::ControlFlow::Continue(()));
+    assert_eq!(read.unwrap_err().kind, ErrorKind::Missing);
+}
+
+#[test]
 fn refusals_have_kinds() {
     for (status, code, kind) in [
         (400, "ExpiredToken", ErrorKind::Access),

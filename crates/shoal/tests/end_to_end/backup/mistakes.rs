@@ -85,6 +85,50 @@ fn a_paused_and_a_busy_server_are_saved() {
 }
 
 #[test]
+fn the_data_before_a_wrong_replicaof_stay() {
+    let (server, stranger, target) =
+        (Server::shoal(""), Server::shoal("repl-diskless-sync-delay 0"), Target::directory());
+    call(&server, "SET own 1");
+    call(&stranger, "MSET foreign 1 more 2");
+    let backup = format!("backup {} TARGET --keep 0s", server.address());
+    target.run(&backup);
+    call(&server, &format!("REPLICAOF 127.0.0.1 {}", stranger.port()));
+    assert!(target.run(&backup).contains("has backups of other servers"));
+    target.run(&backup);
+    let other = Server::shoal("");
+    target.run(&format!("restore TARGET {} --at {}", other.address(), target.periods()[0].0));
+    assert_eq!(call(&other, "KEYS *"), "own");
+}
+
+#[test]
+fn a_deletion_and_a_pattern_without_keys_are_named() {
+    let (server, target) = (Server::shoal(""), Target::directory());
+    call(&server, "SET user:1 a");
+    let backup = format!("backup {} TARGET --keep 0s", server.address());
+    target.run(&backup);
+    assert!(target.run(&backup).contains("Deleted the times before"));
+    let text =
+        target.run(&format!("restore TARGET {} --replace --match user:* --match usr:*", server.address()));
+    assert!(text.contains("matches the pattern usr:*") && !text.contains("pattern user:*"), "{text}");
+}
+
+#[test]
+fn a_backup_needs_no_reader_of_its_output() {
+    let (server, target) = (Server::shoal(""), Target::directory());
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    assert!(
+        target
+            .command(&format!("backup {} TARGET", server.address()))
+            .stdout(writer)
+            .status()
+            .unwrap()
+            .success()
+    );
+    target.run("backup verify TARGET");
+}
+
+#[test]
 fn a_follower_ends_when_its_directory_gets_another_history() {
     let (server, real, target) = (Server::shoal(""), Target::directory(), Target::directory());
     for _ in 0..3 {
