@@ -253,8 +253,11 @@ fn joined_nodes_start_again_with_their_saved_goal() {
 fn a_named_node_opens_under_its_name_or_as_a_fork() {
     let join =
         "cluster-join 127.0.0.1\ncluster-shards 1\ncluster-replicas 0\ncluster-secret a-secret-of-20-bytes";
-    for (lines, name) in [("", "production"), ("cluster-name staging\ncluster-fork yes", "staging")] {
-        let mut server = server(&source("stored/format-14/named"), &format!("{join}\n{lines}"));
+    let fork = "cluster-name staging\ncluster-fork yes";
+    let cases =
+        [("14/named", "", "production"), ("14/named", fork, "staging"), ("16/forked", fork, "staging")];
+    for (fixture, lines, name) in cases {
+        let mut server = server(&source(&format!("stored/format-{fixture}")), &format!("{join}\n{lines}"));
         server.start();
         server.wait_for_info("cluster", "cluster_goal_state", "reached");
         assert_eq!(server.info("cluster", "cluster_name").unwrap(), name);
@@ -290,6 +293,17 @@ fn a_backup_with_changes_is_restored_to_both_sides_of_its_flush() {
 fn a_backup_with_merged_changes_is_restored_to_both_sides_of_its_flush() {
     let server = restored_around_flush("stored/format-15/backup");
     assert_eq!(server.call(&["MGET", "a", "b", "n"]), "1\n2\n35");
+}
+
+#[test]
+fn a_backup_with_a_renamed_command_is_restored() {
+    let (server, backup) = (Server::shoal(""), source("stored/format-16/renamed"));
+    let list = Command::new(SHOAL).args(["backup", "list"]).arg(&backup).output().unwrap();
+    assert!(String::from_utf8_lossy(&list.stdout).contains("unknown command DEL-7F3A"), "{list:?}");
+    let mut restore = Command::new(SHOAL);
+    restore.arg("restore").arg(&backup).arg(server.address()).args(["--rename-command", "DEL", "del-7f3a"]);
+    assert!(restore.output().unwrap().status.success());
+    assert_eq!(server.call(&["KEYS", "*"]), "b");
 }
 
 /// Verifies a backup. Restores its newest time, and then the time before its flush.
