@@ -140,7 +140,7 @@ fn fields_have_the_same_offsets_as_in_redis() {
     let bytes = encode(&message(bodies().swap_remove(0)));
     let field = |offset: usize, length: usize| bytes[offset..offset + length].to_vec();
     assert_eq!(field(0, 4), b"RCmb");
-    let extensions = [24, 16, 16, 56, 48, 24, 24, 16, 16, 24, 24, 16];
+    let extensions = [24, 16, 16, 56, 48, 24, 24, 16, 16, 24, 24, 16, 16];
     let length = HEADER_LENGTH + 2 * GOSSIP_LENGTH + extensions.iter().sum::<usize>();
     assert_eq!(bytes.len(), length);
     assert_eq!(field(4, 4), u32::to_be_bytes(length as u32));
@@ -154,7 +154,7 @@ fn fields_have_the_same_offsets_as_in_redis() {
     assert_eq!((bytes[80], bytes[80 + 2047]), (3, 0x80));
     assert_eq!(field(2128, 40), [b'b'; 40]);
     assert_eq!(field(2168, 9), b"10.0.0.1\0");
-    assert_eq!(field(2214, 2), [0, 12]);
+    assert_eq!(field(2214, 2), [0, 13]);
     assert_eq!(field(2216, 21), [0; 21]);
     assert_eq!(field(2237, 8), u64::to_be_bytes(77));
     assert_eq!(bytes[SHOAL_BYTE], SHOAL_VERSION);

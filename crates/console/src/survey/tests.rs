@@ -72,7 +72,8 @@ fn a_dead_primary_is_critical_until_it_is_replaced() {
     give(&mut survey, "h:1", Err("Connection refused"), 10);
     assert_eq!(column(&survey, "events", "cause"), ["Connection refused"]);
     assert_eq!(column(&survey, "findings", "text"), ["The primary h:1 does not answer. Connection refused."]);
-    assert!(column(&survey, "findings", "advice")[0].ends_with("send CLUSTER FAILOVER TAKEOVER to h:3."));
+    let advice = "send CLUSTER FAILOVER TAKEOVER to h:3. That loses the writes that this replica lacks.";
+    assert!(column(&survey, "findings", "advice")[0].ends_with(advice));
     assert_eq!(survey.overview(0)["state"], "critical");
     let after = NODES
         .replace("master - 0 0 1 connected 0-8191", "master,fail - 0 0 1 disconnected")
