@@ -1,6 +1,7 @@
 //! Compares a catalog with the objects of its target. A person, or a lifecycle rule of a bucket, may have deleted some.
 //!
-//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen lines.
+//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen lines. The listings of some stores lag, so
+//! an object is missing only if it cannot be read either.
 
 use crate::archive::{self, BATCHES, CATALOGS, SNAPSHOTS};
 use crate::catalog::{Catalog, Chunk, Harmed, Line, LineId, union};
@@ -98,13 +99,13 @@ impl Audit {
         let singles = BATCHES.list(target, first_batch)?.into_iter().map(|(number, _)| number..number + 1);
         let packs = batches::packs(target, first_batch)?;
         let next_unmerged = packs.last().map_or(0, |pack| pack.end);
-        let present = union(singles.chain(packs));
+        let mut present = union(singles.chain(packs));
         let damaged = self.damaged_batches(target)?;
         let mut harms = Vec::new();
         for (id, line) in &self.lines {
             if let Some(fault) = self.snapshot_fault(target, *id, line, &snapshots)? {
                 harms.push(Harm { line: *id, fault, batch: None, last_whole: None });
-            } else if let Some(number) = self.first_lost(line, &present, &damaged) {
+            } else if let Some(number) = self.first_lost(target, line, &mut present, &damaged)? {
                 let name = BATCHES.name(number);
                 let is_present = present.iter().any(|range| range.contains(&number));
                 let fault =
@@ -159,9 +160,11 @@ impl Audit {
     ) -> Outcome<Option<Error>> {
         let checked = match &line.snapshot {
             _ if line.is_bridged => Ok(()),
-            Some(snapshot) if !present.contains(&snapshot.name) => Err(target.missing(&snapshot.name)),
             Some(snapshot) if self.lines_to_read.contains(&id) => {
                 archive::read_snapshot(target, snapshot, |_| Ok(()))
+            }
+            Some(snapshot) if !present.contains(&snapshot.name) => {
+                target.read_pieces(&snapshot.name, |_| Ok(ControlFlow::Break(())))
             }
             _ => Ok(()),
         };
@@ -184,11 +187,27 @@ impl Audit {
         Ok(damaged)
     }
 
-    fn first_lost(&self, line: &Line, present: &[Range<u64>], damaged: &BTreeSet<u64>) -> Option<u64> {
-        let missing = line.batches().find_map(|needed| {
-            first_absent(needed.start.max(self.batches.start)..needed.end.min(self.batches.end), present)
-        });
-        missing.into_iter().chain(damaged.iter().copied().find(|number| line.needs(*number))).min()
+    /// It adds the batches to `present` that only the listing lacks.
+    fn first_lost(
+        &self,
+        target: &Target,
+        line: &Line,
+        present: &mut Vec<Range<u64>>,
+        damaged: &BTreeSet<u64>,
+    ) -> Outcome<Option<u64>> {
+        let first_unlisted = |present: &[Range<u64>]| {
+            line.batches().find_map(|needed| {
+                first_absent(needed.start.max(self.batches.start)..needed.end.min(self.batches.end), present)
+            })
+        };
+        let mut missing = first_unlisted(present);
+        while let Some(number) = missing
+            && is_readable(target, number)?
+        {
+            *present = union(present.drain(..).chain(std::iter::once(number..number + 1)));
+            missing = first_unlisted(present);
+        }
+        Ok(missing.into_iter().chain(damaged.iter().copied().find(|number| line.needs(*number))).min())
     }
 }
 

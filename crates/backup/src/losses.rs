@@ -29,7 +29,7 @@ pub(crate) struct Loss<'a> {
 /// Returns the losses, the oldest first. `periods` are those of the catalog.
 pub(crate) fn of<'a>(catalog: &'a Catalog, periods: &[Period]) -> Vec<Loss<'a>> {
     let restarts: Vec<Loss<'a>> =
-        catalog.lines.iter().filter_map(|(id, line)| before_line(catalog, *id, line)).collect();
+        catalog.lines.iter().filter_map(|(id, line)| before_line(catalog, periods, *id, line)).collect();
     let renewals = catalog.lines.values().filter(|line| line.is_renewal && line.usable_ms().is_some());
     let restarted = restarts.iter().filter_map(|loss| Some(loss.lines?[0]));
     let replaced: BTreeSet<LineId> = renewals.filter_map(|line| line.replaces).chain(restarted).collect();
@@ -60,7 +60,7 @@ pub(crate) fn keys_text((before, after): (Option<u64>, u64)) -> String {
 }
 
 /// Compares a line with the last one that had its slots. Shards can differ in size, so their keys count per slot.
-fn before_line<'a>(catalog: &'a Catalog, id: LineId, line: &'a Line) -> Option<Loss<'a>> {
+fn before_line<'a>(catalog: &'a Catalog, periods: &[Period], id: LineId, line: &'a Line) -> Option<Loss<'a>> {
     let (first_ms, slots, keys) = (line.usable_ms()?.0, &line.owned.first()?.slots, line.keys?.0);
     if line.is_renewal {
         return None;
@@ -80,7 +80,19 @@ fn before_line<'a>(catalog: &'a Catalog, id: LineId, line: &'a Line) -> Option<L
     };
     let has_recovered =
         |later: &Line| scaled(later).is_some_and(|keys| keys >= before.unwrap_or(KEYS_MIN).div_ceil(2));
-    is_loss.then(|| Loss {
+    // One slot can have most keys of a shard. If slots have moved, the other shards may have these keys now.
+    let have_moved = || {
+        let complete_ms = periods.iter().find(|period| period.1 >= first_ms)?.0.max(first_ms);
+        let total = |time_ms, keys_of: fn((u64, u64)) -> u64| {
+            let lines = periods::lines_at(catalog, time_ms).into_iter();
+            lines
+                .map(|(_, line)| line.keys.map(keys_of))
+                .try_fold(0, |sum, keys| Some(keys?.saturating_add(sum)))
+        };
+        let (old, new) = (total(last_ms, |keys| keys.1)?, total(complete_ms, |keys| keys.0)?);
+        Some(last_slots(earlier)? != slots && new.saturating_add((before? - keys) / 2) > old)
+    };
+    (is_loss && have_moved() != Some(true)).then(|| Loss {
         times_ms: (last_ms.min(first_ms.saturating_sub(STEP_MS)), first_ms),
         keys: (before, keys),
         address: &line.address,
@@ -195,6 +207,19 @@ mod tests {
             found([full(), with(9000, "0-1637", (100, 100)), with(9000, "1638-16383", (900, 900))]),
             []
         );
+    }
+
+    #[test]
+    fn keys_that_have_moved_with_their_slot_are_no_loss() {
+        let with = |first_ms, slots, keys| Line {
+            keys: Some((keys, keys)),
+            ..line(&[(first_ms, slots)], first_ms + 1000)
+        };
+        let after =
+            |first, second| found([with(1000, "0-8191", 1300), with(1000, "8192-16383", 300), first, second]);
+        assert_eq!(after(with(9000, "0-8190", 300), with(9000, "8191-16383", 1300)), []);
+        assert_eq!(after(with(9000, "0-8190", 300), with(9000, "8191-16383", 300)), [(1900, true)]);
+        assert_eq!(after(with(9000, "0-8191", 300), with(9000, "8192-16383", 1300)), [(1900, true)]);
     }
 
     #[test]

@@ -248,20 +248,25 @@ impl Surveyor {
         if self.servers.group.is_some() {
             fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
-        let (mut address, mut ids, mut next) = (own.clone(), replication_ids(info), primary_in(info));
+        let (mut address, mut ids, mut next) = (own.clone(), Some(replication_ids(info)), primary_in(info));
         for _ in 0..CHAIN_MAX {
             let Some(primary) = next.take() else { break };
             let client = self.servers.access.connect(&primary, Timeouts::all(ANSWER_LIMIT));
-            let info = client
-                .ok()
-                .and_then(|mut client| client.text(&["INFO", "replication"]).ok())
-                .unwrap_or_default();
-            (address, ids, next) = (primary, replication_ids(&info), primary_in(&info));
+            let info = client.ok().and_then(|mut client| client.text(&["INFO", "replication"]).ok());
+            (address, ids, next) =
+                (primary, info.as_deref().map(replication_ids), info.as_deref().and_then(primary_in));
         }
+        let is_silent = ids.is_none();
         // A wrong REPLICAOF gives the address of the user other data. So only the primary counts.
         let mut fingerprint = Fingerprint::default();
         fingerprint.add_server(&address.to_string());
-        ids.iter().for_each(|id| fingerprint.add_id(id));
+        ids.unwrap_or_else(|| replication_ids(info)).iter().for_each(|id| fingerprint.add_id(id));
+        // A silent primary shows nothing new. The replica may get its role, or it may be a stranger that wakes up.
+        if let Some((last, _)) =
+            self.last.as_ref().filter(|(last, _)| is_silent && last.matches(&fingerprint))
+        {
+            fingerprint = last.clone();
+        }
         let is_cut_off = info_field(info, "master_link_status").is_some_and(|status| status.trim() != "up");
         let is_replica = primary_in(info).is_some();
         let survey = Survey {

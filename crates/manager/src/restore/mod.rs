@@ -16,7 +16,7 @@ pub use functions::library_name;
 
 use crate::access::Access;
 use crate::check;
-use crate::client::{self, Cluster};
+use crate::client::{self, Cluster, Member};
 use crate::databases;
 use crate::error::{Step, fail};
 use crate::operator::{self, Transcript, log};
@@ -29,10 +29,12 @@ use serde_json::json;
 use shoal_client::Address;
 use shoal_formats::rdb::RdbEvent;
 use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep, Risk};
+use shoal_protocol::info::info_count;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The number of times that all keys are sent, if primaries fail meanwhile.
 const PASSES_MAX: usize = 3;
@@ -136,6 +138,7 @@ impl Destination {
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
             let arrival = *arrivals.entry(member.node.address()).or_default();
             room::require(member, arrival)?;
+            refuse_pause(member)?;
         }
         self.has_looked = true;
         Ok(Look { arrivals, expired, unserved })
@@ -255,10 +258,24 @@ fn databases_in(snapshots: &[PathBuf]) -> Step<BTreeSet<u64>> {
 fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> Step {
     for &index in indexes {
         if let Some(node) = databases::owner_without(delivery.cluster, index)? {
+            let directive =
+                if delivery.cluster.node(0).has_flag("myself") { "cluster-databases" } else { "databases" };
             fail!(
-                "[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its cluster-databases."
+                "[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its {directive}."
             );
         }
+    }
+    Ok(())
+}
+
+/// Operators stop the writers with a long pause before a restore. It would hold the restored keys too.
+fn refuse_pause(member: &mut Member) -> Step {
+    let left = Duration::from_millis(info_count(&member.text(&["INFO"])?, "paused_timeout_milliseconds"));
+    if left > delivery::RETRY_TIME {
+        let (address, seconds) = (member.node.address(), left.as_secs());
+        fail!(
+            "CLIENT PAUSE stops the writes at {address} for {seconds} more seconds, also those of a restore. Send CLIENT UNPAUSE."
+        );
     }
     Ok(())
 }

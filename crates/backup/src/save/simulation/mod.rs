@@ -13,7 +13,8 @@ mod store;
 mod writer;
 
 use crate::Target;
-use crate::archive::{BATCHES, PACKS, SNAPSHOTS};
+use crate::archive::{Archive, BATCHES, PACKS, SNAPSHOTS};
+use crate::audit::Audit;
 use primary::Primary;
 use shoal_state_machine::Rng;
 use store::{Health, MemoryStore};
@@ -260,6 +261,16 @@ fn the_earlier_line_serves_a_time_whose_new_snapshot_is_missing() {
     world.run_calm(58_000);
     drop(world.store.hide(&SNAPSHOTS.name(2)));
     world.check_time(START_MS + 52_500);
+}
+
+#[test]
+fn an_object_that_a_listing_lacks_is_not_missing() {
+    let mut world = World::new(0);
+    world.run_calm(30_000);
+    let catalog = Archive::open(&world.target).unwrap().catalog;
+    world.store.lag_listings(&[BATCHES.0, SNAPSHOTS.0]);
+    let findings = Audit::of(&catalog).run(&world.target).unwrap();
+    assert!(findings.harms.is_empty(), "{findings:?}");
 }
 
 #[test]

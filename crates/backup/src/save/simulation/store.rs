@@ -27,12 +27,18 @@ pub(super) struct MemoryStore(Arc<Mutex<State>>);
 struct State {
     objects: BTreeMap<String, Vec<u8>>,
     health: Health,
+    /// The folders whose listings lack the newest object.
+    lagging: Vec<&'static str>,
 }
 
 impl MemoryStore {
     /// Returns the earlier health.
     pub fn set_health(&self, health: Health) -> Health {
         std::mem::replace(&mut self.0.lock().unwrap().health, health)
+    }
+
+    pub fn lag_listings(&self, folders: &[&'static str]) {
+        self.0.lock().unwrap().lagging = folders.to_vec();
     }
 
     /// Deletes or damages an object. Returns the event.
@@ -68,7 +74,10 @@ impl MemoryStore {
 impl Store for MemoryStore {
     fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>> {
         let is_wanted = |name: &&String| name.starts_with(folder) && Some(name.as_str()) > after;
-        Ok(self.reach()?.objects.keys().filter(is_wanted).cloned().collect())
+        let state = self.reach()?;
+        let mut names: Vec<String> = state.objects.keys().filter(is_wanted).cloned().collect();
+        names.pop_if(|_| state.lagging.contains(&folder));
+        Ok(names)
     }
 
     fn read(&self, name: &str, sink: Sink<'_>) -> Outcome {

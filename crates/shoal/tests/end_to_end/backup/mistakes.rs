@@ -101,6 +101,42 @@ fn the_data_before_a_wrong_replicaof_stay() {
 }
 
 #[test]
+fn the_named_replica_stays_the_same_source_when_it_replaces_its_dead_primary() {
+    let (mut primary, target) = (Server::shoal("repl-diskless-sync-delay 0"), Target::directory());
+    let replica = Server::shoal(&format!("replicaof 127.0.0.1 {}", primary.port()));
+    call(&primary, "SET a 1");
+    wait_for("the replica has the key", LATER, || call(&replica, "EXISTS a") == "1");
+    let follower = target.follow(&replica.address());
+    target.wait_for_present();
+    primary.kill();
+    let surveys = || replica.info("stats", "total_connections_received").unwrap().parse::<u64>().unwrap();
+    let (mut own, first) = (0, surveys());
+    wait_for("the backup has asked the replica", LATER, || {
+        own += 1;
+        surveys() > first + own + 2
+    });
+    call(&replica, "REPLICAOF NO ONE; SET a 2");
+    target.wait_for_present();
+    stop(follower);
+    assert!(
+        !target.log().contains("other servers") && !target.log().contains("another cluster"),
+        "{}",
+        target.log()
+    );
+}
+
+#[test]
+fn a_restore_names_a_long_pause_and_too_few_databases() {
+    let (server, small, target) = (Server::shoal(""), Server::shoal("databases 1"), Target::directory());
+    call(&server, "SELECT 3; SET a 1");
+    target.run(&format!("backup {} TARGET", server.address()));
+    target.refuse(&format!("restore TARGET {}", small.address()), "Raise its databases.");
+    call(&server, "FLUSHALL; CLIENT PAUSE 3600000 WRITE");
+    target.refuse(&format!("restore TARGET {}", server.address()), "Send CLIENT UNPAUSE.");
+    call(&server, "CLIENT UNPAUSE");
+}
+
+#[test]
 fn a_deletion_and_a_pattern_without_keys_are_named() {
     let (server, target) = (Server::shoal(""), Target::directory());
     call(&server, "SET user:1 a");
