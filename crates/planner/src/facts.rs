@@ -72,6 +72,8 @@ pub struct Facts {
     pub certificate_left_s: Option<i64>,
     /// The IP address of a peer that has just shown another `cluster-secret`.
     pub secret_mismatch: Option<String>,
+    /// A node of another cluster that has just called.
+    pub foreign_caller: Option<String>,
     /// The name of the cluster, if it has one.
     pub cluster_name: Option<String>,
     /// The node's sentence about a second process with the identity of a member, or about another cluster.
@@ -228,6 +230,7 @@ impl Facts {
             has_forwarding: info_field(info, "forwarded_requests").is_some(),
             faults: NodeFault::find_all(info),
             certificate_left_s: certificate_left_s(info),
+            foreign_caller: words("cluster_foreign_caller"),
             secret_mismatch: words("cluster_secret_mismatch"),
             cluster_name: words("cluster_name"),
             identity_fault: words("cluster_identity_fault"),

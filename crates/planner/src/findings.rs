@@ -66,6 +66,8 @@ pub enum Problem<'a> {
     Identity(&'a Node, &'a str),
     /// The links between the node and this machine end for lack of a common secret.
     OtherSecret(&'a Node, &'a str),
+    /// The node lacks members, and this node of another cluster calls it.
+    OtherCluster(&'a Node, &'a str),
     /// The certificate of the node is valid for this number of seconds.
     Certificate(&'a Node, i64),
     /// The node should not be a primary, for this reason.
@@ -168,6 +170,7 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
     // These faults cause others, so they come first.
     let mut found: Vec<_> = layout.nodes.iter().filter_map(identity).collect();
     found.extend(layout.nodes.iter().find_map(|node| other_secret(layout, node)));
+    found.extend(layout.nodes.iter().find_map(other_cluster));
     found.extend(certificate(layout));
     found.extend(bus_links(layout));
     for node in layout.nodes.iter().chain(&layout.sentinels) {
@@ -224,6 +227,13 @@ fn other_secret<'a>(layout: &Layout, node: &'a Node) -> Option<Finding<'a>> {
     let machine = node.facts().filter(|facts| !facts.suspects.is_empty())?.secret_mismatch.as_deref()?;
     let is_of_member = layout.nodes.iter().any(|other| other.place.machine == machine);
     is_of_member.then(|| Problem::OtherSecret(node, machine).at(Level::Critical))
+}
+
+/// One of the two may run on the directory of another cluster. A takeover would then serve the wrong keys.
+fn other_cluster(node: &Node) -> Option<Finding<'_>> {
+    let facts = node.facts().filter(|facts| !facts.suspects.is_empty())?;
+    let problem = Problem::OtherCluster(node, facts.foreign_caller.as_deref()?);
+    Some(problem.at(Level::critical_if(facts.is_cluster_down)))
 }
 
 /// Nodes often share a certificate, so only the one that ends first is named.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::{fs, io};
 
-pub use crate::processes::{highest_resident_bytes, is_ending, is_zombie, resident_bytes};
+pub use crate::processes::{highest_resident_bytes, is_ending, is_suspended, is_zombie, resident_bytes};
 
 const OOM_SCORE: &str = "/proc/self/oom_score_adj";
 

@@ -51,6 +51,10 @@ pub fn is_zombie(process: u32) -> bool {
     i32::try_from(process).ok().and_then(status) == Some(libc::SZOMB)
 }
 
+pub fn is_suspended(process: i32) -> bool {
+    status(process) == Some(libc::SSTOP)
+}
+
 /// The kernel closes the files of a process before it makes it a zombie.
 pub fn is_ending(process: i32) -> bool {
     working_directory(process).is_none() && status(process).is_some_and(|status| status != libc::SZOMB)

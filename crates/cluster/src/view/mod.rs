@@ -110,6 +110,8 @@ pub struct IdentityFacts {
     pub exclusion: Option<Arc<str>>,
     /// A sentence about a second process with the ID of a node, which has called a short time ago.
     pub twin: Option<Arc<str>>,
+    /// The address of a node of another cluster that has called a short time ago, and the name of that cluster in brackets.
+    pub foreigner: Option<Arc<str>>,
 }
 
 /// Whether the data of a primary can be trusted after its start.

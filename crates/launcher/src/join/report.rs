@@ -19,7 +19,8 @@ use super::share::Held;
 
 pub(super) struct Report {
     nodes: Vec<Node>,
-    is_supervised: bool,
+    /// The process of `shoal up`.
+    supervisor: Option<i32>,
     /// The answers of the nodes of other machines.
     others: Answers,
     pub held: Option<Held>,
@@ -43,7 +44,7 @@ impl Report {
             held: Held::of(&Common::read(), ports.len()),
             outdated: ports.iter().flat_map(|port| machine.outdated(*port)).collect(),
             nodes: ports.into_iter().map(node).collect(),
-            is_supervised: machine.supervisor().is_some(),
+            supervisor: machine.supervisor(),
             others: Answers::new(),
         }
     }
@@ -105,7 +106,15 @@ impl Report {
         if self.facts().next().is_some() {
             Verdict::of(&self.layout()).remarks.into_iter().for_each(|remark| verdict.add(remark));
         }
-        if !self.is_supervised {
+        if let Some(process) = self.supervisor.filter(|process| shoal_system::facts::is_suspended(*process)) {
+            let text = "`shoal up` is suspended, so a node that ends is not restarted.";
+            verdict.add(Remark::new(
+                Level::Warning,
+                text,
+                &format!("Continue it with `kill -CONT {process}`."),
+            ));
+        }
+        if self.supervisor.is_none() {
             let text = "`shoal up` has ended, so a node that ends is not restarted.";
             verdict.add(Remark::new(
                 Level::Warning,
@@ -233,7 +242,7 @@ impl Report {
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        !self.is_supervised && self.nodes.iter().all(|node| node.process.is_none())
+        self.supervisor.is_none() && self.nodes.iter().all(|node| node.process.is_none())
     }
 }
 

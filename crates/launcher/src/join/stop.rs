@@ -65,6 +65,8 @@ pub(super) fn supervisor(machine: &Machine) -> Result<(), Failure> {
     let Some(process) = machine.supervisor() else { return Ok(()) };
     say("Stopping the nodes one after another. Each primary hands over first…\n");
     signal(process, Signal::TERM);
+    // Ctrl-Z may have suspended it.
+    signal(process, Signal::CONT);
     let nodes = u32::try_from(machine.ports().len()).unwrap_or(u32::MAX);
     let (start, limit) = (Instant::now(), STOP_TIMEOUT.saturating_mul(nodes.saturating_add(1)));
     while wait_for("the end of `shoal up`", NEWS_INTERVAL, || machine.supervisor().is_none()).is_err() {

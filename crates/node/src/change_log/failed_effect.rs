@@ -3,6 +3,7 @@
 
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
+use shoal_store::snapshot::MORE_DATABASES;
 use std::fmt;
 
 /// The maximum length of a command name in a message.
@@ -55,10 +56,7 @@ impl fmt::Display for FailedEffect {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, error, .. } = self;
         if self.lacks_database() {
-            write!(
-                formatter,
-                "Command '{name}' failed with '{error}' (raise `databases`, or `cluster-databases` in a cluster)"
-            )
+            write!(formatter, "Command '{name}' failed with '{error}' {MORE_DATABASES}")
         } else if self.is_known {
             write!(formatter, "Command '{name}' failed with '{error}'")
         } else {

@@ -6,7 +6,7 @@ use crate::node::{Node, Parts};
 use crate::persistence::StartupLoad;
 use crate::replication::record_damage;
 use shoal_state_machine::Now;
-use shoal_store::snapshot::{LoadError, StartDecoder};
+use shoal_store::snapshot::{LoadError, MORE_DATABASES, StartDecoder};
 
 impl Node {
     /// Lets all later loads decode large snapshots on a thread that this function starts.
@@ -80,10 +80,13 @@ impl Node {
     /// Handles files that cannot be loaded for this reason. A member continues without data, and gets them from its shard.
     ///
     /// # Errors
-    /// The reason, if no other node has the data. The server must not start then.
+    /// The reason, if no other node has the data, or if the files are whole and a directive is wrong. The server must not start then.
     pub fn give_up_files(&mut self, now: Now, host: &mut dyn Host, reason: String) -> Result<(), String> {
         self.with_parts(now, host, |Parts { below, persistence, cluster, .. }| {
-            if !record_damage(below) || persistence.give_up_load(below).is_err() {
+            if reason.contains(MORE_DATABASES)
+                || !record_damage(below)
+                || persistence.give_up_load(below).is_err()
+            {
                 return Err(reason);
             }
             cluster.migrations.read_changes(below);

@@ -146,6 +146,22 @@ fn another_secret_is_named_if_it_cuts_off_a_member() {
 }
 
 #[test]
+fn a_caller_of_another_cluster_is_named_if_a_member_is_missing() {
+    let first = |suspects: &[&str]| {
+        texts(&with_change("cluster_foreign_caller:d:1 (test)\n", |facts| {
+            facts.suspects = suspects.iter().map(|id| (*id).to_owned()).collect();
+        }))
+        .into_iter()
+        .find(|text| text.contains("another cluster"))
+    };
+    assert_eq!(
+        first(&["n00"]).unwrap(),
+        "warning: c:02 gets calls from d:1 (test), which belongs to another cluster."
+    );
+    assert_eq!(first(&[]), None);
+}
+
+#[test]
 fn a_link_that_opens_in_only_one_direction_is_named() {
     let found = |ping_sent_ms: u64| {
         let line = format!("n00 a:0@1 master - {ping_sent_ms} 0 1 disconnected");

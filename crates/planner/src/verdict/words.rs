@@ -170,6 +170,11 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             format!("{address} should not be a primary. {sentence}"),
             "Remove the cause, or replace the node.",
         ),
+        Problem::OtherCluster(Node { address, .. }, caller) => (
+            format!("{address} gets calls from {caller}, which belongs to another cluster"),
+            "Compare their cluster-name and their directories before any takeover. Empty a directory that is left from \
+             another cluster.",
+        ),
         Problem::OtherSecret(Node { address, .. }, machine) => (
             format!("{address} has another cluster-secret than the nodes at {machine}"),
             "Start all nodes with the present secret of the cluster.",

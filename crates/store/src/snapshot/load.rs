@@ -92,6 +92,9 @@ pub enum LoadError {
     DecoderEnded,
 }
 
+/// The advice in each error about data that need more databases than the server has.
+pub const MORE_DATABASES: &str = "(raise `databases`, or `cluster-databases` in a cluster)";
+
 impl fmt::Display for LoadError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -99,7 +102,7 @@ impl fmt::Display for LoadError {
             Self::DatabaseOutOfRange { index, count } => {
                 write!(
                     formatter,
-                    "the file has keys in database {index}, this server has {count} databases (raise `databases`, or `cluster-databases` in a cluster)"
+                    "the file has keys in database {index}, this server has {count} databases {MORE_DATABASES}"
                 )
             }
             Self::DuplicateKey { key, database } => {

@@ -20,7 +20,7 @@ pub use decode::{Decoded, Decoder, DecoderThread, Piece, StartDecoder};
 pub(crate) use emit::dump_from;
 use emit::emit;
 pub use emit::{ValueSink, dump};
-pub use load::{LoadError, LoadOptions, Loaded, Loader};
+pub use load::{LoadError, LoadOptions, Loaded, Loader, MORE_DATABASES};
 
 use crate::access;
 use crate::account::Account;

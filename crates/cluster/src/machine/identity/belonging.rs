@@ -9,7 +9,11 @@ use crate::machine::state::State;
 use crate::messages::{Extensions, Header};
 use crate::nodes_conf::NodesConf;
 use crate::{ClusterConfig, HostAddress, LogLevel, NodeFlags};
+use shoal_state_machine::Monotonic;
 use std::sync::Arc;
+
+/// The time for which views name a node of another cluster.
+const MEMORY_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Belonging {
@@ -18,6 +22,8 @@ pub(super) struct Belonging {
     /// The name is new, and no peer has accepted this node since. A copy must not save it, or it could not be forked.
     is_name_tentative: bool,
     has_warned: bool,
+    /// The last node of another cluster that has called, and the time of that call.
+    foreigner: Option<(Arc<str>, Monotonic)>,
 }
 
 impl Belonging {
@@ -32,6 +38,10 @@ impl Belonging {
 
     pub fn name(&self) -> Option<&Arc<str>> {
         self.name.as_ref()
+    }
+
+    pub fn foreigner(&self, state: &State) -> Option<&Arc<str>> {
+        self.foreigner.as_ref().filter(|(_, at)| state.ms_since(*at) < MEMORY_MS).map(|(text, _)| text)
     }
 
     /// Takes a mark, unless this node has one.
@@ -99,8 +109,14 @@ impl Belonging {
         true
     }
 
-    /// Whether gossip with these extensions comes from another cluster.
-    pub fn is_foreign(&mut self, state: &mut State, header: &Header, extensions: &Extensions) -> bool {
+    /// Whether gossip with these extensions comes from another cluster. `peer` is the address of the socket of an accepted link.
+    pub fn is_foreign(
+        &mut self,
+        state: &mut State,
+        peer: &str,
+        header: &Header,
+        extensions: &Extensions,
+    ) -> bool {
         // A new cluster has slots before it has a mark, and gets that from a node that it knows.
         let is_stranger = || state.nodes().find(&header.sender).is_none();
         let is_of_new_cluster =
@@ -119,6 +135,10 @@ impl Belonging {
             (_, None) => false,
         };
         let is_foreign = has_other_mark || has_other_name;
+        if is_foreign && !peer.is_empty() {
+            let name = extensions.cluster_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+            self.foreigner = Some((format!("{peer}:{}{name}", header.port).into(), state.now()));
+        }
         if is_foreign && !std::mem::replace(&mut self.has_warned, true) {
             let cluster = (extensions.cluster_name.as_ref())
                 .map_or_else(|| "another cluster".to_owned(), |name| format!("another cluster, {name}"));

@@ -106,6 +106,7 @@ impl Identity {
             name: self.belonging.name().cloned(),
             exclusion: state.exclusion().cloned(),
             twin: self.twins.last().cloned(),
+            foreigner: self.belonging.foreigner(state).cloned(),
         }
     }
 
@@ -173,7 +174,9 @@ impl Identity {
         }
         let gossip = body.gossip();
         if state.exclusion().is_some()
-            || gossip.is_some_and(|gossip| self.belonging.is_foreign(state, header, &gossip.extensions))
+            || gossip.is_some_and(|gossip| {
+                self.belonging.is_foreign(state, origin.peer(), header, &gossip.extensions)
+            })
         {
             return Some(vec![close]);
         }

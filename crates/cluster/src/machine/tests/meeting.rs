@@ -129,6 +129,8 @@ fn a_node_keeps_its_first_mark_and_ignores_other_clusters() {
     let outputs = bench.receive_on(link, stranger(), Body::Meet(marked(5)));
     assert_eq!(pick!(outputs.all, Output::Close { link } => *link), [link]);
     assert_eq!((outputs.messages.len(), bench.machine.state.nodes().len()), (0, 6));
+    let foreigner = bench.machine.identity.facts(&bench.machine.state).foreigner;
+    assert_eq!(*foreigner.unwrap(), format!("10.0.0.9:{}", stranger().port));
     let link = bench.accept(101, "10.0.0.9", "10.0.0.0");
     let outputs = bench.receive_on(link, stranger(), Body::Meet(marked(7)));
     assert_eq!(outputs.gossip().map(|(_, gossip)| gossip.extensions.mark).collect::<Vec<_>>(), [Some(7)]);

@@ -94,9 +94,10 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         crate::spanning::info(&facts.node.base, lines);
     }
     let view = facts.node.base.view().map(|view| &**view);
-    if let Some(IdentityFacts { name, exclusion, twin, .. }) = view.map(|view| &view.identity) {
+    if let Some(IdentityFacts { name, exclusion, twin, foreigner, .. }) = view.map(|view| &view.identity) {
         name.iter().for_each(|name| lines.field("cluster_name", name));
         exclusion.iter().chain(twin).take(1).for_each(|fault| lines.field("cluster_identity_fault", fault));
+        foreigner.iter().for_each(|caller| lines.field("cluster_foreign_caller", caller));
     }
     if let Some(healing) = &facts.node.cluster.healing {
         let (state, detail) = healing.coordination.state(facts.now.monotonic, view);

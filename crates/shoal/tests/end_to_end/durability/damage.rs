@@ -116,6 +116,24 @@ fn a_damaged_majority_waits_for_the_operator() {
 }
 
 #[test]
+fn too_few_databases_are_not_taken_for_damage() {
+    let mut servers = group(2, DISK);
+    assert_eq!(servers[0].call(&["SET", "key", "new-value"]), "OK");
+    assert_eq!(servers[0].call(&["COPY", "key", "key", "DB", "5"]), "1");
+    servers.iter_mut().for_each(Server::kill);
+    let path = servers[0].path("server.conf");
+    let lines = fs::read_to_string(&path).unwrap();
+    fs::write(&path, format!("{lines}databases 1\n")).unwrap();
+    servers[0].spawn();
+    assert!(!servers[0].wait_for_end().success());
+    servers[0].wait_for_log("raise `databases`");
+    fs::write(&path, lines).unwrap();
+    servers.iter_mut().for_each(Server::start);
+    assert_eq!(insist(&servers[0], &["GET", "key"]), "new-value");
+    assert!(!servers[0].log().contains("damaged"));
+}
+
+#[test]
 fn a_member_with_a_damaged_snapshot_copies_the_others() {
     let mut servers = group(3, "save 3600 1");
     assert_eq!(servers[0].call(&["SET", "key", "new-value"]), "OK");

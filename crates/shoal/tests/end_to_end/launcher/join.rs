@@ -61,6 +61,8 @@ fn nodes_are_restarted_and_keep_their_data() {
     assert_eq!(place.status()["state"], "stopped");
     let supervisor = start(&place, options);
     assert_eq!(cli("get key"), "kept\n");
+    signal(supervisor.id(), "STOP");
+    wait_for("the warning", LATER, || text(&place.run("status").stdout).contains("`shoal up` is suspended"));
     place.succeed("down");
     assert_eq!(end(supervisor), Some(0));
 }
