@@ -83,13 +83,14 @@ fn before_line<'a>(catalog: &'a Catalog, periods: &[Period], id: LineId, line: &
     // One slot can have most keys of a shard. If slots have moved, the other shards may have these keys now.
     let have_moved = || {
         let complete_ms = periods.iter().find(|period| period.1 >= first_ms)?.0.max(first_ms);
-        let total = |time_ms, keys_of: fn((u64, u64)) -> u64| {
-            let lines = periods::lines_at(catalog, time_ms).into_iter();
-            lines
-                .map(|(_, line)| line.keys.map(keys_of))
-                .try_fold(0, |sum, keys| Some(keys?.saturating_add(sum)))
+        // A line that serves both times does not say how its keys have changed between them.
+        let total = |(time_ms, other_ms), keys_of: fn((u64, u64)) -> u64| {
+            let mut lines = periods::lines_at(catalog, time_ms);
+            lines.retain(|(_, line)| !line.is_usable_at(other_ms));
+            lines.iter().try_fold(0, |sum, (_, line)| Some(keys_of(line.keys?).saturating_add(sum)))
         };
-        let (old, new) = (total(last_ms, |keys| keys.1)?, total(complete_ms, |keys| keys.0)?);
+        let old = total((last_ms, complete_ms), |keys| keys.1)?;
+        let new = total((complete_ms, last_ms), |keys| keys.0)?;
         Some(last_slots(earlier)? != slots && new.saturating_add((before? - keys) / 2) > old)
     };
     (is_loss && have_moved() != Some(true)).then(|| Loss {
@@ -220,6 +221,8 @@ mod tests {
         assert_eq!(after(with(9000, "0-8190", 300), with(9000, "8191-16383", 1300)), []);
         assert_eq!(after(with(9000, "0-8190", 300), with(9000, "8191-16383", 300)), [(1900, true)]);
         assert_eq!(after(with(9000, "0-8191", 300), with(9000, "8192-16383", 1300)), [(1900, true)]);
+        let shrunk = Line { keys: Some((5000, 300)), ..line(&[(1000, "8191-16383")], 10_000) };
+        assert_eq!(found([with(1000, "0-8191", 1300), shrunk, with(9000, "0-8190", 300)]), [(1900, true)]);
     }
 
     #[test]
