@@ -18,7 +18,7 @@ use std::time::Duration;
 const IN_FLIGHT_BYTES_MAX: usize = 4 * 1024 * 1024;
 const IN_FLIGHT_MAX: usize = 1000;
 /// The time for which requests are repeated. A failover takes less.
-pub(super) const RETRY_TIME: Duration = Duration::from_secs(60);
+const RETRY_TIME: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The default of `proto-max-bulk-len`, for a user that may not ask.
 const USUAL_BYTES_MAX: usize = 512 * 1024 * 1024;

@@ -34,7 +34,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// The number of times that all keys are sent, if primaries fail meanwhile.
 const PASSES_MAX: usize = 3;
@@ -127,6 +126,9 @@ impl Destination {
     pub fn look(&mut self, snapshots: &[PathBuf]) -> Step<Look> {
         let databases = databases_in(snapshots)?;
         let delivery = &mut Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
+        for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
+            refuse_pause(member, &self.options)?;
+        }
         require_databases(delivery, &databases)?;
         let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
         snapshots.iter().try_for_each(|path| look.read_snapshot(path))?;
@@ -138,7 +140,6 @@ impl Destination {
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
             let arrival = *arrivals.entry(member.node.address()).or_default();
             room::require(member, arrival)?;
-            refuse_pause(member)?;
         }
         self.has_looked = true;
         Ok(Look { arrivals, expired, unserved })
@@ -269,10 +270,10 @@ fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> St
 }
 
 /// Operators stop the writers with a long pause before a restore. It would hold the restored keys too.
-fn refuse_pause(member: &mut Member) -> Step {
-    let left = Duration::from_millis(info_count(&member.text(&["INFO"])?, "paused_timeout_milliseconds"));
-    if left > delivery::RETRY_TIME {
-        let (address, seconds) = (member.node.address(), left.as_secs());
+fn refuse_pause(member: &mut Member, options: &Options) -> Step {
+    let left_ms = info_count(&member.text(&["INFO"]).unwrap_or_default(), "paused_timeout_milliseconds");
+    if (1..left_ms).contains(&options.reply_timeout_ms.unsigned_abs()) {
+        let (address, seconds) = (member.node.address(), left_ms / 1000);
         fail!(
             "CLIENT PAUSE stops the writes at {address} for {seconds} more seconds, also those of a restore. Send CLIENT UNPAUSE."
         );
