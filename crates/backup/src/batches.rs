@@ -9,11 +9,15 @@ use crate::{Error, ErrorKind, Outcome, Target, object};
 use std::fmt::Display;
 use std::io::Write as _;
 use std::ops::{ControlFlow, Range};
+use std::time::Duration;
 
 /// The number of single batches that are read at a time. Most are small, so a request to S3 mostly waits.
 const READERS: u64 = 8;
 /// The size at which a pack is complete.
 const PACK_BYTES: usize = 256 * 1024 * 1024;
+/// The number of listings in which a merge looks for its pack, and the time between two.
+const LISTINGS_MAX: usize = 15;
+const LISTING_PAUSE: Duration = Duration::from_secs(1);
 
 /// The bytes of a batch.
 pub(crate) struct Found<'a> {
@@ -122,8 +126,20 @@ pub(crate) fn merge(target: &Target, numbers: Range<u64>) -> Outcome<Merged> {
     })?;
     if merged.end > numbers.start {
         target.write_file(&pack_name(&(numbers.start..merged.end)), &file)?;
+        wait_for_listing(target, &(numbers.start..merged.end))?;
     }
     Ok(merged)
+}
+
+/// Readers find a pack only in listings, which lag at some stores. Its batches must stay until then.
+fn wait_for_listing(target: &Target, pack: &Range<u64>) -> Outcome {
+    for _ in 0..LISTINGS_MAX {
+        if packs(target, pack.start)?.contains(pack) {
+            return Ok(());
+        }
+        std::thread::sleep(LISTING_PAUSE);
+    }
+    Err(ErrorKind::Target.error(format!("{target} does not list {} yet.", pack_name(pack))))
 }
 
 fn read_singles(target: &Target, numbers: Range<u64>) -> Vec<(String, Outcome<Vec<u8>>)> {

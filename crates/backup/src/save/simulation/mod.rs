@@ -12,9 +12,9 @@ mod primary;
 mod store;
 mod writer;
 
-use crate::Target;
 use crate::archive::{Archive, BATCHES, PACKS, SNAPSHOTS};
 use crate::audit::Audit;
+use crate::{Target, batches};
 use primary::Primary;
 use shoal_state_machine::Rng;
 use store::{Health, MemoryStore};
@@ -271,6 +271,16 @@ fn an_object_that_a_listing_lacks_is_not_missing() {
     world.store.lag_listings(&[BATCHES.0, SNAPSHOTS.0]);
     let findings = Audit::of(&catalog).run(&world.target).unwrap();
     assert!(findings.harms.is_empty(), "{findings:?}");
+}
+
+#[test]
+fn a_merge_ends_when_its_pack_is_listed() {
+    let mut world = World::new(0);
+    world.run_calm(30_000);
+    // The merge lists the packs once to find its batches.
+    world.store.lag_listings(&[PACKS.0; 2]);
+    batches::merge(&world.target, 0..5).unwrap();
+    assert_eq!(batches::packs(&world.target, 0).unwrap().first(), Some(&(0..5)));
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(super) struct MemoryStore(Arc<Mutex<State>>);
 struct State {
     objects: BTreeMap<String, Vec<u8>>,
     health: Health,
-    /// The folders whose listings lack the newest object.
+    /// Each entry makes one listing of its folder lack the newest object.
     lagging: Vec<&'static str>,
 }
 
@@ -74,9 +74,11 @@ impl MemoryStore {
 impl Store for MemoryStore {
     fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>> {
         let is_wanted = |name: &&String| name.starts_with(folder) && Some(name.as_str()) > after;
-        let state = self.reach()?;
+        let mut state = self.reach()?;
         let mut names: Vec<String> = state.objects.keys().filter(is_wanted).cloned().collect();
-        names.pop_if(|_| state.lagging.contains(&folder));
+        if state.lagging.extract_if(.., |lagging| *lagging == folder).next().is_some() {
+            names.pop();
+        }
         Ok(names)
     }
 
