@@ -80,8 +80,12 @@ impl World {
         }
         let unmerged =
             BATCHES.list(&self.target, catalog.next_batch.saturating_sub(2 * SINGLES_MAX as u64)).unwrap();
+        // The batches behind a missing one stay single, because no time can be restored with them.
+        let needed = catalog.needed_batches();
+        let waits =
+            |number: u64| number >= next_unmerged && needed.iter().any(|range| range.contains(&number));
         assert!(
-            unmerged.iter().filter(|(number, _)| *number >= next_unmerged).count() < SINGLES_MAX,
+            unmerged.iter().filter(|(number, _)| waits(*number)).count() < SINGLES_MAX,
             "batches are not merged"
         );
     }
