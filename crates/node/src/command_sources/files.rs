@@ -3,10 +3,10 @@
 use crate::commands::replay_piece;
 use crate::host::Host;
 use crate::node::{Node, Parts};
-use crate::persistence::StartupLoad;
+use crate::persistence::{FileRefusal, StartupLoad};
 use crate::replication::record_damage;
 use shoal_state_machine::Now;
-use shoal_store::snapshot::{LoadError, MORE_DATABASES, StartDecoder};
+use shoal_store::snapshot::{LoadError, StartDecoder};
 
 impl Node {
     /// Lets all later loads decode large snapshots on a thread that this function starts.
@@ -53,7 +53,7 @@ impl Node {
         now: Now,
         host: &mut dyn Host,
         buffer: &mut [u8],
-    ) -> Result<bool, String> {
+    ) -> Result<bool, FileRefusal> {
         let Some(mut load) = self.persistence.startup_load().take() else { return Ok(true) };
         let outcome =
             load.aof().map_or(Ok(true), |files| replay_piece(self, now, host, Self::dispatch, files, buffer));
@@ -80,13 +80,16 @@ impl Node {
     /// Handles files that cannot be loaded for this reason. A member continues without data, and gets them from its shard.
     ///
     /// # Errors
-    /// The reason, if no other node has the data, or if the files are whole and a directive is wrong. The server must not start then.
-    pub fn give_up_files(&mut self, now: Now, host: &mut dyn Host, reason: String) -> Result<(), String> {
+    /// The reason, if no other node has the data, or if the files may be whole. The server must not start then.
+    pub fn give_up_files(
+        &mut self,
+        now: Now,
+        host: &mut dyn Host,
+        refusal: FileRefusal,
+    ) -> Result<(), String> {
+        let FileRefusal::Damaged(reason) = refusal else { return Err(refusal.into()) };
         self.with_parts(now, host, |Parts { below, persistence, cluster, .. }| {
-            if reason.contains(MORE_DATABASES)
-                || !record_damage(below)
-                || persistence.give_up_load(below).is_err()
-            {
+            if !record_damage(below) || persistence.give_up_load(below).is_err() {
                 return Err(reason);
             }
             cluster.migrations.read_changes(below);

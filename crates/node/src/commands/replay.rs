@@ -4,7 +4,7 @@ use crate::clients::NOBODY;
 use crate::context::{Caller, Dispatch, NodeContext, Source};
 use crate::host::Host;
 use crate::node::Node;
-use crate::persistence::AofLoad;
+use crate::persistence::{AofLoad, FileRefusal};
 use shoal_state_machine::Now;
 
 /// Loads at most as many bytes as `buffer` holds. Returns true after the last file.
@@ -18,7 +18,7 @@ pub(crate) fn replay_piece(
     dispatch: Dispatch,
     load: &mut AofLoad,
     buffer: &mut [u8],
-) -> Result<bool, String> {
+) -> Result<bool, FileRefusal> {
     let below = &mut node.base.below(now, host);
     let is_done = load.read_piece(below, buffer)?;
     // The next commands can end the imports that the base lists.

@@ -3,10 +3,12 @@
 mod aof;
 mod config_file;
 mod loading;
+mod refusal;
 mod saves;
 
 pub(crate) use aof::{Aof, AofLoad, RewriteAnswer};
 pub(crate) use loading::{LoadProgress, Restored, StartupLoad, load_again};
+pub use refusal::FileRefusal;
 
 use crate::base::{Base, Below};
 use config_file::ConfigFile;

@@ -9,7 +9,7 @@ use shoal_config::{Config, Mode, Reconfigure, Reconfigured, ShutdownOptions};
 use shoal_event_loop::error_text;
 use shoal_event_loop::{Clock, Listeners, SignalRequests, TakeSignals, describe_crash};
 use shoal_metrics as metrics;
-use shoal_node::{Node, NodeSettings, ShutdownRequest};
+use shoal_node::{FileRefusal, Node, NodeSettings, ShutdownRequest};
 use shoal_process::certificates::Certificates;
 use shoal_process::log_line;
 use shoal_process::logging;
@@ -47,7 +47,7 @@ pub fn serve(prepared: &mut Prepared, disk: &SharedDisk) -> Result<(), String> {
 }
 
 /// Loads the append-only file or the snapshot. A server starts empty only if there is neither of them.
-fn load_data(server: &mut Server, disk: &SharedDisk, config: &Config) -> Result<(), String> {
+fn load_data(server: &mut Server, disk: &SharedDisk, config: &Config) -> Result<(), FileRefusal> {
     let unused = unused_data::find(disk, config);
     if !unused.is_empty() {
         log_line!(
@@ -239,17 +239,18 @@ fn warn_of_old_data(config: &Config, disk: &SharedDisk) {
 }
 
 /// Loads the snapshot from disk. Clients that connect in the meantime get an error. Returns false if the file does not exist.
-fn load(server: &mut Server, disk: &SharedDisk, path: &str) -> Result<bool, String> {
+fn load(server: &mut Server, disk: &SharedDisk, path: &str) -> Result<bool, FileRefusal> {
     let mut file = match disk.open(Path::new(path)) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(error) => {
-            return Err(format!("Fatal error loading the DB, check server logs: {}", error_text(&error)));
+            let text = format!("Fatal error loading the DB, check server logs: {}", error_text(&error));
+            return Err(FileRefusal::of_reading(&error, text));
         }
     };
     let total_bytes = disk.size(Path::new(path)).unwrap_or(0);
     server.load(&mut file, total_bytes).map(|()| true).map_err(|failure| match failure {
-        LoadFailure::Read(error) => format!("Cannot read {path}: {}", error_text(&error)),
+        LoadFailure::Read(error) => FileRefusal::of_reading(&error, format!("Cannot read {path}: {}", error_text(&error))),
         LoadFailure::Malformed(error) => {
             log_line!(
                 Warning,
@@ -257,7 +258,7 @@ fn load(server: &mut Server, disk: &SharedDisk, path: &str) -> Result<bool, Stri
                  it away to start without data."
             );
             log_check(path);
-            TERMINATING.to_owned()
+            FileRefusal::of_snapshot(&error, TERMINATING.to_owned())
         }
         LoadFailure::Torn(offset) => {
             log_line!(
@@ -266,9 +267,9 @@ fn load(server: &mut Server, disk: &SharedDisk, path: &str) -> Result<bool, Stri
                  move it away to start without data."
             );
             log_check(path);
-            TERMINATING.to_owned()
+            FileRefusal::Damaged(TERMINATING.to_owned())
         }
-        LoadFailure::Poll(error) => waiting_failed(&error),
+        LoadFailure::Poll(error) => FileRefusal::Unsuited(waiting_failed(&error)),
     })
 }
 

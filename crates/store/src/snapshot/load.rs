@@ -12,7 +12,7 @@ use crate::access;
 use crate::keyspace::Keyspace;
 use crate::table::{Item, prefetch};
 use shoal_formats::ReplicationPlace;
-use shoal_formats::rdb::RdbError;
+use shoal_formats::rdb::{RdbError, RdbProblem};
 use shoal_state_machine::Now;
 use std::collections::VecDeque;
 use std::fmt;
@@ -94,6 +94,20 @@ pub enum LoadError {
 
 /// The advice in each error about data that need more databases than the server has.
 pub const MORE_DATABASES: &str = "(raise `databases`, or `cluster-databases` in a cluster)";
+
+impl LoadError {
+    /// Whether the file is wrong. Otherwise a server with other features or directives may load it.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Format(RdbError { problem, .. })
+            | Self::BadValue { problem: BadValue::Format(problem), .. } => {
+                !problem.is_unsupported() && !matches!(problem, RdbProblem::UnsupportedVersion(_))
+            }
+            Self::DuplicateKey { .. } | Self::BadValue { .. } => true,
+            Self::DatabaseOutOfRange { .. } | Self::DecoderEnded => false,
+        }
+    }
+}
 
 impl fmt::Display for LoadError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,7 +1,7 @@
 //! Loads data at start-up. Each turn of the event loop loads a piece of the file, so that clients get replies meanwhile.
 
 use super::Server;
-use shoal_node::{ClusterBus, Process};
+use shoal_node::{ClusterBus, FileRefusal, Process};
 use shoal_server_core::{ClientService, Turn};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::LoadError;
@@ -17,7 +17,7 @@ pub enum LoadFailure {
     /// The source cannot be read.
     Read(io::Error),
     /// The source does not contain a valid snapshot.
-    Malformed(String),
+    Malformed(LoadError),
     /// The source ends at this offset, in the middle of the data.
     Torn(u64),
     /// Waiting for events fails.
@@ -49,7 +49,7 @@ impl Server {
     ///
     /// # Errors
     /// Returns the reason if the files cannot be loaded.
-    pub fn load_aof(&mut self) -> Result<(), String> {
+    pub fn load_aof(&mut self) -> Result<(), FileRefusal> {
         let now = self.io.host.clock.now();
         if !self.node.begin_startup_aof(now, &mut self.io.host)? {
             return Ok(());
@@ -60,9 +60,10 @@ impl Server {
             if self.load_aof_piece(&mut buffer)? {
                 let now = self.io.host.clock.now();
                 let finished = self.node.finish_startup_load(now, &mut self.io.host);
-                return finished.map_err(|offset| format!("it ends at byte {offset}"));
+                return finished.map_err(|offset| FileRefusal::Damaged(format!("it ends at byte {offset}")));
             }
-            self.serve_meanwhile().map_err(|error| format!("Waiting for events failed: {error}"))?;
+            self.serve_meanwhile()
+                .map_err(|error| FileRefusal::Unsuited(format!("Waiting for events failed: {error}")))?;
         }
         Ok(())
     }
@@ -71,7 +72,7 @@ impl Server {
     ///
     /// # Errors
     /// The reason, if no other member has the data.
-    pub fn give_up_files(&mut self, reason: String) -> Result<(), String> {
+    pub fn give_up_files(&mut self, reason: FileRefusal) -> Result<(), String> {
         self.io.host.set_working(false);
         self.node.give_up_files(self.io.host.clock.now(), &mut self.io.host, reason)
     }
@@ -92,7 +93,7 @@ impl Server {
         self.node.open_aof(now, &mut self.io.host)
     }
 
-    fn load_aof_piece(&mut self, buffer: &mut [u8]) -> Result<bool, String> {
+    fn load_aof_piece(&mut self, buffer: &mut [u8]) -> Result<bool, FileRefusal> {
         self.io.host.set_working(true);
         let wanted = self.node.core().config.loading_process_events_interval_bytes as usize;
         let (_, piece) = buffer.split_at_mut(buffer.len().saturating_sub(wanted));
@@ -117,8 +118,8 @@ impl Server {
             }
         };
         let before = self.node.keyspace().len();
-        let malformed = |error: LoadError| LoadFailure::Malformed(error.to_string());
-        let is_done = self.node.feed_startup_load(&piece[..count]).map_err(malformed)? || count == 0;
+        let is_done =
+            self.node.feed_startup_load(&piece[..count]).map_err(LoadFailure::Malformed)? || count == 0;
         self.delay_loading(self.node.keyspace().len().saturating_sub(before));
         self.io.host.set_working(false);
         Ok(is_done)

@@ -9,8 +9,8 @@ use super::sockets::{Sockets, Wired, Wiring};
 use shoal_cluster::ClusterConfig;
 use shoal_config::{Config, FileAccess, Mode};
 use shoal_node::{
-    Action, ClientService, Handle, Host, Node, NodeLink, NodeSettings, ShutdownRequest, SnapshotReport,
-    SnapshotTarget,
+    Action, ClientService, FileRefusal, Handle, Host, Node, NodeLink, NodeSettings, ShutdownRequest,
+    SnapshotReport, SnapshotTarget,
 };
 use shoal_sentinel::SentinelHost;
 use shoal_server_core::{Committed, Io, ServerIdentity, run_turn};
@@ -166,7 +166,7 @@ impl Executor {
             let has_data = self
                 .node
                 .begin_startup_aof(host.now(), host)
-                .or_else(|reason| self.node.give_up_files(host.now(), host, reason).map(|()| false))?;
+                .or_else(|reason| self.node.give_up_files(host.now(), host, reason.into()).map(|()| false))?;
             return Ok(if has_data { Source::AppendOnlyFile } else { Source::Nothing });
         }
         let size_bytes = host.files().host.snapshot_file.len();
@@ -191,7 +191,7 @@ impl Executor {
     }
 
     /// Returns true after the last piece.
-    fn feed(&mut self, host: &mut impl NodeHost, source: &mut Source) -> Result<bool, String> {
+    fn feed(&mut self, host: &mut impl NodeHost, source: &mut Source) -> Result<bool, FileRefusal> {
         let now = host.now();
         let is_done = match source {
             Source::Nothing => true,
@@ -203,7 +203,8 @@ impl Executor {
                 let file = &host.files().host.snapshot_file;
                 let piece = file[*position..].chunks(piece_bytes(file.len())).next().unwrap_or_default();
                 *position += piece.len();
-                piece.is_empty() || self.node.feed_startup_load(piece).map_err(|error| error.to_string())?
+                let refusal = |error| FileRefusal::of_snapshot(&error, error.to_string());
+                piece.is_empty() || self.node.feed_startup_load(piece).map_err(refusal)?
             }
         };
         if is_done && !matches!(source, Source::Nothing) {

@@ -4,6 +4,7 @@ use super::Aof;
 use super::torn_end::is_torn;
 use crate::base::{Base, Below};
 use crate::change_log::FailedEffect;
+use crate::persistence::FileRefusal;
 use crate::persistence::saves::Saves;
 use shoal_config::Durability;
 use shoal_formats::ReplicationPlace;
@@ -132,7 +133,7 @@ impl AofLoad {
     ///
     /// # Errors
     /// Returns the reason if the files cannot be loaded.
-    pub fn read_piece(&mut self, below: &mut Below<'_>, buffer: &mut [u8]) -> Result<bool, String> {
+    pub fn read_piece(&mut self, below: &mut Below<'_>, buffer: &mut [u8]) -> Result<bool, FileRefusal> {
         let Some(name) = self.files.front().cloned() else { return Ok(true) };
         let count =
             below.host.aof_files().read_piece(&name, self.position, buffer).map_err(|reason| {
@@ -185,18 +186,18 @@ impl AofLoad {
         &mut self,
         below: &mut Below<'_>,
         failure: Option<FailedEffect>,
-    ) -> Result<(), String> {
+    ) -> Result<(), FileRefusal> {
         self.session.output.clear();
         self.record_progress();
         let Some(failure) = failure else { return Ok(()) };
         let text = format!("{failure} reading the append only file {}.", self.name());
         if failure.lacks_database() {
-            return Err(text);
+            return Err(FileRefusal::Unsuited(text));
         }
         if failure.is_unknown() {
-            return Err(format!(
+            return Err(FileRefusal::Unsuited(format!(
                 "{text} A newer server may have written it. Start that server again, and move its data with replication."
-            ));
+            )));
         }
         if !std::mem::replace(&mut self.has_failures, true) {
             below.warn(&format!("{text} Similar failures are not logged."));
@@ -263,7 +264,7 @@ impl AofLoad {
         self.session.database = 0;
     }
 
-    fn feed(&mut self, below: &mut Below<'_>, name: &str, bytes: &[u8]) -> Result<(), String> {
+    fn feed(&mut self, below: &mut Below<'_>, name: &str, bytes: &[u8]) -> Result<(), FileRefusal> {
         let mut rest: Vec<u8>;
         let mut bytes = bytes;
         loop {
@@ -285,7 +286,9 @@ impl AofLoad {
                 }
                 Part::Base(loader) => {
                     let is_done = below.dataset.load(loader, bytes).map_err(|error| {
-                        format!("Error reading the RDB base file {name}, AOF loading aborted: {error}")
+                        let text =
+                            format!("Error reading the RDB base file {name}, AOF loading aborted: {error}");
+                        FileRefusal::of_snapshot(&error, text)
                     })?;
                     if !is_done {
                         return Ok(());

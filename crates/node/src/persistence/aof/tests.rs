@@ -223,7 +223,7 @@ fn load_error(fixture: &mut Fixture) -> String {
     loop {
         match fixture.node.load_startup_aof(now, &mut fixture.host, &mut buffer) {
             Ok(is_done) => assert!(!is_done, "loading fails"),
-            Err(reason) => return reason,
+            Err(reason) => return reason.into(),
         }
     }
 }
@@ -389,7 +389,7 @@ fn sectors_lost_in_a_power_cut_are_truncated() {
         let loaded = loop {
             match other.node.load_startup_aof(now, &mut other.host, &mut buffer) {
                 Ok(false) => {}
-                other => break other,
+                other => break other.map_err(String::from),
             }
         };
         loaded.map(|_| (other.node.keyspace().len(), other.host.aof.files[FIRST].len()))

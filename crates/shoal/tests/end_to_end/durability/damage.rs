@@ -117,20 +117,33 @@ fn a_damaged_majority_waits_for_the_operator() {
 
 #[test]
 fn too_few_databases_are_not_taken_for_damage() {
-    let mut servers = group(2, DISK);
-    assert_eq!(servers[0].call(&["SET", "key", "new-value"]), "OK");
-    assert_eq!(servers[0].call(&["COPY", "key", "key", "DB", "5"]), "1");
-    servers.iter_mut().for_each(Server::kill);
-    let path = servers[0].path("server.conf");
-    let lines = fs::read_to_string(&path).unwrap();
-    fs::write(&path, format!("{lines}databases 1\n")).unwrap();
+    for files in [DISK, "save 3600 1"] {
+        let mut servers = group(2, files);
+        assert_eq!(servers[0].call(&["SET", "key", "new-value"]), "OK");
+        assert_eq!(servers[0].call(&["COPY", "key", "key", "DB", "5"]), "1");
+        assert_eq!(servers[0].call(&["SAVE"]), "OK");
+        servers[0].kill();
+        let path = servers[0].path("server.conf");
+        let lines = fs::read_to_string(&path).unwrap();
+        fs::write(&path, format!("{lines}databases 1\n")).unwrap();
+        servers[0].spawn();
+        assert!(!servers[0].wait_for_end().success());
+        servers[0].wait_for_log("raise `databases`");
+        fs::write(&path, lines).unwrap();
+        servers[0].start();
+        assert_eq!(insist(&servers[0], &["GET", "key"]), "new-value");
+        assert!(!servers[0].log().contains("damaged"));
+    }
+}
+
+#[test]
+fn the_snapshot_of_a_newer_release_is_not_taken_for_damage() {
+    let mut servers = group(3, "save 3600 1");
+    servers[0].stop();
+    change(servers[0].path("dump.rdb"), |bytes| bytes[..9].copy_from_slice(b"REDIS0999"));
     servers[0].spawn();
     assert!(!servers[0].wait_for_end().success());
-    servers[0].wait_for_log("raise `databases`");
-    fs::write(&path, lines).unwrap();
-    servers.iter_mut().for_each(Server::start);
-    assert_eq!(insist(&servers[0], &["GET", "key"]), "new-value");
-    assert!(!servers[0].log().contains("damaged"));
+    assert!(servers[0].path("dump.rdb").exists());
 }
 
 #[test]
