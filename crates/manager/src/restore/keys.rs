@@ -238,7 +238,8 @@ impl<'a, 'b> Restoration<'a, 'b> {
             match String::from_utf8_lossy(&text) {
                 text if text.contains("payload") || text.contains("data format") => {
                     fail!(
-                        "{address} cannot read the value of {}: {text}. It needs a newer version.",
+                        "{address} cannot read the value of {}: {text}. It needs a newer version. For Redis 7.0, save the data from \
+                         servers with rdb-version-compat 10.",
                         key.escape_ascii()
                     )
                 }
