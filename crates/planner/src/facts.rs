@@ -46,6 +46,8 @@ pub struct Facts {
     /// The position in the replication stream, in bytes.
     pub offset: u64,
     pub followers: Vec<Follower>,
+    /// The value of `min-replicas-to-write`. Only Shoal reports it.
+    pub replicas_for_writes: u64,
     /// The number of each database that has keys, and the number of its keys.
     pub databases: Vec<(u64, u64)>,
     pub memory_bytes: u64,
@@ -214,6 +216,7 @@ impl Facts {
             offset: number(if link.is_some() { "slave_repl_offset" } else { "master_repl_offset" }),
             link,
             followers,
+            replicas_for_writes: number("min_replicas_to_write"),
             databases: database_sizes(info).map(|(number, keys)| (number, keys.unsigned_abs())).collect(),
             memory_bytes: number("used_memory"),
             counted_memory_bytes: counted_memory_bytes(info),

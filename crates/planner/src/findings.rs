@@ -230,7 +230,7 @@ fn other_secret<'a>(layout: &Layout, node: &'a Node) -> Option<Finding<'a>> {
 }
 
 /// One of the two may run on the directory of another cluster. A takeover would then serve the wrong keys.
-fn other_cluster(node: &Node) -> Option<Finding<'_>> {
+pub(crate) fn other_cluster(node: &Node) -> Option<Finding<'_>> {
     let facts = node.facts().filter(|facts| !facts.suspects.is_empty())?;
     let problem = Problem::OtherCluster(node, facts.foreign_caller.as_deref()?);
     Some(problem.at(Level::critical_if(facts.is_cluster_down)))

@@ -30,6 +30,7 @@ pub(super) fn readers_info(below: &Below<'_>, primary: &Primary, text: &mut Stri
     }
     if wants_good_replicas(&below.core.config) {
         let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.good_replicas());
+        let _ = write!(text, "min_replicas_to_write:{}\r\n", below.core.config.min_replicas_to_write);
     }
 }
 

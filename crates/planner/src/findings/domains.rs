@@ -34,6 +34,8 @@ pub enum Harm<'a> {
     WholeShard(&'a Node),
     /// The durable shard of this primary would have no majority of its members.
     ShardMajority(&'a Node),
+    /// The shard of this primary would have fewer replicas than `min-replicas-to-write`.
+    TooFewReplicas(&'a Node),
     /// The other primaries would have no majority. Only durable shards serve without one.
     Primaries { left: usize, all: usize },
 }
@@ -92,6 +94,9 @@ impl Harm<'_> {
         match self {
             Self::WholeShard(_) => "Give that shard a replica elsewhere.",
             Self::ShardMajority(_) => "A durable shard needs three members, each in another place.",
+            Self::TooFewReplicas(_) => {
+                "Give that shard a further replica elsewhere, or lower min-replicas-to-write."
+            }
             Self::Primaries { .. } => {
                 "`shoal cli --cluster rebalance` spreads the primaries. That needs replicas in three places."
             }
@@ -107,6 +112,13 @@ impl fmt::Display for Harm<'_> {
             }
             Self::ShardMajority(primary) => {
                 write!(formatter, "the durable shard of {} would have no majority", primary.address)
+            }
+            Self::TooFewReplicas(primary) => {
+                write!(
+                    formatter,
+                    "the shard of {} would have too few replicas for min-replicas-to-write",
+                    primary.address
+                )
             }
             Self::Primaries { left, all } => {
                 write!(formatter, "only {left} of {all} primaries would be left")
@@ -214,6 +226,12 @@ impl<'a> Shard<'a> {
         let mut left: Vec<&Node> = self.working.iter().copied().filter(|node| !leaves(node)).collect();
         if left.is_empty() {
             return Some(Harm::WholeShard(self.primary));
+        }
+        let needs_more =
+            |node: &&Node| node.facts().is_some_and(|facts| facts.replicas_for_writes >= left.len() as u64);
+        let leads = |node: &&&Node| node.id == self.primary.id || leaves(self.primary);
+        if left.iter().filter(leads).any(needs_more) {
+            return Some(Harm::TooFewReplicas(self.primary));
         }
         left.retain(|node| may_vote(node));
         (2 * most_in_contact(&left) <= self.voters?).then_some(Harm::ShardMajority(self.primary))

@@ -86,6 +86,13 @@ fn each_harm_is_named() {
 }
 
 #[test]
+fn a_shard_must_keep_the_replicas_that_its_writes_need() {
+    let info = "min_replicas_to_write:1\n";
+    assert_eq!(domains::answers(&layout("ab bc ca", info)), ["The cluster can lose no machine."]);
+    assert_eq!(domains::answers(&layout("abc bca cab", info)), ["The cluster can lose any one machine."]);
+}
+
+#[test]
 fn durable_shards_need_no_majority_of_primaries() {
     assert_eq!(texts(&layout("abc abc abc", DURABLE)), [""; 0]);
     assert_eq!(texts(&layout("abc", DURABLE)), [""; 0]);

@@ -53,6 +53,17 @@ fn a_node_that_is_kept_out_is_named_before_the_effects() {
 }
 
 #[test]
+fn no_takeover_is_advised_beside_calls_from_another_cluster() {
+    let mut layout = layout("Ab", "");
+    let advises_takeover =
+        |layout: &Layout| Verdict::of(layout).remarks.iter().any(|remark| remark.advice.contains("TAKEOVER"));
+    assert!(advises_takeover(&layout));
+    let facts = facts_of(&mut layout.nodes[1]);
+    (facts.foreign_caller, facts.suspects) = (Some("a:00".to_owned()), vec!["n00".to_owned()]);
+    assert!(!advises_takeover(&layout));
+}
+
+#[test]
 fn a_clock_is_wrong_only_beyond_the_time_of_the_reply() {
     let with = |asked_ms, answered_ms| {
         let mut layout = layout(SPREAD, &format!("{DURABLE}server_time_usec:9000000000000\n"));

@@ -1,7 +1,7 @@
 //! Puts findings into words.
 
 use crate::facts::{Facts, Form};
-use crate::findings::{Problem, Weakness};
+use crate::findings::{Problem, Weakness, other_cluster};
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use crate::plans::step::shown_bytes;
@@ -103,6 +103,9 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
         }
         (_, Form::Cluster) if !serves => " If it is lost permanently, remove it from the cluster.".to_owned(),
         _ if !serves => String::new(),
+        (Some(_), Form::Cluster) if layout.nodes.iter().any(|node| other_cluster(node).is_some()) => {
+            " Before any takeover, clear up the calls from another cluster.".to_owned()
+        }
         (None, _) => " No replica can take over, so its keys are unavailable.".to_owned(),
         (Some(heir), Form::Server) => format!(" REPLICAOF NO ONE at {heir} makes that replica a primary."),
         (Some(heir), Form::Cluster) if lacks_majority(layout) => format!(
