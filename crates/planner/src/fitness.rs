@@ -31,6 +31,8 @@ pub struct Condition {
     pub databases: u64,
     /// The number that a successor needs for the keys of this node.
     pub needed_databases: u64,
+    /// A short digest of the users and their passwords. 0 means that it is not known.
+    pub logins: u16,
     /// The shortest of the recent syncs, for which writes have waited. 0 means that none was measured.
     pub sync_ms: u64,
 }
@@ -62,6 +64,7 @@ pub enum Unfitness {
     FewDatabases,
     Protected,
     Unreachable,
+    OtherLogins,
     Slow,
     /// The node has failed or was promoted several times, a short time ago.
     Unstable,
@@ -80,6 +83,9 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
         let is_small =
             own.limit_bytes > 0 && primary.is_some_and(|primary| own.limit_bytes < primary.needed_bytes);
         let faster = conditions().filter(|other| (1..=own.sync_ms / SLOW_FACTOR).contains(&other.sync_ms));
+        let is_usual = |logins: &u16| is_most(conditions().filter(|other| other.logins == *logins).count());
+        let usual_logins =
+            conditions().map(|other| other.logins).find(is_usual).or(primary.map(|primary| primary.logins));
         let faults = [
             (is_weaker, Unfitness::NotDurable),
             (!own.has_disk, Unfitness::NoDisk),
@@ -91,6 +97,10 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
             (
                 own.is_protected && is_most(conditions().filter(|other| !other.is_protected).count()),
                 Unfitness::Protected,
+            ),
+            (
+                own.logins != 0 && usual_logins.is_some_and(|usual| ![0, own.logins].contains(&usual)),
+                Unfitness::OtherLogins,
             ),
             (own.sync_ms >= SLOW_SYNC_MS && is_most(faster.count()), Unfitness::Slow),
         ];
@@ -124,13 +134,14 @@ impl Level {
 }
 
 impl Unfitness {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::NotDurable,
         Self::NoDisk,
         Self::TooSmall,
         Self::FewDatabases,
         Self::Protected,
         Self::Unreachable,
+        Self::OtherLogins,
         Self::Slow,
         Self::Unstable,
         Self::Untried,
@@ -155,6 +166,7 @@ impl Unfitness {
             Self::FewDatabases => "few-databases",
             Self::Protected => "protected",
             Self::Unreachable => "unreachable",
+            Self::OtherLogins => "other-logins",
             Self::Slow => "slow",
             Self::Unstable => "unstable",
             Self::Untried => "untried",
@@ -180,6 +192,9 @@ impl fmt::Display for Unfitness {
             Self::Unreachable => {
                 "does not answer its primary at its port for clients, and is not promoted. Check its firewall."
             }
+            Self::OtherLogins => {
+                "has other users or passwords than its shard, and is not promoted. Give all nodes the same ones."
+            }
             Self::Slow => "has a much slower disk than the other members, and is not promoted. Check that disk.",
             Self::Unstable => "has failed repeatedly, and is promoted only after it has been stable for a while.",
             Self::Untried => "is promoted when its primary has tried its port for clients.",
@@ -201,6 +216,7 @@ pub(crate) mod tests {
         is_protected: false,
         databases: 16,
         needed_databases: 4,
+        logins: 1,
         sync_ms: 1,
     };
 
@@ -243,6 +259,15 @@ pub(crate) mod tests {
     fn fewer_databases_count_only_if_the_keys_need_more() {
         let with = |databases| Condition { databases, ..FIT };
         assert_eq!(judge([16, 3, 4, 0].map(with)), [None, Some(Unfitness::FewDatabases), None, None]);
+    }
+
+    #[test]
+    fn most_members_or_else_the_primary_have_the_right_logins() {
+        let (with, other) = (|logins| Condition { logins, ..FIT }, Some(Unfitness::OtherLogins));
+        assert_eq!(judge([1, 2].map(with)), [None, other]);
+        assert_eq!(judge([2, 1, 1].map(with)), [other, None, None]);
+        assert_eq!(judge([0, 1].map(with)), [None, None]);
+        assert_eq!(judge([1, 0].map(with)), [None, None]);
     }
 
     #[test]

@@ -216,7 +216,7 @@ impl Coordinator {
     }
 
     fn order(&mut self, turn: &mut Turn<'_>, step: &Step<'_>, cause: Cause) -> Verdict {
-        let Some((node, id, task)) = task_of(step) else { return self.working() };
+        let Some((node, id, task)) = task_of(turn, step) else { return self.working() };
         let is_promotion = matches!(step, Step::Promote(_));
         let event = Event { node: id, what: step.to_string(), why: cause.to_string(), is_promotion };
         let repeated = self.last_step.as_ref().filter(|last| last.event == event && last.slots == node.slots);
@@ -261,8 +261,9 @@ fn goal_of(turn: &Turn<'_>, charter: Option<&Charter>) -> Goal {
     }
 }
 
-/// Returns the node that a step concerns, its ID and its task. A lost node has none; the coordinator forgets it.
-fn task_of<'a>(step: &Step<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
+/// Returns the node that a step concerns, its ID and its task. A lost node has none. The coordinator forgets it, or
+/// else its primary, if only that one knows it.
+fn task_of<'a>(turn: &Turn<'_>, step: &Step<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
     let id_of = |node: &Node| NodeId::parse(node.id.as_bytes());
     let (node, task) = match *step {
         Step::Replicate { replica, primary } => (replica, Some(Task::Replicate(id_of(primary)?))),
@@ -272,6 +273,10 @@ fn task_of<'a>(step: &Step<'a>) -> Option<(&'a Node, NodeId, Option<Task>)> {
         Step::MoveSlots { source, target, ref slots } => {
             let slots = slots.iter().flat_map(|&(first, last)| first..=last).collect();
             (source, Some(Task::MoveSlots(id_of(target)?, slots)))
+        }
+        Step::Forget(lost) if turn.view.node_by_name(lost.id.as_bytes()).is_none() => {
+            let primary = NodeId::parse(lost.primary()?.as_bytes())?;
+            return Some((lost, primary, Some(Task::Forget(id_of(lost)?))));
         }
         Step::Forget(lost) => (lost, None),
     };

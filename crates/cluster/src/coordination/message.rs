@@ -62,6 +62,8 @@ pub(super) struct Report {
     pub work: Work,
     /// Older releases send none.
     pub checkup: Option<Checkup>,
+    /// The lost nodes of a shard that lacks its partner. A coordinator that has joined later does not know them.
+    pub lost_members: Vec<NodeId>,
     pub line: Size,
     /// No command has changed the size since the start of the sender.
     pub is_line_new: bool,
@@ -107,6 +109,7 @@ pub(super) enum Task {
     Promote,
     Found,
     MoveSlots(NodeId, SlotRanges),
+    Forget(NodeId),
 }
 
 /// A step, for `CLUSTER EVENTS`.
@@ -224,6 +227,7 @@ impl Report {
                 quorum: Standing::ALL.into_iter().find(|known| known.word() == fields.text("quorum"))?,
             },
             checkup: Checkup::read(fields),
+            lost_members: fields.nodes("lost-members")?,
             line: fields.value("line")?,
             is_line_new: fields.value("new-line")?,
             gap: fields.text("gap"),
@@ -248,6 +252,7 @@ impl fmt::Display for Report {
                 ("open", &self.work.has_open_slots),
                 ("down", &self.work.is_down),
                 ("quorum", &self.work.quorum.word()),
+                ("lost-members", &fields::list(&self.lost_members)),
                 ("line", &self.line),
                 ("new-line", &self.is_line_new),
                 ("gap", &self.gap),
@@ -271,6 +276,7 @@ impl Checkup {
             needed_bytes: fields.value("needed")?,
             databases: fields.value("databases").unwrap_or(0),
             needed_databases: fields.value("needed-databases").unwrap_or(0),
+            logins: fields.value("logins").unwrap_or(0),
             sync_ms: fields.value("sync")?,
         };
         Some(Self {
@@ -292,6 +298,7 @@ impl fmt::Display for Checkup {
             needed_bytes,
             databases,
             needed_databases,
+            logins,
             sync_ms,
         } = &self.condition;
         fields::write(
@@ -305,6 +312,7 @@ impl fmt::Display for Checkup {
                 ("needed", needed_bytes),
                 ("databases", databases),
                 ("needed-databases", needed_databases),
+                ("logins", logins),
                 ("sync", sync_ms),
                 ("open-ports", &fields::list(&self.open_ports)),
                 ("closed-ports", &fields::list(&self.closed_ports)),
@@ -347,6 +355,7 @@ impl Order {
             "promote" => Task::Promote,
             "found" => Task::Found,
             "move" => Task::MoveSlots(fields.node("node")?, parse_slots(&fields.text("slots"))?),
+            "forget" => Task::Forget(fields.node("node")?),
             _ => return None,
         };
         let primary = fields.node("primary");
@@ -364,6 +373,7 @@ impl fmt::Display for Order {
             Task::Promote => writeln!(formatter, "task promote"),
             Task::Found => writeln!(formatter, "task found"),
             Task::MoveSlots(node, slots) => writeln!(formatter, "task move\nnode {node}\nslots {slots}"),
+            Task::Forget(node) => writeln!(formatter, "task forget\nnode {node}"),
         }
     }
 }

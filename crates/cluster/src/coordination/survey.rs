@@ -22,6 +22,8 @@ pub(super) struct Survey {
     /// The last checkups. They outlast their reports, because a slow or full disk also delays those.
     checkups: BTreeMap<NodeId, Checkup>,
     silent_since: BTreeMap<NodeId, Monotonic>,
+    /// The lost members that only reports name, and the time of the first such report.
+    unknown_since: BTreeMap<NodeId, Monotonic>,
 }
 
 #[derive(Debug)]
@@ -99,10 +101,29 @@ impl Survey {
         };
         let mut nodes: Vec<Node> = known_nodes(turn.view).map(describe).collect();
         self.silent_since = silent_since;
+        nodes.extend(self.unknown_members(turn.now, &known));
         // The next coordinator then makes the same choices.
         nodes.sort_by(|one, other| (&one.address, &one.id).cmp(&(&other.address, &other.id)));
         self.excuse_stopped_shards(&mut nodes);
         Layout { nodes, ..Layout::default() }
+    }
+
+    /// Gossip does not describe a failed node without slots. So a node that has joined after the loss knows it only from
+    /// the report of its primary.
+    fn unknown_members(&mut self, now: Monotonic, known: &BTreeSet<NodeId>) -> Vec<Node> {
+        let reported = self
+            .reports()
+            .flat_map(|(primary, report)| report.lost_members.iter().map(move |id| (*id, primary)));
+        let primaries: BTreeMap<NodeId, NodeId> = reported.filter(|(id, _)| !known.contains(id)).collect();
+        self.unknown_since.retain(|id, _| primaries.contains_key(id));
+        let describe = |(id, primary): (NodeId, NodeId)| Node {
+            id: id.to_string(),
+            address: format!("node {:.8}", id.as_str()),
+            role: Role::Replica(primary.to_string()),
+            lost_for_ms: Some(now.ms_since(*self.unknown_since.entry(id).or_insert(now))),
+            ..Node::default()
+        };
+        primaries.into_iter().map(describe).collect()
     }
 
     fn reach(&self, primary: NodeId, replica: NodeId) -> Reach {

@@ -3,17 +3,23 @@
 use crate::base::Below;
 use crate::persistence::Persistence;
 use crate::replication::Replication;
+use shoal_acl::{PasswordHash, Users};
 use shoal_cluster::coordination::{Condition, Level, SLOW_SYNC_MS, needed_bytes};
 use shoal_config::{Durability, MaxmemoryPolicy};
 use shoal_state_machine::Monotonic;
+use std::collections::BTreeSet;
 
 /// Numbers keep this many leading bits, so that a busy node does not send a report for each change.
 const EXACT_BITS: u32 = 5;
+/// A server can have thousands of users, so their digest is kept for this time.
+const LOGINS_VALID_MS: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct ConditionWatch {
     /// The level and the state of the disk, and the time of their last change.
     last: Option<((Level, bool), Monotonic)>,
+    /// The digest of the logins, and the time at which it was computed.
+    logins: Option<(u16, Monotonic)>,
 }
 
 impl ConditionWatch {
@@ -37,6 +43,8 @@ impl ConditionWatch {
         let evicts = config.maxmemory_policy != MaxmemoryPolicy::NoEviction;
         let sync_ms = persistence.aof.sync_ms(now);
         let used = (1..).zip(below.dataset.keys().databases()).filter(|(_, database)| !database.is_empty());
+        self.logins.take_if(|(_, at)| now.ms_since(*at) >= LOGINS_VALID_MS);
+        let (logins, _) = *self.logins.get_or_insert_with(|| (digest_of_logins(&below.core.users), now));
         Condition {
             level,
             has_disk,
@@ -46,10 +54,24 @@ impl ConditionWatch {
             needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
             databases: config.database_count().into(),
             needed_databases: used.last().map_or(0, |(count, _)| count),
+            logins,
             sync_ms: sync_ms
                 .map_or(0, |sync_ms| if sync_ms < SLOW_SYNC_MS / 4 { 1 } else { coarse(sync_ms) }),
         }
     }
+}
+
+/// The digest is too short to find a password from it, and never 0. It leaves the rights out, because releases differ in
+/// their commands.
+fn digest_of_logins(users: &Users) -> u16 {
+    let mut digest = sha1_smol::Sha1::new();
+    for (name, user) in users.iter().filter(|(_, user)| user.is_enabled) {
+        let passwords: BTreeSet<String> = user.passwords().iter().map(PasswordHash::digits).collect();
+        digest.update(name);
+        digest.update(format!(" {} ", Vec::from_iter(passwords).concat()).as_bytes());
+    }
+    let [high, low, ..] = digest.digest().bytes();
+    u16::from_be_bytes([high, low]).max(1)
 }
 
 /// Rounds down to [`EXACT_BITS`].

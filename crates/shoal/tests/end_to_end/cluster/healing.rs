@@ -241,3 +241,17 @@ fn a_member_without_durability_is_not_promoted_and_is_replaced() {
     assert_eq!(fleet.call(odd, "DBSIZE"), "0");
     fleet.assert_keys();
 }
+
+#[test]
+fn a_member_that_lacks_a_user_is_unfit() {
+    let fleet = Fleet::start(3, "cluster-shards 1\ncluster-replicas 2\ncluster-shared-settings no");
+    let odd = (fleet.cluster.owner("key:0") + 1) % 3;
+    let add_user = |index| assert_eq!(fleet.call(index, "ACL SETUSER shop on >password +@all ~*"), "OK");
+    let unfitness = || fleet.cluster.nodes[odd].info("cluster", "cluster_unfit");
+    (0..3).filter(|index| *index != odd).for_each(add_user);
+    wait_for("the warning", LATER, || {
+        unfitness().is_some_and(|text| text.contains("other users or passwords"))
+    });
+    add_user(odd);
+    wait_for("the end of the warning", LATER, || unfitness().is_none());
+}

@@ -286,6 +286,11 @@ mod tests {
     }
 
     #[test]
+    fn a_coordinator_that_has_joined_after_a_loss_repairs_a_pair() {
+        Simulation::Healing.passes(49..50, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+
+    #[test]
     fn the_forgotten_leader_of_a_pair_serves_no_old_value() {
         Simulation::Healing
             .passes(389..390, Options { promise: Promise::Linearizable, ..Options::default() });
