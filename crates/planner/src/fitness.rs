@@ -23,6 +23,8 @@ pub struct Condition {
     pub is_steady: bool,
     /// Protected mode refuses the clients of other machines.
     pub is_protected: bool,
+    /// Clients get the host name of the node, and name servers may still have its address from before its start.
+    pub has_new_name: bool,
     /// The most memory that the node may use for data. 0 means no limit.
     pub limit_bytes: u64,
     /// The memory that a successor needs for the data of this node.
@@ -69,6 +71,7 @@ pub enum Unfitness {
     /// The node has failed or was promoted several times, a short time ago.
     Unstable,
     Untried,
+    NewName,
 }
 
 /// Judges a node as a member of a shard. `members` are its running nodes, and the primary is the first.
@@ -103,6 +106,7 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
                 Unfitness::OtherLogins,
             ),
             (own.sync_ms >= SLOW_SYNC_MS && is_most(faster.count()), Unfitness::Slow),
+            (own.has_new_name, Unfitness::NewName),
         ];
         faults.into_iter().find_map(|(applies, unfitness)| applies.then_some(unfitness))
     };
@@ -134,7 +138,7 @@ impl Level {
 }
 
 impl Unfitness {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::NotDurable,
         Self::NoDisk,
         Self::TooSmall,
@@ -145,6 +149,7 @@ impl Unfitness {
         Self::Slow,
         Self::Unstable,
         Self::Untried,
+        Self::NewName,
     ];
 
     /// Whether the node does not count as a copy of the data.
@@ -155,6 +160,11 @@ impl Unfitness {
     /// Whether the node could lose data or serve no client as a primary. Otherwise it is only the worse choice.
     pub fn is_grave(self) -> bool {
         self <= Self::Unreachable
+    }
+
+    /// Whether this is no fault, and ends by itself within seconds.
+    pub fn is_brief(self) -> bool {
+        self >= Self::Untried
     }
 
     /// The name in messages between nodes.
@@ -170,6 +180,7 @@ impl Unfitness {
             Self::Slow => "slow",
             Self::Unstable => "unstable",
             Self::Untried => "untried",
+            Self::NewName => "new-name",
         }
     }
 }
@@ -198,6 +209,7 @@ impl fmt::Display for Unfitness {
             Self::Slow => "has a much slower disk than the other members, and is not promoted. Check that disk.",
             Self::Unstable => "has failed repeatedly, and is promoted only after it has been stable for a while.",
             Self::Untried => "is promoted when its primary has tried its port for clients.",
+            Self::NewName => "has just started, and is promoted when name servers have forgotten its old address.",
         })
     }
 }
@@ -214,6 +226,7 @@ pub(crate) mod tests {
         limit_bytes: 100,
         needed_bytes: 50,
         is_protected: false,
+        has_new_name: false,
         databases: 16,
         needed_databases: 4,
         logins: 1,

@@ -7,7 +7,6 @@ use super::record::Record;
 use super::survey::Survey;
 use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_founded, running_nodes};
 use crate::{LogLevel, NodeId};
-use shoal_planner::fitness::Unfitness;
 use shoal_planner::steps::{lacks_members, unfit_members};
 use shoal_planner::{Cause, Goal, Layout, Next, Node, Obstacle, Step};
 use shoal_state_machine::Monotonic;
@@ -69,7 +68,7 @@ impl Coordinator {
         let (state, detail) = self.decide(turn, record, losses, &goal, &layout);
         let charter = record.charter().cloned();
         let unfit = (unfit_members(&goal, &layout).into_iter())
-            .filter(|(_, unfitness)| *unfitness != Unfitness::Untried)
+            .filter(|(_, unfitness)| !unfitness.is_brief())
             .filter_map(|(node, unfitness)| Some((NodeId::parse(node.id.as_bytes())?, unfitness)))
             .take(UNFIT_MAX)
             .collect();
@@ -109,7 +108,7 @@ impl Coordinator {
         }
         // An unfit node can stay for long. The shards then have their slots, unless it should succeed a leaving primary.
         let has_size = match next {
-            Next::Wait(Obstacle::Unfit(_, unfitness)) => unfitness != Unfitness::Untried,
+            Next::Wait(Obstacle::Unfit(_, unfitness)) => !unfitness.is_brief(),
             _ => next == Next::Reached,
         };
         if let Some(charter) = self.next_charter(turn, record.charter(), layout, has_size) {
@@ -132,7 +131,8 @@ impl Coordinator {
                 (State::Working, format!("The next step follows soon, because {cause}."))
             }
             Next::Step(step, cause) => self.order(turn, &step, cause),
-            Next::Wait(obstacle @ (Obstacle::Busy(_) | Obstacle::Unfit(_, Unfitness::Untried))) => {
+            Next::Wait(obstacle @ Obstacle::Busy(_)) => (State::Working, obstacle.to_string()),
+            Next::Wait(obstacle @ Obstacle::Unfit(_, unfitness)) if unfitness.is_brief() => {
                 (State::Working, obstacle.to_string())
             }
             Next::Wait(obstacle) => (State::Waiting, obstacle.to_string()),

@@ -41,6 +41,7 @@ fn every_message_survives_a_round_trip() {
                 has_disk: true,
                 is_steady: false,
                 is_protected: true,
+                has_new_name: true,
                 limit_bytes: 1,
                 needed_bytes: 2,
                 databases: 16,

@@ -47,6 +47,7 @@ fn condition(facts: &Facts) -> Condition {
         has_disk: !facts.has_full_disk(),
         is_steady: true,
         is_protected: false,
+        has_new_name: false,
         limit_bytes: facts.memory_max_bytes,
         needed_bytes: needed_bytes(facts.counted_memory_bytes, facts.memory_max_bytes, facts.evicts),
         databases: 0,

@@ -59,7 +59,7 @@ pub(super) fn hand_over<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     let (heir, unfitness) =
         able.min_by_key(|(heir, unfitness)| (unfitness.map(Reverse), closeness(heir, primaries())))?;
     Some(match unfitness {
-        Some(unfitness @ Unfitness::Untried) => Next::Wait(Obstacle::Unfit(heir, unfitness)),
+        Some(unfitness) if unfitness.is_brief() => Next::Wait(Obstacle::Unfit(heir, unfitness)),
         _ => Next::Step(Step::Promote(heir), Cause::Leaving),
     })
 }

@@ -341,13 +341,14 @@ fn returned(change: impl Fn(&mut Progress)) -> Layout {
 fn only_a_fit_replica_is_promoted_to_spread_the_primaries() {
     type Change = fn(&mut Progress);
     assert_eq!(walk(&goal(3, 2), &mut returned(|_| ())).len(), 1);
-    let cases: [(Change, _); 7] = [
+    let cases: [(Change, _); 8] = [
         (|own| own.condition = Some(Condition { level: Level::Async, ..FIT }), Some(Unfitness::NotDurable)),
         (|own| own.condition = Some(Condition { has_disk: false, ..FIT }), Some(Unfitness::NoDisk)),
         (|own| own.condition = Some(Condition { limit_bytes: 1, ..FIT }), None),
         (|own| own.condition = Some(Condition { sync_ms: 900, ..FIT }), Some(Unfitness::Slow)),
         (|own| own.reach = Reach::Closed, Some(Unfitness::Unreachable)),
         (|own| own.reach = Reach::Untried, Some(Unfitness::Untried)),
+        (|own| own.condition = Some(Condition { has_new_name: true, ..FIT }), Some(Unfitness::NewName)),
         (|own| own.is_unstable = true, Some(Unfitness::Unstable)),
     ];
     for (change, expected) in cases {

@@ -5,12 +5,14 @@ use crate::persistence::Persistence;
 use crate::replication::Replication;
 use shoal_acl::{PasswordHash, Users};
 use shoal_cluster::coordination::{Condition, Level, SLOW_SYNC_MS, needed_bytes};
-use shoal_config::{Durability, MaxmemoryPolicy};
+use shoal_config::{Durability, EndpointType, MaxmemoryPolicy};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
 
 /// Numbers keep this many leading bits, so that a busy node does not send a report for each change.
 const EXACT_BITS: u32 = 5;
+/// The name servers of Kubernetes remember an address for this time.
+const NAME_CACHE_MS: u64 = 30_000;
 /// A server can have thousands of users, so their digest is kept for this time.
 const LOGINS_VALID_MS: u64 = 500;
 
@@ -20,6 +22,7 @@ pub(super) struct ConditionWatch {
     last: Option<((Level, bool), Monotonic)>,
     /// The digest of the logins, and the time at which it was computed.
     logins: Option<(u16, Monotonic)>,
+    started_at: Option<Monotonic>,
 }
 
 impl ConditionWatch {
@@ -45,11 +48,15 @@ impl ConditionWatch {
         let used = (1..).zip(below.dataset.keys().databases()).filter(|(_, database)| !database.is_empty());
         self.logins.take_if(|(_, at)| now.ms_since(*at) >= LOGINS_VALID_MS);
         let (logins, _) = *self.logins.get_or_insert_with(|| (digest_of_logins(&below.core.users), now));
+        let replace_after_ms = u64::from(config.cluster_replace_after_seconds) * 1000;
+        let uptime_ms = now.ms_since(*self.started_at.get_or_insert(now));
         Condition {
             level,
             has_disk,
-            is_steady: now.ms_since(since) >= u64::from(config.cluster_replace_after_seconds) * 1000,
+            is_steady: now.ms_since(since) >= replace_after_ms,
             is_protected: below.core.is_protected(),
+            has_new_name: config.cluster_preferred_endpoint_type == EndpointType::Hostname
+                && uptime_ms < NAME_CACHE_MS.min(3 * replace_after_ms),
             limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
             needed_bytes: coarse(needed_bytes(used_bytes, limit_bytes, evicts)),
             databases: config.database_count().into(),
