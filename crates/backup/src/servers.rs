@@ -7,7 +7,7 @@ use crate::source::Fingerprint;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
-use shoal_manager::entrance::pool_of;
+use shoal_manager::entrance::{needs_host_names, pool_of, use_host_names};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_protocol::info::{info_field, info_number, numbered_fields, property};
 use shoal_protocol::value::Value;
@@ -76,6 +76,8 @@ pub(crate) struct Surveyor {
     /// The fingerprint and the epoch of the last survey.
     last: Option<(Fingerprint, u64)>,
     doubted_views: u32,
+    /// The first node that answers decides this.
+    needs_host_names: Option<bool>,
 }
 
 impl Primary {
@@ -86,7 +88,14 @@ impl Primary {
 
 impl Surveyor {
     pub fn new(servers: Servers) -> Self {
-        Self { known: vec![servers.address.clone()], servers, settings: None, last: None, doubted_views: 0 }
+        Self {
+            known: vec![servers.address.clone()],
+            servers,
+            settings: None,
+            last: None,
+            doubted_views: 0,
+            needs_host_names: None,
+        }
     }
 
     /// # Errors
@@ -163,8 +172,14 @@ impl Surveyor {
     }
 
     fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<View> {
-        let nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?)
+        let mut nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?)
             .ok_or_else(|| ErrorKind::Server.error("its list of nodes is invalid"))?;
+        let is_hidden = |node: &Node| {
+            node.has_flag("myself") && needs_host_names(node, address, Timeouts::all(ANSWER_LIMIT))
+        };
+        if *self.needs_host_names.get_or_insert_with(|| nodes.iter().any(is_hidden)) {
+            use_host_names(&mut nodes);
+        }
         // A node learns its own address from the others.
         let address_of = |node: &Node| match address {
             _ if !node.host.is_empty() => Address::Tcp { host: node.host.clone(), port: node.port },
@@ -248,19 +263,18 @@ impl Surveyor {
         if self.servers.group.is_some() {
             fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
-        let (mut address, mut ids, mut next) = (own.clone(), Some(replication_ids(info)), primary_in(info));
+        let (mut address, mut answer, mut next) = (own.clone(), Some(info.to_owned()), primary_in(info));
         for _ in 0..CHAIN_MAX {
             let Some(primary) = next.take() else { break };
             let client = self.servers.access.connect(&primary, Timeouts::all(ANSWER_LIMIT));
-            let info = client.ok().and_then(|mut client| client.text(&["INFO", "replication"]).ok());
-            (address, ids, next) =
-                (primary, info.as_deref().map(replication_ids), info.as_deref().and_then(primary_in));
+            answer = client.ok().and_then(|mut client| client.text(&["INFO", "replication"]).ok());
+            (address, next) = (primary, answer.as_deref().and_then(primary_in));
         }
-        let is_silent = ids.is_none();
+        let is_silent = answer.is_none();
         // A wrong REPLICAOF gives the address of the user other data. So only the primary counts.
         let mut fingerprint = Fingerprint::default();
         fingerprint.add_server(&address.to_string());
-        ids.unwrap_or_else(|| replication_ids(info)).iter().for_each(|id| fingerprint.add_id(id));
+        fingerprint.add_stream(answer.as_deref().unwrap_or(info));
         // A silent primary shows nothing new. The replica may get its role, or it may be a stranger that wakes up.
         if let Some((last, _)) =
             self.last.as_ref().filter(|(last, _)| is_silent && last.matches(&fingerprint))

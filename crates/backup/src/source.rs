@@ -4,6 +4,7 @@ use crate::catalog::{Catalog, Line};
 use serde::{Deserialize, Serialize};
 use shoal_formats::crc64::crc64;
 use shoal_protocol::cluster_nodes::parse_address;
+use shoal_protocol::info::{info_count, info_field};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -12,7 +13,14 @@ pub(crate) type SourceId = u64;
 
 /// The digests of facts about a source. Its servers change one at a time, so one common fact shows the same source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Fingerprint(BTreeSet<u64>);
+#[serde(transparent)]
+pub(crate) struct Fingerprint {
+    facts: BTreeSet<u64>,
+    /// The ID of the stream from which that of a server has branched off, and the offset of that. It is not stored, because
+    /// the server of that stream may still run.
+    #[serde(skip)]
+    parent: Option<(String, u64)>,
+}
 
 impl Fingerprint {
     /// A fork keeps the IDs of its nodes, but has another name and other addresses.
@@ -33,12 +41,30 @@ impl Fingerprint {
     /// An ID of zeros means none.
     pub fn add_id(&mut self, id: &str) {
         if id.bytes().any(|byte| byte != b'0') {
-            self.0.insert(crc64(id.as_bytes()));
+            self.facts.insert(crc64(id.as_bytes()));
         }
     }
 
-    pub fn matches(&self, other: &Self) -> bool {
-        !self.0.is_disjoint(&other.0)
+    /// Reads the INFO of a server.
+    pub fn add_stream(&mut self, info: &str) {
+        let id = |name| info_field(info, name).unwrap_or_default().trim();
+        self.add_id(id("master_replid"));
+        self.parent = Some((id("master_replid2").to_owned(), info_count(info, "second_repl_offset")));
+    }
+
+    /// Whether `later` shows the same source, or its successor.
+    pub fn matches(&self, later: &Self) -> bool {
+        !self.facts.is_disjoint(&later.facts)
+            || later.parent.as_ref().is_some_and(|(id, _)| self.facts.contains(&crc64(id.as_bytes())))
+    }
+
+    /// A server that has started from an old snapshot of another one is a copy, and not its successor. The catalog shows that
+    /// if it has later changes of the other one.
+    pub fn unless_copy(mut self, catalog: &Catalog) -> Self {
+        self.parent.take_if(|(id, offset)| {
+            catalog.lines.values().any(|line| line.replication_id == *id && line.end >= *offset)
+        });
+        self
     }
 }
 
@@ -50,7 +76,7 @@ pub(crate) fn choose(
     fingerprint: &Fingerprint,
     is_own: impl Fn(&Line) -> bool,
 ) -> bool {
-    if catalog.sources.get(&catalog.source) == Some(fingerprint) {
+    if catalog.sources.get(&catalog.source).is_some_and(|known| known.facts == fingerprint.facts) {
         return false;
     }
     let used: BTreeSet<SourceId> = catalog.kept_lines().map(|(_, line)| line.source).collect();
@@ -61,7 +87,7 @@ pub(crate) fn choose(
     let same = [catalog.source].into_iter().chain(used.iter().copied()).find(is_same);
     catalog.source = same.unwrap_or_else(|| used.last().map_or(0, |last| last.saturating_add(1)));
     catalog.sources.retain(|id, _| used.contains(id));
-    catalog.sources.insert(catalog.source, fingerprint.clone());
+    catalog.sources.insert(catalog.source, Fingerprint { parent: None, ..fingerprint.clone() });
     true
 }
 

@@ -1,5 +1,6 @@
 //! The connections of the manager to the nodes of a cluster.
 
+use crate::entrance::{needs_host_names, use_host_names};
 use crate::error::{Error, ErrorKind, Step, fail};
 use crate::hints::{Login, WITHOUT_TLS, hint_on};
 use crate::node::{Node, parse_address, parse_nodes};
@@ -413,7 +414,12 @@ impl Cluster {
             )
         })?;
         first.require_cluster_mode()?;
-        let others = first.load()?;
+        let mut others = first.load()?;
+        let announced = Node { host: first.announced_host.clone(), ..first.node.clone() };
+        let asked = Address::Tcp { host: host.to_owned(), port };
+        if needs_host_names(&announced, &asked, Timeouts::all(milliseconds(options.connect_timeout_ms))) {
+            use_host_names(&mut others);
+        }
         let mut cluster = Self::of(first, options);
         others.into_iter().for_each(|other| cluster.add(other, options));
         cluster.count_replicas();

@@ -3,7 +3,7 @@
 use crate::access::Access;
 use shoal_client::{Address, Client, ClientError, Timeouts, uses_tls};
 use shoal_planner::facts::{Facts, Form};
-use shoal_protocol::cluster_nodes::parse_address;
+use shoal_protocol::cluster_nodes::{Node, parse_address};
 use shoal_protocol::info::{info_field, info_fields, info_number, numbered_fields, property};
 
 /// The refusal of a pool in the format of twemproxy.
@@ -29,6 +29,23 @@ pub fn ask_for_info(client: &mut Client) -> Result<String, ClientError> {
             client.text(&["INFO", "proxy", "server"]).map_err(|_| ClientError::Refused(text))
         }
         outcome => outcome,
+    }
+}
+
+/// Whether the nodes can be reached only by their host names, as behind NAT. `myself` is the line of the node that has answered
+/// at `asked`.
+pub fn needs_host_names(myself: &Node, asked: &Address, timeouts: Timeouts) -> bool {
+    let announced = Address::Tcp { host: myself.host.clone(), port: myself.port };
+    !myself.hostname.is_empty()
+        && !myself.host.is_empty()
+        && announced != *asked
+        && Client::connect(&announced, timeouts).is_err()
+}
+
+/// Replaces the IP address of each node that has a host name.
+pub fn use_host_names(nodes: &mut [Node]) {
+    for node in nodes.iter_mut().filter(|node| !node.hostname.is_empty()) {
+        node.host.clone_from(&node.hostname);
     }
 }
 

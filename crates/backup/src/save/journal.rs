@@ -91,6 +91,8 @@ pub(super) struct Journal {
     must_clean: bool,
     /// The lines that have a reader.
     live: BTreeMap<LineId, Counts>,
+    /// The offset of the last byte that each reader has passed on. A line ends at its last point.
+    read_offsets: BTreeMap<LineId, u64>,
     chunks: BTreeMap<LineId, (Chunk, Vec<u8>)>,
     sealed_ms: u64,
     changed_ms: u64,
@@ -157,6 +159,7 @@ impl Journal {
             is_changed: true,
             must_clean: false,
             live: BTreeMap::new(),
+            read_offsets: BTreeMap::new(),
             chunks: BTreeMap::new(),
             sealed_ms: now_ms,
             changed_ms: now_ms,
@@ -187,6 +190,14 @@ impl Journal {
 
     pub fn newest_ms(&self) -> Option<u64> {
         periods::newest_ms(&self.catalog)
+    }
+
+    /// The sum of the offsets of the readers whose lines have not reached this time.
+    pub fn offsets_before(&self, time_ms: u64) -> u64 {
+        let last_ms = |id: &LineId| Some(self.catalog.lines.get(id)?.times_ms?.1);
+        let late =
+            self.read_offsets.iter().filter(|(id, _)| last_ms(id).is_some_and(|last_ms| last_ms < time_ms));
+        late.fold(0, |sum, (_, offset)| sum.wrapping_add(*offset))
     }
 
     /// The newest time that the target can restore.
@@ -247,6 +258,7 @@ impl Journal {
     /// The reader of a line has ended.
     pub fn end_line(&mut self, id: LineId) {
         self.live.remove(&id);
+        self.read_offsets.remove(&id);
     }
 
     /// Drops a line that can never be used.
@@ -327,6 +339,7 @@ impl Journal {
         bytes: &[u8],
         mut points: Vec<Point>,
     ) -> Outcome {
+        self.read_offsets.insert(line, start + bytes.len() as u64);
         let follows = |(chunk, _): &(Chunk, Vec<u8>)| {
             chunk.start + chunk.bytes == start && chunk.replication_id == replication_id
         };

@@ -21,6 +21,7 @@ pub(crate) mod retention;
 mod scanner;
 #[cfg(test)]
 mod simulation;
+mod stop;
 mod streams;
 mod tenure;
 mod upkeep;
@@ -42,6 +43,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
+use stop::Stop;
 use streams::Streams;
 use tenure::Tenure;
 use upkeep::Upkept;
@@ -58,8 +60,7 @@ const REFUSAL_LIMIT: Duration = Duration::from_secs(20);
 /// The time for a primary to tell its clock at the start, and the number of primaries that are asked.
 const CLOCK_LIMIT: Duration = Duration::from_secs(2);
 const CLOCKS_MAX: usize = 8;
-/// The times that a stopped follower waits for the last marks, and for the target.
-const LAST_MARKS_LIMIT: Duration = Duration::from_secs(3);
+/// The time that a stopped follower waits for the target.
 const LAST_UPLOADS_LIMIT: Duration = Duration::from_secs(20);
 /// A follower of format 1 has no lease. It counts as running while its last point is younger.
 const RUNNING_MS: u64 = 30_000;
@@ -204,7 +205,8 @@ fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) 
 }
 
 fn choose_source(target: &Target, catalog: &mut Catalog, survey: &Survey) {
-    source::choose(catalog, &survey.fingerprint, |line| {
+    let fingerprint = survey.fingerprint.clone().unless_copy(catalog);
+    source::choose(catalog, &fingerprint, |line| {
         survey.primaries.iter().any(|primary| primary.address.to_string() == line.address)
     });
     if let Some(other) = catalog.lines.values().rfind(|line| line.source != catalog.source) {
@@ -250,13 +252,12 @@ struct Recorder<'a> {
 }
 
 impl Recorder<'_> {
-    /// Returns the refusal of the credentials that has ended a follower.
+    /// Returns the error with which a follower ends, after it has stored its last batches.
     fn record(&mut self) -> Outcome<Option<Error>> {
         let first_line = self.journal.catalog().next_line;
         let (mut reviewed_at, mut progress_at) = (Instant::now(), Instant::now());
         let mut unannounced_since_ms = self.options.follows.then(|| self.journal.now_ms());
-        // The time of the signal, by both clocks.
-        let mut stop: Option<(Instant, u64)> = None;
+        let mut stop: Option<Stop> = None;
         loop {
             self.turn()?;
             if unannounced_since_ms.take_if(|since_ms| self.journal.stored_ms() >= Some(*since_ms)).is_some()
@@ -265,12 +266,13 @@ impl Recorder<'_> {
                 say(&format!("{newest} Following all shards. The target can restore this time."));
             }
             if self.status.must_stop.load(Ordering::Relaxed) {
-                let (at, time_ms) = *stop.get_or_insert_with(|| (Instant::now(), self.clock.now_ms()));
                 if !self.options.follows {
                     fail!(Interrupted: "The backup was interrupted. Earlier backups in its target stay whole.");
                 }
-                if at.elapsed() > LAST_MARKS_LIMIT || self.journal.newest_ms() >= Some(time_ms) {
-                    return Ok(None);
+                if let Some(end) =
+                    stop.get_or_insert_with(|| Stop::new(self.clock.now_ms())).review(&self.journal)
+                {
+                    return Ok(end.err());
                 }
             } else if !self.options.follows {
                 if self.has_own_moment(first_line) {

@@ -56,6 +56,8 @@ pub(super) struct Link {
     /// The size of the largest word that it accepts.
     pub bytes_max: usize,
     pub clock_ms: Option<u64>,
+    /// It has started with the keys of a snapshot, which can be older than a deletion.
+    has_loaded_snapshot: bool,
     run_id: String,
     in_flight: Vec<Request>,
     in_flight_bytes: usize,
@@ -146,6 +148,15 @@ impl<'a> Delivery<'a> {
     /// The processes of the primaries. If one is replaced, it can take keys with it that it has confirmed.
     pub fn processes(&self) -> BTreeSet<(Rc<str>, String)> {
         self.primaries().map(|link| (Rc::clone(&link.address), link.run_id.clone())).collect()
+    }
+
+    /// The primary that has restarted since these processes, and may have returned with older keys.
+    pub fn rewound_since(&self, processes: &BTreeSet<(Rc<str>, String)>) -> Option<Rc<str>> {
+        let has_restarted = |link: &Link| {
+            processes.iter().any(|(address, run_id)| *address == link.address && *run_id != link.run_id)
+        };
+        let rewound = self.primaries().find(|link| link.has_loaded_snapshot && has_restarted(link));
+        rewound.map(|link| Rc::clone(&link.address))
     }
 
     /// The answer comes later, and not in the order of the requests.
@@ -335,6 +346,8 @@ impl<'a> Delivery<'a> {
                 address: member.node.address().into(),
                 is_valkey: info.contains("server_name:valkey"),
                 clock_ms: Some(info_count(&info, "server_time_usec") / 1000).filter(|clock_ms| *clock_ms > 0),
+                has_loaded_snapshot: info_count(&info, "aof_enabled") == 0
+                    && info_count(&info, "rdb_last_load_keys_loaded") > 0,
                 run_id: info_field(&info, "run_id").filter(|_| is_primary).unwrap_or_default().to_owned(),
                 in_flight: Vec::new(),
                 in_flight_bytes: 0,

@@ -34,6 +34,17 @@ pub(crate) fn restore_libraries(
         };
         for code in libraries {
             let name = library_name(code);
+            if let Some(conflict) = conflict(code, &present, libraries) {
+                if existing != Existing::Keep {
+                    fail!("[ERR] Node {}: {conflict}", member.node.address());
+                }
+                log!(
+                    Warning,
+                    "*** Node {} does not get the library {name}: {conflict}\n",
+                    member.node.address()
+                );
+                continue;
+            }
             match present.iter().find(|(other, _)| *other == name) {
                 Some((_, other)) if other == code || existing == Existing::Keep => continue,
                 Some(_) if existing == Existing::Refuse => {
@@ -53,24 +64,58 @@ pub(crate) fn restore_libraries(
     Ok(loaded)
 }
 
-/// Fails if [`restore_libraries`] would meet another library of the same name.
+/// Fails if [`restore_libraries`] would meet another library of the same name, or with the same function.
 pub(super) fn refuse_other_libraries(
     cluster: &mut Cluster,
     libraries: &BTreeSet<Vec<u8>>,
     existing: Existing,
 ) -> Step {
-    let is_needed = existing == Existing::Refuse && !libraries.is_empty();
+    let is_needed = existing != Existing::Keep && !libraries.is_empty();
     for member in cluster.members.iter_mut().filter(|member| is_needed && !member.node.is_replica()) {
-        for (name, present) in libraries_of(member)?.unwrap_or_default() {
+        let (present, address) = (libraries_of(member)?.unwrap_or_default(), member.node.address());
+        if let Some(conflict) = libraries.iter().find_map(|code| conflict(code, &present, libraries)) {
+            fail!(
+                "{address}: {conflict} FUNCTION DELETE removes the present one, and --keep-existing leaves it."
+            );
+        }
+        for (name, present) in present.into_iter().filter(|_| existing == Existing::Refuse) {
             if libraries.iter().any(|code| library_name(code) == name && *code != present) {
                 fail!(
-                    "{} has another function library {name}. --replace overwrites it, and --keep-existing leaves it.",
-                    member.node.address()
+                    "{address} has another function library {name}. --replace overwrites it, and --keep-existing leaves it."
                 );
             }
         }
     }
     Ok(())
+}
+
+/// Describes a function of this library that a present library has too, if the backup does not replace that one.
+fn conflict(code: &[u8], present: &[Library], saved: &BTreeSet<Vec<u8>>) -> Option<String> {
+    let own = function_names(code);
+    let mut others = present.iter().filter(|(name, _)| saved.iter().all(|code| library_name(code) != *name));
+    others.find_map(|(other, other_code)| {
+        let function = function_names(other_code).into_iter().find(|function| own.contains(function))?;
+        Some(format!(
+            "the saved library {} and the present library {other} both have the function {function}.",
+            library_name(code)
+        ))
+    })
+}
+
+/// The names that a library registers as literal texts. Only a server could find computed ones.
+fn function_names(code: &[u8]) -> BTreeSet<String> {
+    let code = String::from_utf8_lossy(code);
+    let lines: Vec<&str> = code.lines().filter(|line| !line.trim_start().starts_with("--")).collect();
+    let name = |call: &str| {
+        let call = call.trim_start();
+        let argument = match call.strip_prefix('(') {
+            Some(arguments) if !arguments.trim_start().starts_with('{') => arguments,
+            _ => call.split_once("function_name")?.1.trim_start().strip_prefix('=')?,
+        };
+        let (name, rest) = argument.trim_start().strip_prefix(['\'', '"'])?.split_once(['\'', '"'])?;
+        (!rest.trim_start().starts_with("..")).then(|| name.to_ascii_lowercase())
+    };
+    lines.join("\n").split(".register_function").skip(1).filter_map(name).collect()
 }
 
 /// The names and code of a node's libraries. `None` if the node does not support functions.
@@ -93,7 +138,14 @@ pub fn library_name(code: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::library_name;
+    use super::{function_names, library_name};
+
+    #[test]
+    fn only_literal_names_of_functions_are_found() {
+        let code = "redis.register_function('One', f)\nserver.register_function{callback = f, function_name = \"two\"}\n\
+                    -- redis.register_function('old', f)\nredis.register_function('a' .. b, f)\nredis.register_function(c, f)";
+        assert_eq!(Vec::from_iter(function_names(code.as_bytes())), ["one", "two"]);
+    }
 
     #[test]
     fn names_of_libraries() {

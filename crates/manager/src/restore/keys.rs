@@ -8,7 +8,7 @@ use super::{Existing, Restored};
 use crate::error::{Step, fail};
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
-    EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
+    Element, EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
 };
 use shoal_planner::plans::step::Arrival;
 use shoal_protocol::value::Value;
@@ -19,6 +19,8 @@ use std::rc::Rc;
 /// The error of RESTORE for an existing key.
 const KEY_EXISTS: &[u8] = b"BUSYKEY";
 const KEY_EXISTS_ADVICE: &str = "\n*** --cluster-replace puts the backup's value there; --cluster-if-needed leaves such keys as they are.";
+/// The clocks of the primaries may differ by this time. Otherwise no key may expire between them.
+const CLOCKS_APART_MAX_MS: u64 = 10_000;
 /// The first encoding that Redis 7.0 does not know.
 const FIRST_NEWER_LAYOUT: u8 = 20;
 
@@ -27,6 +29,8 @@ struct Opened {
     key: Vec<u8>,
     notes: EntryNotes,
     payload: PayloadWriter,
+    /// The time at which its last element expires.
+    end_ms: Option<u64>,
 }
 
 /// The work of one pass over the snapshots.
@@ -99,7 +103,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
             RdbEvent::Entry(entry) => {
                 let mut payload = PayloadWriter::new(version_for(entry.value.layout()), false);
                 payload.value(entry.value);
-                self.send(entry.key, entry.notes, payload.finish())?;
+                self.send(entry.key, entry.notes, u64::MAX, payload.finish())?;
             }
             RdbEvent::Open(open) => {
                 let is_timed = matches!(open.layout, ValueLayout::TimedHash | ValueLayout::ValkeyTimedHash);
@@ -113,16 +117,21 @@ impl<'a, 'b> Restoration<'a, 'b> {
                 } else {
                     payload.open(open.layout, open.count);
                 }
-                *opened = Some(Opened { key: open.key.to_vec(), notes: open.notes, payload });
+                *opened = Some(Opened { key: open.key.to_vec(), notes: open.notes, payload, end_ms: None });
             }
             RdbEvent::Element(element) => {
                 if let Some(opened) = opened {
                     opened.payload.element(&element);
+                    let end_ms = match element {
+                        Element::TimedField { expiry_ms: Some(expiry_ms), .. } => expiry_ms,
+                        _ => u64::MAX,
+                    };
+                    opened.end_ms = opened.end_ms.max(Some(end_ms));
                 }
             }
             RdbEvent::Close => {
-                if let Some(Opened { key, notes, payload }) = opened.take() {
-                    self.send(&key, notes, payload.finish())?;
+                if let Some(Opened { key, notes, payload, end_ms }) = opened.take() {
+                    self.send(&key, notes, end_ms.unwrap_or(u64::MAX), payload.finish())?;
                 }
             }
             RdbEvent::Function(code) => {
@@ -135,12 +144,24 @@ impl<'a, 'b> Restoration<'a, 'b> {
         Ok(())
     }
 
-    fn send(&mut self, key: &[u8], notes: EntryNotes, payload: Vec<u8>) -> Step {
-        if notes.expiry_ms.is_some_and(|expiry_ms| expiry_ms <= self.now_ms) {
+    /// `end_ms` is the time at which the last element of the value expires.
+    fn send(&mut self, key: &[u8], notes: EntryNotes, end_ms: u64, payload: Vec<u8>) -> Step {
+        let end_ms = notes.expiry_ms.map_or(end_ms, |expiry_ms| expiry_ms.min(end_ms));
+        let link = self.delivery.link_of(key);
+        let clock_ms = link.and_then(|link| link.clock_ms).unwrap_or(0).max(self.now_ms);
+        if end_ms <= clock_ms {
+            if let Some(link) =
+                link.filter(|_| end_ms > self.now_ms && clock_ms - self.now_ms > CLOCKS_APART_MAX_MS)
+            {
+                fail!(
+                    "[ERR] The clock of {} is {} s ahead of that of another primary, so keys would expire there at once. Set the clocks.",
+                    link.address,
+                    (clock_ms - self.now_ms) / 1000
+                );
+            }
             self.restored.expired += 1;
             return Ok(());
         }
-        let link = self.delivery.link_of(key);
         if link.is_none() && self.is_partial {
             self.restored.unserved += 1;
             return Ok(());

@@ -156,6 +156,7 @@ impl Destination {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
         let (mut existing, mut first) = (self.existing.0, None);
         let mut evictions = Evictions::new(delivery);
+        let mut rewound = None;
         for _ in 0..PASSES_MAX {
             let processes = delivery.processes();
             let mut restoration = Restoration::new(delivery, Pass::Restore(existing), self.is_partial);
@@ -171,11 +172,23 @@ impl Destination {
             evictions.check(delivery)?;
             if processes.is_subset(&delivery.processes()) {
                 let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
+                if let Some(address) = rewound.filter(|_| existing == Existing::Keep) {
+                    fail!(
+                        Node: "[ERR] {address} has restarted with the keys of its last snapshot. Keys that were missing before can \
+                         have old values there, and were kept as existing ones."
+                    );
+                }
                 let keys = (first.keys + first.unserved).saturating_sub(restored.unserved);
                 return Ok(Restored { keys, unserved: restored.unserved, libraries, ..first });
             }
             log!(Warning, "*** A primary was replaced, and may have lost keys. Sending all keys again.\n");
-            existing = if existing == Existing::Replace { existing } else { Existing::Keep };
+            rewound = rewound.or(delivery.rewound_since(&processes));
+            existing = match self.existing.0 {
+                // No key has existed, so one that the snapshot of a node has brought back is out of date.
+                Existing::Refuse if rewound.is_some() => Existing::Replace,
+                Existing::Refuse => Existing::Keep,
+                chosen => chosen,
+            };
         }
         fail!(Node: "[ERR] Primaries were replaced during each of {PASSES_MAX} attempts, so keys may be missing.")
     }

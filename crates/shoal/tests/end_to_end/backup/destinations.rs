@@ -107,10 +107,9 @@ fn a_plan_counts_expired_keys_and_few_rights_keep_a_newer_library() {
 }
 
 /// Starts a restore, and returns while a paused server holds its first write.
-fn held_restore(target: &Target, server: &Server) -> Daemon {
+fn held_restore(target: &Target, server: &Server, option: &str) -> Daemon {
     call(server, "CLIENT PAUSE 600000 WRITE");
-    let command =
-        &mut target.command(&format!("cli --cluster restore {} TARGET --cluster-replace", server.address()));
+    let command = &mut target.command(&format!("cli --cluster restore {} TARGET{option}", server.address()));
     let restore = Daemon::spawn(command, &target.scratch.path().join("log")).unwrap();
     server.wait_for_info("clients", "blocked_clients", "1");
     restore
@@ -125,7 +124,7 @@ fn a_restore_follows_a_slot_and_connects_again() {
     let keys = [moved, asked, stayed].map(|key| format!("{{{}}}", hash_tag(key.as_bytes()).escape_ascii()));
     keys.iter().for_each(|key| drop(call(&source, &format!("SET {key} 1"))));
     let target = saved(&source);
-    let mut restore = held_restore(&target, first);
+    let mut restore = held_restore(&target, first, " --cluster-replace");
     let [moved, asked] = [0, 1].map(|index| key_slot(keys[index].as_bytes()));
     for (node, line) in [
         (second, format!("{moved} IMPORTING {}", cluster.id(0))),
@@ -156,13 +155,68 @@ fn keys_that_a_restarted_primary_has_lost_are_sent_again() {
         ),
     );
     let target = saved(&source);
-    let mut restore = held_restore(&target, &cluster.nodes[1]);
+    let mut restore = held_restore(&target, &cluster.nodes[1], " --cluster-replace");
     assert_eq!(call(&cluster.nodes[0], "DBSIZE"), "4000");
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     call(&cluster.nodes[1], "CLIENT UNPAUSE");
     assert!(restore.wait_for_end().unwrap().success(), "{}", target.log());
     assert_eq!(call(&cluster.nodes[0], "DBSIZE"), "4000");
+}
+
+#[test]
+fn old_values_of_a_restarted_primary_are_replaced_or_reported() {
+    let source = Server::shoal("");
+    let old_key = format!("{{{}}}:0", hash_tag(key_of(0, 2, 0).as_bytes()).escape_ascii());
+    call(
+        &source,
+        &format!("SET {} 1; DEBUG POPULATE 4000 {}", key_of(1, 2, 0), old_key.trim_end_matches(":0")),
+    );
+    let target = saved(&source);
+    for (option, is_success, value) in [("", true, "value:0"), (" --cluster-if-needed", false, "old")] {
+        let mut cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("save \"\""); 2]);
+        cluster.join(2);
+        call(&cluster.nodes[0], &format!("SET {old_key} old; SAVE; DEL {old_key}"));
+        let mut restore = held_restore(&target, &cluster.nodes[1], option);
+        assert_eq!(call(&cluster.nodes[0], "DBSIZE"), "4000");
+        cluster.nodes[0].kill();
+        cluster.nodes[0].start();
+        call(&cluster.nodes[1], "CLIENT UNPAUSE");
+        assert_eq!(restore.wait_for_end().unwrap().success(), is_success, "{}", target.log());
+        assert_eq!(call(&cluster.nodes[0], &format!("GET {old_key}")), value);
+    }
+}
+
+#[test]
+fn a_function_in_a_renamed_library_is_named_in_the_plan() {
+    let server = Server::shoal("");
+    call(&server, &format!("{LIBRARY}; SET a 1"));
+    let target = saved(&server);
+    call(
+        &server,
+        &format!("FLUSHALL; FUNCTION FLUSH; {}", LIBRARY.replace("=lib", "=newer").replace('7', "8")),
+    );
+    let restore = format!("restore TARGET {}", server.address());
+    target.refuse(
+        &format!("{restore} --replace"),
+        "lib and the present library newer both have the function f",
+    );
+    assert_eq!(call(&server, "DBSIZE"), "0");
+    target.run(&format!("{restore} --keep-existing"));
+    assert_eq!([call(&server, "GET a"), call(&server, "FCALL f 0")], ["1", "8"]);
+}
+
+#[test]
+fn a_hash_whose_fields_have_all_expired_counts_as_expired() {
+    let server = Server::shoal("");
+    call(
+        &server,
+        "DEBUG SET-ACTIVE-EXPIRE 0; HSETEX brief PX 1 FIELDS 1 a 1; HSET lasting a 1 b 2; HPEXPIRE lasting 1 FIELDS 1 a",
+    );
+    let target = saved(&server);
+    call(&server, "FLUSHALL");
+    let text = target.run(&format!("restore TARGET {}", server.address()));
+    assert!(text.contains("Restored 1 key. 1 others had expired."), "{text}");
 }
 
 #[test]

@@ -2,6 +2,9 @@
 
 use super::{Target, call, stop};
 use crate::support::{Kind, LATER, Server, Setup, wait_for};
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::time::Duration;
 
 #[test]
 fn the_last_state_before_an_empty_restart_stays_and_is_offered() {
@@ -313,6 +316,59 @@ fn keep_leaves_the_backups_of_another_server() {
     assert!(target.run(&restore).contains(&format!("which was at {}", production.address())));
     target.run(&format!("{restore} --at {}", target.periods()[0].0));
     assert_eq!(call(&staging, "GET a"), "production");
+}
+
+#[test]
+fn a_server_that_has_started_from_an_old_snapshot_is_another_source() {
+    let (production, mut staging, target) =
+        (Server::shoal(""), Server::shoal("save \"\""), Target::directory());
+    call(&production, "SET a 1");
+    let follower = target.follow(&production.address());
+    call(&production, "SET a production");
+    let time_ms = target.wait_for_present();
+    stop(follower);
+    staging.kill();
+    std::fs::copy(&target.files("snapshots")[0], staging.path("dump.rdb")).unwrap();
+    staging.start();
+    let backup = format!("backup {} TARGET --keep 0s", staging.address());
+    assert!(target.run(&backup).contains("has backups of other servers"));
+    target.run(&backup);
+    target.run(&format!("restore TARGET {} --replace --at {time_ms}", staging.address()));
+    assert_eq!(call(&staging, "GET a"), "production");
+}
+
+/// Returns an address that leads to a server with about 500 KB per second, until the tests end.
+fn slow_line_to(server: &Server) -> String {
+    let (listener, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.port());
+    let address = listener.local_addr().unwrap().to_string();
+    let pump = |mut from: TcpStream, mut to: TcpStream| {
+        let mut buffer = [0; 10_000];
+        while let Ok(count @ 1..) = from.read(&mut buffer)
+            && to.write_all(&buffer[..count]).is_ok()
+        {
+            std::thread::sleep(Duration::from_micros(2 * count as u64));
+        }
+        _ = to.shutdown(Shutdown::Both);
+    };
+    std::thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(("127.0.0.1", port)) else { return };
+            let ends = [(near.try_clone().unwrap(), far.try_clone().unwrap()), (far, near)];
+            ends.into_iter().for_each(|(from, to)| drop(std::thread::spawn(move || pump(from, to))));
+        }
+    });
+    address
+}
+
+#[test]
+fn a_follower_that_is_behind_reads_the_writes_up_to_its_signal() {
+    let (server, target) = (Server::shoal(""), Target::directory());
+    let follower = target.follow(&slow_line_to(&server));
+    call(&server, &format!("SET large {}; SET last 1", "x".repeat(2_500_000)));
+    stop(follower);
+    call(&server, "FLUSHALL");
+    target.run(&format!("restore TARGET {}", server.address()));
+    assert_eq!(call(&server, "GET last"), "1");
 }
 
 #[test]

@@ -249,6 +249,23 @@ fn a_backup_stays_with_its_cluster_when_another_one_gets_its_address() {
 }
 
 #[test]
+fn nodes_that_only_their_host_names_lead_to_are_saved_and_restored() {
+    let cluster =
+        Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("cluster-announce-hostname localhost"); 2]);
+    cluster.join(2);
+    call(&cluster.nodes[1], &format!("SET {} 1", key_of(1, 2, 0)));
+    // No node listens at this address.
+    cluster.nodes.iter().for_each(|node| drop(call(node, "CONFIG SET cluster-announce-ip 127.0.0.77")));
+    let hidden = || call(&cluster.nodes[0], "CLUSTER NODES").matches("127.0.0.77").count();
+    wait_for("the new addresses", LATER, || hidden() == 2);
+    let target = Target::directory();
+    target.run(&format!("backup {} TARGET", cluster.nodes[0].address()));
+    call(&cluster.nodes[1], "FLUSHALL");
+    target.run(&format!("restore TARGET {}", cluster.nodes[0].address()));
+    assert_eq!(call(&cluster.nodes[1], "DBSIZE"), "1");
+}
+
+#[test]
 fn a_chain_of_replicas_leads_to_its_primary() {
     let follow = |server: &Server| Server::shoal(&format!("replicaof 127.0.0.1 {}", server.port()));
     let primary = Server::shoal("");
