@@ -85,6 +85,8 @@ pub enum ClusterCommand {
         slots: crate::SlotRanges,
     },
     BumpEpoch,
+    /// Takes an epoch above all that the lost members of a durable shard can win, because this node continues without them.
+    OutrankLostMembers,
     SaveConfig,
     /// DEBUG CLUSTERLINK KILL, which closes links with a node. This node opens its own link again soon.
     CloseLinks {

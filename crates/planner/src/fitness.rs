@@ -19,7 +19,9 @@ pub struct Condition {
     pub level: Level,
     /// The node can write its files.
     pub has_disk: bool,
-    /// The two facts above are older than `cluster-replace-after`. So they are not a part of a short change.
+    /// The node is an empty replica that has not reached its primary for a long time, or has been one.
+    pub is_cut_off: bool,
+    /// The level and the state of the disk are older than `cluster-replace-after`. So they are not a part of a short change.
     pub is_steady: bool,
     /// Protected mode refuses the clients of other machines.
     pub is_protected: bool,
@@ -47,7 +49,7 @@ pub enum Level {
     Disk,
 }
 
-/// Whether the primary of a replica can connect to its port for clients.
+/// Whether the other members can connect to the port for clients of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reach {
     /// It can, or it does not try.
@@ -61,6 +63,7 @@ pub enum Reach {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unfitness {
     NotDurable,
+    CutOff,
     NoDisk,
     TooSmall,
     FewDatabases,
@@ -91,10 +94,14 @@ pub fn unfitness<'a>(node: &Node, members: impl Iterator<Item = &'a Node> + Clon
             conditions().map(|other| other.logins).find(is_usual).or(primary.map(|primary| primary.logins));
         let faults = [
             (is_weaker, Unfitness::NotDurable),
+            (own.is_cut_off, Unfitness::CutOff),
             (!own.has_disk, Unfitness::NoDisk),
             (is_small, Unfitness::TooSmall),
             (
-                primary.is_some_and(|primary| (1..primary.needed_databases).contains(&own.databases)),
+                primary.is_some_and(|primary| (1..primary.needed_databases).contains(&own.databases))
+                    || is_most(
+                        conditions().filter(|other| (1..other.databases).contains(&own.databases)).count(),
+                    ),
                 Unfitness::FewDatabases,
             ),
             (
@@ -138,8 +145,9 @@ impl Level {
 }
 
 impl Unfitness {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::NotDurable,
+        Self::CutOff,
         Self::NoDisk,
         Self::TooSmall,
         Self::FewDatabases,
@@ -171,6 +179,7 @@ impl Unfitness {
     pub fn word(self) -> &'static str {
         match self {
             Self::NotDurable => "not-durable",
+            Self::CutOff => "cut-off",
             Self::NoDisk => "no-disk",
             Self::TooSmall => "too-small",
             Self::FewDatabases => "few-databases",
@@ -193,15 +202,18 @@ impl fmt::Display for Unfitness {
                 "has a weaker durability than its shard, and does not count as a member. Start it with the same \
                  durability, or add a spare that has it."
             }
+            Self::CutOff => {
+                "gets no data from its primary, and does not count as a member. Check its log and its firewall, or add a spare."
+            }
             Self::NoDisk => "cannot write to its disk, and does not count as a member. Free the disk, or add a spare.",
             Self::TooSmall => "has too little memory for the data of its shard, and is not promoted. Raise its maxmemory.",
             Self::Protected => "has no password, so it refuses remote clients, and is not promoted. Give it the password.",
             Self::FewDatabases => {
-                "lacks a database that its shard uses, and is not promoted. Give it the same cluster-databases, which \
+                "lacks a database that its shard has, and is not promoted. Give it the same cluster-databases, which \
                  shoal up --forwarding sets."
             }
             Self::Unreachable => {
-                "does not answer its primary at its port for clients, and is not promoted. Check its firewall."
+                "does not answer its shard at its port for clients, and is not promoted. Check its firewall."
             }
             Self::OtherLogins => {
                 "has other users or passwords than its shard, and is not promoted. Give all nodes the same ones."
@@ -222,6 +234,7 @@ pub(crate) mod tests {
     pub const FIT: Condition = Condition {
         level: Level::Disk,
         has_disk: true,
+        is_cut_off: false,
         is_steady: true,
         limit_bytes: 100,
         needed_bytes: 50,
@@ -269,9 +282,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn fewer_databases_count_only_if_the_keys_need_more() {
+    fn fewer_databases_count_if_the_keys_need_more_or_most_members_have_more() {
         let with = |databases| Condition { databases, ..FIT };
         assert_eq!(judge([16, 3, 4, 0].map(with)), [None, Some(Unfitness::FewDatabases), None, None]);
+        assert_eq!(judge([16, 4, 16].map(with)), [None, Some(Unfitness::FewDatabases), None]);
     }
 
     #[test]

@@ -142,6 +142,11 @@ impl Handshake {
         Self { settings, phase: Phase::AwaitPong, lines: LineReader::default() }
     }
 
+    /// Whether the greeting is over, and PSYNC was sent.
+    pub fn awaits_data(&self) -> bool {
+        matches!(self.phase, Phase::AwaitPsync | Phase::AwaitHeader { .. })
+    }
+
     /// Handles bytes from the primary. Returns how many of them belong to the handshake. After the handshake, a snapshot or the
     /// stream follows.
     pub fn receive(&mut self, bytes: &[u8], outputs: &mut Vec<Output>) -> usize {

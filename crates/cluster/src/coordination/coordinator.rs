@@ -201,6 +201,7 @@ impl Coordinator {
             return is_founded(turn.view).then(|| Charter::new(mark, line));
         };
         if line != old.line
+            && !layout.nodes.iter().any(Node::is_lost)
             && self.survey.reports().all(|(_, report)| report.line == line && report.is_line_new)
         {
             let change =

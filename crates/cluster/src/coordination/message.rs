@@ -35,7 +35,7 @@ pub struct Work {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkup {
     pub condition: Condition,
-    /// The replicas whose ports for clients this primary has found open, and closed.
+    /// The members whose ports for clients this node has found open, and closed.
     pub open_ports: Vec<NodeId>,
     pub closed_ports: Vec<NodeId>,
 }
@@ -270,6 +270,7 @@ impl Checkup {
         let condition = Condition {
             level: Level::ALL.into_iter().find(|level| level.word() == fields.text("durability"))?,
             has_disk: fields.value("disk")?,
+            is_cut_off: fields.value("cut-off").unwrap_or(false),
             is_steady: fields.value("steady")?,
             is_protected: fields.value("protected").unwrap_or(false),
             has_new_name: fields.value("new-name").unwrap_or(false),
@@ -293,6 +294,7 @@ impl fmt::Display for Checkup {
         let Condition {
             level,
             has_disk,
+            is_cut_off,
             is_steady,
             is_protected,
             has_new_name,
@@ -308,6 +310,7 @@ impl fmt::Display for Checkup {
             &[
                 ("durability", &level.word()),
                 ("disk", has_disk),
+                ("cut-off", is_cut_off),
                 ("steady", is_steady),
                 ("protected", is_protected),
                 ("new-name", has_new_name),

@@ -82,7 +82,8 @@ impl Survey {
                 progress.stays_silent = turn.now.ms_since(since) >= STAYS_SILENT_MS;
             }
             progress.condition = self.checkups.get(&node.id).map(|checkup| checkup.condition);
-            progress.reach = primary.map_or(Reach::Open, |primary| self.reach(primary, node.id));
+            progress.reach = primary
+                .map_or_else(|| self.reach_of_primary(node.id), |primary| self.reach(primary, node.id));
             progress.is_unstable = primary.is_some() && losses.is_unstable(turn, node.id);
             let primary = primary.or_else(|| lost_for_ms.and_then(|_| successor(turn.view, node)));
             Node {
@@ -132,6 +133,15 @@ impl Survey {
             Some(checkup) if !checkup.open_ports.contains(&replica) => Reach::Untried,
             _ => Reach::Open,
         }
+    }
+
+    /// The port of a primary is closed if all of its replicas say so.
+    fn reach_of_primary(&self, primary: NodeId) -> Reach {
+        let mut replicas = self.reports().filter(|(_, report)| report.primary == Some(primary)).peekable();
+        let is_closed = |(_, report): (NodeId, &Report)| {
+            report.checkup.as_ref().is_some_and(|checkup| checkup.closed_ports.contains(&primary))
+        };
+        if replicas.peek().is_some() && replicas.all(is_closed) { Reach::Closed } else { Reach::Open }
     }
 
     /// A node that has joined late may not know a lost primary. The report of its replica then names it.

@@ -39,6 +39,7 @@ fn every_message_survives_a_round_trip() {
             condition: Condition {
                 level: Level::Replicated,
                 has_disk: true,
+                is_cut_off: true,
                 is_steady: false,
                 is_protected: true,
                 has_new_name: true,

@@ -5,6 +5,10 @@ use crate::interface::LogLevel;
 use crate::messages::Header;
 use crate::view::NodeKey;
 
+/// The lead of a shard that an operator has forced. Its lost members may still be a majority, and can return behind a partition.
+/// This is enough for thousands of their elections and ratifications.
+const FORCED_LEAD: u64 = 1_000_000;
+
 /// Gives this node the greatest config epoch, without a vote, for example after the import of a slot or for TAKEOVER. If
 /// two nodes do this at the same time, [`resolve_collision`] gives them different epochs. Returns whether the
 /// epoch has changed.
@@ -16,6 +20,15 @@ pub(super) fn bump_config_epoch(state: &mut State) -> bool {
     }
     set_config_epoch(state, state.current_epoch().max(mine).saturating_add(1));
     true
+}
+
+/// Raises the current epoch by [`FORCED_LEAD`]. A primary takes it at once, and a replica with its promotion.
+pub(super) fn outrank_lost_members(state: &mut State) {
+    let epoch = state.current_epoch().max(state.me().config_epoch).saturating_add(FORCED_LEAD);
+    state.raise_epoch(epoch);
+    if state.me().is_primary() {
+        set_config_epoch(state, epoch);
+    }
 }
 
 /// Resolves a collision of two primaries with the same config epoch. The one with the smaller name takes a new epoch, so

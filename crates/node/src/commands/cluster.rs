@@ -175,7 +175,16 @@ pub(super) fn meet(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
 
 pub(super) fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let node = node_name(arguments.take()?);
-    run(context, ClusterCommand::Forget { node })
+    let is_member = |view: &ClusterView| {
+        view.node_by_name(&node).zip(view.my_facts()).is_some_and(|(other, me)| other.shard_id == me.shard_id)
+    };
+    let gives_up_member = context.node.replication.quorum.lacks_majority() && is_member(&*context.view()?);
+    run(context, ClusterCommand::Forget { node })?;
+    if gives_up_member {
+        // The reply is written. A change that cannot be saved is logged.
+        _ = context.run_cluster_command(ClusterCommand::OutrankLostMembers);
+    }
+    Ok(())
 }
 
 pub(super) fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -206,7 +215,7 @@ pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     }
     // The cluster may have promoted this node already, while its shard cannot elect it.
     if context.node.replication.quorum.lacks_majority() {
-        context.reply().ok();
+        run(context, ClusterCommand::OutrankLostMembers)?;
     } else {
         run(context, ClusterCommand::Failover { kind })?;
     }

@@ -45,6 +45,7 @@ fn condition(facts: &Facts) -> Condition {
     Condition {
         level: Level::ALL.into_iter().find(|level| level.word() == word).unwrap_or(Level::Async),
         has_disk: !facts.has_full_disk(),
+        is_cut_off: false,
         is_steady: true,
         is_protected: false,
         has_new_name: false,

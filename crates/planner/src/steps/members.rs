@@ -38,8 +38,10 @@ pub(super) fn repair<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
 /// Promotes a fit replica of a primary that endangers or slows its shard.
 pub(super) fn relieve<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     shards.owners().filter(|shard| !shard.primary.is_lost()).find_map(|shard| {
-        let is_due =
-            |unfitness: &Unfitness| *unfitness == Unfitness::Slow || shard.has_written_off(shard.primary);
+        let is_due = |unfitness: &Unfitness| {
+            matches!(unfitness, Unfitness::Slow | Unfitness::Unreachable)
+                || shard.has_written_off(shard.primary)
+        };
         let unfitness = shard.unfitness(shard.primary).filter(is_due)?;
         let heirs = heirs(shards, shard).filter(|node| shard.unfitness(node).is_none());
         // The heir is busy while it takes over, and no second one may begin meanwhile.

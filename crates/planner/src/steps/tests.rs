@@ -378,6 +378,16 @@ fn spares_replace_faulty_members_when_the_fault_has_lasted() {
 }
 
 #[test]
+fn a_primary_whose_port_is_closed_hands_over() {
+    let mut layout = returned(|_| ());
+    walk(&goal(3, 2), &mut layout);
+    let primary = layout.owners().next().unwrap().id.clone();
+    node(&mut layout, &primary).progress.reach = Reach::Closed;
+    let cause = Cause::UnfitPrimary(Unfitness::Unreachable);
+    assert!(matches!(next(&goal(3, 2), &layout), Next::Step(Step::Promote(_), found) if found == cause));
+}
+
+#[test]
 fn an_unfit_primary_hands_over_although_it_is_silent() {
     for condition in [Condition { level: Level::Async, ..FIT }, Condition { sync_ms: 900, ..FIT }] {
         let mut layout = returned(|_| ());

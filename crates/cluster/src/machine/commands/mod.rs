@@ -95,6 +95,7 @@ impl ClusterMachine {
                 let word = if epochs::bump_config_epoch(&mut self.state) { "BUMPED" } else { "STILL" };
                 return Ok(CommandReply::Text(format!("{word} {}", self.state.me().config_epoch)));
             }
+            ClusterCommand::OutrankLostMembers => epochs::outrank_lost_members(&mut self.state),
             ClusterCommand::CloseLinks { node, to, from } => self.close_links(&node, to, from)?,
             ClusterCommand::SaveConfig => self.state.changed(),
             ClusterCommand::Refresh => {}
@@ -227,6 +228,9 @@ impl ClusterMachine {
             }
             FailoverKind::Takeover => {
                 self.state.log(LogLevel::Warning, "Taking over the master (user request).");
+                if self.state.config().is_durable {
+                    epochs::outrank_lost_members(&mut self.state);
+                }
                 epochs::bump_config_epoch(&mut self.state);
                 self.replace_primary();
             }

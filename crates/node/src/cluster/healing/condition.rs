@@ -5,6 +5,8 @@ use crate::persistence::Persistence;
 use crate::replication::Replication;
 use shoal_acl::{PasswordHash, Users};
 use shoal_cluster::coordination::{Condition, Level, SLOW_SYNC_MS, needed_bytes};
+use shoal_cluster::view::NodeKey;
+use shoal_cluster::{ClusterView, NodeFlags};
 use shoal_config::{Durability, EndpointType, MaxmemoryPolicy};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
@@ -13,6 +15,10 @@ use std::collections::BTreeSet;
 const EXACT_BITS: u32 = 5;
 /// The name servers of Kubernetes remember an address for this time.
 const NAME_CACHE_MS: u64 = 30_000;
+/// An empty replica is cut off after three times `cluster-replace-after` without an answer of its primary, but not before this time.
+const CUT_OFF_MIN_MS: u64 = 5000;
+/// It then comes last as a spare for this time.
+const CUT_OFF_MEMORY_MS: u64 = 600_000;
 /// A server can have thousands of users, so their digest is kept for this time.
 const LOGINS_VALID_MS: u64 = 500;
 
@@ -23,6 +29,9 @@ pub(super) struct ConditionWatch {
     /// The digest of the logins, and the time at which it was computed.
     logins: Option<(u16, Monotonic)>,
     started_at: Option<Monotonic>,
+    /// The running primary that this empty replica does not reach, and the beginning of that.
+    unlinked: Option<(NodeKey, Monotonic)>,
+    cut_off_until: Monotonic,
 }
 
 impl ConditionWatch {
@@ -31,6 +40,7 @@ impl ConditionWatch {
         below: &mut Below<'_>,
         persistence: &Persistence,
         replication: &Replication,
+        view: &ClusterView,
     ) -> Condition {
         let (now, used_bytes) = (below.now.monotonic, below.host.used_memory_bytes());
         let config = &below.core.config;
@@ -49,10 +59,12 @@ impl ConditionWatch {
         self.logins.take_if(|(_, at)| now.ms_since(*at) >= LOGINS_VALID_MS);
         let (logins, _) = *self.logins.get_or_insert_with(|| (digest_of_logins(&below.core.users), now));
         let replace_after_ms = u64::from(config.cluster_replace_after_seconds) * 1000;
+        let is_cut_off = self.see_link(below, replication, view, (3 * replace_after_ms).max(CUT_OFF_MIN_MS));
         let uptime_ms = now.ms_since(*self.started_at.get_or_insert(now));
         Condition {
             level,
             has_disk,
+            is_cut_off,
             is_steady: now.ms_since(since) >= replace_after_ms,
             is_protected: below.core.is_protected(),
             has_new_name: config.cluster_preferred_endpoint_type == EndpointType::Hostname
@@ -65,6 +77,34 @@ impl ConditionWatch {
             sync_ms: sync_ms
                 .map_or(0, |sync_ms| if sync_ms < SLOW_SYNC_MS / 4 { 1 } else { coarse(sync_ms) }),
         }
+    }
+
+    /// Returns whether this node is cut off. A replica with keys never is, because they can be the only copy.
+    fn see_link(
+        &mut self,
+        below: &Below<'_>,
+        replication: &Replication,
+        view: &ClusterView,
+        limit_ms: u64,
+    ) -> bool {
+        let now = below.now.monotonic;
+        let is_served = replication.upstream().is_some_and(|upstream| upstream.is_accepted());
+        if is_served
+            || !below.dataset.keys().is_empty()
+            || view.my_facts().is_some_and(|me| !me.slots.is_empty())
+        {
+            (self.unlinked, self.cut_off_until) = (None, now);
+            return false;
+        }
+        let primary = view.my_facts().and_then(|me| view.node(me.primary?));
+        let running = primary.filter(|primary| !primary.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED));
+        self.unlinked = running.map(|primary| {
+            self.unlinked.filter(|(key, _)| *key == primary.key).unwrap_or((primary.key, now))
+        });
+        if self.unlinked.is_some_and(|(_, since)| now.ms_since(since) >= limit_ms) {
+            self.cut_off_until = now.plus_ms(CUT_OFF_MEMORY_MS);
+        }
+        now < self.cut_off_until
     }
 }
 

@@ -146,11 +146,11 @@ impl Healing {
         replication: &Replication,
         view: &ClusterView,
     ) -> Checkup {
-        self.port_probes.tick(below, view, !replication.is_replica());
+        self.port_probes.tick(below, view, replication);
         Checkup {
-            condition: self.condition.see(below, persistence, replication),
-            open_ports: self.port_probes.replicas(true),
-            closed_ports: self.port_probes.replicas(false),
+            condition: self.condition.see(below, persistence, replication, view),
+            open_ports: self.port_probes.members(true),
+            closed_ports: self.port_probes.members(false),
         }
     }
 

@@ -1,9 +1,11 @@
-//! Finds out whether a primary can connect to the ports on which its replicas would serve clients.
+//! Finds out whether a primary and its replicas can connect to each other's ports for clients.
 //!
-//! A replica opens all of its links itself, so a closed port would otherwise show only after its promotion.
+//! A replica opens all of its links itself, so its closed port would otherwise show only after its promotion. And open links
+//! outlast a firewall that keeps new clients from a primary.
 
 use crate::base::Below;
 use crate::host::Action;
+use crate::replication::Replication;
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{ClusterView, NodeFlags, NodeId};
 use shoal_state_machine::Monotonic;
@@ -18,29 +20,29 @@ const FAILURES: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct PortProbes {
-    /// The failures in a row for each replica, and the end of its last probe.
+    /// The failures in a row for each member, and the end of its last probe.
     results: BTreeMap<NodeId, (u32, Monotonic)>,
-    /// The shell opens one such connection at a time. These are its ticket, its replica and its start.
+    /// The shell opens one such connection at a time. These are its ticket, its member and its start.
     running: Option<(u64, NodeId, Monotonic)>,
 }
 
 impl PortProbes {
-    /// The replicas whose ports are known to be open, or to be closed.
-    pub fn replicas(&self, is_open: bool) -> Vec<NodeId> {
+    /// The members whose ports are known to be open, or to be closed.
+    pub fn members(&self, is_open: bool) -> Vec<NodeId> {
         let is_meant = |failures: u32| if is_open { failures == 0 } else { failures >= FAILURES };
         self.results.iter().filter(|(_, (failures, _))| is_meant(*failures)).map(|(id, _)| *id).collect()
     }
 
     /// Records the end of a connection attempt, if it is the running probe.
     pub fn record(&mut self, now: Monotonic, ticket: u64, is_open: bool) {
-        if let Some((_, replica, _)) = self.running.take_if(|(running, ..)| *running == ticket) {
-            let (failures, at) = self.results.entry(replica).or_default();
+        if let Some((_, member, _)) = self.running.take_if(|(running, ..)| *running == ticket) {
+            let (failures, at) = self.results.entry(member).or_default();
             (*failures, *at) = (if is_open { 0 } else { failures.saturating_add(1) }, now);
         }
     }
 
     /// Begins the probe that is due next.
-    pub fn tick(&mut self, below: &mut Below<'_>, view: &ClusterView, is_primary: bool) {
+    pub fn tick(&mut self, below: &mut Below<'_>, view: &ClusterView, replication: &Replication) {
         let now = below.now.monotonic;
         if let Some((ticket, ..)) = self.running.filter(|(.., at)| now.ms_since(*at) >= TIMEOUT_MS) {
             self.record(now, ticket, false);
@@ -48,18 +50,24 @@ impl PortProbes {
         let is_up = |node: &&NodeFacts| {
             !node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED | NodeFlags::NO_ADDRESS)
         };
-        let replicas =
-            || view.nodes.iter().filter(|node| is_primary && node.primary == Some(view.myself)).filter(is_up);
-        self.results.retain(|id, _| replicas().any(|node| node.id == *id));
+        // A replica without its link may soon need the shell's connection for an election.
+        let is_meant = |node: &&NodeFacts| match replication.upstream() {
+            None => node.primary == Some(view.myself),
+            Some(upstream) => {
+                upstream.is_up() && view.my_facts().is_some_and(|me| me.primary == Some(node.key))
+            }
+        };
+        let members = || view.nodes.iter().filter(is_meant).filter(is_up);
+        self.results.retain(|id, _| members().any(|node| node.id == *id));
         let due_at = |node: &&NodeFacts| {
             let pause_ms = |failures| if failures == 0 { OPEN_AGAIN_MS } else { CLOSED_AGAIN_MS };
             self.results.get(&node.id).map(|(failures, at)| at.plus_ms(pause_ms(*failures)))
         };
-        let next = replicas().min_by_key(due_at).filter(|node| due_at(node) <= Some(now));
-        if let Some(replica) = next.filter(|_| self.running.is_none()) {
+        let next = members().min_by_key(due_at).filter(|node| due_at(node) <= Some(now));
+        if let Some(member) = next.filter(|_| self.running.is_none()) {
             let ticket = below.new_ticket();
-            self.running = Some((ticket, replica.id, now));
-            below.ask(Action::ConnectMember { ticket, host: replica.host.to_string(), port: replica.port });
+            self.running = Some((ticket, member.id, now));
+            below.ask(Action::ConnectMember { ticket, host: member.host.to_string(), port: member.port });
         }
     }
 }

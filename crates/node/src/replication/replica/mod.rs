@@ -144,6 +144,15 @@ impl Upstream {
         matches!(self.link, Link::Transfer(_) | Link::Dual(_) | Link::Loading(_))
     }
 
+    /// Whether the primary sends data, or has accepted the login and prepares them.
+    pub fn is_accepted(&self) -> bool {
+        match &self.link {
+            Link::Handshake { machine, .. } => machine.awaits_data(),
+            Link::Waiting | Link::Connecting { .. } => false,
+            _ => true,
+        }
+    }
+
     pub(super) fn load_kind(&self) -> LoadKind {
         self.link.snapshot_receiver().map_or(LoadKind::Hidden, SnapshotReceiver::kind)
     }

@@ -243,6 +243,38 @@ fn a_member_without_durability_is_not_promoted_and_is_replaced() {
 }
 
 #[test]
+fn new_numbers_do_not_change_the_goal_while_a_node_with_the_old_ones_is_down() {
+    let mut fleet = Fleet::start(2, "cluster-shards 1\ncluster-replicas 1");
+    let (primary, goal) = (fleet.cluster.owner("key:0"), |fleet: &Fleet, index: usize| {
+        fleet.cluster.nodes[index].info("cluster", "cluster_goal_shards").unwrap()
+    });
+    let node = &mut fleet.cluster.nodes[1 - primary];
+    node.stop();
+    let path = node.path("server.conf");
+    fs::write(&path, fs::read_to_string(&path).unwrap() + "cluster-shards 2\n").unwrap();
+    node.start();
+    fleet.wait_for_goal();
+    fleet.cluster.nodes[primary].stop();
+    fleet.wait_for_detail(1 - primary, "1 of ");
+    assert_eq!(goal(&fleet, 1 - primary), "1");
+}
+
+#[test]
+fn a_spare_replaces_a_replica_that_cannot_connect_to_its_primary() {
+    let mut fleet = Fleet::start(2, "cluster-shards 1\ncluster-replicas 1");
+    let primary = fleet.cluster.owner("key:0");
+    fleet.add_node();
+    fleet.wait_for_goal();
+    // The machine lacks this address, so the spare can open no further connection.
+    assert_eq!(fleet.call(2, "CONFIG SET bind-source-addr 192.0.2.1"), "OK");
+    fleet.cluster.nodes[1 - primary].kill();
+    fleet.wait_for_detail(primary, "gets no data from its primary");
+    fleet.add_node();
+    fleet.wait_for_goal();
+    assert_eq!([fleet.cluster.role(2).unwrap(), fleet.cluster.role(3).unwrap()], ["master", "slave"]);
+}
+
+#[test]
 fn a_member_that_lacks_a_user_is_unfit() {
     let fleet = Fleet::start(3, "cluster-shards 1\ncluster-replicas 2\ncluster-shared-settings no");
     let odd = (fleet.cluster.owner("key:0") + 1) % 3;

@@ -59,6 +59,25 @@ fn takeover_continues_without_the_majority() {
 }
 
 #[test]
+fn lost_members_that_elect_a_primary_do_not_undo_a_takeover() {
+    let (mut cluster, key) = (cluster(3), key_of(0, 3, 0));
+    assert_eq!(cluster.nodes[0].call(&["SET", &key, "old"]), "OK");
+    [3, 6].into_iter().for_each(|index| cluster.nodes[index].kill());
+    wait_for("the refusal", LATER, || cluster.nodes[0].call(&["GET", &key]).starts_with(REFUSED));
+    assert_eq!(cluster.nodes[0].call(&["CLUSTER", "FAILOVER", "TAKEOVER"]), "OK");
+    assert_eq!(insist(&cluster.nodes[0], &["SET", &key, "new"]), "OK");
+    let others = [0, 1, 2, 4, 5, 7, 8];
+    others.into_iter().for_each(|index| cluster.nodes[index].signal("STOP"));
+    [3, 6].into_iter().for_each(|index| cluster.nodes[index].start());
+    wait_for("their own primary", LATER, || {
+        [3, 6].iter().any(|index| cluster.role(*index).unwrap() == "master")
+    });
+    others.into_iter().for_each(|index| cluster.nodes[index].signal("CONT"));
+    wait_for("they follow", LATER, || [3, 6].iter().all(|index| cluster.role(*index).unwrap() == "slave"));
+    assert_eq!(insist(&cluster.nodes[0], &["GET", &key]), "new");
+}
+
+#[test]
 fn a_replica_that_moves_to_another_shard_leaves_its_members() {
     let cluster = cluster(2);
     assert_eq!(cluster.nodes[3].call(&["CLUSTER", "REPLICATE", &cluster.id(1)]), "OK");
