@@ -7,14 +7,14 @@ use crate::labels::{self, Span};
 use crate::periods::{self, Period};
 use crate::restore::directory_of_manager;
 use crate::{
-    Error, ErrorKind, Outcome, Target, batches, bridges, count_text, flushes, losses, say, size_text, time,
+    Error, ErrorKind, Outcome, Target, batches, bridges, count_text, flushes, losses, size_text, time,
 };
 use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::{RdbEvent, RdbReader};
-use shoal_manager::Progress;
 use shoal_manager::operator::Unit;
 use shoal_manager::restore::{read_events, snapshots_in};
+use shoal_manager::{Operator, Progress};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -38,7 +38,7 @@ struct Mistake {
 ///
 /// # Errors
 /// The target has no backup, or parts of it are missing. The times that do not need them were shown.
-pub fn list(target: &Target, is_json: bool) -> Outcome {
+pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
     if directory_of_manager(target).is_some() {
         fail!(Refused: "{target} is a backup of `--cluster backup`. It has no times, and `shoal restore` needs none for it.");
     }
@@ -46,13 +46,13 @@ pub fn list(target: &Target, is_json: bool) -> Outcome {
     let periods = periods::of(&catalog);
     let (spans, mistakes) = (labels::spans(&catalog, &periods), mistakes(&catalog, &periods));
     if is_json {
-        say(&format!("{:#}", as_json(&catalog, &spans, &mistakes, &faults)));
+        operator.print(&format!("{:#}", as_json(&catalog, &spans, &mistakes, &faults)));
     } else {
-        show_times(&catalog, &spans);
-        show_mistakes(&catalog, &mistakes);
-        unknown_commands(&catalog).for_each(|text| say(&text));
+        show_times(operator, &catalog, &spans);
+        show_mistakes(operator, &catalog, &mistakes);
+        unknown_commands(&catalog).for_each(|text| operator.print(&text));
         let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
-        say(&format!(
+        operator.print(&format!(
             "Stored: {}, with {}.",
             count_text(snapshots(&catalog).count() as u64, "snapshot"),
             size_text(bytes)
@@ -65,19 +65,19 @@ pub fn list(target: &Target, is_json: bool) -> Outcome {
 ///
 /// # Errors
 /// The parts that are missing or damaged, or that have keys of modules or unknown commands.
-pub fn verify(target: &Target) -> Outcome {
+pub fn verify(operator: &Operator, target: &Target) -> Outcome {
     if let Some(directory) = directory_of_manager(target) {
         let snapshots = snapshots_in(directory)?;
         for path in &snapshots {
-            read_events(path, Some("Checking"), |event| match event {
+            read_events(path, Some(("Checking", operator)), |event| match event {
                 RdbEvent::ModuleEntry { key, .. } => Err(module_key(&path.display().to_string(), key)),
                 _ => Ok(ControlFlow::Continue(())),
             })?;
         }
-        say(&format!("All {} snapshots are whole.", snapshots.len()));
+        operator.print(&format!("All {} snapshots are whole.", snapshots.len()));
         return Ok(());
     }
-    let (catalog, faults) = check(target, |catalog| verify_parts(target, catalog))?;
+    let (catalog, faults) = check(target, |catalog| verify_parts(operator, target, catalog))?;
     if let Some(fault) = Error::join(&faults) {
         return Err(
             fault.reworded(|text| format!("{text}\nA restore of a time that needs such a part fails. To make the present safe, take a new backup, or restart a running one."))
@@ -92,7 +92,7 @@ pub fn verify(target: &Target) -> Outcome {
     let count = count_text(snapshots(&catalog).count() as u64, "snapshot");
     let bytes = size_text(snapshots(&catalog).map(|snapshot| snapshot.bytes).sum());
     let batches: u64 = catalog.needed_batches().iter().map(|numbers| numbers.end - numbers.start).sum();
-    say(&format!(
+    operator.print(&format!(
         "All parts are whole: {count} with {bytes}, and {} of changes.",
         count_text(batches, "part")
     ));
@@ -165,28 +165,32 @@ fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Er
     })
 }
 
-fn show_times(catalog: &Catalog, spans: &[Span]) {
+fn show_times(operator: &Operator, catalog: &Catalog, spans: &[Span]) {
     let length =
         |time_ms: u64| humantime::format_duration(Duration::from_millis(time_ms / STEP_MS * STEP_MS));
-    say(if spans.is_empty() { "No time can be restored yet." } else { "Times that can be restored:" });
+    operator.print(if spans.is_empty() {
+        "No time can be restored yet."
+    } else {
+        "Times that can be restored:"
+    });
     let mut previous = None::<&Span>;
     for span in spans {
         let (first, last) = span.clock_ms;
         match previous.replace(span).map(|previous| (previous.clock_ms.1, previous.steady_ms.1)) {
             Some((end, _)) if first <= end => {
-                say(&format!("    the clocks went back by {}", length(end - first)));
+                operator.print(&format!("    the clocks went back by {}", length(end - first)));
             }
             Some((end, steady_end)) if span.steady_ms.0.saturating_sub(steady_end) <= STEP_MS => {
-                say(&format!("    the clocks went forward by {}", length(first - end)));
+                operator.print(&format!("    the clocks went forward by {}", length(first - end)));
             }
-            Some((end, _)) => say(&format!("    a gap of {}", length(first - end))),
+            Some((end, _)) => operator.print(&format!("    a gap of {}", length(first - end))),
             None => {}
         }
         let lines = periods::lines_at(catalog, span.steady_ms.0);
         let bytes =
             lines.iter().filter_map(|(_, line)| line.snapshot.as_ref()).map(|snapshot| snapshot.bytes).sum();
         let source = lines.first().map_or("", |(_, line)| &line.address);
-        say(&format!(
+        operator.print(&format!(
             "  {}  to  {}  from {source}, at first {}",
             time::show(first),
             time::show(last),
@@ -195,10 +199,13 @@ fn show_times(catalog: &Catalog, spans: &[Span]) {
     }
     match previous.map(|newest| time::lead_ms(time::now_ms(), newest.clock_ms.1)) {
         Some(age_ms) if age_ms >= -labels::AGREEMENT_MS.cast_signed() => {
-            say(&format!("The newest was {} ago.", length(age_ms.max(0).unsigned_abs())));
+            operator.print(&format!("The newest was {} ago.", length(age_ms.max(0).unsigned_abs())));
         }
         Some(age_ms) => {
-            say(&format!("The newest is {} ahead of this machine's clock.", length(age_ms.unsigned_abs())));
+            operator.print(&format!(
+                "The newest is {} ahead of this machine's clock.",
+                length(age_ms.unsigned_abs())
+            ));
         }
         None => {}
     }
@@ -207,18 +214,18 @@ fn show_times(catalog: &Catalog, spans: &[Span]) {
         .pop()
         .filter(|last| last.1 > whole_ms.saturating_add(periods::HANDOVER_MS))
     {
-        say(&format!(
+        operator.print(&format!(
             "Some shards reach {}. `shoal restore --partial` takes them.",
             labels::show(catalog, last_ms)
         ));
     }
 }
 
-fn show_mistakes(catalog: &Catalog, mistakes: &[Mistake]) {
+fn show_mistakes(operator: &Operator, catalog: &Catalog, mistakes: &[Mistake]) {
     if mistakes.iter().any(|mistake| mistake.keys.is_some()) {
-        say("Flushes and losses, each with the last time that has its keys:");
+        operator.print("Flushes and losses, each with the last time that has its keys:");
     } else if !mistakes.is_empty() {
-        say("Flushes, each with the last time that has its keys:");
+        operator.print("Flushes, each with the last time that has its keys:");
     }
     for Mistake { time_ms, command, primaries, keys } in mistakes {
         let place = match &primaries[..] {
@@ -226,7 +233,7 @@ fn show_mistakes(catalog: &Catalog, mistakes: &[Mistake]) {
             _ => format!("{} shards", primaries.len()),
         };
         let keys = keys.map_or_else(String::new, |keys| format!(", {}", losses::keys_text(keys)));
-        say(&format!("  {}  {command} on {place}{keys}", labels::show(catalog, *time_ms)));
+        operator.print(&format!("  {}  {command} on {place}{keys}", labels::show(catalog, *time_ms)));
     }
 }
 
@@ -242,17 +249,18 @@ fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {
     catalog.lines.values().filter_map(|line| line.snapshot.as_ref())
 }
 
-fn verify_parts(target: &Target, catalog: &Catalog) -> Outcome<Vec<Error>> {
+fn verify_parts(operator: &Operator, target: &Target, catalog: &Catalog) -> Outcome<Vec<Error>> {
     let progress = Progress::alone(
         "Checking",
         Unit::Bytes,
         Some(snapshots(catalog).map(|snapshot| snapshot.bytes).sum()),
+        operator,
     );
     let mut faults = Vec::from_iter(
         snapshots(catalog).filter_map(|snapshot| verify_snapshot(target, snapshot, &progress).err()),
     );
     drop(progress);
-    verify_batches(target, catalog, &mut faults)?;
+    verify_batches(operator, target, catalog, &mut faults)?;
     Ok(faults)
 }
 
@@ -286,8 +294,13 @@ fn module_key(place: &str, key: &[u8]) -> Error {
     ))
 }
 
-fn verify_batches(target: &Target, catalog: &Catalog, faults: &mut Vec<Error>) -> Outcome {
-    let progress = Progress::alone("Checking changes", Unit::Bytes, None);
+fn verify_batches(
+    operator: &Operator,
+    target: &Target,
+    catalog: &Catalog,
+    faults: &mut Vec<Error>,
+) -> Outcome {
+    let progress = Progress::alone("Checking changes", Unit::Bytes, None, operator);
     let mut ends: BTreeMap<LineId, (u64, u64)> =
         catalog.lines.iter().map(|(id, line)| (*id, (line.origin, line.origin))).collect();
     // A line without a point may name a batch that was never written.

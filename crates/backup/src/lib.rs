@@ -41,20 +41,10 @@ pub mod time;
 pub use error::{Error, ErrorKind, Outcome};
 pub use target::{Target, TargetOptions};
 
-use shoal_manager::operator::{self, Level};
-
 /// Passes any bytes to the readers of stored objects and of streams. It must not panic.
 pub fn fuzz(bytes: &[u8]) {
     catalog::fuzz(bytes);
     save::fuzz(bytes);
-}
-
-fn say(text: &str) {
-    operator::say(Level::Plain, format_args!("{text}\n"));
-}
-
-fn warn(text: &str) {
-    operator::say(Level::Aside, format_args!("{text}\n"));
 }
 
 /// Such as `1 key` or `2 keys`.

@@ -1,23 +1,23 @@
 //! The options that say which server to use, and how to log in. The client and the benchmark share them.
 
-use crate::exit::{Step, fail};
 use crate::options::table::path;
-use crate::sentinel::{Group, Login};
+use crate::sentinel::Group;
 use crate::text::{lossy, option_integer};
-use crate::tls::TlsOptions;
-use crate::uri;
 use shoal_client::{Address, Preferences};
+use shoal_manager::Login;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::tls::TlsOptions;
+use shoal_terminal::uri;
 use std::path::PathBuf;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct ConnectionOptions {
     pub host: String,
     pub port: i64,
     pub socket: Option<PathBuf>,
     /// The group whose primary is used instead of `host` and `port`.
     pub group: Group,
-    pub user: Option<Vec<u8>>,
-    pub password: Option<Vec<u8>>,
+    pub login: Login,
     pub database: i64,
     pub tls: TlsOptions,
     pub preferences: Preferences,
@@ -44,8 +44,7 @@ impl Default for ConnectionOptions {
             port: 6379,
             socket: None,
             group: Group::default(),
-            user: None,
-            password: None,
+            login: Login::default(),
             database: 0,
             tls: TlsOptions::default(),
             preferences: Preferences::default(),
@@ -62,14 +61,14 @@ impl ConnectionOptions {
             Setting::Socket => self.socket = Some(path(value)),
             Setting::Sentinels => self.group.set_sentinels(&lossy(value)),
             Setting::GroupName => self.group.name = lossy(value).into_owned(),
-            Setting::User => self.user = Some(value.to_vec()),
-            Setting::Password => self.password = Some(value.to_vec()),
+            Setting::User => self.login.user = Some(value.to_vec()),
+            Setting::Password => self.login.password = Some(value.to_vec()),
             Setting::Database => self.database = option_integer(name, value)?,
             Setting::Uri => {
                 let server = uri::parse(value).or_else(|error| fail!("{error}"))?;
                 self.tls.is_on |= server.tls;
-                self.user = server.user.or(self.user.take());
-                self.password = server.password.or(self.password.take());
+                self.login.user = server.user.or(self.login.user.take());
+                self.login.password = server.password.or(self.login.password.take());
                 self.host = server.host.unwrap_or(std::mem::take(&mut self.host));
                 self.port = server.port.unwrap_or(self.port);
                 self.database = server.database.unwrap_or(self.database);
@@ -80,10 +79,7 @@ impl ConnectionOptions {
 
     /// Uses the options for all connections of this program.
     pub fn apply(&mut self) -> Step {
-        // An empty name or password means that there is none. URLs often have the form `redis://:password@host`.
-        for text in [&mut self.user, &mut self.password] {
-            text.take_if(|text| text.is_empty());
-        }
+        shoal_terminal::access::drop_empty(&mut self.login);
         shoal_client::prefer(self.preferences);
         self.tls.apply()
     }
@@ -93,9 +89,5 @@ impl ConnectionOptions {
             Some(path) => Address::Unix(path.clone()),
             None => Address::Tcp { host: self.host.clone(), port: self.port },
         }
-    }
-
-    pub fn login(&self) -> Login<'_> {
-        Login { user: self.user.as_deref(), password: self.password.as_deref() }
     }
 }

@@ -8,40 +8,26 @@
 //! | `repl` | the prompt: history, completion, hints, help |
 //! | `sentinel` | the primary of a group, from its Sentinels |
 //! | `modes` | what the client does instead of running commands, one file per mode |
-//! | `cluster` | the command line and the terminal of `shoal-manager` |
-//! | `access` | the connection options for other programs, such as the console |
+//! | `cluster` | the command line of `shoal-manager` |
 //! | `benchmark` | the load generator |
 //!
 //! The options and the output are those of `redis-cli` and `redis-benchmark` 7.0, which scripts parse.
 
-mod access;
 mod benchmark;
 mod cluster;
 mod connection;
-mod console;
-mod exit;
 mod format;
 mod modes;
 mod options;
-mod repeated;
 mod repl;
 mod sentinel;
 mod session;
 mod text;
-mod tls;
-mod uri;
 
-pub use access::AccessOptions;
-pub use cluster::{with_progress, with_terminal};
-pub use console::outlive_output;
-pub use format::tty::write as write_for_people;
-pub use text::command_of;
-
-use crate::console::out;
-use crate::exit::OrFail;
-use crate::exit::{Exit, Step};
 use crate::options::Options;
 use crate::session::{Complaints, Session};
+use shoal_terminal::exit::{Exit, OrFail, Step};
+use shoal_terminal::output::{self, out};
 use std::ffi::OsString;
 
 /// The version of `redis-cli` whose options and output this client follows.
@@ -60,7 +46,7 @@ pub fn cli_main(args: Vec<OsString>) -> i32 {
 pub fn trib_main(args: Vec<OsString>) -> i32 {
     match cluster::trib::run(&text::argument_bytes(args)) {
         Ok(code) | Err(Exit(code)) => {
-            console::flush();
+            output::flush();
             code
         }
     }
@@ -81,7 +67,9 @@ fn version() -> String {
 
 fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     let (mut options, command) = options::parse(arguments)?;
-    ask_for_password(&mut options)?;
+    if options.ask_password {
+        shoal_terminal::access::ask(&mut options.server.login)?;
+    }
     if options.cluster_command.is_some() {
         return cluster::run(&options);
     }
@@ -95,15 +83,6 @@ fn run(arguments: &[Vec<u8>]) -> Step<i32> {
         return repl::run(Session::new(options));
     }
     run_command(options, command)
-}
-
-/// Carries out `--askpass`.
-fn ask_for_password(options: &mut Options) -> Step {
-    if options.ask_password {
-        options.server.password =
-            Some(repl::ask_password("Please input password: ")?).filter(|text| !text.is_empty());
-    }
-    Ok(())
 }
 
 fn run_command(options: Options, mut words: Vec<Vec<u8>>) -> Step<i32> {

@@ -1,6 +1,7 @@
 //! Finds the primary of a group through its Sentinels.
 
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, wait_for};
+use shoal_manager::Login;
 use shoal_protocol::address::host_and_port;
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ impl Group {
     ///
     /// # Errors
     /// The answer of each Sentinel.
-    pub fn primary(&self, login: &Login<'_>) -> Result<(String, i64), String> {
+    pub fn primary(&self, login: &Login) -> Result<(String, i64), String> {
         let mut reasons = Vec::new();
         for sentinel in &self.sentinels {
             match self.ask(sentinel, login) {
@@ -55,12 +56,12 @@ impl Group {
         Err(format!("No Sentinel knows the primary of {}. {}", self.name, reasons.join("; ")))
     }
 
-    fn ask(&self, sentinel: &Address, login: &Login<'_>) -> Result<(String, i64), String> {
+    fn ask(&self, sentinel: &Address, login: &Login) -> Result<(String, i64), String> {
         let client = Client::connect(sentinel, Timeouts::all(SENTINEL_TIMEOUT));
         let mut client = client.map_err(|error| io_error_text(&error))?;
         let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name];
         let mut reply = client.run(&words);
-        if let (Err(ClientError::Refused(error)), Some(words)) = (&reply, login.request())
+        if let (Err(ClientError::Refused(error)), Some(words)) = (&reply, login.words())
             && error.starts_with("NOAUTH")
         {
             client.run(&words).map_err(|error| error.to_string())?;
@@ -73,27 +74,13 @@ impl Group {
     }
 
     /// Waits until the Sentinels name a primary that accepts connections. `None` if this takes too long.
-    pub fn wait_for_primary(&self, login: &Login<'_>) -> Option<(String, i64)> {
+    pub fn wait_for_primary(&self, login: &Login) -> Option<(String, i64)> {
         let probe = || {
             let (host, port) = self.primary(login).ok()?;
             let address = Address::Tcp { host: host.clone(), port };
             Client::connect(&address, Timeouts::all(SENTINEL_TIMEOUT)).ok().map(|_| (host, port))
         };
         wait_for("a reachable primary", FAILOVER_TIMEOUT, probe).ok()
-    }
-}
-
-/// The user and the password from the command line.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Login<'a> {
-    pub user: Option<&'a [u8]>,
-    pub password: Option<&'a [u8]>,
-}
-
-impl<'a> Login<'a> {
-    /// The AUTH command, if there is a password.
-    pub fn request(&self) -> Option<Vec<&'a [u8]>> {
-        Some([b"AUTH".as_slice()].into_iter().chain(self.user).chain([self.password?]).collect())
     }
 }
 

@@ -12,9 +12,7 @@ mod hints;
 mod replies;
 mod state;
 
-use crate::console::{self, err, out};
-use crate::exit::{Exit, Step, fail};
-use crate::format::{OutputFormat, format_reply, raw, tty};
+use crate::format::{OutputFormat, format_reply, raw, write_invalidation};
 use crate::options::{Options, ProtocolChoice};
 use crate::text::lossy;
 use hints::Hints;
@@ -22,6 +20,8 @@ use replies::Replies;
 use shoal_client::{Address, Client, ClientError, io_error_text};
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
+use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::output::{self, err, out};
 use state::Transaction;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -167,7 +167,7 @@ impl Session {
     /// Asks the Sentinels for the primary. During a failover, waits for the new one.
     fn find_primary(&mut self, complaints: Complaints) -> Result<(), Failed> {
         let options = &self.options;
-        let (host, port) = options.server.group.primary(&options.server.login()).map_err(|reason| {
+        let (host, port) = options.server.group.primary(&options.server.login).map_err(|reason| {
             if complaints == Complaints::Print {
                 err!("{reason}");
             }
@@ -181,7 +181,7 @@ impl Session {
                 "The primary {address} is not reachable. Waiting for a failover of {}...",
                 options.server.group.name
             );
-            options.server.group.wait_for_primary(&options.server.login())
+            options.server.group.wait_for_primary(&options.server.login)
         };
         let Some((host, port)) = found else {
             err!("The Sentinels have not named a reachable primary in time.");
@@ -195,14 +195,14 @@ impl Session {
     fn ask(&mut self, words: &[&[u8]]) -> Result<Value, Failed> {
         let connection = self.connection.as_mut().ok_or(Failed)?;
         connection.call(words).map_err(|error| {
-            err!("{}", crate::exit::broken(&error));
+            err!("{}", shoal_terminal::exit::broken(&error));
             Failed
         })
     }
 
     fn authenticate(&mut self) -> Result<(), Failed> {
         let server = self.options.server.clone();
-        let Some(words) = server.login().request() else { return Ok(()) };
+        let Some(words) = server.login.words() else { return Ok(()) };
         self.require("AUTH", &words)
     }
 
@@ -384,7 +384,7 @@ impl Session {
                 break;
             }
             std::thread::sleep(self.options.interval);
-            console::flush();
+            output::flush();
         }
         Ok(Ok(()))
     }
@@ -397,7 +397,7 @@ impl Session {
             match self.read(verbatim, pushes_are_replies)? {
                 Err(Failed) => break Err(Failed),
                 Ok(Read::Printed(Value::Error(_))) => break Ok(()),
-                Ok(Read::Printed(_)) => console::flush(),
+                Ok(Read::Printed(_)) => output::flush(),
                 Ok(Read::Interrupted) => break self.connect(Complaints::Print),
                 Ok(Read::Gone) => break Ok(()),
             }
@@ -512,8 +512,8 @@ impl Session {
         } else {
             format_reply(value, self.options.format, &self.options.delimiters)
         };
-        console::write_out_bytes(&text);
-        console::flush();
+        output::write_out_bytes(&text);
+        output::flush();
     }
 
     fn print_push(&self, push: Value) {
@@ -526,8 +526,8 @@ impl Session {
             && name.as_bytes() == Some(b"invalidate")
         {
             let mut text = Vec::new();
-            tty::write_invalidation(keys, &mut text);
-            console::write_out_bytes(&text);
+            write_invalidation(keys, &mut text);
+            output::write_out_bytes(&text);
             return;
         }
         self.print(&push, false);

@@ -1,9 +1,7 @@
 //! Parses numbers like C. Text that is not a number gives 0, and text after a number is ignored.
 
-use crate::console::err;
-use crate::exit::OrFail;
-use crate::exit::{Step, fail};
-use shoal_protocol::Command;
+use shoal_terminal::exit::{OrFail, Step, fail};
+use shoal_terminal::output::err;
 use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
@@ -63,12 +61,6 @@ pub(crate) fn read_standard_input() -> Step<Vec<u8>> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().read_to_end(&mut bytes).or_fail("Reading from standard input")?;
     Ok(bytes)
-}
-
-/// The command or subcommand that these words call.
-pub fn command_of(words: &[Vec<u8>]) -> Option<&'static Command> {
-    let command = Command::lookup(words.first()?)?;
-    Some(words.get(1).and_then(|name| command.subcommand(name)).unwrap_or(command))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The command lines of `shoal console` and `shoal status ADDRESS`.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use shoal_cli::AccessOptions;
 use shoal_manager::Access;
 use shoal_protocol::cluster_nodes::parse_address;
+use shoal_terminal::access::AccessOptions;
 use std::ffi::OsString;
 
 const DEFAULT_PORT: &str = "7380";
@@ -65,7 +65,7 @@ fn parse(command: Command, arguments: Vec<OsString>) -> Result<(ArgMatches, Targ
     })?;
     let address = matches.get_one::<String>("ADDRESS").cloned().unwrap_or_default();
     let url = Some(address.as_str()).filter(|address| is_url(address));
-    let (access, of_url) = AccessOptions::apply(connection, url)?;
+    let (access, of_url) = connection.apply(url).map_err(|exit| exit.0)?;
     let address = if url.is_some() { of_url.to_string() } else { address };
     Ok((matches, Target { address, access }))
 }

@@ -6,8 +6,7 @@
 //! original, this program waits until the nodes answer or have ended. Its exit code is 0 only on success.
 
 use super::plan::BUS_PORT_OFFSET;
-use super::ports;
-use super::{Failure, connect, run, say};
+use super::{Failure, connect, ports, run, say};
 use shoal_client::{Client, ClientError};
 use std::env::VarError;
 use std::ffi::OsString;
@@ -81,11 +80,16 @@ pub fn script(directory: &Path) -> String {
     SCRIPT.replace("@BIN_PATH@", &directory.display().to_string())
 }
 
+/// Runs `shoal cli` with these arguments, and returns its exit code.
+type Cli = fn(Vec<OsString>) -> i32;
+
 /// Runs `create-cluster VERB…` and returns the exit code.
-pub fn create_cluster_main(arguments: Vec<OsString>) -> i32 {
+pub fn create_cluster_main(arguments: Vec<OsString>, cli: Cli) -> i32 {
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let settings = Settings::read(&|name| std::env::var(name));
-    run("create-cluster", Ok((settings, words)), |(settings, words)| carry_out(settings.as_ref()?, words))
+    run("create-cluster", Ok((settings, words, cli)), |(settings, words, cli)| {
+        carry_out(settings.as_ref()?, words, *cli)
+    })
 }
 
 /// The settings at the beginning of the script.
@@ -170,17 +174,17 @@ impl Settings {
     }
 }
 
-fn carry_out(settings: &Settings, words: &[String]) -> Result<i32, Failure> {
+fn carry_out(settings: &Settings, words: &[String], cli: Cli) -> Result<i32, Failure> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
         ["start"] => start(settings),
-        ["create"] => create(settings, false),
-        ["create", "-f"] => create(settings, true),
+        ["create"] => create(settings, false, cli),
+        ["create", "-f"] => create(settings, true, cli),
         ["stop"] => stop(settings),
         ["watch"] => watch(settings),
         ["tail", id] => tail(settings, id),
         ["tailall"] => Err(follow(settings.ports())),
-        ["call", ref command @ ..] if !command.is_empty() => Ok(call(settings, command)),
+        ["call", ref command @ ..] if !command.is_empty() => Ok(call(settings, command, cli)),
         ["clean"] => clean(settings, true),
         ["clean-logs"] => clean(settings, false),
         _ => {
@@ -239,7 +243,7 @@ fn wait(settings: &Settings, complaint: &str, holds: impl Fn(u16) -> bool) -> Re
     }
 }
 
-fn create(settings: &Settings, is_forced: bool) -> Result<i32, Failure> {
+fn create(settings: &Settings, is_forced: bool, cli: Cli) -> Result<i32, Failure> {
     let mut words = settings.login();
     words.extend(["--cluster".into(), "create".into()]);
     words.extend(settings.ports().map(|port| OsString::from(format!("{}:{port}", settings.cluster_host))));
@@ -247,7 +251,7 @@ fn create(settings: &Settings, is_forced: bool) -> Result<i32, Failure> {
     if is_forced {
         words.push("--cluster-yes".into());
     }
-    let code = shoal_cli::cli_main(words);
+    let code = cli(words);
     let is_alone =
         |port| settings.text(port, &["CLUSTER", "INFO"]).is_ok_and(|text| text.contains("known_nodes:1\r"));
     if code != 0 || settings.ports().all(is_alone) {
@@ -296,13 +300,13 @@ fn follow(ports: std::ops::RangeInclusive<u16>) -> Failure {
 }
 
 /// Sends a command to all nodes and returns the highest exit code.
-fn call(settings: &Settings, command: &[&str]) -> i32 {
+fn call(settings: &Settings, command: &[&str], cli: Cli) -> i32 {
     let call_one = |port: u16| {
         let mut words = settings.login();
         // With `-e`, an error reply changes the exit code.
         words.extend(["-e".into(), "-p".into(), port.to_string().into()]);
         words.extend(command.iter().map(OsString::from));
-        shoal_cli::cli_main(words)
+        cli(words)
     };
     settings.ports().map(call_one).max().unwrap_or(0)
 }

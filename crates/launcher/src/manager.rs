@@ -8,23 +8,27 @@ use super::plan::{BUS_PORT_OFFSET, Plan};
 use super::progress::Interrupt;
 use super::repair::POLL_INTERVAL;
 use super::{Failure, connect, needs_password, password};
-use shoal_manager::{ErrorKind, Options, Step, create, fix};
+use shoal_manager::fix::{self, Fix};
+use shoal_manager::operator::Manner;
+use shoal_manager::rebalance::Rebalance;
+use shoal_manager::{Access, Context, Entry, ErrorKind, KeyMoves, Login, Operator, Step, create};
 use shoal_planner::plans::create::plan_in_order;
 use shoal_protocol::value::Value;
 
 /// On a busy machine, a handshake can expire, and a node can refuse a command while its bus starts.
 const FORM_ATTEMPTS_MAX: u32 = 8;
-const FORM_ATTEMPT_MS: i64 = 4000;
+const FORM_ATTEMPT_TIME: Duration = Duration::from_secs(4);
 /// The time limit for the end of cancelled migrations. A migration that was already granted completes instead.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Assigns slots to the primaries, connects all nodes, and attaches the replicas.
 pub(super) fn form(plan: &Plan, interrupt: &mut Interrupt) -> Result<(), Failure> {
-    let addresses: Vec<Vec<u8>> = plan.ports().map(address).collect();
+    let addresses: Vec<String> = plan.ports().map(address).collect();
     let roles = plan_in_order(plan.nodes.into(), plan.primaries().into());
-    let options = Options { wait_timeout_ms: FORM_ATTEMPT_MS, ..options(plan) };
+    let mut context = context(plan, Operator::default());
+    context.access.limits.wait = FORM_ATTEMPT_TIME;
     let mut attempts = 1;
-    while let Err(error) = create::carry_out(&addresses, &roles, &options) {
+    while let Err(error) = create::carry_out(&addresses, &roles, &context) {
         if attempts == FORM_ATTEMPTS_MAX {
             let first = plan.port + BUS_PORT_OFFSET;
             return Err(match error.kind {
@@ -49,22 +53,31 @@ pub(super) fn rebalance(
     drained: &[u16],
     has_empty_target: bool,
 ) -> Result<(), Failure> {
-    let options = Options {
+    let command = Rebalance {
         use_empty_primaries: has_empty_target,
         weights: drained.iter().map(|port| format!("127.0.0.1:{port}=0")).collect(),
-        ..options(plan)
+        ..Rebalance::new(Entry::parse(&address(plan.port))?)
     };
     // After Ctrl-C, the nodes must not stop in the middle of a migration.
-    run(directory, "rebalance", || shoal_manager::rebalance::run(&[address(plan.port)], &options))
-        .inspect_err(|_| drop(end_migrations(plan)))
+    run(directory, plan, "rebalance", Manner::default(), |context| {
+        shoal_manager::rebalance::run(&command, context)
+    })
+    .inspect_err(|_| drop(end_migrations(plan)))
 }
 
 /// Completes the slots that an interrupted move with MIGRATE has left open. For a program, the manager asks
 /// no question and so makes no guess about data.
 pub(super) fn close_slots(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
-    let options =
-        Options { is_json: true, save_directory: Some(directory.node_path(plan.port)), ..options(plan) };
-    run(directory, "fix", || fix::run(&[address(plan.port)], &options))
+    let command = Fix {
+        entry: Entry::parse(&address(plan.port))?,
+        searches_multiple_owners: false,
+        gives_up_unreachable: false,
+        owner: None,
+        keys: KeyMoves { save_directory: directory.node_path(plan.port), ..KeyMoves::default() },
+    };
+    run(directory, plan, "fix", Manner { is_json: true, ..Manner::default() }, |context| {
+        fix::run(&command, context)
+    })
 }
 
 /// Cancels atomic migrations and waits for their end. They outlive a launcher that was killed.
@@ -93,18 +106,26 @@ fn is_migrating(port: u16) -> bool {
     jobs.is_ok_and(|jobs| jobs.as_elements().unwrap_or_default().iter().any(is_running))
 }
 
-fn address(port: u16) -> Vec<u8> {
-    format!("127.0.0.1:{port}").into_bytes()
+fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
 }
 
-fn options(plan: &Plan) -> Options {
-    Options { password: password().filter(|_| needs_password(plan.port)), ..Options::new() }
+fn context(plan: &Plan, operator: Operator) -> Context {
+    let password = password().filter(|_| needs_password(plan.port));
+    Context::new(Access::new(Login { user: None, password }), operator)
 }
 
 /// Runs a command of the manager. Its messages go to a file, and its progress bar to the terminal.
-fn run(directory: &DataDirectory, name: &str, command: impl FnOnce() -> Step<i32>) -> Result<(), Failure> {
+fn run(
+    directory: &DataDirectory,
+    plan: &Plan,
+    name: &str,
+    manner: Manner,
+    command: impl FnOnce(&Context) -> Step<i32>,
+) -> Result<(), Failure> {
     let log = directory.manager_log_path();
-    let (outcome, text) = shoal_cli::with_progress(command);
+    let (outcome, text) =
+        shoal_terminal::frontend::with_progress(manner, |operator| command(&context(plan, operator.clone())));
     fs::write(&log, &text).map_err(|error| format!("cannot write {}: {error}", log.display()))?;
     let reason = match outcome {
         Ok(0) => return Ok(()),

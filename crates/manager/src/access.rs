@@ -1,25 +1,44 @@
-//! Connections to servers for other programs.
+//! The logins and time limits for connections to servers.
 
-use crate::options::Options;
+use crate::timeouts::TimeLimits;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 
 /// The user, the password and the time limits for all servers. It has no `Debug`, which would print the
 /// password.
+#[derive(Clone, Default)]
 pub struct Access {
-    pub(crate) options: Options,
-    /// The words of AUTH for Sentinels that have another password than the servers.
-    sentinel_login: Option<Vec<Vec<u8>>>,
+    pub login: Login,
+    /// The login of Sentinels that have another one than the servers.
+    pub sentinel_login: Option<Login>,
+    pub limits: TimeLimits,
+}
+
+#[derive(Clone, Default)]
+pub struct Login {
+    pub user: Option<Vec<u8>>,
+    pub password: Option<Vec<u8>>,
+}
+
+impl Login {
+    /// The AUTH command, if there is a password.
+    pub fn words(&self) -> Option<Vec<&[u8]>> {
+        let password = self.password.as_deref()?;
+        Some([b"AUTH".as_slice()].into_iter().chain(self.user.as_deref()).chain([password]).collect())
+    }
+
+    /// The arguments with which MIGRATE logs in at its target.
+    pub(crate) fn for_migrate(&self) -> Vec<&[u8]> {
+        match (&self.user, &self.password) {
+            (_, None) => Vec::new(),
+            (None, Some(password)) => vec![b"AUTH", password],
+            (Some(user), Some(password)) => vec![b"AUTH2", user, password],
+        }
+    }
 }
 
 impl Access {
-    pub fn new(options: Options) -> Self {
-        Self { options, sentinel_login: None }
-    }
-
-    #[must_use]
-    pub fn with_sentinel_login(self, user: Option<Vec<u8>>, password: Vec<u8>) -> Self {
-        let words = [b"AUTH".to_vec()].into_iter().chain(user).chain([password]);
-        Self { sentinel_login: Some(words.collect()), ..self }
+    pub fn new(login: Login) -> Self {
+        Self { login, ..Self::default() }
     }
 
     /// Connects and logs in. A Sentinel may refuse the password of the servers.
@@ -28,7 +47,7 @@ impl Access {
     /// The connection failed, or the server refused the password.
     pub fn connect(&self, address: &Address, timeouts: Timeouts) -> Result<Client, ClientError> {
         let mut client = Client::connect(address, timeouts)?;
-        let outcome = match self.options.login() {
+        let outcome = match self.login.words() {
             Some(words) => client.run(&words),
             None if self.sentinel_login.is_some() => client.run(&["INFO", "server"]),
             None => return Ok(client),
@@ -42,7 +61,7 @@ impl Access {
 
     fn enters_sentinel(&self, client: &mut Client) -> bool {
         // The Sentinel may need no password.
-        _ = self.sentinel_login.as_ref().map(|words| client.run(words));
+        _ = self.sentinel_login.as_ref().and_then(Login::words).map(|words| client.run(&words));
         client.run(&["SENTINEL", "MASTERS"]).is_ok()
     }
 
@@ -50,7 +69,7 @@ impl Access {
     /// there.
     pub(crate) fn without_password(&self, error: &str) -> String {
         let start = error.split_once(", with args beginning").map(|(start, _)| start);
-        start.filter(|_| self.options.password.is_some()).unwrap_or(error).to_owned()
+        start.filter(|_| self.login.password.is_some()).unwrap_or(error).to_owned()
     }
 }
 
@@ -60,7 +79,7 @@ mod tests {
 
     #[test]
     fn errors_do_not_repeat_the_password() {
-        let access = Access::new(Options { password: Some(b"secret".into()), ..Options::new() });
+        let access = Access::new(Login { user: None, password: Some(b"secret".into()) });
         let error = "ERR unknown command 'AUTH', with args beginning with: 'secret' ";
         assert_eq!(access.without_password(error), "ERR unknown command 'AUTH'");
     }

@@ -7,12 +7,12 @@
 //! ```
 
 use crate::client::{CallError, Cluster};
+use crate::context::Context;
 use crate::costs;
 use crate::error::{Step, abort};
 use crate::moving::MoveOptions;
 use crate::node::ranges;
-use crate::operator::{self, Unit, out};
-use crate::options::Options;
+use crate::operator::{Unit, out};
 use crate::progress::Progress;
 use crate::timeouts::Deadline;
 use shoal_planner::plans::slots::Transfer;
@@ -61,18 +61,19 @@ struct Reached {
 pub(crate) fn carry_out(
     cluster: &mut Cluster,
     batches: &[Transfer],
-    moving: MoveOptions,
-    options: &Options,
+    moving: MoveOptions<'_>,
+    context: &Context,
     done: Done<'_>,
 ) -> Step {
     cluster.prepare_moves(batches)?;
-    let _caught = operator::current().and_then(|operator| operator.catch_interruptions(&options.control));
+    let _caught =
+        context.operator.frontend().and_then(|frontend| frontend.catch_interruptions(&context.control));
     let able: Vec<bool> = (0..cluster.members.len()).map(|index| can_move_at_once(cluster, index)).collect();
     let mut stages: Vec<Stage> = batches.iter().map(|_| Stage::Waiting).collect();
     let all = batches.iter().map(|batch| batch.slots.len() as u64).sum();
-    let progress = Progress::new("Moving", Unit::Slots, Some(all), options);
+    let progress = Progress::new("Moving", Unit::Slots, Some(all), context);
     while stages.iter().any(|stage| !matches!(stage, Stage::Done)) {
-        if options.control.is_cancelled() {
+        if context.control.is_cancelled() {
             cancel(cluster, batches, &stages);
             abort!(Cancelled: "*** Interrupted: the running migrations were cancelled.");
         }
@@ -93,7 +94,7 @@ pub(crate) fn carry_out(
                 }
                 Started::Later => {}
                 Started::No => {
-                    one_by_one(cluster, batch, moving, options, &progress)
+                    one_by_one(cluster, batch, moving, context, &progress)
                         .inspect_err(|_| cancel(cluster, batches, &stages))?;
                     progress.aside(|| done(cluster, batch, false));
                     stages[index] = Stage::Done;
@@ -104,7 +105,7 @@ pub(crate) fn carry_out(
             std::thread::sleep(POLL_INTERVAL);
         }
         for index in 0..batches.len() {
-            let is_over = look(cluster, &batches[index], &mut stages[index], moving, options, &progress)
+            let is_over = look(cluster, &batches[index], &mut stages[index], moving, context, &progress)
                 .inspect_err(|_| cancel(cluster, batches, &stages));
             let is_at_once = match is_over? {
                 Outcome::Goes => continue,
@@ -117,7 +118,7 @@ pub(crate) fn carry_out(
         }
         show_reached(&progress, batches, &stages);
     }
-    wait_for_agreement(cluster, batches, options)
+    wait_for_agreement(cluster, batches, context)
 }
 
 /// Whether a node knows CLUSTER MIGRATESLOTS.
@@ -181,8 +182,8 @@ fn look(
     cluster: &mut Cluster,
     batch: &Transfer,
     stage: &mut Stage,
-    moving: MoveOptions,
-    options: &Options,
+    moving: MoveOptions<'_>,
+    context: &Context,
     progress: &Progress,
 ) -> Step<Outcome> {
     let Stage::Running { name, sign_of_life, since, reached } = stage else { return Ok(Outcome::Goes) };
@@ -195,7 +196,7 @@ fn look(
     match text(job, "state").as_str() {
         "success" => return Ok(Outcome::Moved),
         "failed" if message.starts_with(REFUSED) => {
-            one_by_one(cluster, batch, moving, options, progress)?;
+            one_by_one(cluster, batch, moving, context, progress)?;
             return Ok(Outcome::MovedOneByOne);
         }
         "failed" | "cancelled" => {
@@ -214,7 +215,7 @@ fn look(
         *sign_of_life = sign;
         *since = Instant::now();
     }
-    let limit = Duration::from_millis(options.timeout_ms.try_into().unwrap_or(u64::MAX));
+    let limit = Duration::from_millis(context.access.limits.migrate_ms.try_into().unwrap_or(u64::MAX));
     if since.elapsed() > limit {
         return complain(cluster, batch.source, "the migration makes no progress");
     }
@@ -224,16 +225,16 @@ fn look(
 fn one_by_one(
     cluster: &mut Cluster,
     batch: &Transfer,
-    moving: MoveOptions,
-    options: &Options,
+    moving: MoveOptions<'_>,
+    context: &Context,
     progress: &Progress,
 ) -> Step {
     costs::require_room(cluster, batch)?;
     for &slot in &batch.slots {
-        if options.control.is_cancelled() {
+        if context.control.is_cancelled() {
             abort!(Cancelled: "*** Interrupted: slot {slot} and the remaining slots have not moved.");
         }
-        let mut move_one = || cluster.move_slot(slot, batch.source, batch.target, moving, options);
+        let mut move_one = || cluster.move_slot(slot, batch.source, batch.target, moving, context);
         // The line of a slot gets a dot for each key, so the bar must not interrupt it.
         if moving.verbose { progress.aside(move_one) } else { move_one() }?;
         progress.advance(1);
@@ -284,8 +285,8 @@ fn cancel(cluster: &mut Cluster, batches: &[Transfer], stages: &[Stage]) {
 }
 
 /// Waits until every node knows the new owners, so that the next command finds a consistent cluster.
-fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], options: &Options) -> Step {
-    let deadline = Deadline::of_wait(options);
+fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], context: &Context) -> Step {
+    let deadline = Deadline::of_wait(context);
     for index in 0..cluster.members.len() {
         let has_agreed = deadline.wait(|| {
             let known = cluster.members[index].known_nodes()?;
@@ -305,18 +306,20 @@ fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], options: &Opt
     Ok(())
 }
 
-/// Moves all batches. If `verbose`, prints a line per slot, also for slots that move at once.
+/// Moves all batches. A verbose move prints a line per slot, also for slots that move at once.
 pub(crate) fn move_all(
     cluster: &mut Cluster,
     batches: &[Transfer],
-    verbose: bool,
-    options: &Options,
+    moving: MoveOptions<'_>,
+    context: &Context,
 ) -> Step {
-    let moving = MoveOptions { verbose, ..MoveOptions::default() };
-    carry_out(cluster, batches, moving, options, &mut |cluster, batch, is_at_once| {
-        if is_at_once && verbose {
+    carry_out(cluster, batches, moving, context, &mut |cluster, batch, is_at_once| {
+        if is_at_once && moving.verbose {
             let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
-            batch.slots.iter().for_each(|slot| out!("Moving slot {slot} from {from} to {to}: \n"));
+            batch
+                .slots
+                .iter()
+                .for_each(|slot| out!(context.operator, "Moving slot {slot} from {from} to {to}: \n"));
         }
     })
 }

@@ -2,18 +2,24 @@
 //! carried out.
 
 use crate::access::Access;
-use crate::client::{self, Cluster, Member};
+use crate::client::{Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::control::Control;
 use crate::costs::{Measure, measure_at};
+use crate::drain::{self, Drain};
 use crate::error::{Error, Step, fail};
-use crate::goal;
+use crate::goal::{self, Goal, GoalChange};
+use crate::membership::{self, AddNode, DelNode};
+use crate::moving::KeyMoves;
 use crate::node::Node;
-use crate::options::{GoalChange, Options};
-use crate::{atomic_moves, check, drain, failover, membership, plan};
+use crate::plan::{self, Subject};
+use crate::rebalance::Rebalance;
+use crate::{atomic_moves, check, failover};
 use serde_json::Value as Json;
 use shoal_client::Timeouts;
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step::{Action, PlannedStep};
+use std::time::Duration;
 
 /// A change of a cluster or of a Sentinel group. A node is named by its id or its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,11 +41,10 @@ pub enum Change {
 }
 
 /// The steps of a change, and the state for which they were planned.
-#[derive(Debug)]
 pub struct Plan {
-    /// The address of the node that was asked.
-    entry: String,
-    change: Change,
+    /// The node that was asked.
+    entry: Entry,
+    command: Command,
     steps: Vec<PlannedStep>,
     layout: Layout,
 }
@@ -47,57 +52,107 @@ pub struct Plan {
 /// The id, the address, the primary and the slots of each node, and whether it can be reached. Sorted.
 type Layout = Vec<(String, String, Option<String>, Vec<u16>, bool)>;
 
-impl Change {
-    /// The name of the manager's command.
-    fn kind(&self) -> &'static str {
-        match self {
-            Self::Rebalance { .. } => "rebalance",
-            Self::Drain { .. } => "drain",
-            Self::Add { .. } => "add-node",
-            Self::Remove { .. } => "del-node",
-            Self::Failover { .. } | Self::GroupFailover { .. } => "failover",
-            Self::Goal { .. } => "goal",
+/// The command that carries a change out.
+enum Command {
+    Slots(Box<Subject>),
+    Add(AddNode),
+    Remove(DelNode),
+    Failover { replica: String },
+    GroupFailover { name: String },
+    Goal(Goal),
+}
+
+impl Command {
+    fn of(change: Change, entry: Entry) -> Self {
+        let slots = |subject| Self::Slots(Box::new(subject));
+        match change {
+            Change::Rebalance { by } => slots(Subject::Rebalance(Rebalance {
+                by,
+                use_empty_primaries: true,
+                ..Rebalance::new(entry)
+            })),
+            Change::Drain { node, delete } => slots(Subject::Drain(Drain {
+                entry,
+                node,
+                delete,
+                simulate: false,
+                keys: KeyMoves::default(),
+            })),
+            Change::Add { address, primary } => Self::Add(AddNode {
+                entry,
+                address,
+                as_replica: primary.is_some(),
+                primary_id: primary,
+                if_needed: false,
+            }),
+            Change::Remove { node } => Self::Remove(DelNode { entry, node, if_needed: false }),
+            Change::Failover { replica } => Self::Failover { replica },
+            Change::GroupFailover { name } => Self::GroupFailover { name },
+            Change::Goal { shards, replicas, is_paused } => {
+                let change = GoalChange { shards, replicas, is_paused, leaving: None };
+                Self::Goal(Goal { entry, change, waits: false })
+            }
         }
     }
 
-    /// Sets the options of the manager's command, and returns its arguments.
-    fn command(&self, entry: &str, options: &mut Options) -> Vec<Vec<u8>> {
-        let words: &[&str] = match self {
-            Self::Rebalance { by } => {
-                options.by = Some(by.clone());
-                options.use_empty_primaries = true;
-                &[entry]
-            }
-            Self::Drain { node, delete } => {
-                options.delete = *delete;
-                &[entry, node]
-            }
-            Self::Add { address, primary } => {
-                options.as_replica = primary.is_some();
-                options.primary_id.clone_from(primary);
-                &[address, entry]
-            }
-            Self::Remove { node } => &[entry, node],
-            &Self::Goal { shards, replicas, is_paused } => {
-                options.replicas = replicas;
-                options.goal = GoalChange { shards, replicas, is_paused, leaving: None };
-                &[entry]
-            }
-            Self::Failover { .. } | Self::GroupFailover { .. } => &[entry],
-        };
-        words.iter().map(|word| Vec::from(*word)).collect()
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Slots(subject) => subject.head().0,
+            Self::Add(_) => "add-node",
+            Self::Remove(_) => "del-node",
+            Self::Failover { .. } | Self::GroupFailover { .. } => "failover",
+            Self::Goal(_) => "goal",
+        }
     }
 }
 
 impl Plan {
     /// The object of `--cluster plan --json`.
     pub fn to_json(&self) -> Json {
-        plan::to_json(self.change.kind(), &self.steps)
+        plan::to_json(self.command.name(), &self.steps)
     }
 
     /// The number of slots that move. [`Control::done`] counts up to it.
     pub fn slot_count(&self) -> usize {
         self.steps.iter().map(|step| step.slots.len()).sum()
+    }
+
+    /// Returns the exit code.
+    fn run(&self, context: &Context) -> Step<i32> {
+        let unchanged = || {
+            let cluster = Cluster::load(&self.entry, context)?;
+            if layout(&cluster) != self.layout {
+                fail!("The cluster has changed since this plan was made. Nothing was done. Make a new plan.");
+            }
+            if context.control.is_cancelled() {
+                fail!(Cancelled: "Nothing was done.");
+            }
+            Ok(cluster)
+        };
+        match &self.command {
+            Command::GroupFailover { name } => failover::run_group(&self.entry, name, &self.steps, context),
+            Command::Failover { replica } => {
+                let mut cluster = unchanged()?;
+                let replica = member(&cluster, replica)?;
+                failover::run(&mut cluster, replica, context)
+            }
+            // The nodes change the layout themselves, and a pause must work meanwhile.
+            Command::Goal(command) => goal::run(command, context),
+            Command::Add(command) => unchanged().and_then(|_| membership::add_node(command, context)),
+            Command::Remove(command) => unchanged().and_then(|_| membership::del_node(command, context)),
+            Command::Slots(subject) => {
+                let mut cluster = unchanged()?;
+                check::require_clean(&mut cluster, "moving slots")?;
+                let transfers = self.transfers(&cluster)?;
+                atomic_moves::move_all(&mut cluster, &transfers, KeyMoves::default().plain(false), context)?;
+                for step in self.steps.iter().filter(|step| step.action == Action::Failover) {
+                    let replica = member(&cluster, step.to.as_deref().unwrap_or_default())?;
+                    failover::run(&mut cluster, replica, context)?;
+                }
+                let Subject::Drain(Drain { node, delete: true, .. }) = &**subject else { return Ok(0) };
+                drain::delete(&cluster, member(&cluster, node)?, &transfers, context)
+            }
+        }
     }
 
     /// The planned moves, for a cluster with the layout of the plan.
@@ -113,30 +168,32 @@ impl Plan {
 impl Access {
     /// Plans a change, and changes nothing. `entry` is `host:port` of a node, or of a Sentinel of the group.
     pub fn plan(&self, entry: &str, change: Change) -> Step<Plan> {
-        let mut options = self.options.clone();
-        let arguments = change.command(entry, &mut options);
-        let planned = || match &change {
-            Change::GroupFailover { name } => {
-                Ok((Layout::new(), vec![failover::plan_group(self, entry, name)?]))
-            }
-            Change::Goal { .. } => Ok((Layout::new(), goal::plan(entry, &options.goal, &options)?)),
-            Change::Failover { replica } => {
-                let cluster = client::load(&arguments, &options)?;
+        let (entry, context) = (Entry::parse(entry)?, &self.context());
+        let command = Command::of(change, entry.clone());
+        let of = |subject: &Subject| {
+            plan::make(subject, context).map(|(cluster, steps)| (layout(&cluster), steps))
+        };
+        let planned = || match &command {
+            Command::Slots(subject) => of(subject),
+            Command::Add(command) => of(&Subject::AddNode(command.clone())),
+            Command::Remove(command) => of(&Subject::DelNode(command.clone())),
+            Command::Failover { replica } => {
+                let cluster = Cluster::load(&entry, context)?;
                 Ok((layout(&cluster), vec![failover::plan(&cluster, member(&cluster, replica)?)?]))
             }
-            _ => plan::make(change.kind(), &arguments, &options)
-                .map(|(cluster, steps)| (layout(&cluster), steps)),
+            Command::GroupFailover { name } => {
+                Ok((Layout::new(), vec![failover::plan_group(self, &entry, name)?]))
+            }
+            Command::Goal(command) => Ok((Layout::new(), goal::plan(command, context)?)),
         };
         let (layout, steps) = planned().map_err(|error| self.censor(error))?;
-        Ok(Plan { entry: entry.to_owned(), change, steps, layout })
+        Ok(Plan { entry, command, steps, layout })
     }
 
     /// Carries out a plan. Refuses it if nodes, roles or slots have changed since it was made.
     pub fn carry_out(&self, plan: &Plan, control: &Control) -> Step {
-        let mut options = self.options.clone();
-        options.control = control.clone();
-        let arguments = plan.change.command(&plan.entry, &mut options);
-        match self.run(plan, &arguments, &options).map_err(|error| self.censor(error))? {
+        let context = Context { control: control.clone(), ..self.context() };
+        match plan.run(&context).map_err(|error| self.censor(error))? {
             0 => Ok(()),
             code => fail!("The manager has ended with the exit code {code}."),
         }
@@ -145,55 +202,17 @@ impl Access {
     /// Measures sorted slots at their owner. `by` is `keys`, `bytes` or `load`, as for `--cluster-by`.
     pub fn measure_slots(&self, owner: &Node, by: &str, timeouts: Timeouts) -> Step<Vec<u64>> {
         let Some(measure) = Measure::parse(by) else { fail!("Slots are measured by keys, bytes or load.") };
-        let mut options = self.options.clone();
-        let limit_ms =
-            |limit: Option<std::time::Duration>| limit.map_or(i64::MAX, |limit| limit.as_millis() as i64);
-        options.connect_timeout_ms = limit_ms(timeouts.connect);
-        options.reply_timeout_ms = limit_ms(timeouts.reply);
-        let member = Member::connect(owner.clone(), &options);
+        let mut context = self.context();
+        context.access.limits.connect = timeouts.connect.unwrap_or(Duration::MAX);
+        context.access.limits.reply = timeouts.reply.unwrap_or(Duration::MAX);
+        let member = Member::connect(owner.clone(), &context);
         member
             .and_then(|mut member| measure_at(&mut member, &owner.slots, measure))
             .map_err(|error| self.censor(error))
     }
 
-    /// Returns the exit code.
-    fn run(&self, plan: &Plan, arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-        let unchanged = || {
-            let cluster = client::load(&[plan.entry.clone().into()], options)?;
-            if layout(&cluster) != plan.layout {
-                fail!("The cluster has changed since this plan was made. Nothing was done. Make a new plan.");
-            }
-            if options.control.is_cancelled() {
-                fail!(Cancelled: "Nothing was done.");
-            }
-            Ok(cluster)
-        };
-        match &plan.change {
-            Change::GroupFailover { name } => {
-                failover::run_group(self, &plan.entry, name, &plan.steps, options)
-            }
-            Change::Failover { replica } => {
-                let mut cluster = unchanged()?;
-                let replica = member(&cluster, replica)?;
-                failover::run(&mut cluster, replica, options)
-            }
-            // The nodes change the layout themselves, and a pause must work meanwhile.
-            Change::Goal { .. } => goal::run(arguments, options),
-            Change::Add { .. } => unchanged().and_then(|_| membership::add_node(arguments, options)),
-            Change::Remove { .. } => unchanged().and_then(|_| membership::del_node(arguments, options)),
-            Change::Rebalance { .. } | Change::Drain { .. } => {
-                let mut cluster = unchanged()?;
-                check::require_clean(&mut cluster, "moving slots", options)?;
-                let transfers = plan.transfers(&cluster)?;
-                atomic_moves::move_all(&mut cluster, &transfers, false, options)?;
-                for step in plan.steps.iter().filter(|step| step.action == Action::Failover) {
-                    let replica = member(&cluster, step.to.as_deref().unwrap_or_default())?;
-                    failover::run(&mut cluster, replica, options)?;
-                }
-                let Change::Drain { node, delete: true } = &plan.change else { return Ok(0) };
-                drain::delete(&cluster, member(&cluster, node)?, &transfers, options)
-            }
-        }
+    fn context(&self) -> Context {
+        Context { access: self.clone(), ..Context::default() }
     }
 
     /// A server without AUTH repeats the password in its error.

@@ -4,8 +4,7 @@ use crate::client::{Cluster, Member};
 use crate::costs::count_keys;
 use crate::error::{Error, ErrorKind, Step, fail};
 use crate::node::{Node, OpenSlots, describe, ranges, signature};
-use crate::operator::{log, out};
-use crate::options::Options;
+use crate::operator::{Operator, log, out};
 use crate::{equipment, layout, links};
 use serde_json::{Value as Json, json};
 use shoal_planner::Layout;
@@ -130,19 +129,24 @@ pub(crate) fn agree(views: &[Option<Vec<Node>>]) -> bool {
 
 /// The nodes that each member knows. `None` for a member that does not answer.
 pub(crate) fn views(members: &mut [Member]) -> Vec<Option<Vec<Node>>> {
-    members.iter_mut().map(|member| member.known_nodes().inspect_err(Error::report).ok()).collect()
+    members
+        .iter_mut()
+        .map(|member| member.known_nodes().inspect_err(|error| error.report(&member.operator)).ok())
+        .collect()
 }
 
 /// Checks a cluster and prints the results. Returns the findings.
 pub(crate) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
     print_headline(cluster);
-    cluster.members.iter().for_each(|member| out!("{}\n", describe(&member.node, cluster.style)));
+    cluster.members.iter().for_each(|member| {
+        out!(cluster.operator, "{}\n", describe(&member.node, cluster.operator.manner.style))
+    });
     check_configuration(cluster, search_multiple_owners)
 }
 
 /// Checks a cluster, without output for JSON. Ends the command if there is a problem. `doing` names the command.
-pub(crate) fn require_clean(cluster: &mut Cluster, doing: &str, options: &Options) -> Step {
-    let check = if options.is_json { check_quietly } else { check };
+pub(crate) fn require_clean(cluster: &mut Cluster, doing: &str) -> Step {
+    let check = if cluster.operator.manner.is_json { check_quietly } else { check };
     if !check(cluster, false)?.is_clean() {
         fail!("*** Please fix your cluster problems before {doing}");
     }
@@ -168,7 +172,7 @@ pub(crate) fn check_without_nodes(cluster: &mut Cluster) -> Step<Findings> {
 pub(crate) fn print_headline(cluster: &Cluster) {
     if let Some(first) = cluster.members.first() {
         let address = first.node.address();
-        log!(Information, ">>> Performing Cluster Check (using node {address})\n");
+        log!(cluster.operator, Information, ">>> Performing Cluster Check (using node {address})\n");
     }
 }
 
@@ -176,19 +180,19 @@ fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> S
     let nodes = cluster.nodes();
     let views = views(&mut cluster.members);
     let mut findings = diagnose(&nodes, &views);
-    print_agreement(&findings);
-    print_open_slots(&findings);
-    print_coverage(&findings);
+    print_agreement(&findings, &cluster.operator);
+    print_open_slots(&findings, &cluster.operator);
+    print_coverage(&findings, &cluster.operator);
     findings.layout = layout::collect(cluster);
     findings.replica_faults = replica_faults(cluster, judge(&findings.layout).iter());
     findings.gaps = equipment::gaps(&mut cluster.members);
     for fault in findings.replica_faults.iter().chain(&findings.gaps) {
-        log!(Warning, "[WARNING] {fault}\n");
+        log!(cluster.operator, Warning, "[WARNING] {fault}\n");
     }
     if search_multiple_owners {
-        log!(Information, ">>> Check for multiple slot owners...\n");
+        log!(cluster.operator, Information, ">>> Check for multiple slot owners...\n");
         findings.multiple_owners = Some(find_multiple_owners(cluster)?);
-        print_multiple_owners(&findings);
+        print_multiple_owners(&findings, &cluster.operator);
     }
     Ok(findings)
 }
@@ -207,48 +211,48 @@ pub(crate) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool)
 }
 
 /// Prints whether all nodes agree.
-pub(crate) fn print_agreement(findings: &Findings) {
+pub(crate) fn print_agreement(findings: &Findings, operator: &Operator) {
     if findings.consistent {
-        log!(Success, "[OK] All nodes agree about slots configuration.\n");
+        log!(operator, Success, "[OK] All nodes agree about slots configuration.\n");
     } else {
-        log!(Error, "[ERR] Nodes don't agree about configuration!\n");
+        log!(operator, Error, "[ERR] Nodes don't agree about configuration!\n");
     }
 }
 
-pub(crate) fn print_open_slots(findings: &Findings) {
-    log!(Information, ">>> Check for open slots...\n");
+pub(crate) fn print_open_slots(findings: &Findings, operator: &Operator) {
+    log!(operator, Information, ">>> Check for open slots...\n");
     let list = |slots: &[u16]| slots.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let mut open = BTreeSet::new();
     for (state, nodes) in [("migrating", &findings.migrating), ("importing", &findings.importing)] {
         for (address, slots) in nodes {
             open.extend(slots.iter().copied());
-            log!(Error, "[WARNING] Node {address} has slots in {state} state {}.\n", list(slots));
+            log!(operator, Error, "[WARNING] Node {address} has slots in {state} state {}.\n", list(slots));
         }
     }
     if !open.is_empty() {
         let open: Vec<_> = open.into_iter().collect();
-        log!(Error, "[WARNING] The following slots are open: {}.\n", list(&open));
+        log!(operator, Error, "[WARNING] The following slots are open: {}.\n", list(&open));
     }
 }
 
 /// Prints whether every slot has an owner.
-pub(crate) fn print_coverage(findings: &Findings) {
-    log!(Information, ">>> Check slots coverage...\n");
+pub(crate) fn print_coverage(findings: &Findings, operator: &Operator) {
+    log!(operator, Information, ">>> Check slots coverage...\n");
     if findings.uncovered.is_empty() {
-        log!(Success, "[OK] All {SLOT_COUNT} slots covered.\n");
+        log!(operator, Success, "[OK] All {SLOT_COUNT} slots covered.\n");
     } else {
-        log!(Error, "[ERR] Not all {SLOT_COUNT} slots are covered by nodes.\n\n");
+        log!(operator, Error, "[ERR] Not all {SLOT_COUNT} slots are covered by nodes.\n\n");
     }
 }
 
-fn print_multiple_owners(findings: &Findings) {
+fn print_multiple_owners(findings: &Findings, operator: &Operator) {
     let owners = findings.multiple_owners.as_deref().unwrap_or_default();
     for (slot, nodes) in owners {
-        log!(Error, "[WARNING] Slot {slot} has {} owners:\n", nodes.len());
-        nodes.iter().for_each(|node| log!(Error, "    {node}\n"));
+        log!(operator, Error, "[WARNING] Slot {slot} has {} owners:\n", nodes.len());
+        nodes.iter().for_each(|node| log!(operator, Error, "    {node}\n"));
     }
     if owners.is_empty() {
-        log!(Success, "[OK] No multiple owners found.\n");
+        log!(operator, Success, "[OK] No multiple owners found.\n");
     }
 }
 

@@ -1,16 +1,15 @@
 //! The connections of the manager to the nodes of a cluster.
 
+use crate::context::{Context, Entry};
 use crate::entrance::{needs_host_names, use_host_names};
 use crate::error::{Error, ErrorKind, Step, fail};
-use crate::hints::{Login, WITHOUT_TLS, hint_on};
-use crate::node::{Node, parse_address, parse_nodes};
-use crate::operator::{hint, log};
-use crate::options::{ManagerStyle, Options};
-use crate::timeouts::{Deadline, milliseconds, reply_limit, shown};
+use crate::hints::{Side, WITHOUT_TLS, hint_on};
+use crate::node::{Node, parse_nodes};
+use crate::operator::{Operator, log};
+use crate::timeouts::{Deadline, shown};
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, uses_tls};
 use shoal_planner::layout::is_login_error;
 use shoal_protocol::info::{database_sizes, info_number};
-use shoal_protocol::number::leading_integer;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
@@ -26,6 +25,7 @@ pub(crate) const NOT_A_NODE: &str = "is not configured as a cluster node.";
 pub(crate) struct Member {
     pub node: Node,
     pub connection: Client,
+    pub operator: Operator,
     /// The host by which the other nodes know this one. Empty until it has met one.
     pub announced_host: String,
     /// The time limits for replies. The first one is for all commands except MIGRATE, and the second one is for MIGRATE.
@@ -35,7 +35,7 @@ pub(crate) struct Member {
     is_late: bool,
     /// Whether a reply has arrived on this connection.
     has_replied: bool,
-    login: Login,
+    side: Side,
     /// The selected database.
     database: u64,
     /// Whether the node is known to have only database 0. `None` until it is asked.
@@ -45,7 +45,7 @@ pub(crate) struct Member {
 /// All reachable nodes of a cluster. The first one is the node that the user named.
 pub(crate) struct Cluster {
     pub members: Vec<Member>,
-    pub style: ManagerStyle,
+    pub operator: Operator,
     /// The number of primaries with slots that could not be reached.
     pub unreachable_primaries: usize,
     /// The other nodes that the first member knows. They refuse connections, hang, have failed or have no address.
@@ -81,31 +81,32 @@ impl std::fmt::Display for CallError {
 
 impl Member {
     /// Connects to a node of the cluster and authenticates.
-    pub(crate) fn connect(node: Node, options: &Options) -> Step<Self> {
-        Self::connect_as(Login::Cluster, node, options)
+    pub(crate) fn connect(node: Node, context: &Context) -> Step<Self> {
+        Self::connect_as(Side::Cluster, node, context)
     }
 
-    /// Connects with the user and password in the options, which belong to `login`.
-    pub(crate) fn connect_as(login: Login, node: Node, options: &Options) -> Step<Self> {
+    /// Connects with the user and password of the context, which belong to `side`.
+    pub(crate) fn connect_as(side: Side, node: Node, context: &Context) -> Step<Self> {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
-        let timeouts = Timeouts { connect: Some(milliseconds(options.connect_timeout_ms)), reply: None };
+        let timeouts = Timeouts { connect: Some(context.access.limits.connect), reply: None };
         let connection = Client::connect(&address, timeouts).or_else(
             |error| fail!(Node: "Could not connect to Redis at {address}: {}", io_error_text(&error)),
         )?;
-        let limits = (reply_limit(None, options), reply_limit(Some(b"MIGRATE"), options));
+        let limits = (context.access.limits.reply, context.access.limits.reply_to_migrate());
         let mut member = Self {
             node,
             connection,
+            operator: context.operator.clone(),
             announced_host: String::new(),
             limits,
             is_late: false,
             has_replied: false,
-            login,
+            side,
             database: 0,
             has_one_database: None,
         };
         member.limit_waiting(limits.0);
-        if let Some(words) = options.login() {
+        if let Some(words) = context.access.login.words() {
             member.call_or_complain(&words)?;
         }
         Ok(member)
@@ -185,7 +186,7 @@ impl Member {
             CallError::Connection(error) if error.is_disconnect() && !self.has_replied && !uses_tls() => {
                 Some(WITHOUT_TLS)
             }
-            _ => hint_on(&error.to_string(), self.login),
+            _ => hint_on(&error.to_string(), self.side),
         }
     }
 
@@ -316,16 +317,18 @@ impl Member {
     }
 
     /// Connects to a node that this one knows, and loads it. Prints the reason of a failure.
-    fn reach(&mut self, node: &Node, options: &Options) -> Step<Self> {
-        let mut options = options.clone();
-        if self.sees_hang_of(node, &options) {
-            hint(&format!("Node {} seems to hang, so it gets little more time.", node.address()));
-            let limit_ms = &mut options.reply_timeout_ms;
-            *limit_ms = (*limit_ms).min(SUSPECT_REPLY_LIMIT.as_millis() as i64);
+    fn reach(&mut self, node: &Node, context: &Context) -> Step<Self> {
+        let mut context = context.clone();
+        if self.sees_hang_of(node, &context) {
+            context
+                .operator
+                .hint(&format!("Node {} seems to hang, so it gets little more time.", node.address()));
+            context.access.limits.reply = context.access.limits.reply.min(SUSPECT_REPLY_LIMIT);
         }
-        let mut member = Self::connect(node.clone(), &options).map_err(Error::reported)?;
-        if let Err(error) = member.load().map_err(Error::reported) {
-            log!(Error, "[ERR] Unable to load info for node {}\n", node.address());
+        let mut member =
+            Self::connect(node.clone(), &context).map_err(|error| error.reported(&context.operator))?;
+        if let Err(error) = member.load().map_err(|error| error.reported(&context.operator)) {
+            log!(context.operator, Error, "[ERR] Unable to load info for node {}\n", node.address());
             return Err(error);
         }
         member.limits = self.limits;
@@ -334,9 +337,9 @@ impl Member {
     }
 
     /// Whether a node accepts a connection, but gives no reply. The wait ends early when this node suspects it of a failure.
-    fn sees_hang_of(&mut self, node: &Node, options: &Options) -> bool {
+    fn sees_hang_of(&mut self, node: &Node, context: &Context) -> bool {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
-        let limit = reply_limit(None, options);
+        let limit = context.access.limits.reply;
         let Ok(mut probe) = Client::connect(&address, Timeouts::all(limit.min(SUSPECT_REPLY_LIMIT))) else {
             return false;
         };
@@ -353,28 +356,6 @@ impl Member {
     }
 }
 
-/// Loads the cluster of the node named by `host:port`, or by host and port in two words.
-pub(crate) fn load(arguments: &[Vec<u8>], options: &Options) -> Step<Cluster> {
-    let (host, port) = named_address(arguments)?;
-    Cluster::load(&host, port, options)
-}
-
-/// The host and the port in the arguments of [`load`].
-pub(crate) fn named_address(arguments: &[Vec<u8>]) -> Step<(String, i64)> {
-    let address = match arguments {
-        [address] => parse_address(&String::from_utf8_lossy(address)).map(|(host, port, _)| (host, port)),
-        [host, port, ..] => Some((String::from_utf8_lossy(host).into_owned(), leading_integer(port))),
-        [] => None,
-    };
-    match address {
-        Some((host, port)) if !host.is_empty() && port != 0 => Ok((host, port)),
-        _ => fail!(
-            "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space \
-             separated IP and port (ie. 120.0.0.1 7000)"
-        ),
-    }
-}
-
 impl Cluster {
     pub(crate) fn node(&self, index: usize) -> &Node {
         &self.members[index].node
@@ -382,6 +363,11 @@ impl Cluster {
 
     pub(crate) fn address(&self, index: usize) -> String {
         self.node(index).address()
+    }
+
+    /// The entry that leads to a member.
+    pub(crate) fn entry(&self, index: usize) -> Entry {
+        Entry { host: self.node(index).host.clone(), port: self.node(index).port }
     }
 
     /// The indexes of the primaries.
@@ -406,8 +392,8 @@ impl Cluster {
     }
 
     /// Loads the cluster of the node at this address. Leaves out nodes that cannot be reached, and prints a message about each.
-    pub(crate) fn load(host: &str, port: i64, options: &Options) -> Step<Self> {
-        let mut first = Member::connect(Node::at(host, port), options).map_err(|error| {
+    pub(crate) fn load(entry: &Entry, context: &Context) -> Step<Self> {
+        let mut first = Member::connect(Node::at(&entry.host, entry.port), context).map_err(|error| {
             error.with_hint(
                 "Does a server run there, and can it be reached from here? Any other node of the cluster will \
                  do as well.",
@@ -416,30 +402,29 @@ impl Cluster {
         first.require_cluster_mode()?;
         let mut others = first.load()?;
         let announced = Node { host: first.announced_host.clone(), ..first.node.clone() };
-        let asked = Address::Tcp { host: host.to_owned(), port };
-        if needs_host_names(&announced, &asked, Timeouts::all(milliseconds(options.connect_timeout_ms))) {
+        if needs_host_names(&announced, &entry.address(), Timeouts::all(context.access.limits.connect)) {
             use_host_names(&mut others);
         }
-        let mut cluster = Self::of(first, options);
-        others.into_iter().for_each(|other| cluster.add(other, options));
+        let mut cluster = Self::of(first, context);
+        others.into_iter().for_each(|other| cluster.add(other, context));
         cluster.count_replicas();
         Ok(cluster)
     }
 
     /// As [`Cluster::load`]. A server outside a cluster becomes the only member, and has all slots.
-    pub(crate) fn load_any(host: &str, port: i64, options: &Options) -> Step<Self> {
-        let mut first = Member::connect(Node::at(host, port), options)?;
+    pub(crate) fn load_any(entry: &Entry, context: &Context) -> Step<Self> {
+        let mut first = Member::connect(Node::at(&entry.host, entry.port), context)?;
         if info_number(&first.text(&["INFO", "cluster"])?, "cluster_enabled") == 1 {
-            return Self::load(host, port, options);
+            return Self::load(entry, context);
         }
         first.node.slots = (0..SLOT_COUNT).collect();
-        Ok(Self::of(first, options))
+        Ok(Self::of(first, context))
     }
 
-    fn of(first: Member, options: &Options) -> Self {
+    fn of(first: Member, context: &Context) -> Self {
         Self {
             members: vec![first],
-            style: options.style,
+            operator: context.operator.clone(),
             unreachable_primaries: 0,
             unreachable: Vec::new(),
             failed_members: Vec::new(),
@@ -448,17 +433,18 @@ impl Cluster {
     }
 
     /// Adds a node that the first member knows.
-    fn add(&mut self, node: Node, options: &Options) {
+    fn add(&mut self, node: Node, context: &Context) {
         if node.host.is_empty() || node.port == 0 {
             return self.unreachable.push(node);
         }
         let has_slots = node.has_flag("master") && !node.slots.is_empty();
-        match self.members[0].reach(&node, options) {
+        match self.members[0].reach(&node, context) {
             Ok(member) if !node.has_flag("noaddr") && !node.has_flag("fail") => {
                 if member.node.id == node.id || node.has_flag("handshake") {
                     return self.members.push(member);
                 }
                 log!(
+                    context.operator,
                     Error,
                     "[ERR] Another node than {} answers at {}, and is left alone. All nodes must have their own addresses from \
                      here; a tunnel to one of them is not enough.\n",
@@ -499,6 +485,7 @@ impl Cluster {
                 None => {
                     let address = self.address(index);
                     log!(
+                        self.operator,
                         Warning,
                         "*** WARNING: {address} claims to be slave of unknown node ID {primary_id}.\n"
                     );

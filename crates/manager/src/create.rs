@@ -1,19 +1,27 @@
 //! The command `--cluster create`. It connects to the nodes, makes a plan, asks for confirmation, executes the plan and
 //! checks the cluster.
 
-use crate::check;
 use crate::client::{Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::error::{Step, abort, fail};
 use crate::joining::{meet_words, wait_for_join};
 use crate::node::{Node, format_slots, parse_address};
-use crate::operator::{self, log, out};
-use crate::options::{ManagerStyle, Options};
-use crate::serving;
-use crate::{layout, links};
+use crate::operator::{ManagerStyle, Operator, log, out};
+use crate::{check, layout, links, serving};
 use serde_json::json;
 use shoal_planner::Place;
 use shoal_planner::plans::create::{Affinity, CreatePlan, PRIMARIES_MIN, PlannedPrimary, plan_create};
 use shoal_planner::plans::step::{Action, Cost, PlannedStep, Risk};
+
+#[derive(Clone, Debug)]
+pub struct Create {
+    /// Each as `host:port`.
+    pub addresses: Vec<String>,
+    /// The number of replicas of each primary.
+    pub replicas: usize,
+    /// Whether the results of an earlier run are accepted.
+    pub if_needed: bool,
+}
 
 /// The state of the nodes before the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,55 +35,59 @@ enum Standing {
 }
 
 /// Creates a cluster of the nodes at these addresses.
-pub fn run(addresses: &[Vec<u8>], options: &Options) -> Step<i32> {
-    if options.style == ManagerStyle::Trib {
-        log!(Information, ">>> Creating cluster\n");
+pub fn run(command: &Create, context: &Context) -> Step<i32> {
+    if context.operator.manner.style == ManagerStyle::Trib {
+        log!(context.operator, Information, ">>> Creating cluster\n");
     }
-    let (mut members, standing) = gather(addresses, options)?;
-    operator::record("nodes", json!(members.iter().map(|member| &member.node.id).collect::<Vec<_>>()));
-    let plan = plan(&mut members, standing, options)?;
+    let (mut members, standing) = gather(&command.addresses, command.if_needed, context)?;
+    context.operator.record("nodes", json!(members.iter().map(|member| &member.node.id).collect::<Vec<_>>()));
+    let plan = plan(&mut members, standing, command.replicas)?;
     if standing == Standing::Whole {
-        log!(Success, "[OK] These nodes are a cluster already.\n");
+        log!(context.operator, Success, "[OK] These nodes are a cluster already.\n");
         return Ok(0);
     }
     if standing == Standing::Begun {
-        log!(Warning, "*** These nodes have begun to become a cluster: going on where that stopped.\n");
+        log!(
+            context.operator,
+            Warning,
+            "*** These nodes have begun to become a cluster: going on where that stopped.\n"
+        );
     }
-    print_plan(&members, &plan, options.style);
-    if !operator::confirm("Can I set the above configuration?", options) {
+    print_plan(&members, &plan, &context.operator);
+    if !context.operator.confirm("Can I set the above configuration?") {
         // If a person answers no, the exit code is 0. With JSON output, a missing `--cluster-yes` is an error.
-        return Ok(i32::from(options.is_json));
+        return Ok(i32::from(context.operator.manner.is_json));
     }
-    let followers = form(&mut members, &plan, options)?;
+    let followers = form(&mut members, &plan, context)?;
     let is_replica = |index: usize| followers.iter().any(|(replica, _)| *replica == index);
     let replicas = members.iter_mut().enumerate().filter(|(index, _)| is_replica(*index));
-    let are_linked = links::wait(replicas.map(|(_, member)| member), options);
-    serving::wait(members.iter_mut(), options)?;
+    let are_linked = links::wait(replicas.map(|(_, member)| member), context);
+    serving::wait(members.iter_mut(), context)?;
     let Some(first) = members.first() else { return Ok(0) };
-    let (host, port) = (first.node.host.clone(), first.node.port);
+    let entry = Entry { host: first.node.host.clone(), port: first.node.port };
     drop(members);
-    check::check(&mut Cluster::load(&host, port, options)?, false)?;
+    check::check(&mut Cluster::load(&entry, context)?, false)?;
     Ok(i32::from(!are_linked))
 }
 
 /// Makes a cluster of these nodes with the caller's plan. A second call continues after an error.
-pub fn carry_out(addresses: &[Vec<u8>], plan: &CreatePlan, options: &Options) -> Step {
-    let (mut members, _) = gather(addresses, &Options { if_needed: true, ..options.clone() })?;
-    form(&mut members, plan, options).map(drop)
+pub fn carry_out(addresses: &[String], plan: &CreatePlan, context: &Context) -> Step {
+    let (mut members, _) = gather(addresses, true, context)?;
+    form(&mut members, plan, context).map(drop)
 }
 
 /// Assigns the slots, joins the nodes, and attaches the replicas. Returns each new replica with its primary.
-fn form(members: &mut [Member], plan: &CreatePlan, options: &Options) -> Step<Vec<(usize, usize)>> {
+fn form(members: &mut [Member], plan: &CreatePlan, context: &Context) -> Step<Vec<(usize, usize)>> {
     assign_slots(members, plan)?;
-    log!(Information, ">>> Nodes configuration updated\n");
-    log!(Information, ">>> Assign a different config epoch to each node\n");
+    log!(context.operator, Information, ">>> Nodes configuration updated\n");
+    log!(context.operator, Information, ">>> Assign a different config epoch to each node\n");
     for (index, member) in members.iter_mut().enumerate() {
         // A node that already has an epoch refuses the command. The nodes then resolve equal epochs among themselves.
         let _ = member.call(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
     }
-    log!(Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
+    log!(context.operator, Information, ">>> Sending CLUSTER MEET messages to join the cluster\n");
     meet(members)?;
-    wait_for_join(members, options)?;
+    wait_for_join(members, context)?;
     let followers = followers(members, plan);
     for &(replica, primary) in &followers {
         let primary_id = members[primary].node.id.clone();
@@ -85,9 +97,9 @@ fn form(members: &mut [Member], plan: &CreatePlan, options: &Options) -> Step<Ve
 }
 
 /// The steps that would create a cluster of these nodes.
-pub(crate) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<PlannedStep>> {
-    let (mut members, standing) = gather(addresses, options)?;
-    let plan = plan(&mut members, standing, options)?;
+pub(crate) fn planned(command: &Create, context: &Context) -> Step<Vec<PlannedStep>> {
+    let (mut members, standing) = gather(&command.addresses, command.if_needed, context)?;
+    let plan = plan(&mut members, standing, command.replicas)?;
     if standing == Standing::Whole {
         return Ok(Vec::new());
     }
@@ -120,8 +132,7 @@ pub(crate) fn planned(addresses: &[Vec<u8>], options: &Options) -> Step<Vec<Plan
 }
 
 /// Assigns slots to primaries and replicas to primaries. Existing assignments stay.
-fn plan(members: &mut [Member], standing: Standing, options: &Options) -> Step<CreatePlan> {
-    let replicas = usize::try_from(options.replicas.unwrap_or(0)).unwrap_or(0);
+fn plan(members: &mut [Member], standing: Standing, replicas: usize) -> Step<CreatePlan> {
     // The announced hosts change when the nodes meet, but a second run must make the same plan.
     let place = |member: &mut Member| Place::new(&layout::observe(member).place.zone, &member.node.host);
     let places: Vec<Place> = members.iter_mut().map(place).collect();
@@ -197,22 +208,21 @@ fn too_few_nodes(nodes: usize, replicas: usize, needed: usize) -> String {
 
 /// Connects to all nodes and checks that they can form a new cluster. `--cluster-if-needed` also allows nodes from an
 /// earlier run.
-fn gather(addresses: &[Vec<u8>], options: &Options) -> Step<(Vec<Member>, Standing)> {
+fn gather(addresses: &[String], if_needed: bool, context: &Context) -> Step<(Vec<Member>, Standing)> {
     let mut members: Vec<Member> = Vec::with_capacity(addresses.len());
     let mut known = Vec::new();
     let mut taken = None;
-    for address in addresses {
-        let text = String::from_utf8_lossy(address);
-        let Some((host, port, _)) = parse_address(&text) else {
+    for text in addresses {
+        let Some((host, port, _)) = parse_address(text) else {
             fail!("Invalid address format: {text}. Say host:port.");
         };
-        let mut member = Member::connect(Node::at(&host, port), options)?;
+        let mut member = Member::connect(Node::at(&host, port), context)?;
         member.require_cluster_mode()?;
         known.extend(member.load()?);
         if let Some(twin) = members.iter().find(|other| other.node.id == member.node.id) {
             fail!("{text} and {} are the same node. Name each node once.", twin.node.address());
         }
-        if options.if_needed {
+        if if_needed {
             taken = taken.or((!member.is_empty()?).then_some(members.len()));
         } else {
             member
@@ -253,47 +263,55 @@ fn standing(members: &mut [Member], known: &[Node]) -> Step<Option<Standing>> {
     Ok(Some(Standing::Begun))
 }
 
-fn print_plan(members: &[Member], plan: &CreatePlan, style: ManagerStyle) {
-    log!(Information, ">>> Performing hash slots allocation on {} nodes...\n", members.len());
+fn print_plan(members: &[Member], plan: &CreatePlan, operator: &Operator) {
+    let style = operator.manner.style;
+    log!(operator, Information, ">>> Performing hash slots allocation on {} nodes...\n", members.len());
     if style == ManagerStyle::Trib {
-        out!("Using {} masters:\n", plan.primaries.len());
+        out!(operator, "Using {} masters:\n", plan.primaries.len());
     }
     for (index, primary) in plan.primaries.iter().enumerate() {
         match style {
             ManagerStyle::Cli => {
-                out!("Master[{index}] -> Slots {} - {}\n", primary.first_slot, primary.last_slot);
+                out!(operator, "Master[{index}] -> Slots {} - {}\n", primary.first_slot, primary.last_slot);
             }
-            ManagerStyle::Trib => out!("{}\n", members[primary.node].node.address()),
+            ManagerStyle::Trib => out!(operator, "{}\n", members[primary.node].node.address()),
         }
     }
     for (index, (replica, primary)) in plan.assigned.iter().enumerate() {
         if index == plan.regular_count {
-            out!("Adding extra replicas...\n");
+            out!(operator, "Adding extra replicas...\n");
         }
-        out!("Adding replica {} to {}\n", members[*replica].node.address(), members[*primary].node.address());
+        out!(
+            operator,
+            "Adding replica {} to {}\n",
+            members[*replica].node.address(),
+            members[*primary].node.address()
+        );
     }
     if plan.affinity != Affinity::Unchanged {
-        log!(Information, ">>> Trying to optimize slaves allocation for anti-affinity\n");
+        log!(operator, Information, ">>> Trying to optimize slaves allocation for anti-affinity\n");
     }
     match plan.affinity {
         Affinity::Unchanged => {}
-        Affinity::Perfect => log!(Success, "[OK] Perfect anti-affinity obtained!\n"),
+        Affinity::Perfect => log!(operator, Success, "[OK] Perfect anti-affinity obtained!\n"),
         Affinity::WithPrimary => {
-            log!(Warning, "[WARNING] Some slaves are in the same host as their master\n");
+            log!(operator, Warning, "[WARNING] Some slaves are in the same host as their master\n");
         }
-        Affinity::InOneZone => log!(Warning, "[WARNING] Some nodes of the same shard are in the same zone\n"),
+        Affinity::InOneZone => {
+            log!(operator, Warning, "[WARNING] Some nodes of the same shard are in the same zone\n")
+        }
         Affinity::WithSibling => {
-            log!(Warning, "[WARNING] Some slaves of the same master are in the same host\n");
+            log!(operator, Warning, "[WARNING] Some slaves of the same master are in the same host\n");
         }
     }
     for (index, member) in members.iter().enumerate() {
         let (id, address) = (&member.node.id, member.node.address());
         if let Some(primary) = plan.primary_of[index] {
-            out!("S: {id} {address}\n   replicates {}\n", members[primary].node.id);
+            out!(operator, "S: {id} {address}\n   replicates {}\n", members[primary].node.id);
         } else if let Some(primary) = plan.primaries.iter().find(|primary| primary.node == index) {
             let slots: Vec<_> = (primary.first_slot..=primary.last_slot).collect();
             let ranges = format_slots(&slots, style);
-            out!("M: {id} {address}\n   slots:{ranges} ({} slots) master\n", slots.len());
+            out!(operator, "M: {id} {address}\n   slots:{ranges} ({} slots) master\n", slots.len());
         }
     }
 }

@@ -1,53 +1,62 @@
 //! The command `--cluster drain`. It moves all slots of a primary to the other primaries. With `--cluster-delete`, the node
 //! then leaves the cluster.
 
-use crate::atomic_moves;
-use crate::check;
-use crate::client::{self, Cluster};
+use crate::client::Cluster;
+use crate::context::{Context, Entry};
 use crate::error::{Step, fail};
-use crate::membership;
+use crate::moving::KeyMoves;
 use crate::names::ADVICE;
 use crate::node::ranges;
-use crate::operator::{self, log, out};
-use crate::options::Options;
+use crate::operator::{log, out};
+use crate::{atomic_moves, check, membership};
 use serde_json::json;
 use shoal_planner::plans::slots::{Transfer, advise_whole_move, level};
 
+#[derive(Clone, Debug)]
+pub struct Drain {
+    pub entry: Entry,
+    pub node: String,
+    /// Whether the node then leaves the cluster.
+    pub delete: bool,
+    pub simulate: bool,
+    pub keys: KeyMoves,
+}
+
 /// Loads, checks, plans, asks and carries the plan out.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [address, id] = arguments else { fail!("[ERR] Wrong number of arguments for drain") };
-    let id = String::from_utf8_lossy(id).into_owned();
-    let mut cluster = client::load(std::slice::from_ref(address), options)?;
-    let is_json = options.is_json;
-    check::require_clean(&mut cluster, "draining a node", options)?;
-    let (source, transfers) = transfers(&cluster, &id)?;
+pub fn run(command: &Drain, context: &Context) -> Step<i32> {
+    let mut cluster = Cluster::load(&command.entry, context)?;
+    let is_json = context.operator.manner.is_json;
+    check::require_clean(&mut cluster, "draining a node")?;
+    let (source, transfers) = transfers(&cluster, &command.node)?;
     let slots = cluster.members[source].node.slots.clone();
-    if options.simulate || !is_json {
-        show(&mut cluster, &transfers, source, options)?;
+    if command.simulate || !is_json {
+        show(&mut cluster, &transfers, source, command)?;
     }
-    if options.simulate {
+    if command.simulate {
         return Ok(0);
     }
-    if is_json && !options.yes {
+    if is_json && !context.operator.manner.says_yes {
         fail!("--json asks no questions: say --cluster-yes, too.");
     }
-    if !slots.is_empty() && !operator::confirm("Do you want to move these slots?", options) {
+    if !slots.is_empty() && !context.operator.confirm("Do you want to move these slots?") {
         return Ok(1);
     }
-    atomic_moves::move_all(&mut cluster, &transfers, !is_json, options).map_err(|mut error| {
-        error.text = advise_whole_move(&error.text);
-        error
-    })?;
-    let is_deleted = options.delete && delete(&cluster, source, &transfers, options)? == 0;
+    atomic_moves::move_all(&mut cluster, &transfers, command.keys.plain(!is_json), context).map_err(
+        |mut error| {
+            error.text = advise_whole_move(&error.text);
+            error
+        },
+    )?;
+    let is_deleted = command.delete && delete(&cluster, source, &transfers, context)? == 0;
     if is_json {
-        operator::answer(
+        context.operator.answer(
             json!({"ok": true, "simulated": false, "transfers": described(&cluster, &transfers), "deleted": is_deleted}),
         );
     } else {
         let address = cluster.address(source);
-        log!(Success, "[OK] Node {address} has no slots any more.\n");
+        log!(context.operator, Success, "[OK] Node {address} has no slots any more.\n");
     }
-    Ok(i32::from(options.delete && !is_deleted))
+    Ok(i32::from(command.delete && !is_deleted))
 }
 
 /// Takes a drained node out of the cluster. Returns the exit code.
@@ -55,14 +64,15 @@ pub(crate) fn delete(
     cluster: &Cluster,
     source: usize,
     transfers: &[Transfer],
-    options: &Options,
+    context: &Context,
 ) -> Step<i32> {
     // After the loss of its last slot, the node and its replicas may follow another primary. So the cluster is loaded again.
     let id = &cluster.node(source).id;
-    let asked = cluster.node(transfers.first().map_or(other_than(source), |transfer| transfer.target));
-    let mut cluster = Cluster::load(&asked.host, asked.port, options)?;
+    let asked = cluster.entry(transfers.first().map_or(other_than(source), |transfer| transfer.target));
+    let mut cluster = Cluster::load(&asked, context)?;
     let removed = cluster.members.iter().position(|member| member.node.id == *id);
-    removed.map_or(Ok(0), |removed| membership::remove(&mut cluster, removed, options.is_json))
+    removed
+        .map_or(Ok(0), |removed| membership::remove(&mut cluster, removed, context.operator.manner.is_json))
 }
 
 /// Finds the primary with this address or id, and plans the transfer of its slots to the other primaries.
@@ -80,28 +90,32 @@ pub(crate) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfe
 }
 
 /// The steps, with the keys that they move.
-fn show(cluster: &mut Cluster, transfers: &[Transfer], source: usize, options: &Options) -> Step {
+fn show(cluster: &mut Cluster, transfers: &[Transfer], source: usize, command: &Drain) -> Step {
     let mut keys = Vec::new();
     for transfer in transfers {
         keys.push(
             crate::costs::count_keys(&mut cluster.members[source], &transfer.slots)?.iter().sum::<u64>(),
         );
     }
-    if options.is_json {
+    if cluster.operator.manner.is_json {
         let mut shown = described(cluster, transfers);
         for (step, keys) in shown.iter_mut().zip(&keys) {
             step["keys"] = json!(keys);
         }
-        operator::answer(
-            json!({"ok": true, "simulated": true, "transfers": shown, "delete": options.delete}),
-        );
+        cluster
+            .operator
+            .answer(json!({"ok": true, "simulated": true, "transfers": shown, "delete": command.delete}));
         return Ok(());
     }
     let from = cluster.address(source);
-    log!(Information, ">>> Draining node {from}\n");
+    log!(cluster.operator, Information, ">>> Draining node {from}\n");
     for (transfer, keys) in transfers.iter().zip(&keys) {
         let to = cluster.address(transfer.target);
-        out!("Moving {} slots with {keys} keys from {from} to {to}\n", transfer.slots.len());
+        out!(
+            cluster.operator,
+            "Moving {} slots with {keys} keys from {from} to {to}\n",
+            transfer.slots.len()
+        );
     }
     Ok(())
 }

@@ -2,7 +2,6 @@
 //! `cluster-shared-settings`.
 
 use crate::client::{CallError, Member};
-use crate::operator::err;
 use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,9 +54,13 @@ pub(crate) fn give_libraries(wanted: &[Library], target: &mut Member) {
     let (present, address) = (libraries(target).unwrap_or_default(), target.node.address());
     for (name, code) in wanted.iter().filter(|library| !present.contains(library)) {
         if present.iter().any(|(other, _)| other == name) {
-            err!("WARNING: Node {address} keeps its own, different function library {name}.");
+            target
+                .operator
+                .warn(&format!("WARNING: Node {address} keeps its own, different function library {name}."));
         } else if let Err(error) = target.call(&[b"FUNCTION".as_slice(), b"LOAD", code]) {
-            err!("WARNING: Node {address} does not take the function library {name}: {error}");
+            target
+                .operator
+                .warn(&format!("WARNING: Node {address} does not take the function library {name}: {error}"));
         }
     }
 }

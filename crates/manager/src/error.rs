@@ -1,6 +1,6 @@
 //! The errors of the manager.
 
-use crate::operator::{self, Level};
+use crate::operator::{Level, Operator};
 use shoal_client::io_error_text;
 use std::{fmt, io};
 
@@ -66,16 +66,16 @@ impl Error {
     }
 
     /// Shows the error and its hints to the operator, unless that has happened.
-    pub fn report(&self) {
+    pub fn report(&self, operator: &Operator) {
         if let Some(level) = self.level {
-            operator::say(level, format_args!("{}\n", self.text));
-            self.hints.iter().for_each(|hint| operator::hint(hint));
+            operator.say(level, format_args!("{}\n", self.text));
+            self.hints.iter().for_each(|hint| operator.hint(hint));
         }
     }
 
     /// Reports the error now, because further messages follow before the command ends.
-    pub(crate) fn reported(self) -> Self {
-        self.report();
+    pub(crate) fn reported(self, operator: &Operator) -> Self {
+        self.report(operator);
         self.at(None)
     }
 }
@@ -117,14 +117,14 @@ impl<T> OrFail<T> for io::Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operator::Transcript;
+    use crate::operator::{Manner, Transcript};
 
     #[test]
     fn an_error_is_reported_once_and_keeps_its_text() {
         let error = Error::in_output(ErrorKind::Node, "[ERR] It fails.").with_hint("Try again.");
-        let (error, transcript) = Transcript::of(|| {
-            let error = error.reported();
-            error.report();
+        let (error, transcript) = Transcript::of(Manner::default(), |operator| {
+            let error = error.reported(&operator);
+            error.report(&operator);
             error
         });
         assert_eq!(transcript.text, "[ERR] It fails.\nHint: Try again.\n");

@@ -3,11 +3,11 @@
 use crate::access::Access;
 use crate::check;
 use crate::client::Cluster;
+use crate::context::{Context, Entry};
 use crate::error::{Step, fail};
-use crate::node::{Node, parse_address};
-use crate::options::Options;
-use crate::timeouts::{Deadline, milliseconds};
-use shoal_client::{Address, Client, Timeouts};
+use crate::node::Node;
+use crate::timeouts::Deadline;
+use shoal_client::{Client, Timeouts};
 use shoal_planner::plans::step::{Action, PlannedStep, Risk};
 use shoal_protocol::value::Value;
 use std::time::Duration;
@@ -30,21 +30,21 @@ pub(crate) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
 }
 
 /// Starts the failover, and waits until all members know the new primary. Returns the exit code.
-pub(crate) fn run(cluster: &mut Cluster, replica: usize, options: &Options) -> Step<i32> {
+pub(crate) fn run(cluster: &mut Cluster, replica: usize, context: &Context) -> Step<i32> {
     let (_, is_reached) = primary_of(cluster, replica)?;
     let words: &[&str] =
         if is_reached { &["CLUSTER", "FAILOVER"] } else { &["CLUSTER", "FAILOVER", "FORCE"] };
     let member = &mut cluster.members[replica];
     member.call_or_complain(words)?;
     let advice = "The replica needs the votes of most primaries, or of most members of a durable shard. Its log names the reason.";
-    wait(advice, options, || member.load().map(|_| !member.node.is_replica()))?;
+    wait(advice, context, || member.load().map(|_| !member.node.is_replica()))?;
     // The next command needs a consistent cluster. If that takes longer, its check says so.
     Deadline::of_answer(AGREEMENT_TIMEOUT).wait(|| Ok(check::agree(&check::views(&mut cluster.members))))?;
     Ok(0)
 }
 
 /// The step in which the Sentinels replace the primary of a group.
-pub(crate) fn plan_group(access: &Access, sentinel: &str, name: &str) -> Step<PlannedStep> {
+pub(crate) fn plan_group(access: &Access, sentinel: &Entry, name: &str) -> Step<PlannedStep> {
     let primary = primary_of_group(&mut connect(access, sentinel)?, name)?;
     let text = format!("let the Sentinels replace {primary}, the primary of {name}, with its best replica");
     let why =
@@ -53,14 +53,8 @@ pub(crate) fn plan_group(access: &Access, sentinel: &str, name: &str) -> Step<Pl
 }
 
 /// Starts the planned failover of a group, and waits until the Sentinel names another primary. Returns the exit code.
-pub(crate) fn run_group(
-    access: &Access,
-    sentinel: &str,
-    name: &str,
-    steps: &[PlannedStep],
-    options: &Options,
-) -> Step<i32> {
-    let mut client = connect(access, sentinel)?;
+pub(crate) fn run_group(sentinel: &Entry, name: &str, steps: &[PlannedStep], context: &Context) -> Step<i32> {
+    let mut client = connect(&context.access, sentinel)?;
     let old = primary_of_group(&mut client, name)?;
     if steps.iter().any(|step| step.from.as_ref() != Some(&old)) {
         fail!("The group has another primary since this plan was made. Nothing was done.");
@@ -68,13 +62,13 @@ pub(crate) fn run_group(
     client
         .run(&["SENTINEL", "FAILOVER", name])
         .or_else(|error| fail!(Node: "Sentinel {sentinel}: {error}"))?;
-    wait("The log of the Sentinel names the reason.", options, || {
+    wait("The log of the Sentinel names the reason.", context, || {
         Ok(primary_of_group(&mut client, name)? != old)
     })
 }
 
-fn wait(advice: &str, options: &Options, mut is_done: impl FnMut() -> Step<bool>) -> Step<i32> {
-    let control = &options.control;
+fn wait(advice: &str, context: &Context, mut is_done: impl FnMut() -> Step<bool>) -> Step<i32> {
+    let control = &context.control;
     Deadline::of_answer(FAILOVER_TIMEOUT).wait(|| Ok(control.is_cancelled() || is_done()?))?;
     match (is_done()?, control.is_cancelled()) {
         (true, _) => Ok(0),
@@ -94,11 +88,9 @@ pub(crate) fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool
     }
 }
 
-fn connect(access: &Access, sentinel: &str) -> Step<Client> {
-    let Some((host, port, _)) = parse_address(sentinel) else { fail!("Invalid address format: {sentinel}") };
-    let timeouts = Timeouts::all(milliseconds(access.options.connect_timeout_ms));
+fn connect(access: &Access, sentinel: &Entry) -> Step<Client> {
     access
-        .connect(&Address::Tcp { host, port }, timeouts)
+        .connect(&sentinel.address(), Timeouts::all(access.limits.connect))
         .or_else(|error| fail!(Node: "Sentinel {sentinel}: {error}"))
 }
 

@@ -2,46 +2,72 @@
 //!
 //! If a repair needs a guess, the command asks the user or refuses.
 
-use crate::check;
-use crate::client::{self, Cluster};
+use crate::client::Cluster;
+use crate::context::{Context, Entry};
 use crate::error::{Error, ErrorKind, Step, abort};
 use crate::fix_ambiguous::{self, Verdict};
 use crate::info::KeyCounts;
-use crate::moving::MoveOptions;
+use crate::moving::{KeyMoves, MoveOptions};
 use crate::node::{describe, format_slots};
-use crate::operator::{self, Level, log, out};
-use crate::options::Options;
+use crate::operator::{Level, log, out};
 use crate::value_types::able_owner;
-use crate::{serving, stranded_keys};
+use crate::{check, serving, stranded_keys};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Moves that only carry keys, with a line for each.
-const COLD: MoveOptions = MoveOptions { verbose: true, cold: true, fix: true };
-/// Moves that open and close the slot, with a line for each.
-const WARM: MoveOptions = MoveOptions { verbose: true, cold: false, fix: true };
+/// The kinds of moves for [`Repair::move_slot`].
+const COLD: bool = true;
+const WARM: bool = false;
+
+#[derive(Clone, Debug)]
+pub struct Fix {
+    pub entry: Entry,
+    pub searches_multiple_owners: bool,
+    /// Whether slots are repaired although primaries are out of reach.
+    pub gives_up_unreachable: bool,
+    /// The rule that chooses among ambiguous owners: `most-keys`, `highest-epoch` or the name of a node.
+    pub owner: Option<String>,
+    pub keys: KeyMoves,
+}
+
+/// A running command.
+struct Repair<'a> {
+    command: &'a Fix,
+    context: &'a Context,
+}
+
+impl Repair<'_> {
+    /// Moves a slot, with a line for it. A cold move only carries keys, and neither opens nor closes the slot.
+    fn move_slot(&self, cluster: &mut Cluster, slot: u16, source: usize, target: usize, cold: bool) -> Step {
+        let moving = MoveOptions { keys: &self.command.keys, verbose: true, cold, fix: true };
+        cluster.move_slot(slot, source, target, moving, self.context)
+    }
+}
 
 /// Checks a cluster and repairs the problems.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = client::load(arguments, options)?;
+pub fn run(command: &Fix, context: &Context) -> Step<i32> {
+    let mut cluster = Cluster::load(&command.entry, context)?;
+    let repair = &Repair { command, context };
     KeyCounts::collect(&mut cluster)?.print(&cluster);
     check::print_headline(&cluster);
-    cluster.members.iter().for_each(|member| out!("{}\n", describe(&member.node, cluster.style)));
+    cluster.members.iter().for_each(|member| {
+        out!(context.operator, "{}\n", describe(&member.node, cluster.operator.manner.style))
+    });
     let views = check::views(&mut cluster.members);
     let mut findings = check::diagnose(&cluster.nodes(), &views);
     let mut is_sound = findings.consistent;
-    check::print_agreement(&findings);
-    check::print_open_slots(&findings);
+    check::print_agreement(&findings, &cluster.operator);
+    check::print_open_slots(&findings, &cluster.operator);
     // Otherwise the refusal of `redis-cli` follows.
-    let may_repair = cluster.unreachable_primaries == 0 || options.fix_with_unreachable_primaries;
+    let may_repair = cluster.unreachable_primaries == 0 || command.gives_up_unreachable;
     if may_repair && !findings.uncovered.is_empty() {
         stranded_keys::require_none(&mut cluster, &findings.uncovered)?;
-        stranded_keys::require_replicas(&cluster, options)?;
+        stranded_keys::require_replicas(&cluster, command.gives_up_unreachable)?;
     }
     let mut are_open_fixed = true;
     for slot in findings.open_slots() {
-        require_reachable(&cluster, "open slots", options)?;
-        are_open_fixed = fix_open_slot(&mut cluster, slot, options)?;
+        require_reachable(&cluster, "open slots", repair)?;
+        are_open_fixed = fix_open_slot(&mut cluster, slot, repair)?;
         is_sound = are_open_fixed;
         if !is_sound {
             break;
@@ -50,26 +76,26 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     let covered: BTreeSet<u16> =
         cluster.members.iter().flat_map(|member| member.node.slots.iter().copied()).collect();
     findings.uncovered = (0..SLOT_COUNT).filter(|slot| !covered.contains(slot)).collect();
-    check::print_coverage(&findings);
+    check::print_coverage(&findings, &cluster.operator);
     if !findings.uncovered.is_empty() {
-        require_reachable(&cluster, "slots coverage", options)?;
+        require_reachable(&cluster, "slots coverage", repair)?;
         let count = findings.uncovered.len();
-        let are_covered = cover(&mut cluster, &findings.uncovered, options)? == count;
+        let are_covered = cover(&mut cluster, &findings.uncovered, repair)? == count;
         if are_covered && cluster.unreachable_primaries == 0 {
-            serving::wait(cluster.members_at(|_| true), options)?;
+            serving::wait(cluster.members_at(|_| true), context)?;
         }
         is_sound = are_covered && are_open_fixed;
     }
-    if options.search_multiple_owners {
-        is_sound = fix_multiple_owners(&mut cluster, options)? && is_sound;
+    if command.searches_multiple_owners {
+        is_sound = fix_multiple_owners(&mut cluster, repair)? && is_sound;
     }
     Ok(i32::from(!is_sound))
 }
 
 /// Refuses a repair while primaries are unreachable, unless the options allow it. Their slots and keys would look lost.
-fn require_reachable(cluster: &Cluster, what: &str, options: &Options) -> Step {
+fn require_reachable(cluster: &Cluster, what: &str, repair: &Repair<'_>) -> Step {
     let count = cluster.unreachable_primaries;
-    if count == 0 || options.fix_with_unreachable_primaries {
+    if count == 0 || repair.command.gives_up_unreachable {
         return Ok(());
     }
     let text = format!(
@@ -91,44 +117,49 @@ struct Parties {
 }
 
 /// Repairs a slot that is migrating or importing at some node. Returns false if that is impossible.
-fn fix_open_slot(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<bool> {
-    log!(Information, ">>> Fixing open slot {slot}\n");
+fn fix_open_slot(cluster: &mut Cluster, slot: u16, repair: &Repair<'_>) -> Step<bool> {
+    log!(cluster.operator, Information, ">>> Fixing open slot {slot}\n");
     let mut parties = find_parties(cluster, slot)?;
     let single = if let [owner] = parties.owners[..] { Some(owner) } else { None };
     find_states(cluster, slot, single, &mut parties)?;
     let shown = (addresses(cluster, &parties.migrating), addresses(cluster, &parties.importing));
     if !shown.0.is_empty() {
-        out!("Set as migrating in: {}\n", shown.0);
+        out!(cluster.operator, "Set as migrating in: {}\n", shown.0);
     }
     if !shown.1.is_empty() {
-        out!("Set as importing in: {}\n", shown.1);
+        out!(cluster.operator, "Set as importing in: {}\n", shown.1);
     }
-    let owner = if single.is_some() { single } else { choose_owner(cluster, slot, &mut parties, options)? };
+    let owner = if single.is_some() { single } else { choose_owner(cluster, slot, &mut parties, repair)? };
     let Some(owner) = owner else { return Ok(false) };
     if parties.owners.len() > 1 {
         depose_others(cluster, slot, owner, &mut parties)?;
     }
     if single.is_none() && parties.owners.len() > 1 {
         let owners = &parties.owners;
-        serving::wait(cluster.members_at(|index| owners.contains(&index)), options)?;
+        serving::wait(cluster.members_at(|index| owners.contains(&index)), repair.context)?;
     }
     match (&parties.migrating[..], &parties.importing[..]) {
         (&[source], &[target]) => {
             let (from, to) = (cluster.address(source), cluster.address(target));
-            log!(Information, ">>> Case 1: Moving slot {slot} from {from} to {to}\n");
-            cluster.move_slot(slot, source, target, WARM, options)?;
+            log!(cluster.operator, Information, ">>> Case 1: Moving slot {slot} from {from} to {to}\n");
+            repair.move_slot(cluster, slot, source, target, WARM)?;
         }
-        ([], importing @ [_, ..]) => bring_keys_home(cluster, slot, owner, importing, options)?,
+        ([], importing @ [_, ..]) => bring_keys_home(cluster, slot, owner, importing, repair)?,
         (&[source], importing @ [_, _, ..]) => {
             for &index in importing {
                 if cluster.count_keys(index, slot)? > 0 {
                     return Ok(cannot_fix(cluster, owner, &shown));
                 }
             }
-            finish_or_close(cluster, slot, source, importing, options)?;
+            finish_or_close(cluster, slot, source, importing, repair)?;
         }
         (&[source], []) if source == owner || cluster.count_keys(source, slot)? == 0 => {
-            log!(Information, ">>> Case 4: Closing slot {slot} on {}\n", cluster.address(source));
+            log!(
+                cluster.operator,
+                Information,
+                ">>> Case 4: Closing slot {slot} on {}\n",
+                cluster.address(source)
+            );
             cluster.set_stable(source, slot)?;
         }
         _ => return Ok(cannot_fix(cluster, owner, &shown)),
@@ -138,6 +169,7 @@ fn fix_open_slot(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<bo
 
 fn cannot_fix(cluster: &Cluster, owner: usize, shown: &(String, String)) -> bool {
     log!(
+        cluster.operator,
         Error,
         "[ERR] Sorry, redis-cli can't fix this slot yet (work in progress). Slot is set as migrating in {}, as importing in \
          {}, owner is {}\n",
@@ -154,7 +186,12 @@ fn find_parties(cluster: &mut Cluster, slot: u16) -> Step<Parties> {
         if cluster.members[index].node.slots.binary_search(&slot).is_ok() {
             parties.owners.push(index);
         } else if cluster.count_keys(index, slot)? > 0 {
-            log!(Warning, "*** Found keys about slot {slot} in non-owner node {}!\n", cluster.address(index));
+            log!(
+                cluster.operator,
+                Warning,
+                "*** Found keys about slot {slot} in non-owner node {}!\n",
+                cluster.address(index)
+            );
             parties.owners.push(index);
         }
     }
@@ -170,7 +207,12 @@ fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: 
         } else if node.importing.contains_key(&slot) {
             parties.importing.push(index);
         } else if Some(index) != owner && cluster.count_keys(index, slot)? > 0 {
-            log!(Warning, "*** Found keys about slot {slot} in node {}!\n", cluster.address(index));
+            log!(
+                cluster.operator,
+                Warning,
+                "*** Found keys about slot {slot} in node {}!\n",
+                cluster.address(index)
+            );
             parties.importing.push(index);
         }
     }
@@ -183,24 +225,28 @@ fn choose_owner(
     cluster: &mut Cluster,
     slot: u16,
     parties: &mut Parties,
-    options: &Options,
+    repair: &Repair<'_>,
 ) -> Step<Option<usize>> {
-    let verdict = fix_ambiguous::judge(cluster, slot, options)?;
+    let verdict = fix_ambiguous::judge(cluster, slot, repair.command.owner.as_deref())?;
     let owner = match verdict {
         Verdict::Refused => return Ok(None),
         Verdict::Told(owner) => Some(owner),
         Verdict::Clear => {
-            log!(Information, ">>> No single clear owner for the slot, selecting an owner by # of keys...\n");
+            log!(
+                cluster.operator,
+                Information,
+                ">>> No single clear owner for the slot, selecting an owner by # of keys...\n"
+            );
             let all = cluster.primaries();
             with_most_keys(cluster, &all, slot)?
         }
     };
     let Some(owner) = owner else {
-        log!(Error, "[ERR] Can't select a slot owner. Impossible to fix.\n");
+        log!(cluster.operator, Error, "[ERR] Can't select a slot owner. Impossible to fix.\n");
         return Ok(None);
     };
     let owner = able_owner(cluster, slot, owner, &parties.owners)?;
-    log!(Warning, "*** Configuring {} as the slot owner\n", cluster.address(owner));
+    log!(cluster.operator, Warning, "*** Configuring {} as the slot owner\n", cluster.address(owner));
     cluster.set_stable(owner, slot)?;
     set_owner(cluster, owner, slot, false)?;
     parties.migrating.retain(|index| *index != owner);
@@ -227,16 +273,17 @@ fn bring_keys_home(
     slot: u16,
     owner: usize,
     importing: &[usize],
-    options: &Options,
+    repair: &Repair<'_>,
 ) -> Step {
     log!(
+        cluster.operator,
         Information,
         ">>> Case 2: Moving all the {slot} slot keys to its owner {}\n",
         cluster.address(owner)
     );
     for &index in importing.iter().filter(|index| **index != owner) {
-        cluster.move_slot(slot, index, owner, COLD, options)?;
-        log!(Information, ">>> Setting {slot} as STABLE in {}\n", cluster.address(index));
+        repair.move_slot(cluster, slot, index, owner, COLD)?;
+        log!(cluster.operator, Information, ">>> Setting {slot} as STABLE in {}\n", cluster.address(index));
         cluster.set_stable(index, slot)?;
     }
     for index in cluster.other_primaries(owner) {
@@ -252,28 +299,33 @@ fn finish_or_close(
     slot: u16,
     source: usize,
     importing: &[usize],
-    options: &Options,
+    repair: &Repair<'_>,
 ) -> Step {
     let target_id = cluster.members[source].node.migrating.get(&slot).cloned().unwrap_or_default();
     let target = importing.iter().copied().find(|&index| cluster.members[index].node.id == target_id);
     let Some(target) = target else {
-        log!(Information, ">>> Case 3: Closing slot {slot} on both migrating and importing nodes.\n");
+        log!(
+            cluster.operator,
+            Information,
+            ">>> Case 3: Closing slot {slot} on both migrating and importing nodes.\n"
+        );
         cluster.set_stable(source, slot)?;
         return importing.iter().try_for_each(|&index| cluster.set_stable(index, slot));
     };
     log!(
+        cluster.operator,
         Information,
         ">>> Case 3: Moving slot {slot} from {} to {} and closing it on all the other importing nodes.\n",
         cluster.address(source),
         cluster.address(target)
     );
-    cluster.move_slot(slot, source, target, WARM, options)?;
+    repair.move_slot(cluster, slot, source, target, WARM)?;
     importing.iter().filter(|index| **index != target).try_for_each(|&index| cluster.set_stable(index, slot))
 }
 
 /// Gives uncovered slots to primaries, after asking. Returns how many.
-fn cover(cluster: &mut Cluster, uncovered: &[u16], options: &Options) -> Step<usize> {
-    log!(Information, ">>> Fixing slots coverage...\n");
+fn cover(cluster: &mut Cluster, uncovered: &[u16], repair: &Repair<'_>) -> Step<usize> {
+    log!(cluster.operator, Information, ">>> Fixing slots coverage...\n");
     let mut holders: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
     for &slot in uncovered {
         let mut nodes = Vec::new();
@@ -299,18 +351,18 @@ fn cover(cluster: &mut Cluster, uncovered: &[u16], options: &Options) -> Step<us
         "Fix these slots by covering with those nodes?",
     );
     for (slots, (headline, question)) in [(none, no_keys), (single, one_node)] {
-        if !ask(cluster, headline, &slots, question, options) {
+        if !ask(cluster, headline, &slots, question) {
             continue;
         }
         let primaries = cluster.primaries();
         for slot in slots {
             let Some(&owner) = holders[&slot].first().or_else(|| fastrand::choice(&primaries)) else { break };
-            log!(Information, ">>> Covering slot {slot} with {}\n", cluster.address(owner));
+            log!(cluster.operator, Information, ">>> Covering slot {slot} with {}\n", cluster.address(owner));
             set_owner(cluster, owner, slot, false)?;
             fixed += 1;
         }
     }
-    Ok(fixed + gather_in_one_place(cluster, several, &holders, options)?)
+    Ok(fixed + gather_in_one_place(cluster, several, &holders, repair)?)
 }
 
 /// Covers uncovered slots of which several nodes have keys. Needs a chosen owner for the slot and the consent of the user.
@@ -319,17 +371,17 @@ fn gather_in_one_place(
     cluster: &mut Cluster,
     slots: Vec<u16>,
     holders: &BTreeMap<u16, Vec<usize>>,
-    options: &Options,
+    repair: &Repair<'_>,
 ) -> Step<usize> {
     let mut targets = BTreeMap::new();
     for slot in slots {
-        if let Verdict::Told(owner) = fix_ambiguous::judge(cluster, slot, options)? {
+        if let Verdict::Told(owner) = fix_ambiguous::judge(cluster, slot, repair.command.owner.as_deref())? {
             targets.insert(slot, owner);
         }
     }
     let slots: Vec<u16> = targets.keys().copied().collect();
     let headline = "The following uncovered slots have keys in multiple nodes:";
-    if !ask(cluster, headline, &slots, "Fix these slots by moving keys into a single node?", options) {
+    if !ask(cluster, headline, &slots, "Fix these slots by moving keys into a single node?") {
         return Ok(0);
     }
     for (&slot, &target) in &targets {
@@ -340,9 +392,9 @@ fn gather_in_one_place(
     }
     let involved: BTreeSet<usize> =
         targets.iter().flat_map(|(slot, target)| holders[slot].iter().chain([target])).copied().collect();
-    serving::wait(cluster.members_at(|index| involved.contains(&index)), options)?;
+    serving::wait(cluster.members_at(|index| involved.contains(&index)), repair.context)?;
     for (slot, target) in targets {
-        gather_keys(cluster, slot, target, &holders[&slot], options)?;
+        gather_keys(cluster, slot, target, &holders[&slot], repair)?;
     }
     Ok(slots.len())
 }
@@ -353,47 +405,52 @@ fn gather_keys(
     slot: u16,
     target: usize,
     holders: &[usize],
-    options: &Options,
+    repair: &Repair<'_>,
 ) -> Step {
-    log!(Information, ">>> Covering slot {slot} moving keys to {}\n", cluster.address(target));
+    log!(
+        cluster.operator,
+        Information,
+        ">>> Covering slot {slot} moving keys to {}\n",
+        cluster.address(target)
+    );
     for &source in holders.iter().filter(|index| **index != target) {
         // MIGRATE is not redirected while the slot is importing. So it finds the keys.
         cluster.set_slot(source, slot, "IMPORTING", target)?;
-        cluster.move_slot(slot, source, target, COLD, options)?;
+        repair.move_slot(cluster, slot, source, target, COLD)?;
         cluster.set_stable(source, slot)?;
     }
     Ok(())
 }
 
 /// Leaves one owner for every slot. Returns false if a slot could not be repaired.
-fn fix_multiple_owners(cluster: &mut Cluster, options: &Options) -> Step<bool> {
-    log!(Information, ">>> Check for multiple slot owners...\n");
+fn fix_multiple_owners(cluster: &mut Cluster, repair: &Repair<'_>) -> Step<bool> {
+    log!(cluster.operator, Information, ">>> Check for multiple slot owners...\n");
     let several = check::find_multiple_owners(cluster)?;
     for (slot, owners) in &several {
-        log!(Error, "[WARNING] Slot {slot} has {} owners:\n", owners.len());
-        owners.iter().for_each(|node| log!(Error, "    {node}\n"));
-        log!(Information, ">>> Fixing multiple owners for slot {slot}...\n");
+        log!(cluster.operator, Error, "[WARNING] Slot {slot} has {} owners:\n", owners.len());
+        owners.iter().for_each(|node| log!(cluster.operator, Error, "    {node}\n"));
+        log!(cluster.operator, Information, ">>> Fixing multiple owners for slot {slot}...\n");
         let mut candidates = cluster.primaries();
         candidates.retain(|&index| owners.contains(&cluster.address(index)));
-        let owner = match fix_ambiguous::judge(cluster, *slot, options)? {
+        let owner = match fix_ambiguous::judge(cluster, *slot, repair.command.owner.as_deref())? {
             Verdict::Refused => return Ok(false),
             Verdict::Told(owner) => Some(owner),
             Verdict::Clear => with_most_keys(cluster, &candidates, *slot)?,
         };
         let Some(owner) = owner else { return Ok(false) };
         let owner = able_owner(cluster, *slot, owner, &candidates)?;
-        log!(Information, ">>> Setting slot {slot} owner: {}\n", cluster.address(owner));
+        log!(cluster.operator, Information, ">>> Setting slot {slot} owner: {}\n", cluster.address(owner));
         set_owner(cluster, owner, *slot, false)?;
         for index in cluster.other_primaries(owner) {
             let keys = cluster.count_keys(index, *slot)?;
             delete_slot(cluster, index, *slot)?;
             cluster.set_slot(index, *slot, "node", owner)?;
             if keys > 0 {
-                cluster.move_slot(*slot, index, owner, COLD, options)?;
+                repair.move_slot(cluster, *slot, index, owner, COLD)?;
             }
         }
     }
-    log!(Success, "[OK] No multiple owners found.\n");
+    log!(cluster.operator, Success, "[OK] No multiple owners found.\n");
     Ok(true)
 }
 
@@ -447,10 +504,10 @@ fn addresses(cluster: &Cluster, indexes: &[usize]) -> String {
 }
 
 /// Shows slots and asks whether to repair them. `--cluster-yes` answers this question only with JSON output.
-fn ask(cluster: &Cluster, headline: &str, slots: &[u16], question: &str, options: &Options) -> bool {
+fn ask(cluster: &Cluster, headline: &str, slots: &[u16], question: &str) -> bool {
     if slots.is_empty() {
         return false;
     }
-    out!("{headline}\n{}\n", format_slots(slots, cluster.style));
-    operator::confirm_in_any_case(question, options)
+    out!(cluster.operator, "{headline}\n{}\n", format_slots(slots, cluster.operator.manner.style));
+    cluster.operator.confirm_in_any_case(question)
 }

@@ -5,8 +5,7 @@ use crate::client::Cluster;
 use crate::costs::count_keys;
 use crate::error::{Step, fail};
 use crate::names::ADVICE;
-use crate::operator::{log, out};
-use crate::options::Options;
+use crate::operator::{Operator, log, out};
 use shoal_planner::plans::repair::{Party, SlotState};
 
 /// How the owner of such a slot is chosen.
@@ -33,13 +32,14 @@ pub(crate) enum Verdict {
 }
 
 /// Decides about the owner of a slot. If the owner is ambiguous, prints the known facts and follows
-/// `--cluster-fix-owner`.
-pub(crate) fn judge(cluster: &mut Cluster, slot: u16, options: &Options) -> Step<Verdict> {
+/// the rule with this name.
+pub(crate) fn judge(cluster: &mut Cluster, slot: u16, name: Option<&str>) -> Step<Verdict> {
     let states = look_at(cluster, &[slot])?;
     let Some(state) = states.first().filter(|state| state.is_ambiguous()) else { return Ok(Verdict::Clear) };
-    show(state);
-    let Some(rule) = rule(cluster, options)? else {
+    show(state, &cluster.operator);
+    let Some(rule) = rule(cluster, name)? else {
         log!(
+            cluster.operator,
             Error,
             "[ERR] Slot {slot} is left alone: several nodes have keys of it, and {} it.\n*** Say whose it is: \
              --cluster-fix-owner most-keys, highest-epoch, or the id of a node. The others' keys then move there.\n",
@@ -76,8 +76,8 @@ pub(crate) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Step<Vec<SlotStat
     Ok(states)
 }
 
-fn show(state: &SlotState) {
-    log!(Warning, "*** Who has what of slot {}:\n", state.slot);
+fn show(state: &SlotState, operator: &Operator) {
+    log!(operator, Warning, "*** Who has what of slot {}:\n", state.slot);
     for party @ Party { id, address, epoch, keys, .. } in &state.parties {
         let owns = if party.is_owner { "owner" } else { "-" };
         let moves = match (&party.migrating_to, &party.importing_from) {
@@ -85,12 +85,12 @@ fn show(state: &SlotState) {
             (None, Some(id)) => format!("importing from {id}"),
             (None, None) => String::new(),
         };
-        out!("    {id} {address} {owns:5} epoch {epoch} {keys} keys {moves}\n");
+        out!(operator, "    {id} {address} {owns:5} epoch {epoch} {keys} keys {moves}\n");
     }
 }
 
-fn rule(cluster: &Cluster, options: &Options) -> Step<Option<Rule>> {
-    let rule = match options.fix_owner.as_deref() {
+fn rule(cluster: &Cluster, name: Option<&str>) -> Step<Option<Rule>> {
+    let rule = match name {
         None => return Ok(None),
         Some("most-keys") => Rule::MostKeys,
         Some("highest-epoch") => Rule::HighestEpoch,

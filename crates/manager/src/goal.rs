@@ -3,13 +3,13 @@
 //! The nodes carry out the steps themselves. This command only asks one of them, and asks another after a
 //! failure.
 
+use crate::context::{Context, Entry};
 use crate::error::{Step, fail};
 use crate::health::goal_json;
 use crate::names::{ADVICE, is_named};
 use crate::node::{Node, parse_address, parse_nodes};
-use crate::operator::{self, out};
-use crate::options::{GoalChange, Leaving, Options};
-use crate::timeouts::{Deadline, milliseconds, reply_limit};
+use crate::operator::out;
+use crate::timeouts::Deadline;
 use serde_json::json;
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::GoalReport;
@@ -24,6 +24,31 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The codes of errors that pass without help.
 const PASSING_ERRORS: [&str; 4] = ["LOADING", "CLUSTERDOWN", "TRYAGAIN", "BUSY"];
 
+#[derive(Clone, Debug)]
+pub struct Goal {
+    pub entry: Entry,
+    pub change: GoalChange,
+    /// Whether the command waits until the goal is reached.
+    pub waits: bool,
+}
+
+/// A change of the goal. `None` keeps a part as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GoalChange {
+    pub shards: Option<i64>,
+    pub replicas: Option<i64>,
+    pub is_paused: Option<bool>,
+    pub leaving: Option<Leaving>,
+}
+
+/// The nodes that must become spares. A name is an ID, an address, a host or an announced host name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Leaving {
+    Only(Vec<String>),
+    /// All other nodes leave. Names that no node has yet are ignored.
+    AllBut(Vec<String>),
+}
+
 /// The reply to CLUSTER GOAL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Status {
@@ -31,25 +56,23 @@ struct Status {
     leaving: Vec<String>,
 }
 
-/// Changes the goal as the options say, shows it, and with `--cluster-wait` waits until it is reached.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [entry] = arguments else { fail!("[ERR] Wrong number of arguments") };
-    let change = &GoalChange { replicas: options.replicas, ..options.goal.clone() };
-    let waits = options.wait;
+/// Changes the goal, shows it, and with `--cluster-wait` waits until it is reached.
+pub fn run(command: &Goal, context: &Context) -> Step<i32> {
+    let Goal { ref change, waits, .. } = *command;
     if waits && change.is_paused == Some(true) {
         fail!("[ERR] A paused cluster takes no steps. Leave out --cluster-pause or --cluster-wait.");
     }
-    let mut contact = Contact::new(&String::from_utf8_lossy(entry), options)?;
-    let deadline = Deadline::of_wait(options);
+    let mut contact = Contact::new(command, context);
+    let deadline = Deadline::of_wait(context);
     let mut is_changed = false;
     let mut shown = String::new();
     loop {
         let last = match contact.look(change, &mut is_changed) {
             Ok(status) => {
-                operator::record("goal", status.to_json());
+                context.operator.record("goal", status.to_json());
                 let line = status.to_string();
                 if line != shown {
-                    out!("{line}\n");
+                    out!(context.operator, "{line}\n");
                     shown = line;
                 }
                 if !waits || status.fulfils(change) {
@@ -68,8 +91,9 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 }
 
 /// The differences between the present goal and the changed one, except for leaving nodes.
-pub(crate) fn plan(entry: &str, change: &GoalChange, options: &Options) -> Step<Vec<PlannedStep>> {
-    let goal = match Contact::new(entry, options)?.status() {
+pub(crate) fn plan(command: &Goal, context: &Context) -> Step<Vec<PlannedStep>> {
+    let change = &command.change;
+    let goal = match Contact::new(command, context).status() {
         Ok(status) => status.goal,
         Err(Setback::Passing(cause) | Setback::Lasting(cause)) => fail!(Node: "[ERR] {cause}"),
     };
@@ -116,14 +140,14 @@ struct Contact<'a> {
     /// The number of failed attempts. It chooses the next address.
     failures: usize,
     connection: Option<(Client, Address)>,
-    options: &'a Options,
+    waits: bool,
+    context: &'a Context,
 }
 
 impl<'a> Contact<'a> {
-    fn new(entry: &str, options: &'a Options) -> Step<Self> {
-        let Some((host, port, _)) = parse_address(entry) else { fail!("Invalid address format: {entry}") };
-        let entry = Address::Tcp { host, port };
-        Ok(Self { entry, others: Vec::new(), failures: 0, connection: None, options })
+    fn new(command: &Goal, context: &'a Context) -> Self {
+        let Goal { ref entry, waits, .. } = *command;
+        Self { entry: entry.address(), others: Vec::new(), failures: 0, connection: None, waits, context }
     }
 
     /// Sends the change unless it `is_changed` already. Returns the state of the goal.
@@ -189,14 +213,14 @@ impl<'a> Contact<'a> {
     }
 
     fn connect(&self, address: &Address) -> Result<Client, ClientError> {
-        let options = self.options;
-        let limit = reply_limit(None, options);
+        let context = self.context;
+        let limit = context.access.limits.reply;
         let timeouts = Timeouts {
-            connect: Some(milliseconds(options.connect_timeout_ms)),
-            reply: Some(if options.wait { limit.min(POLL_TIMEOUT) } else { limit }),
+            connect: Some(context.access.limits.connect),
+            reply: Some(if self.waits { limit.min(POLL_TIMEOUT) } else { limit }),
         };
         let mut client = Client::connect(address, timeouts)?;
-        if let Some(words) = options.login() {
+        if let Some(words) = context.access.login.words() {
             client.run(&words)?;
         }
         Ok(client)

@@ -5,7 +5,7 @@
 //! These findings do not stop other commands, because a repair often needs `add-node`, `del-node` or
 //! `rebalance`.
 
-use crate::operator::{log, out};
+use crate::operator::{Operator, log, out};
 use serde_json::{Value as Json, json};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
@@ -30,30 +30,30 @@ impl<'a> Health<'a> {
         unfolded(&self.findings).any(is_error)
     }
 
-    pub(crate) fn print(&self) {
+    pub(crate) fn print(&self, operator: &Operator) {
         for finding in &self.findings {
             let text = match &finding.problem {
                 Problem::LostDomain(domain, _) => Some(format!("{}.", domain.loss())),
                 problem => self.node_fault(problem).map(|(_, text)| text),
             };
             match text {
-                Some(text) if is_error(finding) => log!(Error, "[ERR] {text}\n"),
-                Some(text) => log!(Warning, "[WARNING] {text}\n"),
+                Some(text) if is_error(finding) => log!(operator, Error, "[ERR] {text}\n"),
+                Some(text) => log!(operator, Warning, "[WARNING] {text}\n"),
                 None => {}
             }
         }
         if self.is_durable() {
-            self.print_durability();
+            self.print_durability(operator);
         }
-        self.print_domains();
+        self.print_domains(operator);
         if let Some(goal) = self.layout.goal() {
-            out!("{goal}\n");
+            out!(operator, "{goal}\n");
         }
     }
 
     /// Prints the remarks of the verdict for which the check has no lines of its own, and then its summary. A healthy
     /// cluster gets only the lines of `redis-cli`, and so does one with a fault of its slots.
-    pub(crate) fn print_verdict(&self, are_slots_clean: bool) {
+    pub(crate) fn print_verdict(&self, operator: &Operator, are_slots_clean: bool) {
         let is_due = |finding: &&Finding<'_>| match finding.problem {
             Problem::Down(_) => are_slots_clean,
             Problem::Identity(..)
@@ -70,12 +70,12 @@ impl<'a> Health<'a> {
         let remarks =
             self.findings.iter().filter(is_due).filter_map(|finding| Remark::of(self.layout, finding));
         for Remark { text, advice, .. } in remarks {
-            log!(Warning, "[WARNING] {text} {advice}\n");
+            log!(operator, Warning, "[WARNING] {text} {advice}\n");
         }
         let verdict = Verdict::of(self.layout);
         if are_slots_clean && verdict.state() != Level::Well {
             let worst = verdict.remarks.first().map_or("", |remark| &remark.text);
-            out!("{} {worst}\n", verdict.headline());
+            out!(operator, "{} {worst}\n", verdict.headline());
         }
     }
 
@@ -127,17 +127,17 @@ impl<'a> Health<'a> {
         }
     }
 
-    fn print_domains(&self) {
+    fn print_domains(&self, operator: &Operator) {
         let answers = domains::answers(self.layout);
         if !answers.is_empty() {
-            log!(Information, ">>> Check machines and zones...\n");
+            log!(operator, Information, ">>> Check machines and zones...\n");
         }
         for finding in &self.findings {
             if let Problem::WeakDomain(domain, harm) = &finding.problem {
-                log!(Warning, "[WARNING] {}. {}\n", domain.risk(*harm), harm.advice());
+                log!(operator, Warning, "[WARNING] {}. {}\n", domain.risk(*harm), harm.advice());
             }
         }
-        answers.iter().for_each(|answer| out!("{answer}\n"));
+        answers.iter().for_each(|answer| out!(operator, "{answer}\n"));
     }
 
     fn is_durable(&self) -> bool {
@@ -151,24 +151,24 @@ impl<'a> Health<'a> {
         shards
     }
 
-    fn print_durability(&self) {
-        log!(Information, ">>> Check durability...\n");
+    fn print_durability(&self, operator: &Operator) {
+        log!(operator, Information, ">>> Check durability...\n");
         for primary in self.shards() {
             let shard = format!("Master {}", primary.address);
             let Some(report) = primary.durability() else {
-                log!(Warning, "[WARNING] {shard}: durability async can lose confirmed writes.\n");
+                log!(operator, Warning, "[WARNING] {shard}: durability async can lose confirmed writes.\n");
                 continue;
             };
             match self.promise_level(primary) {
-                Level::Critical => log!(Error, "[ERR] {shard}: {}\n", report.verdict()),
-                Level::Well => log!(Success, "[OK] {shard}: {}\n", report.verdict()),
-                _ => log!(Warning, "[WARNING] {shard}: {}\n", report.verdict()),
+                Level::Critical => log!(operator, Error, "[ERR] {shard}: {}\n", report.verdict()),
+                Level::Well => log!(operator, Success, "[OK] {shard}: {}\n", report.verdict()),
+                _ => log!(operator, Warning, "[WARNING] {shard}: {}\n", report.verdict()),
             }
         }
         for warning in self.durability_warnings(self.findings.iter().collect()) {
-            log!(Warning, "[WARNING] {warning}\n");
+            log!(operator, Warning, "[WARNING] {warning}\n");
         }
-        self.explanations().iter().for_each(|text| out!("{text}\n"));
+        self.explanations().iter().for_each(|text| out!(operator, "{text}\n"));
     }
 
     fn durability_json(&self) -> Json {
@@ -317,7 +317,7 @@ mod tests {
     use super::*;
     use crate::layout::convert;
     use crate::node::parse_nodes;
-    use crate::operator::Transcript;
+    use crate::operator::{Manner, Transcript};
     use shoal_planner::facts::Facts;
 
     /// A node with the id `nPORT`. The ports 1 and 2 are primaries with slots, 3 has no slots, and the others
@@ -344,7 +344,7 @@ mod tests {
     }
 
     fn printed(health: &Health<'_>) -> String {
-        Transcript::of(|| health.print()).1.text
+        Transcript::of(Manner::default(), |operator| health.print(&operator)).1.text
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 /// Whose user and password a connection has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Login {
+pub(crate) enum Side {
     /// Those of `-a` and `--user`, for all nodes of the cluster.
     Cluster,
     /// Those of `--cluster-from-pass` and `--cluster-from-user`, for the server that is imported.
@@ -32,7 +32,7 @@ const OF_SOURCE: [(&str, &str); 3] = [
 ];
 
 /// The hint for an error with a known solution.
-pub(crate) fn hint_on(error: &str, login: Login) -> Option<&'static str> {
+pub(crate) fn hint_on(error: &str, login: Side) -> Option<&'static str> {
     let hints = [
         (
             "is not configured as a cluster node",
@@ -62,6 +62,6 @@ pub(crate) fn hint_on(error: &str, login: Login) -> Option<&'static str> {
         ("OOM ", "The node has no memory left: raise its maxmemory."),
         ("BUSYKEY", "The key is there already: --cluster-replace replaces it."),
     ];
-    let own: &[(&str, &str)] = if login == Login::Source { &OF_SOURCE } else { &[] };
+    let own: &[(&str, &str)] = if login == Side::Source { &OF_SOURCE } else { &[] };
     own.iter().chain(&hints).find(|(beginning, _)| error.contains(beginning)).map(|(_, text)| *text)
 }

@@ -1,51 +1,65 @@
 //! The command `--cluster import`. It moves the keys of a server that is not in cluster mode into a cluster.
 
-use crate::client::{self, Cluster, Member};
+use crate::access::Login;
+use crate::client::{Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::error::{Error, ErrorKind, Step, abort, fail};
-use crate::hints::{Login, SOURCE_WITH_TLS, hint_on};
-use crate::moving::authentication;
+use crate::hints::{SOURCE_WITH_TLS, Side, hint_on};
 use crate::node::{Node, parse_address};
-use crate::operator::{self, Unit, err, log, out};
-use crate::options::Options;
+use crate::operator::{Unit, log, out};
 use crate::progress::Progress;
 use crate::{check, databases, equipment, value_types};
-use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep};
+use shoal_planner::plans::step::{self, Action, Arrival, ArrivalRules, PlannedStep};
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use std::collections::BTreeMap;
 
+#[derive(Clone)]
+pub struct Import {
+    pub entry: Entry,
+    /// The source, as `host:port`.
+    pub from: Option<String>,
+    pub login: Login,
+    /// Whether the operator is asked for the password of the source.
+    pub asks_for_password: bool,
+    pub rules: ArrivalRules,
+}
+
 /// Imports the databases of the server that `--cluster-from` names, as far as the cluster has them.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let (host, port) = source_address(options)?;
-    let address =
-        arguments.first().map(|address| String::from_utf8_lossy(address).into_owned()).unwrap_or_default();
-    log!(Information, ">>> Importing data from {host}:{port} to cluster {address}\n");
-    let mut cluster = client::load(arguments, options)?;
+pub fn run(command: &Import, context: &Context) -> Step<i32> {
+    let (host, port) = source_address(command)?;
+    log!(
+        context.operator,
+        Information,
+        ">>> Importing data from {host}:{port} to cluster {}\n",
+        command.entry
+    );
+    let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
-    let mut source = connect(&host, port, options)?;
+    let mut source = connect(&host, port, command, context)?;
     let info = info_of(&mut source)?;
     if info_number(&info, "cluster_enabled") != 0 {
         abort!("[ERR] The source node should not be a cluster node.");
     }
     let Databases { imported, left_out } = Databases::of(&mut cluster, &info)?;
     for (database, keys) in &imported {
-        log!(Warning, "*** Importing {keys} keys from DB {database}\n");
+        log!(context.operator, Warning, "*** Importing {keys} keys from DB {database}\n");
     }
     let (size, used): (i64, Vec<u64>) = (imported.values().sum(), imported.into_keys().collect());
     if !left_out.is_empty() {
         let list = left_out.join(" and database ");
-        log!(Warning, "*** The keys in database {list} of the source are left out\n");
+        log!(context.operator, Warning, "*** The keys in database {list} of the source are left out\n");
     }
     let owners = owners(&cluster)?;
     prepare(&mut cluster, &mut source, &used)?;
-    let progress = Progress::new("Importing", Unit::Keys, u64::try_from(size).ok(), options);
+    let progress = Progress::new("Importing", Unit::Keys, u64::try_from(size).ok(), context);
     databases::scan(&mut source, &used, |source, keys| {
         for key in keys {
             let owner = &cluster.members[owners[usize::from(key_slot(key))]].node;
             progress.aside(|| {
-                out!("Migrating {} to {}: ", String::from_utf8_lossy(key), owner.address());
-                migrate(source, owner, key, options)?;
-                log!(Success, "OK\n");
+                out!(context.operator, "Migrating {} to {}: ", String::from_utf8_lossy(key), owner.address());
+                migrate(source, owner, key, command.rules, context)?;
+                log!(context.operator, Success, "OK\n");
                 Step::Ok(())
             })?;
             progress.advance(1);
@@ -53,9 +67,11 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         Ok(())
     })?;
     drop(progress);
-    if options.copy && source.text(&["INFO"]).is_ok_and(|now| has_changed(&info, &now)) {
-        err!("*** Clients have written to the source during the import. The cluster can lack these changes.");
-        err!("*** Stop the writers, empty the cluster, and import again.");
+    if command.rules.copy && source.text(&["INFO"]).is_ok_and(|now| has_changed(&info, &now)) {
+        context.operator.warn(
+            "*** Clients have written to the source during the import. The cluster can lack these changes.",
+        );
+        context.operator.warn("*** Stop the writers, empty the cluster, and import again.");
     }
     Ok(0)
 }
@@ -114,9 +130,9 @@ fn info_of(source: &mut Member) -> Step<String> {
 
 /// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of them exist
 /// already.
-pub(crate) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<PlannedStep>> {
-    let (host, port) = source_address(options)?;
-    let mut source = connect(&host, port, options)?;
+pub(crate) fn planned(cluster: &mut Cluster, command: &Import, context: &Context) -> Step<Vec<PlannedStep>> {
+    let (host, port) = source_address(command)?;
+    let mut source = connect(&host, port, command, context)?;
     let info = info_of(&mut source)?;
     if info_number(&info, "cluster_enabled") != 0 {
         fail!("[ERR] The source node should not be a cluster node.");
@@ -152,14 +168,14 @@ pub(crate) fn planned(cluster: &mut Cluster, options: &Options) -> Step<Vec<Plan
         let node = &cluster.members[at].node;
         let text = format!("import keys of {host}:{port} to {}", node.address());
         let arrival = Arrival { keys, bytes: keys * bytes_per_key, present, new_bytes: 0 };
-        (keys > 0).then(|| step::arrival(Action::ImportKeys, text, node, arrival, options.arrival_rules()))
+        (keys > 0).then(|| step::arrival(Action::ImportKeys, text, node, arrival, command.rules))
     };
     Ok(seen.into_iter().enumerate().filter_map(of_member).collect())
 }
 
 /// The server that `--cluster-from` names.
-fn source_address(options: &Options) -> Step<(String, i64)> {
-    let Some(from) = &options.from else {
+fn source_address(command: &Import) -> Step<(String, i64)> {
+    let Some(from) = &command.from else {
         fail!("[ERR] Option '--cluster-from' is required for subcommand 'import'.");
     };
     match parse_address(from).filter(|(host, port, _)| !host.is_empty() && *port > 0) {
@@ -171,16 +187,16 @@ fn source_address(options: &Options) -> Step<(String, i64)> {
 }
 
 /// The server that is read, with its own name and password.
-fn connect(host: &str, port: i64, options: &Options) -> Step<Member> {
-    let password = if options.from_ask_password {
+fn connect(host: &str, port: i64, command: &Import, context: &Context) -> Step<Member> {
+    let mut own = context.clone();
+    own.access.login = command.login.clone();
+    if command.asks_for_password {
         let prompt = "Please input import source node password: ";
-        let typed = operator::current().and_then(|operator| operator.read_password(prompt));
-        Some(typed.ok_or_else(|| Error::new(ErrorKind::Cancelled, "No password was given."))?)
-    } else {
-        options.from_password.clone()
-    };
-    let own = Options { user: options.from_user.clone(), password, ..options.clone() };
-    Member::connect_as(Login::Source, Node::at(host, port), &own)
+        let typed = context.operator.frontend().and_then(|frontend| frontend.read_password(prompt));
+        own.access.login.password =
+            Some(typed.ok_or_else(|| Error::new(ErrorKind::Cancelled, "No password was given."))?);
+    }
+    Member::connect_as(Side::Source, Node::at(host, port), &own)
         .map_err(|error| error.with_hint(shoal_client::uses_tls().then_some(SOURCE_WITH_TLS)))
 }
 
@@ -196,9 +212,9 @@ fn owners(cluster: &Cluster) -> Step<Vec<usize>> {
         .ok_or_else(|| Error::new(ErrorKind::Refused, "A slot has no owner."))
 }
 
-fn migrate(source: &mut Member, owner: &Node, key: &[u8], options: &Options) -> Step {
+fn migrate(source: &mut Member, owner: &Node, key: &[u8], rules: ArrivalRules, context: &Context) -> Step {
     let database = source.database().to_string();
-    let (port, timeout) = (owner.port.to_string(), options.timeout_ms.to_string());
+    let (port, timeout) = (owner.port.to_string(), context.access.limits.migrate_ms.to_string());
     let mut words: Vec<&[u8]> = vec![
         b"MIGRATE",
         owner.host.as_bytes(),
@@ -207,16 +223,16 @@ fn migrate(source: &mut Member, owner: &Node, key: &[u8], options: &Options) -> 
         database.as_bytes(),
         timeout.as_bytes(),
     ];
-    words.extend(authentication(options));
-    if options.copy {
+    words.extend(context.access.login.for_migrate());
+    if rules.copy {
         words.push(b"COPY");
     }
-    if options.replace {
+    if rules.replace {
         words.push(b"REPLACE");
     }
     source.call(&words).map(drop).map_err(|error| {
         let text = format!("Source {} replied with error:\n{error}", source.node.address());
-        Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), Login::Cluster))
+        Error::in_output(ErrorKind::Node, text).with_hint(hint_on(&error.to_string(), Side::Cluster))
     })
 }
 

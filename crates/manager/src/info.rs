@@ -34,6 +34,7 @@ impl KeyCounts {
         for (index, keys) in &self.0 {
             let node = &cluster.members[*index].node;
             out!(
+                cluster.operator,
                 "{} ({}...) -> {keys} keys | {} slots | {} slaves.\n",
                 node.address(),
                 node.id.get(..SHORT_ID_LENGTH).unwrap_or(&node.id),
@@ -41,8 +42,8 @@ impl KeyCounts {
                 node.replica_count
             );
         }
-        log!(Success, "[OK] {} keys in {} masters.\n", self.total(), self.0.len());
-        out!("{:.2} keys per slot on average.\n", self.per_slot());
+        log!(cluster.operator, Success, "[OK] {} keys in {} masters.\n", self.total(), self.0.len());
+        out!(cluster.operator, "{:.2} keys per slot on average.\n", self.per_slot());
     }
 
     /// The same figures as JSON.

@@ -2,10 +2,10 @@
 
 use crate::check;
 use crate::client::Member;
+use crate::context::Context;
 use crate::error::{Step, fail};
 use crate::node::{Node, signature};
-use crate::operator::{log, out};
-use crate::options::{ManagerStyle, Options};
+use crate::operator::{ManagerStyle, Operator, log, out};
 use crate::timeouts::Deadline;
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
@@ -43,10 +43,10 @@ pub(crate) fn meet_words(node: &Node) -> Step<Vec<String>> {
 ///
 /// # Errors
 /// The time limit has passed. The error names the missing nodes.
-pub(crate) fn wait_for_join(members: &mut [Member], options: &Options) -> Step {
-    let is_trib = options.style == ManagerStyle::Trib;
-    out!("Waiting for the cluster to join{}", if is_trib { "" } else { "\n" });
-    let deadline = Deadline::of_wait(options);
+pub(crate) fn wait_for_join(members: &mut [Member], context: &Context) -> Step {
+    let is_trib = context.operator.manner.style == ManagerStyle::Trib;
+    out!(context.operator, "Waiting for the cluster to join{}", if is_trib { "" } else { "\n" });
+    let deadline = Deadline::of_wait(context);
     let limit_s = JOIN_COMPLAINT_S + (members.len() as f64 * JOIN_COMPLAINT_PER_NODE_S) as u64;
     let limit = Duration::from_secs(limit_s);
     let (mut last_dot, mut last_complaint) = (Instant::now(), Instant::now());
@@ -56,27 +56,27 @@ pub(crate) fn wait_for_join(members: &mut [Member], options: &Options) -> Step {
             break;
         }
         if last_dot.elapsed() >= DOT_INTERVAL {
-            out!(".");
+            out!(context.operator, ".");
             last_dot = Instant::now();
         }
         let is_over = !deadline.allows_another_look();
         if is_over || last_complaint.elapsed() > limit {
             let addresses: Vec<_> = members.iter().map(|member| member.node.address()).collect();
-            complain_of_links(&addresses, &views);
+            complain_of_links(&context.operator, &addresses, &views);
             last_complaint = Instant::now();
             if is_over {
-                out!("\n");
+                out!(context.operator, "\n");
                 return Err(deadline.complain(&missing(&addresses, &views), ADVICE));
             }
         }
     }
-    out!("\n");
+    out!(context.operator, "\n");
     Ok(())
 }
 
 /// Like [`wait_for_join`], but prints only errors.
-pub(crate) fn wait_quietly(members: &mut [Member], options: &Options) -> Step {
-    let deadline = Deadline::of_wait(options);
+pub(crate) fn wait_quietly(members: &mut [Member], context: &Context) -> Step {
+    let deadline = Deadline::of_wait(context);
     loop {
         let views = check::views(members);
         if have_joined(&views) {
@@ -115,7 +115,7 @@ fn have_joined(views: &[Option<Vec<Node>>]) -> bool {
 }
 
 /// Prints the nodes that other nodes cannot reach.
-fn complain_of_links(addresses: &[String], views: &[Option<Vec<Node>>]) {
+fn complain_of_links(operator: &Operator, addresses: &[String], views: &[Option<Vec<Node>>]) {
     let mut unreachable: BTreeMap<(String, i64, i64), Vec<&str>> = BTreeMap::new();
     for (address, view) in addresses.iter().zip(views) {
         for node in view.iter().flatten().filter(|node| !node.has_flag("myself")) {
@@ -128,17 +128,18 @@ fn complain_of_links(addresses: &[String], views: &[Option<Vec<Node>>]) {
     if unreachable.is_empty() {
         return;
     }
-    out!("\n");
-    log!(Error, "Warning: {} node(s) may be unreachable\n", unreachable.len());
+    out!(operator, "\n");
+    log!(operator, Error, "Warning: {} node(s) may be unreachable\n", unreachable.len());
     for ((host, port, bus_port), from) in unreachable {
         let what = if bus_port != 0 {
             format!("The port {bus_port} of node {host}")
         } else {
             format!("Node {host}:{port}")
         };
-        log!(Error, " - {what} may be unreachable from:\n");
-        from.iter().for_each(|address| log!(Error, "   {address}\n"));
+        log!(operator, Error, " - {what} may be unreachable from:\n");
+        from.iter().for_each(|address| log!(operator, Error, "   {address}\n"));
         log!(
+            operator,
             Error,
             "Every node must be able to reach the bus port of every other node;\nit is not the port of the clients.\n"
         );

@@ -1,9 +1,9 @@
 //! The cluster manager. Its commands check a cluster, make a plan and carry it out. The pure plans are in
 //! `shoal-planner`.
 //!
-//! The crate uses no terminal and no signal. A command returns its exit code or an [`Error`], and sends its
-//! messages and questions to the [`Operator`] of its thread. [`Access`] plans and runs changes without an
-//! operator.
+//! The crate uses no terminal and no signal. Each command has a struct, and a function that takes it with a [`Context`].
+//! The function returns its exit code or an [`Error`], and sends its messages and questions to the [`Operator`] of the
+//! context. A [`Change`] is planned first, and carried out later.
 //!
 //! No modules form a circle.
 //!
@@ -13,7 +13,7 @@
 //! | `inspect`, `create`, `fix`, `reshard` and others | one command each |
 //! | `check`, `joining`, `moving`, `atomic_moves` | the work that commands share |
 //! | `client`, `databases`, `costs`, `equipment` and others | questions to nodes |
-//! | `options`, `operator`, `error` | the input and the output |
+//! | `context`, `access`, `operator`, `error` | the input and the output |
 
 mod access;
 mod atomic_moves;
@@ -22,6 +22,7 @@ pub mod call;
 mod change;
 mod check;
 mod client;
+mod context;
 mod control;
 mod costs;
 pub mod create;
@@ -48,7 +49,6 @@ mod moving;
 mod names;
 mod node;
 pub mod operator;
-mod options;
 pub mod plan;
 mod progress;
 pub mod rebalance;
@@ -62,12 +62,15 @@ mod stranded_keys;
 mod timeouts;
 mod value_types;
 
-pub use access::Access;
+pub use access::{Access, Login};
 pub use change::{Change, Plan};
+pub use context::{Context, Entry};
 pub use control::Control;
 pub use error::{Error, ErrorKind, Step};
 pub use health::{domains_json, goal_json, remarks_json, versions_json};
 pub use layout::examine;
+pub use moving::KeyMoves;
 pub use operator::Operator;
-pub use options::{GoalChange, Leaving, ManagerStyle, Options};
 pub use progress::Progress;
+pub use shoal_planner::plans::step::ArrivalRules;
+pub use timeouts::TimeLimits;

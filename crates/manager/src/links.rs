@@ -1,9 +1,9 @@
 //! Checks that replicas receive the data of their primaries.
 
 use crate::client::Member;
-use crate::error::{Error, Step, abort};
-use crate::options::Options;
-use crate::timeouts::{Deadline, milliseconds};
+use crate::context::Context;
+use crate::error::{Step, abort};
+use crate::timeouts::Deadline;
 use shoal_planner::facts::Facts;
 use std::time::Duration;
 
@@ -38,18 +38,22 @@ fn lacks_password(replica: &mut Member) -> bool {
 }
 
 /// Waits until these replicas receive data. Prints what is in the way of the others, and returns false.
-pub(crate) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, options: &Options) -> bool {
-    let deadline = deadline(options);
-    replicas.filter_map(|replica| wait_for(replica, &deadline).err()).inspect(Error::report).count() == 0
+pub(crate) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, context: &Context) -> bool {
+    let deadline = deadline(context);
+    replicas
+        .filter_map(|replica| wait_for(replica, &deadline).err())
+        .inspect(|error| error.report(&context.operator))
+        .count()
+        == 0
 }
 
 /// Waits until a replica receives data, or ends the command.
-pub(crate) fn require(replica: &mut Member, options: &Options) -> Step {
-    wait_for(replica, &deadline(options))
+pub(crate) fn require(replica: &mut Member, context: &Context) -> Step {
+    wait_for(replica, &deadline(context))
 }
 
-fn deadline(options: &Options) -> Deadline {
-    Deadline::of_answer(LINK_WAIT.min(milliseconds(options.wait_timeout_ms)))
+fn deadline(context: &Context) -> Deadline {
+    Deadline::of_answer(LINK_WAIT.min(context.access.limits.wait))
 }
 
 fn wait_for(replica: &mut Member, deadline: &Deadline) -> Step {

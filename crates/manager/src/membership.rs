@@ -1,81 +1,111 @@
 //! The commands `--cluster add-node`, `replicate`, `del-node` and `set-timeout`. They change the members of a cluster, their
 //! roles and their node timeout.
 
-use crate::check;
-use crate::client::{self, CallError, Cluster, Member};
+use crate::client::{CallError, Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::error::{Error, ErrorKind, Step, abort, fail};
 use crate::joining::{meet_words, wait_for_join, wait_quietly};
-use crate::links;
 use crate::names::{ADVICE, unknown_name};
 use crate::node::{Node, parse_address};
-use crate::operator::{self, hint, log, out};
-use crate::options::{ManagerStyle, Options};
+use crate::operator::{ManagerStyle, Operator, log, out};
 use crate::timeouts::Deadline;
+use crate::{check, links};
 use serde_json::json;
 use shoal_protocol::info::info_field;
-use shoal_protocol::number::leading_integer;
 use shoal_protocol::value::Value;
 
 /// A shorter node timeout is refused.
 const TIMEOUT_MIN_MS: i64 = 100;
 
-/// Adds the node at the first address to the cluster of the second.
-pub fn add_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [new, existing] = arguments else { fail!("[ERR] Wrong number of arguments") };
-    let (new, existing) = (String::from_utf8_lossy(new), String::from_utf8_lossy(existing));
-    let Some((host, port, _)) = parse_address(&new) else { fail!("Invalid address format: {new}") };
-    log!(Information, ">>> Adding node {new} to cluster {existing}\n");
-    let mut cluster = client::load(&arguments[1..], options)?;
+#[derive(Clone, Debug)]
+pub struct AddNode {
+    pub entry: Entry,
+    /// The new node, as `host:port`.
+    pub address: String,
+    pub as_replica: bool,
+    /// The name of the primary of a replica. The default is one with the fewest replicas.
+    pub primary_id: Option<String>,
+    /// Whether the results of an earlier run are accepted.
+    pub if_needed: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct DelNode {
+    pub entry: Entry,
+    pub node: String,
+    /// Whether an unknown node is accepted.
+    pub if_needed: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Replicate {
+    pub entry: Entry,
+    pub replica: String,
+    pub primary: String,
+}
+
+/// Adds an empty node to a cluster.
+pub fn add_node(command: &AddNode, context: &Context) -> Step<i32> {
+    let AddNode { address: new, entry, .. } = command;
+    let Some((host, port, _)) = parse_address(new) else { fail!("Invalid address format: {new}") };
+    log!(context.operator, Information, ">>> Adding node {new} to cluster {entry}\n");
+    let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
-    let primary = if options.as_replica { Some(primary_for(&cluster, options)?) } else { None };
-    let Ok(mut member) = Member::connect(Node::at(&host, port), options).inspect_err(Error::report) else {
+    let primary = if command.as_replica { Some(primary_for(&cluster, command)?) } else { None };
+    let Ok(mut member) =
+        Member::connect(Node::at(&host, port), context).inspect_err(|error| error.report(&context.operator))
+    else {
         abort!(Node: "[ERR] Sorry, can't connect to node {host}:{port}");
     };
     member.require_cluster_mode()?;
     let known = member.load()?;
-    operator::record("node", json!(member.node.id));
+    context.operator.record("node", json!(member.node.id));
     require_own_id(&mut cluster, &mut member)?;
-    let place = place_of(&cluster, &mut member, &known, primary, options)?;
+    let place = place_of(&cluster, &mut member, &known, primary, command)?;
     if place == Place::Done {
         if primary.is_some() {
-            links::require(&mut member, options)?;
+            links::require(&mut member, context)?;
         }
-        log!(Success, "[OK] The node belongs to the cluster already.\n");
+        log!(context.operator, Success, "[OK] The node belongs to the cluster already.\n");
         return Ok(0);
     }
     if place == Place::Outside {
         crate::secret::give(&mut cluster.members[0], &mut member)?;
-        if primary.is_none() && cluster.style == ManagerStyle::Cli {
+        if primary.is_none() && cluster.operator.manner.style == ManagerStyle::Cli {
             copy_functions(&mut cluster.members[0], &mut member)?;
         }
         let address = member.node.address();
-        log!(Information, ">>> Send CLUSTER MEET to node {address} to make it join the cluster.\n");
+        log!(
+            context.operator,
+            Information,
+            ">>> Send CLUSTER MEET to node {address} to make it join the cluster.\n"
+        );
         crate::secret::invite(&mut cluster.members[0], &mut member)?;
         let words = meet_words(&cluster.members[0].node)?;
         member.call_or_complain(&words)?;
     }
     if let Some(primary) = primary {
         let node = cluster.members[primary].node.clone();
-        wait_until_known(&mut member, &node, options)?;
+        wait_until_known(&mut member, &node, context)?;
         if place == Place::Outside {
             cluster.members.push(member);
         }
-        wait_for_join(&mut cluster.members, options)?;
-        log!(Information, ">>> Configure node as replica of {}.\n", node.address());
+        wait_for_join(&mut cluster.members, context)?;
+        log!(context.operator, Information, ">>> Configure node as replica of {}.\n", node.address());
         let new =
             cluster.members.iter_mut().rfind(|member| member.node.host == host && member.node.port == port);
         if let Some(member) = new {
             member.call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
-            links::require(member, options)?;
+            links::require(member, context)?;
         }
     } else {
         cluster.members.push(member);
-        wait_quietly(&mut cluster.members, options)?;
+        wait_quietly(&mut cluster.members, context)?;
     }
     for gap in crate::equipment::gaps(&mut cluster.members) {
-        log!(Warning, "[WARNING] {gap}\n");
+        log!(context.operator, Warning, "[WARNING] {gap}\n");
     }
-    log!(Success, "[OK] New node added correctly.\n");
+    log!(context.operator, Success, "[OK] New node added correctly.\n");
     Ok(0)
 }
 
@@ -120,15 +150,15 @@ pub(crate) fn place_of(
     member: &mut Member,
     known: &[Node],
     primary: Option<usize>,
-    options: &Options,
+    command: &AddNode,
 ) -> Step<Place> {
-    if !options.if_needed {
+    if !command.if_needed {
         let remark = "With --cluster-if-needed, a node that already belongs to this cluster is not an error.";
         return member.require_empty(remark).map(|()| Place::Outside);
     }
     let node = &member.node;
     let is_member = cluster.members.iter().any(|member| member.node.id == node.id);
-    let is_named = options.primary_id.is_some();
+    let is_named = command.primary_id.is_some();
     let follows = |primary: usize| node.primary_id.as_ref() == Some(&cluster.members[primary].node.id);
     let is_done = match primary {
         None => !node.is_replica(),
@@ -150,14 +180,14 @@ pub(crate) fn place_of(
     member.require_empty(remark).map(|()| Place::Outside)
 }
 
-/// The primary for a new replica. This is the one named by the options, or one with the fewest replicas.
-pub(crate) fn primary_for(cluster: &Cluster, options: &Options) -> Step<usize> {
-    if let Some(id) = &options.primary_id {
+/// The primary for a new replica. This is the one named by the command, or one with the fewest replicas.
+pub(crate) fn primary_for(cluster: &Cluster, command: &AddNode) -> Step<usize> {
+    if let Some(id) = &command.primary_id {
         let found = cluster.find_member(id)?.filter(|&index| !cluster.members[index].node.is_replica());
         return found.ok_or_else(|| unknown_name(format!("[ERR] No such master ID {id}")));
     }
     let Some(index) = with_fewest_replicas(cluster, None) else { fail!("[ERR] The cluster has no master.") };
-    out!("Automatically selected master {}\n", cluster.address(index));
+    out!(cluster.operator, "Automatically selected master {}\n", cluster.address(index));
     Ok(index)
 }
 
@@ -169,11 +199,12 @@ fn with_fewest_replicas(cluster: &Cluster, but: Option<usize>) -> Option<usize> 
 
 /// Copies the functions of the cluster to a new primary. Skips this step if the cluster does not support functions.
 fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
-    log!(Information, ">>> Getting functions from cluster\n");
+    log!(existing.operator, Information, ">>> Getting functions from cluster\n");
     let dump = match existing.call(&["FUNCTION", "DUMP"]) {
         Ok(dump) => dump,
         Err(error) => {
             log!(
+                existing.operator,
                 Information,
                 ">>> Failed retrieving Functions from the cluster, skip this step as Redis version do not support function \
                  command (error = '{error}')\n"
@@ -182,7 +213,11 @@ fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
         }
     };
     let address = new.node.address();
-    log!(Information, ">>> Send FUNCTION LIST to {address} to verify there is no functions in it\n");
+    log!(
+        existing.operator,
+        Information,
+        ">>> Send FUNCTION LIST to {address} to verify there is no functions in it\n"
+    );
     let listed = new.call_or_complain(&["FUNCTION", "LIST"])?;
     if listed.as_elements().is_some_and(|functions| !functions.is_empty()) {
         abort!(
@@ -190,15 +225,15 @@ fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
              again."
         );
     }
-    log!(Information, ">>> Send FUNCTION RESTORE to {address}\n");
+    log!(existing.operator, Information, ">>> Send FUNCTION RESTORE to {address}\n");
     let payload = dump.as_bytes().unwrap_or_default();
     new.call_or_complain(&[b"FUNCTION".as_slice(), b"RESTORE", payload])?;
     Ok(())
 }
 
 /// Waits until a new node knows its future primary.
-fn wait_until_known(member: &mut Member, primary: &Node, options: &Options) -> Step {
-    let deadline = Deadline::of_wait(options);
+fn wait_until_known(member: &mut Member, primary: &Node, context: &Context) -> Step {
+    let deadline = Deadline::of_wait(context);
     let is_known = |node: &Node| node.id == primary.id && !node.has_flag("handshake");
     if !deadline.wait(|| Ok(member.known_nodes()?.iter().any(is_known)))? {
         let (address, primary) = (member.node.address(), primary.address());
@@ -211,23 +246,21 @@ fn wait_until_known(member: &mut Member, primary: &Node, options: &Options) -> S
 }
 
 /// Makes a member the replica of another one. Waits until the first node sees this.
-pub fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [_, replica, primary] = arguments else { fail!("[ERR] Wrong number of arguments") };
-    let mut cluster = client::load(&arguments[..1], options)?;
-    let (replica, primary) =
-        pair(&cluster, &String::from_utf8_lossy(replica), &String::from_utf8_lossy(primary))?;
+pub fn replicate(command: &Replicate, context: &Context) -> Step<i32> {
+    let mut cluster = Cluster::load(&command.entry, context)?;
+    let (replica, primary) = pair(&cluster, &command.replica, &command.primary)?;
     let (id, node) = (cluster.members[replica].node.id.clone(), cluster.members[primary].node.clone());
-    operator::record("node", json!(id));
-    operator::record("primary", json!(node.id));
+    context.operator.record("node", json!(id));
+    context.operator.record("primary", json!(node.id));
     if cluster.members[replica].node.primary_id.as_ref() == Some(&node.id) {
-        links::require(&mut cluster.members[replica], options)?;
-        log!(Success, "[OK] The node is a replica of that master already.\n");
+        links::require(&mut cluster.members[replica], context)?;
+        log!(context.operator, Success, "[OK] The node is a replica of that master already.\n");
         return Ok(0);
     }
     let address = cluster.address(replica);
-    log!(Information, ">>> Configure node {address} as replica of {}.\n", node.address());
+    log!(context.operator, Information, ">>> Configure node {address} as replica of {}.\n", node.address());
     cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
-    let deadline = Deadline::of_wait(options);
+    let deadline = Deadline::of_wait(context);
     let follows = |known: &Node| known.id == id && known.primary_id.as_ref() == Some(&node.id);
     if !deadline.wait(|| Ok(cluster.members[0].known_nodes()?.iter().any(follows)))? {
         let asked = cluster.address(0);
@@ -236,8 +269,8 @@ pub fn replicate(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
             deadline.complain(&missing, "`--cluster check` shows whether the nodes reach each other.")
         );
     }
-    links::require(&mut cluster.members[replica], options)?;
-    log!(Success, "[OK] The node is a replica now.\n");
+    links::require(&mut cluster.members[replica], context)?;
+    log!(context.operator, Success, "[OK] The node is a replica now.\n");
     Ok(0)
 }
 
@@ -259,21 +292,20 @@ pub(crate) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usi
 }
 
 /// Takes a node without slots out of the cluster.
-pub fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [address, id] = arguments else { fail!("[ERR] Wrong number of arguments") };
-    let id = String::from_utf8_lossy(id).into_owned();
-    log!(Information, ">>> Removing node {id} from cluster {}\n", String::from_utf8_lossy(address));
-    let mut cluster = client::load(&arguments[..1], options)?;
-    let id = cluster.id_of(&id)?;
+pub fn del_node(command: &DelNode, context: &Context) -> Step<i32> {
+    let DelNode { node: id, entry, .. } = command;
+    log!(context.operator, Information, ">>> Removing node {id} from cluster {entry}\n");
+    let mut cluster = Cluster::load(&command.entry, context)?;
+    let id = cluster.id_of(id)?;
     let found = cluster.members.iter().position(|member| member.node.id == id);
-    operator::record("node", json!(id));
+    context.operator.record("node", json!(id));
     let Some(removed) = found else {
         if let Some(node) = cluster.find_unreachable(&id).cloned() {
             return remove_unreachable(&mut cluster, &node);
         }
-        if options.if_needed {
+        if command.if_needed {
             cluster.refuse_near_name(&id)?;
-            log!(Success, "[OK] The cluster does not know the node.\n");
+            log!(context.operator, Success, "[OK] The cluster does not know the node.\n");
             return Ok(0);
         }
         let advice = format!("{ADVICE} With --cluster-if-needed, an unknown node is not an error.");
@@ -291,7 +323,7 @@ pub fn del_node(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
 /// Takes a node out that cannot be reached.
 fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Step<i32> {
     let address = node.address();
-    log!(Warning, "*** Node {address} cannot be reached\n");
+    log!(cluster.operator, Warning, "*** Node {address} cannot be reached\n");
     if !node.slots.is_empty() {
         let text = format!("[ERR] It has {} slots. They need another master first.", node.slots.len());
         return Err(Error::in_output(ErrorKind::Refused, text).with_hint(
@@ -299,18 +331,23 @@ fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Step<i32> {
               --cluster-fix-with-unreachable-masters gives them to others, and their keys are lost.",
         ));
     }
-    forget(cluster, &node.id, None, &|text| log!(Information, "{text}"))?;
+    forget(cluster, &node.id, None, &cluster.operator.clone())?;
     let who = if cluster.unreachable.len() > 1 { "No running node" } else { "No node" };
-    log!(Success, "[OK] {who} knows {address} any more. If it comes back, give it CLUSTER RESET.\n");
+    log!(
+        cluster.operator,
+        Success,
+        "[OK] {who} knows {address} any more. If it comes back, give it CLUSTER RESET.\n"
+    );
     Ok(0)
 }
 
 /// Makes all members forget a node, except the member with the index `but`. The replicas of the node get other primaries.
-fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, say: &dyn Fn(&str)) -> Step {
-    say(">>> Sending CLUSTER FORGET messages to the cluster...\n");
+/// `listener` gets the steps.
+fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operator) -> Step {
+    log!(listener, Information, ">>> Sending CLUSTER FORGET messages to the cluster...\n");
     for index in (0..cluster.members.len()).filter(|index| Some(*index) != but) {
         if cluster.members[index].node.primary_id.as_deref() == Some(id) {
-            find_other_primary(cluster, index, but, say)?;
+            find_other_primary(cluster, index, but, listener)?;
         }
         match cluster.members[index].call(&["CLUSTER", "FORGET", id]) {
             // The nodes tell each other about this command, so a node may have forgotten already.
@@ -320,7 +357,7 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, say: &dyn Fn(&str
         }
     }
     for node in cluster.unreachable.iter().filter(|node| node.id != id) {
-        hint(&format!(
+        cluster.operator.hint(&format!(
             "Node {} cannot be reached. If it comes back, give it CLUSTER FORGET {id}.",
             node.address()
         ));
@@ -330,20 +367,16 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, say: &dyn Fn(&str
 
 /// Makes all nodes forget a node without slots. Then resets the node or shuts it down. Returns the exit code.
 pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> Step<i32> {
-    let say = |text: &str| {
-        if !is_quiet {
-            log!(Information, "{text}");
-        }
-    };
+    let listener = &if is_quiet { Operator::default() } else { cluster.operator.clone() };
     let id = cluster.members[removed].node.id.clone();
-    forget(cluster, &id, Some(removed), &say)?;
-    match cluster.style {
+    forget(cluster, &id, Some(removed), listener)?;
+    match cluster.operator.manner.style {
         ManagerStyle::Cli => {
-            say(">>> Sending CLUSTER RESET SOFT to the deleted node.\n");
+            log!(listener, Information, ">>> Sending CLUSTER RESET SOFT to the deleted node.\n");
             cluster.members[removed].call_or_complain(&["CLUSTER", "RESET", "SOFT"])?;
         }
         ManagerStyle::Trib => {
-            say(">>> SHUTDOWN the node.\n");
+            log!(listener, Information, ">>> SHUTDOWN the node.\n");
             // A successful SHUTDOWN closes the connection without a reply. An error reply means that the node refused.
             if let Err(CallError::Refused(error)) = cluster.members[removed].call(&["SHUTDOWN"]) {
                 abort!(Node: "[ERR] The node does not shut down: {error}");
@@ -358,31 +391,34 @@ fn find_other_primary(
     cluster: &mut Cluster,
     replica: usize,
     removed: Option<usize>,
-    say: &dyn Fn(&str),
+    listener: &Operator,
 ) -> Step {
     let Some(primary) = with_fewest_replicas(cluster, removed) else {
         fail!("[ERR] Node {} has no other master to follow.", cluster.address(replica));
     };
     let node = cluster.members[primary].node.clone();
     let (address, new) = (cluster.address(replica), node.address());
-    say(&format!(">>> {address} as replica of {new}\n"));
+    log!(listener, Information, ">>> {address} as replica of {new}\n");
     cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
     cluster.members[primary].node.replica_count += 1;
     Ok(())
 }
 
 /// Sets the node timeout of all nodes and saves it in their configuration files.
-pub fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let [_, timeout] = arguments else { fail!("[ERR] Wrong number of arguments") };
-    let timeout_ms = leading_integer(timeout);
+pub fn set_timeout(entry: &Entry, timeout_ms: i64, context: &Context) -> Step<i32> {
     if timeout_ms < TIMEOUT_MIN_MS {
         fail!("Setting a node timeout of less than {TIMEOUT_MIN_MS} milliseconds is a bad idea.");
     }
-    let mut cluster = client::load(&arguments[..1], options)?;
-    log!(Information, ">>> Reconfiguring node timeout in every cluster node...\n");
+    let mut cluster = Cluster::load(entry, context)?;
+    log!(context.operator, Information, ">>> Reconfiguring node timeout in every cluster node...\n");
     let (mut done, mut failed) = (0, cluster.unreachable.len());
     for node in &cluster.unreachable {
-        log!(Error, "ERR setting node-timeout for {}: it cannot be reached\n", node.address());
+        log!(
+            context.operator,
+            Error,
+            "ERR setting node-timeout for {}: it cannot be reached\n",
+            node.address()
+        );
     }
     for member in &mut cluster.members {
         let set = ["CONFIG", "SET", "cluster-node-timeout", &timeout_ms.to_string()];
@@ -390,17 +426,17 @@ pub fn set_timeout(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         let address = member.node.address();
         match outcome {
             Ok(_) => {
-                log!(Warning, "*** New timeout set for {address}\n");
+                log!(context.operator, Warning, "*** New timeout set for {address}\n");
                 done += 1;
             }
             Err(error) => {
-                log!(Error, "ERR setting node-timeout for {address}: {error}\n");
+                log!(context.operator, Error, "ERR setting node-timeout for {address}: {error}\n");
                 failed += 1;
             }
         }
     }
-    operator::record("done", json!(done));
-    operator::record("failed", json!(failed));
-    log!(Information, ">>> New node timeout set. {done} OK, {failed} ERR.\n");
+    context.operator.record("done", json!(done));
+    context.operator.record("failed", json!(failed));
+    log!(context.operator, Information, ">>> New node timeout set. {done} OK, {failed} ERR.\n");
     Ok(i32::from(failed > 0))
 }

@@ -1,13 +1,14 @@
 //! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close it.
 
 use crate::client::{CallError, Cluster, Member};
-use crate::error::{Error, Step, abort, fail};
+use crate::context::Context;
+use crate::error::{Step, abort, fail};
 use crate::operator::{log, out};
-use crate::options::Options;
 use crate::{databases, equipment, saved_keys, value_types};
 use shoal_planner::plans::slots::Transfer;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 /// The error of a source that became a replica when it lost its last slot.
 const SOURCE_IS_A_REPLICA: &str = "ERR Please use SETSLOT only with masters.";
@@ -16,15 +17,40 @@ const NO_KEY_DIGEST: &[u8] = b"0000000000000000000000000000000000000000";
 /// Bytes that are equal for equal values. `None` for a missing key.
 type Fingerprint = Option<Vec<u8>>;
 
+/// The choices of a command for slots that move key by key.
+#[derive(Clone, Debug)]
+pub struct KeyMoves {
+    /// The number of keys per MIGRATE.
+    pub batch_keys: i64,
+    /// Whether keys of the target are replaced, also if their values differ.
+    pub replaces: bool,
+    /// The directory in which keys are saved before they are replaced.
+    pub save_directory: PathBuf,
+}
+
 /// How a slot is moved.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct MoveOptions {
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MoveOptions<'a> {
+    pub keys: &'a KeyMoves,
     /// Print a line per slot, with a dot for each key.
     pub verbose: bool,
     /// Moves only the keys. The slot is neither opened nor closed.
     pub cold: bool,
     /// If the source does not serve the slot, the target becomes its owner first.
     pub fix: bool,
+}
+
+impl Default for KeyMoves {
+    fn default() -> Self {
+        Self { batch_keys: 10, replaces: false, save_directory: PathBuf::from(".") }
+    }
+}
+
+impl KeyMoves {
+    /// An ordinary move, which opens and closes its slot.
+    pub(crate) fn plain(&self, verbose: bool) -> MoveOptions<'_> {
+        MoveOptions { keys: self, verbose, cold: false, fix: false }
+    }
 }
 
 impl Cluster {
@@ -82,8 +108,8 @@ impl Cluster {
         &mut self,
         slot: u16,
         (source, target): (usize, usize),
-        moving: MoveOptions,
-        options: &Options,
+        moving: MoveOptions<'_>,
+        context: &Context,
     ) -> Step {
         let mut unheld = databases::find_missing(self, (source, target), &[slot])?;
         if unheld.is_none() && value_types::has_shoal(self, target) {
@@ -95,7 +121,7 @@ impl Cluster {
             fail!("[ERR] {text}");
         }
         self.set_stable(source, slot)?;
-        self.migrate_keys(slot, target, source, MoveOptions::default(), options)?;
+        self.migrate_keys(slot, target, source, moving.keys.plain(false), context)?;
         self.set_stable(target, slot)?;
         fail!("[ERR] {text} Slot {slot} stays at this node, and is closed.")
     }
@@ -106,28 +132,30 @@ impl Cluster {
         slot: u16,
         source: usize,
         target: usize,
-        moving: MoveOptions,
-        options: &Options,
+        moving: MoveOptions<'_>,
+        context: &Context,
     ) -> Step {
         if moving.fix {
-            self.undo_if_unheld(slot, (source, target), moving, options)?;
+            self.undo_if_unheld(slot, (source, target), moving, context)?;
             self.copy_libraries(source, target);
         }
         if moving.verbose {
             let (from, to) = (self.address(source), self.address(target));
-            out!("Moving slot {slot} from {from} to {to}: ");
+            out!(context.operator, "Moving slot {slot} from {from} to {to}: ");
         }
         if !moving.cold {
             self.set_slot(target, slot, "importing", source)?;
             self.set_slot(source, slot, "migrating", target)?;
         }
-        let moved = self.migrate_keys(slot, source, target, moving, options).map_err(Error::reported);
+        let moved = self
+            .migrate_keys(slot, source, target, moving, context)
+            .map_err(|error| error.reported(&context.operator));
         if moving.verbose {
-            out!("\n");
+            out!(context.operator, "\n");
         }
         if moved.is_err() {
             // A client may have written such a key after the check.
-            self.undo_if_unheld(slot, (source, target), moving, options)?;
+            self.undo_if_unheld(slot, (source, target), moving, context)?;
         }
         moved?;
         if !moving.cold {
@@ -161,14 +189,14 @@ impl Cluster {
         slot: u16,
         source: usize,
         target: usize,
-        moving: MoveOptions,
-        options: &Options,
+        moving: MoveOptions<'_>,
+        context: &Context,
     ) -> Step {
         // A node refuses to list an empty database 0 for a client that seems to forget the others.
         let outcome =
             databases::used(&mut self.members[source])?.into_iter().rev().try_for_each(|database| {
                 self.members[source].select(database)?;
-                self.migrate_selected(slot, source, target, moving, options)
+                self.migrate_selected(slot, source, target, moving, context)
             });
         outcome.and(self.members[source].select(0)).and(self.members[target].select(0))
     }
@@ -178,10 +206,10 @@ impl Cluster {
         slot: u16,
         source: usize,
         target: usize,
-        moving: MoveOptions,
-        options: &Options,
+        moving: MoveOptions<'_>,
+        context: &Context,
     ) -> Step {
-        let (number, count) = (slot.to_string(), options.pipeline.to_string());
+        let (number, count) = (slot.to_string(), moving.keys.batch_keys.to_string());
         loop {
             let reply =
                 self.members[source].call_or_complain(&["CLUSTER", "GETKEYSINSLOT", &number, &count])?;
@@ -192,12 +220,12 @@ impl Cluster {
             }
             let database = self.members[source].database();
             self.members[target].select(database)?;
-            let request = migrate_request(&self.members[target], &keys, false, options);
+            let request = migrate_request(&self.members[target], &keys, false, context);
             if let Err(error) = self.members[source].call(&request) {
-                self.try_again(slot, (source, target), &keys, &error, moving, options)?;
+                self.try_again(slot, (source, target), &keys, &error, moving, context)?;
             }
             if moving.verbose {
-                out!("{}", ".".repeat(keys.len()));
+                out!(context.operator, "{}", ".".repeat(keys.len()));
             }
         }
     }
@@ -209,8 +237,8 @@ impl Cluster {
         (source, target): (usize, usize),
         keys: &[Vec<u8>],
         error: &CallError,
-        moving: MoveOptions,
-        options: &Options,
+        moving: MoveOptions<'_>,
+        context: &Context,
     ) -> Step {
         let exists = error.to_string().contains("BUSYKEY");
         let is_served = exists || self.members[source].knows_owner_of(slot)?;
@@ -219,27 +247,27 @@ impl Cluster {
         }
         if !is_served && moving.fix {
             let address = self.address(target);
-            log!(Warning, "*** Slot was not served, setting owner to node {address}.\n");
+            log!(context.operator, Warning, "*** Slot was not served, setting owner to node {address}.\n");
             self.set_slot(source, slot, "node", target)?;
         }
         if exists {
-            log!(Warning, "\n*** Target key exists\n");
-            if !options.replace {
+            log!(context.operator, Warning, "\n*** Target key exists\n");
+            if !moving.keys.replaces {
                 self.require_equal_values(source, target, keys)?;
             }
-            saved_keys::save(self, target, slot, keys, options)?;
-            log!(Warning, "*** Replacing target keys...\n");
+            saved_keys::save(self, target, slot, keys, &moving.keys.save_directory)?;
+            log!(context.operator, Warning, "*** Replacing target keys...\n");
         }
-        let request = migrate_request(&self.members[target], keys, exists, options);
+        let request = migrate_request(&self.members[target], keys, exists, context);
         self.members[source].call(&request).map(drop).map_err(|error| {
-            out!("\n");
+            out!(context.operator, "\n");
             self.members[source].complain(&error)
         })
     }
 
     /// Checks that keys on both nodes have equal values. Only then may they be replaced.
     fn require_equal_values(&mut self, source: usize, target: usize, keys: &[Vec<u8>]) -> Step {
-        log!(Warning, "*** Checking key values on both nodes...\n");
+        log!(self.operator, Warning, "*** Checking key values on both nodes...\n");
         let digests = [source, target].map(|at| self.members[at].digests(keys));
         let [at_source, at_target] = match digests {
             [Ok(at_source), Ok(at_target)] => [at_source, at_target],
@@ -285,7 +313,7 @@ impl Member {
     /// The fingerprints of values from DUMP.
     fn dumps(&mut self, keys: &[Vec<u8>]) -> Step<Vec<Fingerprint>> {
         let dump = |key: &Vec<u8>| {
-            let reply = self.read_held(b"DUMP", key).inspect_err(Error::report);
+            let reply = self.read_held(b"DUMP", key).inspect_err(|error| error.report(&self.operator));
             let Ok(reply) = reply else { abort!(Node: "*** Value check failed!") };
             Ok(reply.as_bytes().map(crate::fingerprint::of_payload))
         };
@@ -294,25 +322,16 @@ impl Member {
 }
 
 /// The request that moves keys into the selected database of the target.
-fn migrate_request(target: &Member, keys: &[Vec<u8>], replace: bool, options: &Options) -> Vec<Vec<u8>> {
+fn migrate_request(target: &Member, keys: &[Vec<u8>], replace: bool, context: &Context) -> Vec<Vec<u8>> {
     let (node, database) = (&target.node, target.database().to_string());
-    let (port, timeout) = (node.port.to_string(), options.timeout_ms.to_string());
+    let (port, timeout) = (node.port.to_string(), context.access.limits.migrate_ms.to_string());
     let mut words: Vec<&[u8]> =
         vec![b"MIGRATE", node.host.as_bytes(), port.as_bytes(), b"", database.as_bytes(), timeout.as_bytes()];
     if replace {
         words.push(b"REPLACE");
     }
-    words.extend(authentication(options));
+    words.extend(context.access.login.for_migrate());
     words.push(b"KEYS");
     words.extend(keys.iter().map(Vec::as_slice));
     words.into_iter().map(<[u8]>::to_vec).collect()
-}
-
-/// The arguments that MIGRATE needs to authenticate at the target.
-pub(crate) fn authentication(options: &Options) -> Vec<&[u8]> {
-    match (&options.user, &options.password) {
-        (_, None) => Vec::new(),
-        (None, Some(password)) => vec![b"AUTH", password],
-        (Some(user), Some(password)) => vec![b"AUTH2", user, password],
-    }
 }

@@ -1,6 +1,6 @@
 //! A node in the view of the manager. This module does no I/O.
 
-use crate::options::ManagerStyle;
+use crate::operator::ManagerStyle;
 use shoal_protocol::cluster_nodes::range_texts;
 
 pub(crate) use shoal_protocol::cluster_nodes::{Node, OpenSlots, parse_address, parse_nodes, ranges};

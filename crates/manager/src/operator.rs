@@ -1,13 +1,37 @@
-//! The person or program that follows a command. Without one, messages are dropped and questions get no
-//! answer.
+//! The person or program that follows a command.
 
 use crate::control::Control;
-use crate::options::Options;
 use serde_json::{Map, Value as Json};
 use std::any::Any;
-use std::cell::RefCell;
 use std::fmt::Arguments;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Receives the messages and questions of a command. The default drops the messages, and answers no question.
+#[derive(Clone, Default)]
+pub struct Operator {
+    frontend: Option<Arc<dyn Frontend>>,
+    pub(crate) manner: Manner,
+}
+
+/// The way in which commands speak to an operator.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Manner {
+    pub style: ManagerStyle,
+    /// Whether a program reads the result. Commands then say less, and ask nothing.
+    pub is_json: bool,
+    pub is_verbose: bool,
+    /// Whether questions are skipped, as if the answer were yes.
+    pub says_yes: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ManagerStyle {
+    /// The style of `redis-cli --cluster`.
+    #[default]
+    Cli,
+    /// The style of `redis-trib.rb`.
+    Trib,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
@@ -29,7 +53,8 @@ pub enum Unit {
     Bytes,
 }
 
-pub trait Operator {
+/// The device of an operator, such as a terminal.
+pub trait Frontend: Send + Sync {
     /// Shows a text at once. The text has its own line ends.
     fn say(&self, level: Level, text: Arguments<'_>);
 
@@ -75,101 +100,104 @@ pub struct Transcript {
     pub answer: Option<Json>,
 }
 
-thread_local! {
-    static OPERATOR: RefCell<Option<Rc<dyn Operator>>> = const { RefCell::new(None) };
-}
-
-/// Runs `body` with this operator for the current thread.
-pub fn attend<T>(operator: Rc<dyn Operator>, body: impl FnOnce() -> T) -> T {
-    let earlier = OPERATOR.replace(Some(operator));
-    let outcome = body();
-    OPERATOR.set(earlier);
-    outcome
-}
-
-impl Transcript {
-    /// Runs `body` with an operator that only listens.
-    pub fn of<T>(body: impl FnOnce() -> T) -> (T, Self) {
-        let transcript = Rc::new(RefCell::new(Self::default()));
-        let outcome = attend(Rc::<RefCell<Self>>::clone(&transcript), body);
-        (outcome, transcript.take())
-    }
-}
-
-impl Operator for RefCell<Transcript> {
-    fn say(&self, _level: Level, text: Arguments<'_>) {
-        self.borrow_mut().text += &text.to_string();
-    }
-
-    fn record(&self, name: &str, value: Json) {
-        self.borrow_mut().fields.insert(name.to_owned(), value);
-    }
-
-    fn answer(&self, object: Json) {
-        self.borrow_mut().answer = Some(object);
-    }
-}
-
-/// Says a text of a [`Level`], formatted as by `format!`. Does not add a line end.
+/// Says a text of a [`Level`] to an operator, formatted as by `format!`. Does not add a line end.
 macro_rules! log {
-    ($level:ident, $($argument:tt)*) => {
-        $crate::operator::say($crate::operator::Level::$level, format_args!($($argument)*))
+    ($operator:expr, $level:ident, $($argument:tt)*) => {
+        $operator.say($crate::operator::Level::$level, format_args!($($argument)*))
     };
 }
 
 /// Like [`log`], for plain text.
 macro_rules! out {
-    ($($argument:tt)*) => { $crate::operator::log!(Plain, $($argument)*) };
+    ($operator:expr, $($argument:tt)*) => { $crate::operator::log!($operator, Plain, $($argument)*) };
 }
+pub(crate) use {log, out};
 
-/// Says a line beside the output.
-macro_rules! err {
-    ($($argument:tt)*) => { $crate::operator::log!(Aside, "{}\n", format_args!($($argument)*)) };
-}
-pub(crate) use {err, log, out};
-
-pub(crate) fn current() -> Option<Rc<dyn Operator>> {
-    OPERATOR.with_borrow(Clone::clone)
-}
-
-/// Passes a text to the operator of this thread.
-pub fn say(level: Level, text: Arguments<'_>) {
-    current().inspect(|operator| operator.say(level, text));
-}
-
-/// Gives a hint for the previous message. `redis-cli` has no such hints, so they are not a part of the
-/// output.
-pub(crate) fn hint(text: &str) {
-    say(Level::Aside, format_args!("Hint: {text}\n"));
-}
-
-pub(crate) fn record(name: &str, value: Json) {
-    current().inspect(|operator| operator.record(name, value));
-}
-
-pub(crate) fn answer(object: Json) {
-    current().inspect(|operator| operator.answer(object));
-}
-
-/// Returns the answer without spaces around it. `None` at the end of the input.
-pub(crate) fn ask(question: &str) -> Option<String> {
-    say(Level::Plain, format_args!("{question}"));
-    Some(current()?.read_line()?.trim().to_owned())
-}
-
-/// Asks for confirmation. `--cluster-yes` skips the question.
-pub(crate) fn confirm(question: &str, options: &Options) -> bool {
-    options.yes || confirm_in_any_case(question, options)
-}
-
-/// Asks for confirmation, even with `--cluster-yes`. With JSON output no question is asked, and
-/// `--cluster-yes` is the answer.
-pub(crate) fn confirm_in_any_case(question: &str, options: &Options) -> bool {
-    if options.is_json {
-        if !options.yes {
-            say(Level::Aside, format_args!("{question} --json asks no questions: say --cluster-yes, too.\n"));
-        }
-        return options.yes;
+impl Operator {
+    pub fn new(frontend: Arc<dyn Frontend>, manner: Manner) -> Self {
+        Self { frontend: Some(frontend), manner }
     }
-    ask(&format!("{question} (type 'yes' to accept): ")).is_some_and(|word| word.eq_ignore_ascii_case("yes"))
+
+    pub fn say(&self, level: Level, text: Arguments<'_>) {
+        self.frontend().inspect(|frontend| frontend.say(level, text));
+    }
+
+    /// Says a line of the output.
+    pub fn print(&self, line: &str) {
+        out!(self, "{line}\n");
+    }
+
+    /// Says a line beside the output.
+    pub fn warn(&self, line: &str) {
+        log!(self, Aside, "{line}\n");
+    }
+
+    /// Gives a hint for the previous message. `redis-cli` has no such hints, so they are not a part of the
+    /// output.
+    pub(crate) fn hint(&self, text: &str) {
+        log!(self, Aside, "Hint: {text}\n");
+    }
+
+    pub(crate) fn record(&self, name: &str, value: Json) {
+        self.frontend().inspect(|frontend| frontend.record(name, value));
+    }
+
+    pub(crate) fn answer(&self, object: Json) {
+        self.frontend().inspect(|frontend| frontend.answer(object));
+    }
+
+    /// Returns the answer without spaces around it. `None` at the end of the input.
+    pub(crate) fn ask(&self, question: &str) -> Option<String> {
+        out!(self, "{question}");
+        Some(self.frontend()?.read_line()?.trim().to_owned())
+    }
+
+    /// Asks for confirmation. `--cluster-yes` skips the question.
+    pub(crate) fn confirm(&self, question: &str) -> bool {
+        self.manner.says_yes || self.confirm_in_any_case(question)
+    }
+
+    /// Asks for confirmation, even with `--cluster-yes`. With JSON output no question is asked, and
+    /// `--cluster-yes` is the answer.
+    pub(crate) fn confirm_in_any_case(&self, question: &str) -> bool {
+        if self.manner.is_json {
+            if !self.manner.says_yes {
+                self.warn(&format!("{question} --json asks no questions: say --cluster-yes, too."));
+            }
+            return self.manner.says_yes;
+        }
+        let answer = self.ask(&format!("{question} (type 'yes' to accept): "));
+        answer.is_some_and(|word| word.eq_ignore_ascii_case("yes"))
+    }
+
+    pub(crate) fn frontend(&self) -> Option<&dyn Frontend> {
+        self.frontend.as_deref()
+    }
+}
+
+impl Transcript {
+    /// Runs `body` with an operator that only listens.
+    pub fn of<T>(manner: Manner, body: impl FnOnce(Operator) -> T) -> (T, Self) {
+        let transcript = Arc::new(Mutex::new(Self::default()));
+        let outcome = body(Operator::new(Arc::<Mutex<Self>>::clone(&transcript), manner));
+        (outcome, std::mem::take(&mut open(&transcript)))
+    }
+}
+
+impl Frontend for Mutex<Transcript> {
+    fn say(&self, _level: Level, text: Arguments<'_>) {
+        open(self).text += &text.to_string();
+    }
+
+    fn record(&self, name: &str, value: Json) {
+        open(self).fields.insert(name.to_owned(), value);
+    }
+
+    fn answer(&self, object: Json) {
+        open(self).answer = Some(object);
+    }
+}
+
+fn open(transcript: &Mutex<Transcript>) -> MutexGuard<'_, Transcript> {
+    transcript.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,88 +1,121 @@
 //! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and changes
 //! nothing.
 
-use crate::check;
-use crate::client::{self, Cluster, Member};
+use crate::client::{Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::costs::{Measure, measure};
+use crate::create::{self, Create};
+use crate::drain::{self, Drain};
 use crate::error::{Step, fail};
 use crate::fix_ambiguous::look_at;
-use crate::membership::Place;
+use crate::import::{self, Import};
+use crate::membership::{self, AddNode, DelNode, Place, Replicate};
 use crate::names::ADVICE;
 use crate::node::{Node, parse_address, ranges};
-use crate::operator::{self, log, out};
-use crate::options::Options;
-use crate::{drain, failover, import, membership, rebalance, reshard, restore, stranded_keys};
+use crate::operator::{Operator, log, out};
+use crate::rebalance::{self, Rebalance};
+use crate::reshard::{self, Reshard};
+use crate::restore::{self, Restore};
+use crate::{check, failover, stranded_keys};
 use serde_json::{Value as Json, json};
 use shoal_planner::plans::repair::{Party, SlotState, repairs};
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step::{Action, Cost, LARGE_BYTES, PlannedStep, Risk, shown_bytes};
 use std::fmt::Write;
 
-/// Makes the plan that the first argument names, and shows it.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let Some((kind, rest)) = arguments.split_first() else { fail!("[ERR] What is to be planned?") };
-    let kind = String::from_utf8_lossy(kind).into_owned();
-    if kind == "create" {
-        show(&kind, &crate::create::planned(rest, options)?, options);
-    } else {
-        show(&kind, &make(&kind, rest, options)?.1, options);
+/// A command that can be planned for an existing cluster.
+#[derive(Clone)]
+pub enum Subject {
+    Reshard(Reshard),
+    Rebalance(Rebalance),
+    Drain(Drain),
+    AddNode(AddNode),
+    DelNode(DelNode),
+    Replicate(Replicate),
+    Restore(Restore),
+    Import(Import),
+    Fix(Entry),
+}
+
+impl Subject {
+    /// The name of the command, and its entry.
+    pub(crate) fn head(&self) -> (&'static str, &Entry) {
+        match self {
+            Self::Reshard(command) => ("reshard", &command.entry),
+            Self::Rebalance(command) => ("rebalance", &command.entry),
+            Self::Drain(command) => ("drain", &command.entry),
+            Self::AddNode(command) => ("add-node", &command.entry),
+            Self::DelNode(command) => ("del-node", &command.entry),
+            Self::Replicate(command) => ("replicate", &command.entry),
+            Self::Restore(command) => ("restore", &command.entry),
+            Self::Import(command) => ("import", &command.entry),
+            Self::Fix(entry) => ("fix", entry),
+        }
     }
+}
+
+/// Shows the plan of a command.
+pub fn run(subject: &Subject, context: &Context) -> Step<i32> {
+    show(subject.head().0, &make(subject, context)?.1, &context.operator);
     Ok(0)
 }
 
-/// Plans a command with these arguments for an existing cluster. Also returns the cluster that the plan is for.
-pub(crate) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Cluster, Vec<PlannedStep>)> {
-    let word = |index: usize| match rest.get(index) {
-        Some(word) => Ok(word),
-        None => fail!("[ERR] Wrong number of arguments for plan {kind}"),
-    };
-    let argument = |index: usize| word(index).map(|word| String::from_utf8_lossy(word));
-    let mut cluster = client::load(std::slice::from_ref(word(usize::from(kind == "add-node"))?), options)?;
+/// Shows the plan for a new cluster.
+pub fn of_create(command: &Create, context: &Context) -> Step<i32> {
+    show("create", &create::planned(command, context)?, &context.operator);
+    Ok(0)
+}
+
+/// Plans a command. Also returns the cluster that the plan is for.
+pub(crate) fn make(subject: &Subject, context: &Context) -> Step<(Cluster, Vec<PlannedStep>)> {
+    let mut cluster = Cluster::load(subject.head().1, context)?;
     let findings = check::check_quietly(&mut cluster, false)?;
-    if !matches!(kind, "fix" | "del-node" | "replicate") && !findings.is_clean() {
+    if !matches!(subject, Subject::Fix(_) | Subject::DelNode(_) | Subject::Replicate(_))
+        && !findings.is_clean()
+    {
         fail!("*** Please fix your cluster problems first: `plan fix` shows what there is to do.");
     }
-    let steps = match kind {
-        "reshard" => {
-            let transfers = reshard::transfers_of_options(&cluster, options)?;
+    let steps = match subject {
+        Subject::Reshard(command) => {
+            let transfers = reshard::transfers(&cluster, command)?;
             moves(&mut cluster, &transfers)?
         }
-        "rebalance" => {
-            let transfers = rebalance::transfers(&mut cluster, options)?;
+        Subject::Rebalance(command) => {
+            let transfers = rebalance::transfers(&mut cluster, command)?;
             let mut steps = moves(&mut cluster, &transfers)?;
-            for replica in rebalance::failovers(&mut cluster, &transfers, options) {
+            for replica in rebalance::failovers(&mut cluster, &transfers, command) {
                 steps.push(failover::plan(&cluster, replica)?);
             }
             steps
         }
-        "drain" => {
-            let (source, transfers) = drain::transfers(&cluster, &argument(1)?)?;
+        Subject::Drain(command) => {
+            let (source, transfers) = drain::transfers(&cluster, &command.node)?;
             let mut steps = moves(&mut cluster, &transfers)?;
-            if options.delete {
+            if command.delete {
                 steps.extend(removal(&cluster, &cluster.members[source].node));
             }
             steps
         }
-        "add-node" => addition(&mut cluster, &argument(0)?, options)?,
-        "del-node" => {
-            let id = cluster.id_of(&argument(1)?)?;
+        Subject::AddNode(command) => addition(&mut cluster, command, context)?,
+        Subject::DelNode(command) => {
+            let id = cluster.id_of(&command.node)?;
             let mut nodes = cluster.members.iter().map(|member| &member.node).chain(&cluster.unreachable);
             match nodes.find(|node| node.id == id) {
                 Some(removed) if !removed.slots.is_empty() => {
                     fail!("[ERR] The node has slots: plan drain shows how they would go.");
                 }
                 Some(removed) => removal(&cluster, removed),
-                None if options.if_needed => Vec::new(),
+                None if command.if_needed => Vec::new(),
                 None => fail!("[ERR] No such node ID {id}. {ADVICE}"),
             }
         }
-        "replicate" => {
-            let (replica, primary) = membership::pair(&cluster, &argument(1)?, &argument(2)?)?;
+        Subject::Replicate(command) => {
+            let (replica, primary) = membership::pair(&cluster, &command.replica, &command.primary)?;
             replication(&mut cluster, replica, primary)?
         }
-        "restore" => restore::planned(&mut cluster, word(1)?, options)?,
-        "import" => import::planned(&mut cluster, options)?,
-        "fix" => {
+        Subject::Restore(command) => restore::planned(&mut cluster, command, context)?,
+        Subject::Import(command) => import::planned(&mut cluster, command, context)?,
+        Subject::Fix(_) => {
             stranded_keys::require_none(&mut cluster, &findings.uncovered)?;
             let open = Vec::from_iter(findings.open_slots());
             let mut closed = findings.uncovered;
@@ -90,7 +123,6 @@ pub(crate) fn make(kind: &str, rest: &[Vec<u8>], options: &Options) -> Step<(Clu
             let lacks_primaries = cluster.unreachable_primaries > 0;
             repairs(look_at(&mut cluster, &open)?, look_at(&mut cluster, &closed)?, lacks_primaries)
         }
-        _ => fail!("[ERR] Unknown plan '{kind}'."),
     };
     Ok((cluster, steps))
 }
@@ -137,13 +169,13 @@ fn evidence_json(state: &SlotState) -> Json {
     json!({"slot": state.slot, "nodes": state.parties.iter().map(party).collect::<Json>()})
 }
 
-fn show(kind: &str, steps: &[PlannedStep], options: &Options) {
-    if options.is_json {
-        operator::answer(to_json(kind, steps));
+fn show(kind: &str, steps: &[PlannedStep], operator: &Operator) {
+    if operator.manner.is_json {
+        operator.answer(to_json(kind, steps));
         return;
     }
     let (cost, risk) = totals(steps);
-    log!(Information, ">>> Plan of {kind}: {} steps. Nothing is changed.\n", steps.len());
+    log!(operator, Information, ">>> Plan of {kind}: {} steps. Nothing is changed.\n", steps.len());
     for (index, step) in steps.iter().enumerate() {
         let mut line = format!("{:>3}. {}", index + 1, step.text);
         if step.cost.slots > 0 || step.cost.keys > 0 {
@@ -153,10 +185,16 @@ fn show(kind: &str, steps: &[PlannedStep], options: &Options) {
         if let Some(present) = step.present.filter(|present| *present > 0) {
             let _ = write!(line, "; {present} of the keys are there already");
         }
-        out!("{line}\n     risk: {} ({})\n", step.risk.name(), step.why);
+        out!(operator, "{line}\n     risk: {} ({})\n", step.risk.name(), step.why);
     }
     let bytes = shown_bytes(cost.bytes);
-    out!("In all: {} slots, {} keys, about {bytes}; risk: {}.\n", cost.slots, cost.keys, risk.name());
+    out!(
+        operator,
+        "In all: {} slots, {} keys, about {bytes}; risk: {}.\n",
+        cost.slots,
+        cost.keys,
+        risk.name()
+    );
 }
 
 fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>> {
@@ -205,13 +243,14 @@ fn removal(cluster: &Cluster, node: &Node) -> Vec<PlannedStep> {
 }
 
 /// The steps that add a new node.
-fn addition(cluster: &mut Cluster, new: &str, options: &Options) -> Step<Vec<PlannedStep>> {
+fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Step<Vec<PlannedStep>> {
+    let new = &command.address;
     let Some((host, port, _)) = parse_address(new) else { fail!("Invalid address format: {new}") };
-    let mut member = Member::connect(Node::at(&host, port), options)?;
+    let mut member = Member::connect(Node::at(&host, port), context)?;
     member.require_cluster_mode()?;
     let known = member.load()?;
-    let primary = if options.as_replica { Some(membership::primary_for(cluster, options)?) } else { None };
-    let place = membership::place_of(cluster, &mut member, &known, primary, options)?;
+    let primary = if command.as_replica { Some(membership::primary_for(cluster, command)?) } else { None };
+    let place = membership::place_of(cluster, &mut member, &known, primary, command)?;
     let mut steps = Vec::new();
     if matches!(place, Place::Outside) {
         let text = format!("introduce {new} to the cluster");

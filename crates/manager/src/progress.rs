@@ -1,8 +1,8 @@
 //! Reports the progress of long work to the operator and to the [`Control`].
 
+use crate::context::Context;
 use crate::control::Control;
-use crate::operator::{self, Bar, Unit};
-use crate::options::Options;
+use crate::operator::{Bar, Operator, Unit};
 
 /// A bar, until it is dropped.
 pub struct Progress {
@@ -11,15 +11,15 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn new(what: &str, unit: Unit, total: Option<u64>, options: &Options) -> Self {
-        options.control.report(0);
-        let bar = operator::current().and_then(|operator| operator.show_bar(what, unit, total));
-        Self { bar, control: options.control.clone() }
+    pub(crate) fn new(what: &str, unit: Unit, total: Option<u64>, context: &Context) -> Self {
+        context.control.report(0);
+        Self { control: context.control.clone(), ..Self::alone(what, unit, total, &context.operator) }
     }
 
     /// A bar that only the operator sees.
-    pub fn alone(what: &str, unit: Unit, total: Option<u64>) -> Self {
-        Self::new(what, unit, total, &Options::default())
+    pub fn alone(what: &str, unit: Unit, total: Option<u64>, operator: &Operator) -> Self {
+        let bar = operator.frontend().and_then(|frontend| frontend.show_bar(what, unit, total));
+        Self { bar, control: Control::default() }
     }
 
     /// Sets the completed amount. `remark` is the text at the end of the bar.

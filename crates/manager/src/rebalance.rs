@@ -1,25 +1,56 @@
 //! The command `--cluster rebalance`. It gives every primary its share of the slots, and spreads crowded
 //! primaries.
 
-use crate::atomic_moves;
-use crate::client::{self, Cluster, Member};
+use crate::client::{Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::costs::{self, Measure};
 use crate::error::{Step, abort, fail};
-use crate::moving::MoveOptions;
+use crate::moving::KeyMoves;
 use crate::names::unknown_name;
-use crate::operator::{self, hint, log, out};
-use crate::options::{ManagerStyle, Options};
-use crate::{check, failover, layout};
+use crate::operator::{ManagerStyle, log, out};
+use crate::{atomic_moves, check, failover, layout};
 use serde_json::json;
 use shoal_planner::plans::costs::{CostShare, balance_costs};
 use shoal_planner::plans::failovers::spreading;
 use shoal_planner::plans::slots::{Balance, Share, Transfer, balance};
 
+#[derive(Clone, Debug)]
+pub struct Rebalance {
+    pub entry: Entry,
+    /// Each as `node=weight`.
+    pub weights: Vec<String>,
+    /// The accepted difference from the share of a node, in percent.
+    pub threshold: f32,
+    pub use_empty_primaries: bool,
+    /// The cost that is balanced: `slots`, `keys`, `bytes` or `load`.
+    pub by: String,
+    /// Whether crowded primaries stay where they are.
+    pub no_failover: bool,
+    pub simulate: bool,
+    pub keys: KeyMoves,
+}
+
+impl Rebalance {
+    /// Gives equal numbers of slots to the primaries that have some.
+    pub fn new(entry: Entry) -> Self {
+        Self {
+            entry,
+            weights: Vec::new(),
+            threshold: 2.0,
+            use_empty_primaries: false,
+            by: "slots".to_owned(),
+            no_failover: false,
+            simulate: false,
+            keys: KeyMoves::default(),
+        }
+    }
+}
+
 /// Loads, checks, plans and carries the plan out.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = client::load(arguments, options)?;
-    let is_json = options.is_json;
-    let shares = shares(&cluster, options)?;
+pub fn run(command: &Rebalance, context: &Context) -> Step<i32> {
+    let mut cluster = Cluster::load(&command.entry, context)?;
+    let is_json = context.operator.manner.is_json;
+    let shares = shares(&cluster, command)?;
     let findings = if is_json {
         check::check_quietly(&mut cluster, false)?
     } else {
@@ -29,67 +60,82 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
         abort!("*** Please fix your cluster problems before rebalancing");
     }
     let weights: Vec<f32> = shares.iter().map(|share| share.weight).collect();
-    let plan = planned(&mut cluster, shares, options)?;
-    let failovers = failovers(&mut cluster, plan.as_ref().map_or(&[], |plan| &plan.transfers), options);
+    let plan = planned(&mut cluster, shares, command)?;
+    let failovers = failovers(&mut cluster, plan.as_ref().map_or(&[], |plan| &plan.transfers), command);
     if is_json {
-        return carry_out_quietly(&mut cluster, plan, &failovers, options);
+        return carry_out_quietly(&mut cluster, plan, &failovers, command, context);
     }
-    move_slots(&mut cluster, plan, &weights, options)?;
+    move_slots(&mut cluster, plan, &weights, command, context)?;
     if !failovers.is_empty() {
-        log!(Information, ">>> Spreading the masters over machines and zones\n");
+        log!(context.operator, Information, ">>> Spreading the masters over machines and zones\n");
     }
     for replica in failovers {
         let (primary, _) = failover::primary_of(&cluster, replica)?;
-        out!("Failing over from {} to {}\n", primary.address(), cluster.address(replica));
-        if !options.simulate {
-            failover::run(&mut cluster, replica, options)?;
+        out!(context.operator, "Failing over from {} to {}\n", primary.address(), cluster.address(replica));
+        if !command.simulate {
+            failover::run(&mut cluster, replica, context)?;
         }
     }
     Ok(0)
 }
 
-fn move_slots(cluster: &mut Cluster, plan: Option<Balance>, weights: &[f32], options: &Options) -> Step<i32> {
+fn move_slots(
+    cluster: &mut Cluster,
+    plan: Option<Balance>,
+    weights: &[f32],
+    command: &Rebalance,
+    context: &Context,
+) -> Step<i32> {
     let Some(plan) = plan else {
-        let threshold = options.threshold;
-        let threshold = shown(threshold, threshold.fract() == 0.0, options);
-        log!(Warning, "*** No rebalancing needed! All nodes are within the {threshold}% threshold.\n");
-        name_empty_primaries(cluster, options);
+        let threshold = command.threshold;
+        let threshold = shown(threshold, threshold.fract() == 0.0, context);
+        log!(
+            context.operator,
+            Warning,
+            "*** No rebalancing needed! All nodes are within the {threshold}% threshold.\n"
+        );
+        name_empty_primaries(cluster, command);
         return Ok(0);
     };
-    let total_weight = shown(weights.iter().sum(), options.weights.is_empty(), options);
-    log!(Information, ">>> Rebalancing across {} nodes. Total weight = {total_weight}\n", weights.len());
-    name_empty_primaries(cluster, options);
-    if options.verbose {
+    let total_weight = shown(weights.iter().sum(), command.weights.is_empty(), context);
+    log!(
+        context.operator,
+        Information,
+        ">>> Rebalancing across {} nodes. Total weight = {total_weight}\n",
+        weights.len()
+    );
+    name_empty_primaries(cluster, command);
+    if context.operator.manner.is_verbose {
         for (node, balance) in &plan.balances {
-            out!("{} balance is {balance} slots\n", cluster.address(*node));
+            out!(context.operator, "{} balance is {balance} slots\n", cluster.address(*node));
         }
     }
     let show = |cluster: &Cluster, transfer: &Transfer| {
         let (from, to) = (cluster.address(transfer.source), cluster.address(transfer.target));
         let count = transfer.slots.len();
-        out!("Moving {count} slots from {from} to {to}\n{}\n", "#".repeat(count));
+        out!(context.operator, "Moving {count} slots from {from} to {to}\n{}\n", "#".repeat(count));
     };
-    if options.simulate {
+    if command.simulate {
         plan.transfers.iter().for_each(|transfer| show(cluster, transfer));
         return Ok(0);
     }
-    let moving = MoveOptions::default();
-    atomic_moves::carry_out(cluster, &plan.transfers, moving, options, &mut |cluster, transfer, _| {
+    let moving = command.keys.plain(false);
+    atomic_moves::carry_out(cluster, &plan.transfers, moving, context, &mut |cluster, transfer, _| {
         show(cluster, transfer);
     })?;
     Ok(0)
 }
 
-pub(crate) fn transfers(cluster: &mut Cluster, options: &Options) -> Step<Vec<Transfer>> {
-    let shares = shares(cluster, options)?;
-    name_empty_primaries(cluster, options);
-    Ok(planned(cluster, shares, options)?.map_or_else(Vec::new, |plan| plan.transfers))
+pub(crate) fn transfers(cluster: &mut Cluster, command: &Rebalance) -> Step<Vec<Transfer>> {
+    let shares = shares(cluster, command)?;
+    name_empty_primaries(cluster, command);
+    Ok(planned(cluster, shares, command)?.map_or_else(Vec::new, |plan| plan.transfers))
 }
 
 /// The replicas that take over after the transfers. A cluster that works towards a goal spreads its primaries
 /// itself.
-pub(crate) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], options: &Options) -> Vec<usize> {
-    if options.no_failover || options.style == ManagerStyle::Trib {
+pub(crate) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], command: &Rebalance) -> Vec<usize> {
+    if command.no_failover || cluster.operator.manner.style == ManagerStyle::Trib {
         return Vec::new();
     }
     let layout = layout::collect(cluster);
@@ -100,13 +146,13 @@ pub(crate) fn failovers(cluster: &mut Cluster, transfers: &[Transfer], options: 
 }
 
 /// Prints a hint for each primary that takes no part, because it has no slots.
-fn name_empty_primaries(cluster: &Cluster, options: &Options) {
-    if options.use_empty_primaries || options.is_json {
+fn name_empty_primaries(cluster: &Cluster, command: &Rebalance) {
+    if command.use_empty_primaries || cluster.operator.manner.is_json {
         return;
     }
     for Member { node, .. } in &cluster.members {
         if !node.is_replica() && node.slots.is_empty() {
-            hint(&format!(
+            cluster.operator.hint(&format!(
                 "Node {} has no slots. --cluster-use-empty-masters gives it a share.",
                 node.address()
             ));
@@ -115,10 +161,10 @@ fn name_empty_primaries(cluster: &Cluster, options: &Options) {
 }
 
 /// The primaries that take part.
-fn shares(cluster: &Cluster, options: &Options) -> Step<Vec<Share>> {
-    let weights = weights(cluster, &options.weights)?;
+fn shares(cluster: &Cluster, command: &Rebalance) -> Step<Vec<Share>> {
+    let weights = weights(cluster, &command.weights)?;
     let share = |node| Share { node, slots: cluster.node(node).slots.clone(), weight: weights[node] };
-    let takes_part = |share: &Share| options.use_empty_primaries || !share.slots.is_empty();
+    let takes_part = |share: &Share| command.use_empty_primaries || !share.slots.is_empty();
     let shares: Vec<Share> = cluster.primaries().into_iter().map(share).filter(takes_part).collect();
     if !shares.is_empty() && shares.iter().all(|share| share.weight == 0.0) {
         fail!("*** At least one master needs a weight above 0.");
@@ -127,10 +173,10 @@ fn shares(cluster: &Cluster, options: &Options) -> Step<Vec<Share>> {
 }
 
 /// Plans by the number of slots, or by the cost that `--cluster-by` names. Returns `None` if all nodes have their shares.
-fn planned(cluster: &mut Cluster, shares: Vec<Share>, options: &Options) -> Step<Option<Balance>> {
-    let by = options.by.as_deref().unwrap_or("slots");
+fn planned(cluster: &mut Cluster, shares: Vec<Share>, command: &Rebalance) -> Step<Option<Balance>> {
+    let by = command.by.as_str();
     if by == "slots" {
-        return Ok(balance(shares, options.threshold));
+        return Ok(balance(shares, command.threshold));
     }
     let Some(measure) = Measure::parse(by) else {
         fail!("[ERR] --cluster-by knows slots, keys, bytes and load, not '{by}'.");
@@ -141,13 +187,13 @@ fn planned(cluster: &mut Cluster, shares: Vec<Share>, options: &Options) -> Step
         let slots = slots.into_iter().zip(costs).collect();
         cost_shares.push(CostShare { node, slots, weight: f64::from(weight) });
     }
-    let transfers = balance_costs(&cost_shares, f64::from(options.threshold));
+    let transfers = balance_costs(&cost_shares, f64::from(command.threshold));
     Ok((!transfers.is_empty()).then(|| Balance { balances: Vec::new(), transfers }))
 }
 
 /// Formats a number for output. `redis-trib.rb` prints whole numbers without decimal places.
-fn shown(number: f32, is_whole: bool, options: &Options) -> String {
-    match options.style {
+fn shown(number: f32, is_whole: bool, context: &Context) -> String {
+    match context.operator.manner.style {
         ManagerStyle::Cli => format!("{number:.2}"),
         ManagerStyle::Trib if is_whole => format!("{number:.0}"),
         ManagerStyle::Trib => format!("{number:?}"),
@@ -187,21 +233,22 @@ fn carry_out_quietly(
     cluster: &mut Cluster,
     plan: Option<Balance>,
     failovers: &[usize],
-    options: &Options,
+    command: &Rebalance,
+    context: &Context,
 ) -> Step<i32> {
     let transfers = plan.map_or_else(Vec::new, |plan| plan.transfers);
     let pair =
         |replica: &usize| json!({"from": cluster.node(*replica).primary_id, "to": cluster.node(*replica).id});
     let pairs: Vec<_> = failovers.iter().map(pair).collect();
-    if !options.simulate {
-        atomic_moves::move_all(cluster, &transfers, false, options)?;
-        failovers.iter().try_for_each(|replica| failover::run(cluster, *replica, options).map(drop))?;
+    if !command.simulate {
+        atomic_moves::move_all(cluster, &transfers, command.keys.plain(false), context)?;
+        failovers.iter().try_for_each(|replica| failover::run(cluster, *replica, context).map(drop))?;
     }
     let id = |index: usize| &cluster.node(index).id;
     let describe = |one: &Transfer| json!({"from": id(one.source), "to": id(one.target), "slots": one.slots});
     let shown: Vec<_> = transfers.iter().map(describe).collect();
-    operator::answer(
-        json!({"ok": true, "simulated": options.simulate, "transfers": shown, "failovers": pairs}),
-    );
+    context
+        .operator
+        .answer(json!({"ok": true, "simulated": command.simulate, "transfers": shown, "failovers": pairs}));
     Ok(0)
 }

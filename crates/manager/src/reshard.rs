@@ -1,31 +1,43 @@
 //! The command `--cluster reshard`. It moves slots from some primaries to another one.
 
-use crate::atomic_moves;
-use crate::check;
-use crate::client::{self, Cluster};
+use crate::client::Cluster;
+use crate::context::{Context, Entry};
 use crate::error::{Step, fail};
+use crate::moving::KeyMoves;
 use crate::names::unknown_name;
-use crate::operator::{self, log, out};
-use crate::options::Options;
+use crate::operator::{Operator, log, out};
+use crate::{atomic_moves, check};
 use serde_json::json;
 use shoal_planner::plans::slots::{Move, Transfer, group, share_out};
 use shoal_protocol::number::leading_integer;
 use shoal_protocol::slot::SLOT_COUNT;
 
-/// Loads, checks, asks what is not given as an option, shows the plan and carries it out.
-pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
-    let mut cluster = client::load(arguments, options)?;
-    check::require_clean(&mut cluster, "resharding", options)?;
-    let count = match options.slots {
-        0 => ask_count()?,
+/// The operator is asked for the parts that are missing.
+#[derive(Clone, Debug)]
+pub struct Reshard {
+    pub entry: Entry,
+    /// The names of the sources with commas between them, or `all`.
+    pub from: Option<String>,
+    pub to: Option<String>,
+    /// The number of slots. 0 means that it is missing.
+    pub slots: i64,
+    pub keys: KeyMoves,
+}
+
+/// Loads, checks, asks what is missing, shows the plan and carries it out.
+pub fn run(command: &Reshard, context: &Context) -> Step<i32> {
+    let mut cluster = Cluster::load(&command.entry, context)?;
+    check::require_clean(&mut cluster, "resharding")?;
+    let count = match command.slots {
+        0 => ask_count(&context.operator)?,
         count => usize::try_from(count).unwrap_or(0),
     };
-    let target_id = match &options.to {
+    let target_id = match &command.to {
         Some(id) => id.clone(),
-        None => ask("What is the receiving node ID? ")?,
+        None => ask(&context.operator, "What is the receiving node ID? ")?,
     };
     let target = primary_with_id(&cluster, &target_id)?;
-    let sources = match &options.from {
+    let sources = match &command.from {
         Some(ids) => sources_of(&cluster, ids.split(','), target)?,
         None => ask_sources(&cluster, target)?,
     };
@@ -34,32 +46,32 @@ pub fn run(arguments: &[Vec<u8>], options: &Options) -> Step<i32> {
     }
     let moves = moves_from(&cluster, &sources, count);
     let transfers = group(moves.iter().map(|one| (one.source, target, one.slot)));
-    if options.is_json {
-        if !options.yes {
+    if context.operator.manner.is_json {
+        if !context.operator.manner.says_yes {
             fail!("--json asks no questions: say --cluster-yes, too.");
         }
-        atomic_moves::move_all(&mut cluster, &transfers, false, options)?;
+        atomic_moves::move_all(&mut cluster, &transfers, command.keys.plain(false), context)?;
         let id = |index: usize| &cluster.node(index).id;
         let moved =
             moves.iter().map(|one| json!({"slot": one.slot, "from": id(one.source), "to": id(target)}));
-        operator::answer(json!({"ok": true, "moved": moved.collect::<Vec<_>>()}));
+        context.operator.answer(json!({"ok": true, "moved": moved.collect::<Vec<_>>()}));
         return Ok(0);
     }
     show(&cluster, count, &sources, target, &moves);
-    if !options.yes
-        && !ask("Do you want to proceed with the proposed reshard plan (yes/no)? ")?
+    if !context.operator.manner.says_yes
+        && !ask(&context.operator, "Do you want to proceed with the proposed reshard plan (yes/no)? ")?
             .eq_ignore_ascii_case("yes")
     {
         return Ok(1);
     }
-    atomic_moves::move_all(&mut cluster, &transfers, true, options)?;
+    atomic_moves::move_all(&mut cluster, &transfers, command.keys.plain(true), context)?;
     Ok(0)
 }
 
-/// The transfers of a resharding whose sources, target and number of slots are all given as options.
-pub(crate) fn transfers_of_options(cluster: &Cluster, options: &Options) -> Step<Vec<Transfer>> {
+/// The transfers of a resharding whose sources, target and number of slots are all given.
+pub(crate) fn transfers(cluster: &Cluster, command: &Reshard) -> Step<Vec<Transfer>> {
     let (Some(from), Some(to), Ok(count @ 1..)) =
-        (&options.from, &options.to, usize::try_from(options.slots))
+        (&command.from, &command.to, usize::try_from(command.slots))
     else {
         fail!("[ERR] Say --cluster-from, --cluster-to and --cluster-slots.");
     };
@@ -80,14 +92,14 @@ fn moves_from(cluster: &Cluster, sources: &[usize], count: usize) -> Vec<Move> {
 
 fn show(cluster: &Cluster, count: usize, sources: &[usize], target: usize, moves: &[Move]) {
     let node = |index: usize| {
-        let text = crate::node::describe(&cluster.members[index].node, cluster.style);
+        let text = crate::node::describe(&cluster.members[index].node, cluster.operator.manner.style);
         text.lines().map(|line| format!("    {line}\n")).collect::<String>()
     };
-    out!("\nReady to move {count} slots.\n  Source nodes:\n");
-    sources.iter().for_each(|&source| out!("{}", node(source)));
-    out!("  Destination node:\n{}  Resharding plan:\n", node(target));
+    out!(cluster.operator, "\nReady to move {count} slots.\n  Source nodes:\n");
+    sources.iter().for_each(|&source| out!(cluster.operator, "{}", node(source)));
+    out!(cluster.operator, "  Destination node:\n{}  Resharding plan:\n", node(target));
     for Move { source, slot } in moves {
-        out!("    Moving slot {slot} from {}\n", cluster.members[*source].node.id);
+        out!(cluster.operator, "    Moving slot {slot} from {}\n", cluster.members[*source].node.id);
     }
 }
 
@@ -102,7 +114,7 @@ fn primary_with_id(cluster: &Cluster, id: &str) -> Step<usize> {
 fn source_with_id(cluster: &Cluster, id: &str, target: usize) -> Step<Option<usize>> {
     let source = primary_with_id(cluster, id)?;
     if source == target {
-        log!(Error, "*** It is not possible to use the target node as source node.\n");
+        log!(cluster.operator, Error, "*** It is not possible to use the target node as source node.\n");
         return Ok(None);
     }
     Ok(Some(source))
@@ -121,12 +133,13 @@ fn sources_of<'a>(cluster: &Cluster, ids: impl Iterator<Item = &'a str>, target:
 
 fn ask_sources(cluster: &Cluster, target: usize) -> Step<Vec<usize>> {
     out!(
+        cluster.operator,
         "Please enter all the source node IDs.\n  Type 'all' to use all the nodes as source nodes for the hash slots.\n  \
          Type 'done' once you entered all the source nodes IDs.\n"
     );
     let mut sources = Vec::new();
     loop {
-        let answer = ask(&format!("Source node #{}: ", sources.len() + 1))?;
+        let answer = ask(&cluster.operator, &format!("Source node #{}: ", sources.len() + 1))?;
         match answer.as_str() {
             "done" => return Ok(sources),
             "all" => return Ok(cluster.other_primaries(target)),
@@ -135,9 +148,10 @@ fn ask_sources(cluster: &Cluster, target: usize) -> Step<Vec<usize>> {
     }
 }
 
-fn ask_count() -> Step<usize> {
+fn ask_count(operator: &Operator) -> Step<usize> {
     loop {
-        let answer = ask(&format!("How many slots do you want to move (from 1 to {SLOT_COUNT})? "))?;
+        let answer =
+            ask(operator, &format!("How many slots do you want to move (from 1 to {SLOT_COUNT})? "))?;
         let count = leading_integer(answer.as_bytes());
         if (1..=i64::from(SLOT_COUNT)).contains(&count) {
             return Ok(count as usize);
@@ -146,9 +160,9 @@ fn ask_count() -> Step<usize> {
 }
 
 /// Repeats a question until there is an answer. The end of the input is an error.
-fn ask(question: &str) -> Step<String> {
+fn ask(operator: &Operator, question: &str) -> Step<String> {
     loop {
-        match operator::ask(question) {
+        match operator.ask(question) {
             None => fail!(Cancelled: "\n*** No answer: the input has ended."),
             Some(answer) if answer.is_empty() => {}
             Some(answer) => return Ok(answer),

@@ -4,15 +4,13 @@
 use crate::client::Cluster;
 use crate::error::{OrFail, Step};
 use crate::operator::log;
-use crate::options::Options;
 use serde_json::json;
 use std::fs::OpenOptions;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::Path;
 
 /// Appends the values of these keys at a member to the file of this run, and syncs the file. Skips missing keys.
-pub(crate) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>], options: &Options) -> Step {
-    let directory = options.save_directory.clone().unwrap_or_else(|| PathBuf::from("."));
+pub(crate) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>], directory: &Path) -> Step {
     let path = directory.join(format!("replaced-keys-{}.jsonl", std::process::id()));
     let unwritable = format!("[ERR] Nothing is replaced: cannot write {}", path.display());
     let mut file = OpenOptions::new().create(true).append(true).open(&path).or_fail(&unwritable)?;
@@ -32,7 +30,12 @@ pub(crate) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>]
         return Ok(());
     }
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).or_fail(&unwritable)?;
-    log!(Warning, "*** {count} keys are saved to {} before they are replaced.\n", path.display());
+    log!(
+        cluster.operator,
+        Warning,
+        "*** {count} keys are saved to {} before they are replaced.\n",
+        path.display()
+    );
     Ok(())
 }
 

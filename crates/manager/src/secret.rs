@@ -21,13 +21,17 @@ pub(crate) fn give(known: &mut Member, new: &mut Member) -> Step {
     if offered.is_empty() || secret_rule(new).is_some() {
         return Ok(());
     }
-    log!(Information, ">>> Give node {address} the {SECRET} of the cluster.\n");
+    log!(known.operator, Information, ">>> Give node {address} the {SECRET} of the cluster.\n");
     let values = pairs(known, &["CONFIG", "GET", SECRET, PREVIOUS, REQUIRED]).unwrap_or_default();
     let mut words: Vec<&[u8]> = vec![b"CONFIG", b"SET"];
     words.extend(values.iter().flat_map(|(name, value)| [name.as_bytes(), value]));
     new.call_or_complain(&words)?;
     if new.call(&["CONFIG", "REWRITE"]).is_err() {
-        log!(Warning, "[WARNING] Node {address} has not saved {SECRET}. It needs it at its next start.\n");
+        log!(
+            known.operator,
+            Warning,
+            "[WARNING] Node {address} has not saved {SECRET}. It needs it at its next start.\n"
+        );
     }
     Ok(())
 }
@@ -36,7 +40,11 @@ pub(crate) fn give(known: &mut Member, new: &mut Member) -> Step {
 pub(crate) fn invite(known: &mut Member, new: &mut Member) -> Step {
     if secret_rule(known).is_some_and(|rule| rule == "auto") && secret_rule(new).is_none() {
         let address = new.node.address();
-        log!(Warning, "[WARNING] Node {address} has no {SECRET}. So the bus accepts any program.\n");
+        log!(
+            known.operator,
+            Warning,
+            "[WARNING] Node {address} has no {SECRET}. So the bus accepts any program.\n"
+        );
         known.call_or_complain(&meet_words(&new.node)?)?;
     }
     Ok(())

@@ -1,13 +1,13 @@
 //! Waits until nodes serve keys.
 
 use crate::client::Member;
+use crate::context::Context;
 use crate::error::Step;
-use crate::options::Options;
 use crate::timeouts::Deadline;
 
 /// Waits until these nodes serve keys. They refuse commands for a short time after the last slot got an owner.
-pub(crate) fn wait<'a>(nodes: impl Iterator<Item = &'a mut Member>, options: &Options) -> Step {
-    let deadline = Deadline::of_wait(options);
+pub(crate) fn wait<'a>(nodes: impl Iterator<Item = &'a mut Member>, context: &Context) -> Step {
+    let deadline = Deadline::of_wait(context);
     for node in nodes {
         if !deadline.wait(|| Ok(node.text(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")))? {
             let missing = format!("node {} still says that the cluster is down.", node.node.address());

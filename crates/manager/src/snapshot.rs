@@ -1,7 +1,7 @@
 //! Receives a snapshot with SYNC, for backups and for the client's `--rdb` and `--replica`.
 
 use crate::error::{OrFail, Step, fail};
-use crate::operator::err;
+use crate::operator::Operator;
 use shoal_client::Client;
 use shoal_protocol::number::leading_integer;
 use std::fs::File;
@@ -26,13 +26,22 @@ pub enum Payload {
 
 /// Fetches a snapshot from a server and writes it to a file. The path `-` means no file. The connection
 /// cannot be used afterwards. `watch` receives each piece, and the total length if the server reports one.
-pub fn fetch(connection: &mut Client, path: &Path, mut watch: impl FnMut(&[u8], Option<u64>)) -> Step {
+pub fn fetch(
+    connection: &mut Client,
+    path: &Path,
+    operator: &Operator,
+    mut watch: impl FnMut(&[u8], Option<u64>),
+) -> Step {
     let payload = start(connection)?;
     let name = path.display();
     match payload {
-        Payload::Length(length) => err!("SYNC sent to master, writing {length} bytes to '{name}'"),
+        Payload::Length(length) => {
+            operator.warn(&format!("SYNC sent to master, writing {length} bytes to '{name}'"))
+        }
         Payload::Mark(_) => {
-            err!("SYNC sent to master, writing bytes of bulk transfer until EOF marker to '{name}'");
+            operator.warn(&format!(
+                "SYNC sent to master, writing bytes of bulk transfer until EOF marker to '{name}'"
+            ));
         }
     }
     let file = (path != Path::new("-")).then(|| File::create(path));
@@ -43,8 +52,8 @@ pub fn fetch(connection: &mut Client, path: &Path, mut watch: impl FnMut(&[u8], 
         file.as_mut().map_or(Ok(()), |file| file.write_all(bytes)).or_fail("Error writing data to file")
     })?;
     match payload {
-        Payload::Length(_) => err!("Transfer finished with success."),
-        Payload::Mark(_) => err!("Transfer finished with success after {count} bytes"),
+        Payload::Length(_) => operator.warn("Transfer finished with success."),
+        Payload::Mark(_) => operator.warn(&format!("Transfer finished with success after {count} bytes")),
     }
     file.map_or(Ok(()), |file| file.sync_all()).or_fail(format_args!("Fail to fsync '{name}'"))
 }

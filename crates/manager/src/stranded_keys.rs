@@ -5,7 +5,6 @@ use crate::client::Cluster;
 use crate::costs::count_keys;
 use crate::error::{Step, fail};
 use crate::node::Node;
-use crate::options::Options;
 use std::fmt::Write;
 
 /// Refuses a repair that would lose keys of these slots.
@@ -35,11 +34,11 @@ pub(crate) fn require_none(cluster: &mut Cluster, uncovered: &[u16]) -> Step {
     )
 }
 
-/// Refuses to cover slots while a replica that may have their keys is down, unless the options allow it.
-pub(crate) fn require_replicas(cluster: &Cluster, options: &Options) -> Step {
+/// Refuses to cover slots while a replica that may have their keys is down, unless its keys are given up.
+pub(crate) fn require_replicas(cluster: &Cluster, gives_up_unreachable: bool) -> Step {
     let nodes = cluster.nodes();
     match cluster.unreachable.iter().find(|node| is_orphan(node, &nodes)) {
-        Some(replica) if !options.fix_with_unreachable_primaries => fail!(
+        Some(replica) if !gives_up_unreachable => fail!(
             "[ERR] Node {} cannot be reached. It is a replica of a lost master, and may have keys of the \
              uncovered slots.\n*** Start it. To give its keys up, use --cluster-fix-with-unreachable-masters.",
             replica.address()

@@ -7,29 +7,43 @@
 //! | `--cluster-wait-timeout` | agreement between nodes, for example while they join |
 //! | `--cluster-timeout` | one MIGRATE, and a migration with CLUSTER MIGRATESLOTS that makes no progress |
 
+use crate::context::Context;
 use crate::control::Control;
 use crate::error::{Error, ErrorKind, Step};
-use crate::options::Options;
 use std::time::{Duration, Instant};
 
 /// The maximum time for a MIGRATE, as a multiple of its timeout. The server restarts the timeout for every part of a large
 /// value.
-const MIGRATE_TIMEOUTS_MAX: u64 = 10;
+const MIGRATE_TIMEOUTS_MAX: u32 = 10;
 
 /// The interval between two checks while waiting for nodes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(crate) fn milliseconds(amount: i64) -> Duration {
-    Duration::from_millis(u64::try_from(amount).unwrap_or(0))
+#[derive(Clone, Copy, Debug)]
+pub struct TimeLimits {
+    pub connect: Duration,
+    pub reply: Duration,
+    pub wait: Duration,
+    /// MIGRATE takes this number as it is.
+    pub migrate_ms: i64,
 }
 
-/// How long the answer to a command may take.
-pub(crate) fn reply_limit(command: Option<&[u8]>, options: &Options) -> Duration {
-    let limit = milliseconds(options.reply_timeout_ms);
-    if command.is_some_and(|name| name.eq_ignore_ascii_case(b"MIGRATE")) {
-        limit + milliseconds(options.timeout_ms) * MIGRATE_TIMEOUTS_MAX as u32
-    } else {
-        limit
+impl Default for TimeLimits {
+    fn default() -> Self {
+        Self {
+            connect: Duration::from_secs(5),
+            reply: Duration::from_secs(30),
+            wait: Duration::from_secs(120),
+            migrate_ms: 60_000,
+        }
+    }
+}
+
+impl TimeLimits {
+    /// The time that the reply to MIGRATE may take.
+    pub(crate) fn reply_to_migrate(&self) -> Duration {
+        let migrate = Duration::from_millis(u64::try_from(self.migrate_ms).unwrap_or(0));
+        self.reply.saturating_add(migrate.saturating_mul(MIGRATE_TIMEOUTS_MAX))
     }
 }
 
@@ -48,9 +62,8 @@ impl Deadline {
     }
 
     /// Creates a deadline for an agreement between nodes. The time starts now.
-    pub(crate) fn of_wait(options: &Options) -> Self {
-        let limit = milliseconds(options.wait_timeout_ms);
-        Self { control: options.control.clone(), ..Self::of_answer(limit) }
+    pub(crate) fn of_wait(context: &Context) -> Self {
+        Self { control: context.control.clone(), ..Self::of_answer(context.access.limits.wait) }
     }
 
     /// Whether the time limit has passed, or the command is cancelled.
@@ -101,13 +114,9 @@ mod tests {
 
     #[test]
     fn limits_of_answers() {
-        let mut options = Options::new();
-        (options.reply_timeout_ms, options.timeout_ms) = (30_000, 60_000);
-        assert_eq!(reply_limit(Some(b"PING"), &options), Duration::from_secs(30));
-        assert_eq!(reply_limit(Some(b"migrate"), &options), Duration::from_secs(630));
-        assert_eq!(reply_limit(None, &options), Duration::from_secs(30));
-        options.timeout_ms = -1;
-        assert_eq!(reply_limit(Some(b"MIGRATE"), &options), Duration::from_secs(30));
+        let limits = TimeLimits::default();
+        assert_eq!(limits.reply_to_migrate(), Duration::from_secs(630));
+        assert_eq!(TimeLimits { migrate_ms: -1, ..limits }.reply_to_migrate(), Duration::from_secs(30));
         assert_eq!(
             (shown(Duration::from_millis(1500)), shown(Duration::from_secs(2))),
             ("1500 ms".into(), "2 s".into())
@@ -116,10 +125,10 @@ mod tests {
 
     #[test]
     fn a_deadline_passes() {
-        let mut options = Options::new();
-        assert!(!Deadline::of_wait(&options).has_passed());
-        options.wait_timeout_ms = 0;
-        let deadline = Deadline::of_wait(&options);
+        let mut context = Context::default();
+        assert!(!Deadline::of_wait(&context).has_passed());
+        context.access.limits.wait = Duration::ZERO;
+        let deadline = Deadline::of_wait(&context);
         assert!(deadline.has_passed());
         let error = deadline.complain("node a does not know node b.", "Look at b.");
         assert_eq!(error.kind, ErrorKind::Timeout);

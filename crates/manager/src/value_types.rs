@@ -67,7 +67,7 @@ pub(crate) fn able_owner(cluster: &mut Cluster, slot: u16, chosen: usize, holder
     if has_shoal(cluster, chosen) {
         for &holder in holders.iter().filter(|holder| **holder != chosen) {
             if let Some(text) = find_unheld(&mut cluster.members[holder], &[slot].into())? {
-                log!(Warning, "*** {text} Slot {slot} stays at this node.\n");
+                log!(cluster.operator, Warning, "*** {text} Slot {slot} stays at this node.\n");
                 return Ok(holder);
             }
         }

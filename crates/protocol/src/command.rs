@@ -289,6 +289,12 @@ impl Command {
         self.properties.contains(property)
     }
 
+    /// The command or subcommand that these words call.
+    pub fn of_words(words: &[Vec<u8>]) -> Option<&'static Command> {
+        let command = Self::lookup(words.first()?)?;
+        Some(words.get(1).and_then(|name| command.subcommand(name)).unwrap_or(command))
+    }
+
     /// Finds a command by its name, ignoring case. Subcommands are not found.
     #[inline]
     pub fn lookup(name: &[u8]) -> Option<&'static Command> {

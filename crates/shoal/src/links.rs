@@ -161,7 +161,7 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
         Program::Console => shoal_console::console_main(arguments),
         Program::Backup => backup_main(arguments),
         Program::Restore => restore_main(arguments),
-        Program::CreateCluster => shoal_launcher::create_cluster_main(arguments),
+        Program::CreateCluster => shoal_launcher::create_cluster_main(arguments, shoal_cli::cli_main),
         Program::InstallLinks => install_links(&arguments),
         Program::Cli => shoal_cli::cli_main(arguments),
         Program::Trib => shoal_cli::trib_main(arguments),

@@ -3,6 +3,7 @@
 use crate::error::fail;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter, ValueLayout};
+use shoal_manager::Operator;
 use shoal_manager::restore::read_events;
 use shoal_spanning::{Ledger, Record};
 use shoal_store::snapshot::SPANS_AUX;
@@ -56,12 +57,13 @@ pub(super) fn head(path: &Path) -> Outcome<Head> {
 
 /// `route` gets the database and the name of each key. It returns the index of an output and the database there.
 pub(super) fn keys(
+    operator: &Operator,
     path: &Path,
     outputs: &mut [Output<'_>],
     mut route: impl FnMut(u64, &[u8]) -> Option<(usize, u64)>,
 ) -> Outcome {
     let (mut database, mut chosen) = (0, None);
-    read_events(path, Some("Replaying"), |event| {
+    read_events(path, Some(("Replaying", operator)), |event| {
         let key = match event {
             RdbEvent::Entry(entry) => Some(entry.key),
             RdbEvent::Open(open) => Some(open.key),
@@ -79,8 +81,8 @@ pub(super) fn keys(
 }
 
 /// Passes the database and the name of each key to `see`.
-pub(super) fn names(path: &Path, mut see: impl FnMut(u64, &[u8])) -> Outcome {
-    keys(path, &mut [], |database, key| {
+pub(super) fn names(operator: &Operator, path: &Path, mut see: impl FnMut(u64, &[u8])) -> Outcome {
+    keys(operator, path, &mut [], |database, key| {
         see(database, key);
         None
     })

@@ -1,13 +1,12 @@
 //! Gets the snapshots and streams that a time needs into local files, and checks them.
 
-use crate::archive;
 use crate::catalog::{Catalog, Chunk, Line, LineId, Point, union};
 use crate::error::fail;
 use crate::periods::HANDOVER_MS;
-use crate::{Error, Outcome, Target, batches, bridges, labels, time, warn};
+use crate::{Error, Outcome, Target, archive, batches, bridges, labels, time};
 use shoal_config::RenamedCommand;
-use shoal_manager::Progress;
 use shoal_manager::operator::Unit;
+use shoal_manager::{Operator, Progress};
 use std::fs::File;
 use std::io::Write as _;
 use std::ops::ControlFlow;
@@ -35,6 +34,7 @@ pub(super) struct LocalLine {
 
 /// Returns the lines in their order.
 pub(super) fn lines(
+    operator: &Operator,
     target: &Target,
     catalog: &Catalog,
     lines: &[(LineId, &Line)],
@@ -43,7 +43,7 @@ pub(super) fn lines(
 ) -> Outcome<Vec<LocalLine>> {
     let total =
         lines.iter().filter_map(|(_, line)| line.snapshot.as_ref()).map(|snapshot| snapshot.bytes).sum();
-    let progress = Progress::alone("Reading", Unit::Bytes, Some(total));
+    let progress = Progress::alone("Reading", Unit::Bytes, Some(total), operator);
     let mut local = Vec::new();
     for &(id, line) in lines {
         let stream = scratch.join(format!("{id}.stream"));
@@ -55,7 +55,7 @@ pub(super) fn lines(
             let fetched = fetch_snapshot(target, base, scratch.join(format!("{id}.snapshot")), &progress);
             match (fetched, bridges::predecessor(catalog, base_id, base)) {
                 (Err(fault), Some(earlier)) if fault.is_loss() => {
-                    warn(&format!("{fault} The snapshot before it and its changes take its place."));
+                    operator.warn(&format!("{fault} The snapshot before it and its changes take its place."));
                     chain.push(earlier);
                 }
                 (fetched, _) => break (fetched?, base.origin),
@@ -68,7 +68,7 @@ pub(super) fn lines(
         local.push(LocalLine { ends: (line.origin, line.origin), ..fetched });
     }
     drop(progress);
-    fetch_streams(target, lines, time_ms, &mut local)?;
+    fetch_streams(operator, target, lines, time_ms, &mut local)?;
     Ok(local)
 }
 
@@ -85,12 +85,13 @@ fn fetch_snapshot(target: &Target, line: &Line, path: PathBuf, progress: &Progre
 }
 
 fn fetch_streams(
+    operator: &Operator,
     target: &Target,
     lines: &[(LineId, &Line)],
     time_ms: u64,
     local: &mut [LocalLine],
 ) -> Outcome {
-    let progress = Progress::alone("Reading changes", Unit::Bytes, None);
+    let progress = Progress::alone("Reading changes", Unit::Bytes, None, operator);
     let reaches = |local: &LocalLine, line: &Line| local.last_ms >= time_ms.saturating_add(line.margin_ms);
     let mut flow = ControlFlow::Continue(());
     for numbers in union(lines.iter().flat_map(|(_, line)| line.batches())) {

@@ -24,11 +24,10 @@ use crate::catalog::{Catalog, Settings};
 use crate::error::fail;
 use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
-use crate::{
-    Error, ErrorKind, Outcome, Target, bridges, count_text, labels, periods, say, size_text, time, warn,
-};
+use crate::{Error, ErrorKind, Outcome, Target, bridges, count_text, labels, periods, size_text, time};
 use shoal_manager::backup::NODES_FILE;
 use shoal_manager::restore::{Destination, Look, Restored, snapshots_in};
+use shoal_manager::{Access, Context, Operator};
 use shoal_spanning::Slots;
 use stage::Selection;
 use std::path::{Path, PathBuf};
@@ -67,11 +66,11 @@ pub(crate) struct Content {
 
 /// # Errors
 /// The text tells whether anything was changed.
-pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
+pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Outcome {
     let unchanged = |error: Error| error.reworded(|text| format!("{text}\nNothing was changed."));
-    let (mut destination, content, look) = plan(options, target).map_err(unchanged)?;
+    let (mut destination, content, look) = plan(operator, options, target).map_err(unchanged)?;
     if options.is_dry_run {
-        say("Nothing was changed, because of --dry-run.");
+        operator.print("Nothing was changed, because of --dry-run.");
         return Ok(());
     }
     let Restored { keys, expired, kept, unserved, libraries } = destination.restore(&content.files).map_err(|error| {
@@ -92,7 +91,7 @@ pub fn run(options: &RestoreOptions, target: &Target) -> Outcome {
         .filter(|(count, _)| *count > 0)
         .map(|(count, text)| format!(" {count} others {text}."))
         .collect();
-    say(&format!(
+    operator.print(&format!(
         "Restored {}{}.{others}",
         count_text(keys, "key"),
         if libraries > 0 { " and the function libraries" } else { "" }
@@ -115,7 +114,11 @@ impl RestoreOptions {
 }
 
 /// Checks all that can be checked, and shows the plan.
-fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Content, Look)> {
+fn plan(
+    operator: &Operator,
+    options: &RestoreOptions,
+    target: &Target,
+) -> Outcome<(Destination, Content, Look)> {
     let Servers { address, access, .. } = &options.servers;
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.survey()?;
@@ -132,16 +135,17 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
         );
     }
     let entry = survey.node.as_ref().unwrap_or(&primary.address);
-    let mut destination = Destination::open(entry, access, options.existing, options.wish.is_partial)?;
+    let context = &Context::new(Access::clone(access), operator.clone());
+    let mut destination = Destination::open(entry, context, options.existing, options.wish.is_partial)?;
     if primary.slots.is_none() {
         destination.follow_primary(move || Some(surveyor.survey().ok()?.primaries.pop()?.address));
     }
-    let content = Content::of(target, options.wish, options.selection())?;
+    let content = Content::of(operator, target, options.wish, options.selection())?;
     if options.has_settings && content.settings.is_none() {
         fail!(Refused: "--settings has nothing to restore, because the backup has no shared settings of this time. It keeps their last 254 versions.");
     }
     let look = destination.look(&content.files)?;
-    show_plan(options, target, &content, &look);
+    show_plan(operator, options, target, &content, &look);
     if let Some(settings) = content.settings.as_ref().filter(|_| options.has_settings) {
         let primaries = look.arrivals.iter().map(|(address, arrival)| (address.as_str(), arrival.bytes));
         settings::require_room(&options.servers, settings, primaries)?;
@@ -152,23 +156,23 @@ fn plan(options: &RestoreOptions, target: &Target) -> Outcome<(Destination, Cont
         Existing::Refuse => {
             fail!(Refused: "Existing keys are in the way: {present}. --replace overwrites them, and --keep-existing leaves them.")
         }
-        Existing::Replace => say("  These keys are replaced. Keys that the backup lacks stay."),
-        Existing::Keep => say("  These keys keep their values."),
+        Existing::Replace => operator.print("  These keys are replaced. Keys that the backup lacks stay."),
+        Existing::Keep => operator.print("  These keys keep their values."),
     }
     Ok((destination, content, look))
 }
 
-fn show_plan(options: &RestoreOptions, target: &Target, content: &Content, look: &Look) {
+fn show_plan(operator: &Operator, options: &RestoreOptions, target: &Target, content: &Content, look: &Look) {
     let selection = options.selection();
     let moment =
         content.time_ms.map_or_else(String::new, |time_ms| format!(" as of {}", time::show(time_ms)));
     let part = selection.database.map_or_else(String::new, |number| format!("database {number} of "));
     let into = selection.into.map_or_else(String::new, |number| format!(" into database {number}"));
-    say(&format!("Plan: restore {part}{target}{moment}{into}."));
+    operator.print(&format!("Plan: restore {part}{target}{moment}{into}."));
     for (address, arrival) in &look.arrivals {
         let present =
             if arrival.present > 0 { format!("; {} of them exist", arrival.present) } else { String::new() };
-        say(&format!(
+        operator.print(&format!(
             "  {address}  gets {}, {}{present}",
             count_text(arrival.keys, "key"),
             size_text(arrival.bytes)
@@ -178,25 +182,32 @@ fn show_plan(options: &RestoreOptions, target: &Target, content: &Content, look:
         [(look.expired, "expired since the backup"), (look.unserved, "without a working primary here")]
     {
         if count > 0 {
-            say(&format!("  Left out: {}, {reason}.", count_text(count, "key")));
+            operator.print(&format!("  Left out: {}, {reason}.", count_text(count, "key")));
         }
     }
     if !content.missing.is_empty() {
-        say(&format!("  Left out: the slots {}, which the backup lacks at this time.", content.missing));
+        operator.print(&format!(
+            "  Left out: the slots {}, which the backup lacks at this time.",
+            content.missing
+        ));
     }
     match &content.settings {
         Some(Settings { directives, users }) if options.has_settings => {
-            say(&format!("  All nodes get {} directives and {} users.", directives.len(), users.len()));
+            operator.print(&format!(
+                "  All nodes get {} directives and {} users.",
+                directives.len(),
+                users.len()
+            ));
         }
         Some(_) if selection.has_all_keys() => {
-            say("  The backup also has shared settings. --settings restores them.");
+            operator.print("  The backup also has shared settings. --settings restores them.");
         }
         _ => {}
     }
 }
 
 impl Content {
-    pub fn of(target: &Target, wish: Wish, selection: Selection<'_>) -> Outcome<Self> {
+    pub fn of(operator: &Operator, target: &Target, wish: Wish, selection: Selection<'_>) -> Outcome<Self> {
         let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
         let file = target.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
         let mut content =
@@ -209,31 +220,31 @@ impl Content {
             if let [file] = &snapshots[..]
                 && copy::head(file)?.is_append_only_base
             {
-                warn(&format!(
+                operator.warn(&format!(
                     "{target} begins an append-only file. Its snapshot lacks the writes since the last rewrite."
                 ));
             }
-            content.files = select_all(snapshots, selection, content.scratch.path())?;
+            content.files = select_all(operator, snapshots, selection, content.scratch.path())?;
         } else {
             let (catalog, choice) = open_at(target, wish)?;
-            choice.warnings.iter().for_each(|text| warn(text));
+            choice.warnings.iter().for_each(|text| operator.warn(text));
             if wish.time_ms.is_none() && target.path().is_some_and(|root| root.join(NODES_FILE).exists()) {
-                warn(&format!(
+                operator.warn(&format!(
                     "{target} also has a backup of `--cluster backup`, which may be newer. `--cluster restore` takes that one."
                 ));
             }
-            let staged = stage::at(target, &catalog, choice.time_ms, selection, content.scratch.path())
-                .map_err(|error| explain_removal(target, choice.time_ms, error))?;
+            let staged =
+                stage::at(operator, target, &catalog, choice.time_ms, selection, content.scratch.path())
+                    .map_err(|error| explain_removal(target, choice.time_ms, error))?;
             content.time_ms = Some(labels::clock_ms(&catalog, choice.time_ms));
             content.missing = stage::missing_slots(&staged, &catalog, choice.time_ms);
             content.settings = catalog.settings_at(choice.time_ms).cloned();
             content.files = staged.into_iter().map(|shard| shard.path).collect();
         }
-        stage::warn_of_misses(&content.files, selection)?;
-        selection
-            .into
-            .into_iter()
-            .try_for_each(|into| stage::move_into(&mut content.files, into, content.scratch.path()))?;
+        stage::warn_of_misses(operator, &content.files, selection)?;
+        selection.into.into_iter().try_for_each(|into| {
+            stage::move_into(operator, &mut content.files, into, content.scratch.path())
+        })?;
         Ok(content)
     }
 }
@@ -297,13 +308,18 @@ pub(crate) fn directory_of_manager(target: &Target) -> Option<&Path> {
     target.path().filter(|root| has(root, NODES_FILE) && !has(root, crate::archive::CATALOGS.0))
 }
 
-fn select_all(snapshots: Vec<PathBuf>, selection: Selection<'_>, scratch: &Path) -> Outcome<Vec<PathBuf>> {
+fn select_all(
+    operator: &Operator,
+    snapshots: Vec<PathBuf>,
+    selection: Selection<'_>,
+    scratch: &Path,
+) -> Outcome<Vec<PathBuf>> {
     if selection.has_all_keys() {
         return Ok(snapshots);
     }
     let select = |(index, snapshot): (usize, &PathBuf)| {
         let path = scratch.join(format!("{index}.rdb"));
-        stage::select(snapshot, &path, selection).map(|()| path)
+        stage::select(operator, snapshot, &path, selection).map(|()| path)
     };
     snapshots.iter().enumerate().map(select).collect()
 }

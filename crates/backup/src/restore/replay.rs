@@ -7,6 +7,7 @@ use super::survey::UsedKeys;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::function_payload;
 use shoal_formats::rdb::{FormatNeed, VERSION, VERSION_OF_REDIS_7_0};
+use shoal_manager::Operator;
 use shoal_manager::restore::library_name;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
@@ -63,7 +64,13 @@ impl Rest {
 
 impl Replay {
     /// Loads the used keys of the snapshot.
-    pub fn new(line: &LocalLine, head: Head, used: &UsedKeys, time_ms: u64) -> Outcome<Self> {
+    pub fn new(
+        operator: &Operator,
+        line: &LocalLine,
+        head: Head,
+        used: &UsedKeys,
+        time_ms: u64,
+    ) -> Outcome<Self> {
         let random = |number: u8| RandomState::new().hash_one(number);
         let (hasher, now) =
             (Hasher::new(random(0), random(1)), Now::new(Monotonic(0), time_ms.saturating_mul(1000)));
@@ -84,7 +91,7 @@ impl Replay {
             };
             let mut outputs = [Output::to_sink(head.version, load)];
             let is_used = |database, key: &[u8]| database < used.databases as u64 && used.contains(key);
-            copy::keys(&line.snapshot, &mut outputs, |database, key| {
+            copy::keys(operator, &line.snapshot, &mut outputs, |database, key| {
                 is_used(database, key).then_some((0, database))
             })?;
             outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;

@@ -8,9 +8,10 @@ use super::survey::{self, UsedKeys};
 use crate::catalog::Catalog;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
-use crate::{Error, Outcome, Target, labels, periods, warn};
+use crate::{Error, Outcome, Target, labels, periods};
 use shoal_config::RenamedCommand;
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4};
+use shoal_manager::Operator;
 use shoal_manager::restore::library_name;
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::slot::key_slot;
@@ -59,6 +60,7 @@ impl Selection<'_> {
 
 /// Writes the files into `scratch`. `time_ms` must be in one of the [`periods`].
 pub(crate) fn at(
+    operator: &Operator,
     target: &Target,
     catalog: &Catalog,
     time_ms: u64,
@@ -66,7 +68,7 @@ pub(crate) fn at(
     scratch: &Path,
 ) -> Outcome<Vec<Staged>> {
     let lines = periods::lines_at(catalog, time_ms);
-    let mut local = download::lines(target, catalog, &lines, time_ms, scratch)?;
+    let mut local = download::lines(operator, target, catalog, &lines, time_ms, scratch)?;
     local.iter_mut().for_each(|line| line.renamed = selection.renamed.to_vec());
     let (mut histories, mut used) = (Vec::new(), Vec::new());
     for line in &local {
@@ -84,11 +86,11 @@ pub(crate) fn at(
     for (index, ((id, line), used)) in lines.iter().zip(used).enumerate() {
         let path = scratch.join(format!("{id}.rdb"));
         let shard = Shard { line: &local[index], used, cut: &cut, index, clock_ms, selection };
-        arrivals.push(shard.write(&path, &mut libraries, &mut strays)?);
+        arrivals.push(shard.write(operator, &path, &mut libraries, &mut strays)?);
         staged.push(Staged { address: line.address.clone(), path, slots: cut.holdings[index].own.clone() });
     }
-    add_arrivals(&staged, &arrivals)?;
-    warn_of_strays(&staged, strays)?;
+    add_arrivals(operator, &staged, &arrivals)?;
+    warn_of_strays(operator, &staged, strays)?;
     Ok(staged)
 }
 
@@ -103,12 +105,12 @@ pub(super) fn missing_slots(staged: &[Staged], catalog: &Catalog, time_ms: u64) 
 ///
 /// # Errors
 /// The keys are in several databases, so their names could collide.
-pub(super) fn move_into(files: &mut [PathBuf], into: u64, scratch: &Path) -> Outcome {
+pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, scratch: &Path) -> Outcome {
     let mut databases = BTreeSet::new();
     for (index, file) in files.iter_mut().enumerate() {
         let moved = scratch.join(format!("{index}.moved"));
         let mut outputs = [Output::to_file(&moved, copy::head(file)?.version, &[])?];
-        copy::keys(file, &mut outputs, |database, _| {
+        copy::keys(operator, file, &mut outputs, |database, _| {
             databases.insert(database);
             Some((0, into))
         })?;
@@ -123,25 +125,27 @@ pub(super) fn move_into(files: &mut [PathBuf], into: u64, scratch: &Path) -> Out
 }
 
 /// Names the patterns and the database that have selected no key of these files. They are probably mistyped.
-pub(super) fn warn_of_misses(files: &[PathBuf], selection: Selection<'_>) -> Outcome {
+pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: Selection<'_>) -> Outcome {
     let (mut missed, mut is_empty) = (selection.patterns.to_vec(), true);
     for file in files.iter().filter(|_| !selection.patterns.is_empty() || selection.database.is_some()) {
-        copy::names(file, |_, key| {
+        copy::names(operator, file, |_, key| {
             is_empty = false;
             missed.retain(|pattern| !glob::matches(pattern.as_bytes(), key, Case::Sensitive));
         })?;
     }
-    missed.iter().for_each(|pattern| warn(&format!("No key of this time matches the pattern {pattern}.")));
+    missed
+        .iter()
+        .for_each(|pattern| operator.warn(&format!("No key of this time matches the pattern {pattern}.")));
     if let Some(database) = selection.database.filter(|_| is_empty && missed.is_empty()) {
-        warn(&format!("Database {database} has no keys at this time."));
+        operator.warn(&format!("Database {database} has no keys at this time."));
     }
     Ok(())
 }
 
 /// Copies the selected keys of a snapshot into a new file.
-pub(super) fn select(snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
+pub(super) fn select(operator: &Operator, snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
     let mut outputs = [Output::to_file(path, copy::head(snapshot)?.version, &[])?];
-    copy::keys(snapshot, &mut outputs, |database, key| {
+    copy::keys(operator, snapshot, &mut outputs, |database, key| {
         selection.has(database, key).then_some((0, database))
     })?;
     outputs.into_iter().try_for_each(|output| output.finish().map(drop))
@@ -161,6 +165,7 @@ impl Shard<'_> {
     /// `strays` gets keys of the slots of other shards.
     fn write(
         &self,
+        operator: &Operator,
         path: &Path,
         known: &mut Vec<Vec<u8>>,
         strays: &mut BTreeSet<Vec<u8>>,
@@ -169,7 +174,7 @@ impl Shard<'_> {
         let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
         let head = copy::head(&line.snapshot)?;
         let version = head.version;
-        let mut replay = Replay::new(line, head, used, self.clock_ms)?;
+        let mut replay = Replay::new(operator, line, head, used, self.clock_ms)?;
         replay.run(line, cut.offsets[self.index], &cut.committed)?;
         replay.save(&changed)?;
         let holding = &cut.holdings[self.index];
@@ -186,8 +191,8 @@ impl Shard<'_> {
             }
             Some((output?, database))
         };
-        copy::keys(&changed, &mut outputs, &mut route)?;
-        copy::keys(&line.snapshot, &mut outputs, |database, key| {
+        copy::keys(operator, &changed, &mut outputs, &mut route)?;
+        copy::keys(operator, &line.snapshot, &mut outputs, |database, key| {
             let is_replayed = database < used.databases as u64 && used.contains(key);
             route(replay.rest.place(database, key).filter(|_| !is_replayed)?, key)
         })?;
@@ -223,21 +228,21 @@ fn common_version(one: u16, other: u16) -> u16 {
 }
 
 /// Adds the keys of importing slots to the file of their shard, unless another shard has them too.
-fn add_arrivals(staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
+fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
     let mut wanted: BTreeSet<(u64, Vec<u8>)> = BTreeSet::new();
     for path in arrivals.iter().flatten() {
-        copy::names(path, |database, key| _ = wanted.insert((database, key.to_vec())))?;
+        copy::names(operator, path, |database, key| _ = wanted.insert((database, key.to_vec())))?;
     }
     for shard in staged.iter().filter(|_| arrivals.iter().any(Option::is_some)) {
-        copy::names(&shard.path, |database, key| _ = wanted.remove(&(database, key.to_vec())))?;
+        copy::names(operator, &shard.path, |database, key| _ = wanted.remove(&(database, key.to_vec())))?;
     }
     for (shard, arrived) in
         staged.iter().zip(arrivals).filter_map(|(shard, arrived)| Some((shard, arrived.as_ref()?)))
     {
         let (head, joined) = (copy::head(&shard.path)?, shard.path.with_extension("joined"));
         let mut outputs = [Output::to_file(&joined, head.version, &head.libraries)?];
-        copy::keys(&shard.path, &mut outputs, |database, _| Some((0, database)))?;
-        copy::keys(arrived, &mut outputs, |database, key| {
+        copy::keys(operator, &shard.path, &mut outputs, |database, _| Some((0, database)))?;
+        copy::keys(operator, arrived, &mut outputs, |database, key| {
             wanted.remove(&(database, key.to_vec())).then_some((0, database))
         })?;
         outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
@@ -247,14 +252,14 @@ fn add_arrivals(staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
 }
 
 /// A move of slots leaves copies for a while. But after a cancelled move by keys, the wrong node has the only ones.
-fn warn_of_strays(staged: &[Staged], mut strays: BTreeSet<Vec<u8>>) -> Outcome {
+fn warn_of_strays(operator: &Operator, staged: &[Staged], mut strays: BTreeSet<Vec<u8>>) -> Outcome {
     for shard in staged {
         if !strays.is_empty() {
-            copy::names(&shard.path, |_, key| _ = strays.remove(key))?;
+            copy::names(operator, &shard.path, |_, key| _ = strays.remove(key))?;
         }
     }
     if let Some(key) = strays.first() {
-        warn(&format!(
+        operator.warn(&format!(
             "Left out: at least {}, such as {}, on nodes that did not own their slots. Clients could not read them. \
              `shoal restore --keep-existing` gets them from the snapshot of such a node.",
             crate::count_text(strays.len() as u64, "key"),

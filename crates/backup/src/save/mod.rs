@@ -33,12 +33,13 @@ use crate::archive::{Archive, SNAPSHOTS};
 use crate::catalog::{Catalog, LineId};
 use crate::error::fail;
 use crate::servers::{Survey, Surveyor};
-use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, say, source, time, warn};
+use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, source, time};
 use history::History;
 use journal::{Journal, Rules};
 use notices::Notices;
 use prober::{Reading, SteadyClock};
 use shoal_client::Timeouts;
+use shoal_manager::Operator;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver};
@@ -68,6 +69,7 @@ const RUNNING_MS: u64 = 30_000;
 #[derive(Clone)]
 pub struct SaveOptions {
     pub servers: Servers,
+    pub operator: Operator,
     pub follows: bool,
     /// The time between two batches of changes.
     pub batch_time: Duration,
@@ -79,9 +81,10 @@ pub struct SaveOptions {
 
 impl SaveOptions {
     /// The options of a single backup.
-    pub fn new(servers: Servers) -> Self {
+    pub fn new(servers: Servers, operator: Operator) -> Self {
         Self {
             servers,
+            operator,
             follows: false,
             batch_time: Duration::from_secs(1),
             snapshot_age: Duration::from_secs(6 * 3600),
@@ -125,11 +128,11 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     }
     refuse_lone_replica(options, &survey)?;
     let target = Arc::new(target);
-    let tenure = Tenure::win(&target, &status.must_stop)?;
+    let tenure = Tenure::win(&target, &status.must_stop, &options.operator)?;
     let mut archive = Archive::open(&target)?;
     tenure.set_predecessor(archive.catalog.writer);
     refuse_unsuitable(options, &target, &archive)?;
-    choose_source(&target, &mut archive.catalog, &survey);
+    choose_source(options, &target, &mut archive.catalog, &survey);
     let findings =
         Journal::first_audit(&archive.catalog, options.keep.map(time::duration_ms)).run(&target)?;
     let (clock, first_line) =
@@ -143,7 +146,9 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     let history = History { writer: tenure.writer, first_catalog: archive.next_catalog };
     let oldest_ms = periods::of(&archive.catalog).first().map(|oldest| oldest.0);
     let (journal, faults) = Journal::new(archive, &findings, rules, clock.now_ms());
-    faults.iter().for_each(|fault| warn(&format!("{fault} The backup continues without it.")));
+    faults
+        .iter()
+        .for_each(|fault| options.operator.warn(&format!("{fault} The backup continues without it.")));
     let (sender, surveys) = mpsc::sync_channel(0);
     spawn("survey", move || {
         while sender.send(surveyor.survey()).is_ok() {
@@ -158,7 +163,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         uploads: Uploads::start(&target, &tenure.gate, history)?,
         streams: Streams::new(options, &target, first_line, clock),
         surveys,
-        notices: Notices::default(),
+        notices: Notices::new(options.operator.clone()),
         can_write: false,
         unchecked_lines: Vec::new(),
         oldest_ms,
@@ -204,13 +209,13 @@ fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) 
     Ok(())
 }
 
-fn choose_source(target: &Target, catalog: &mut Catalog, survey: &Survey) {
+fn choose_source(options: &SaveOptions, target: &Target, catalog: &mut Catalog, survey: &Survey) {
     let fingerprint = survey.fingerprint.clone().unless_copy(catalog);
     source::choose(catalog, &fingerprint, |line| {
         survey.primaries.iter().any(|primary| primary.address.to_string() == line.address)
     });
     if let Some(other) = catalog.lines.values().rfind(|line| line.source != catalog.source) {
-        warn(&format!(
+        options.operator.warn(&format!(
             "{target} has backups of other servers, such as {}. --keep leaves them. Give each cluster its own target.",
             other.address
         ));
@@ -263,7 +268,9 @@ impl Recorder<'_> {
             if unannounced_since_ms.take_if(|since_ms| self.journal.stored_ms() >= Some(*since_ms)).is_some()
             {
                 let newest = time::show(self.status.newest_ms.load(Ordering::Relaxed));
-                say(&format!("{newest} Following all shards. The target can restore this time."));
+                self.options
+                    .operator
+                    .print(&format!("{newest} Following all shards. The target can restore this time."));
             }
             if self.status.must_stop.load(Ordering::Relaxed) {
                 if !self.options.follows {
@@ -304,7 +311,9 @@ impl Recorder<'_> {
         self.streams.end_all(&mut self.journal);
         self.journal.close()?;
         if self.notices.has("target") {
-            warn("Waiting for the target to take the last batches. Another signal ends the wait.");
+            self.options
+                .operator
+                .warn("Waiting for the target to take the last batches. Another signal ends the wait.");
         }
         let mut progress_at = Instant::now();
         self.tick()?;
@@ -378,7 +387,7 @@ impl Recorder<'_> {
             self.notices.keep_servers(is_primary);
             if self.journal.see_source(&survey.fingerprint) {
                 self.streams.end_all(&mut self.journal);
-                warn(&format!(
+                self.options.operator.warn(&format!(
                     "{} {} leads to other servers than before. Saving those; --keep leaves the earlier backups.",
                     time::show(time::now_ms()),
                     self.options.servers.address
@@ -399,7 +408,9 @@ impl Recorder<'_> {
                     (self.can_write, has_stored) = (true, true);
                     self.journal.see_stored();
                     if self.notices.end("target") {
-                        say(&format!("{} The target takes writes again.", time::show(time::now_ms())));
+                        self.options
+                            .operator
+                            .print(&format!("{} The target takes writes again.", time::show(time::now_ms())));
                     }
                 }
                 News::Snapshot(line, snapshot) => {
@@ -415,7 +426,7 @@ impl Recorder<'_> {
                     let (harmed, faults) = self.journal.see_upkept(upkept)?;
                     if let Some(fault) = faults.first() {
                         let now = time::show(time::now_ms());
-                        warn(&format!(
+                        self.options.operator.warn(&format!(
                             "{now} The target has lost snapshots or changes. {fault} Reading the primaries again."
                         ));
                     }
@@ -443,7 +454,7 @@ impl Recorder<'_> {
             && oldest_ms > earlier_ms
         {
             let (now, oldest) = (time::show(time::now_ms()), labels::show(catalog, oldest_ms));
-            say(&format!(
+            self.options.operator.print(&format!(
                 "{now} Deleted the times before {oldest}, because --keep is {}.",
                 time::in_words(keep)
             ));
@@ -454,7 +465,7 @@ impl Recorder<'_> {
         let (own_lead_ms, leads_ms) =
             (time::lead_ms(time::now_ms(), self.clock.now_ms()), self.streams.clock_leads_ms());
         if let Some(step_ms) = self.journal.see_clocks(own_lead_ms, leads_ms.values().copied()) {
-            warn(&format!(
+            self.options.operator.warn(&format!(
                 "{} The clocks have stepped by {} s. Later changes get the new times.",
                 time::show(time::now_ms()),
                 step_ms / 1000
@@ -488,7 +499,7 @@ impl Recorder<'_> {
                 .filter(|loss| loss.lines.is_some_and(|[_, line]| line == id))
             {
                 let (now, before) = (time::show(time::now_ms()), labels::show(catalog, loss.times_ms.0));
-                warn(&format!(
+                self.options.operator.warn(&format!(
                     "{now} Keys are lost: {}. The last time that has them is {before}.",
                     loss.text()
                 ));

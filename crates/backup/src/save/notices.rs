@@ -1,11 +1,13 @@
 //! Tells each fault once, and not at each retry.
 
-use crate::{Error, ErrorKind, time, warn};
+use crate::{Error, ErrorKind, time};
+use shoal_manager::Operator;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 #[derive(Default)]
 pub(super) struct Notices {
+    operator: Operator,
     open: BTreeMap<String, Notice>,
     remarked: BTreeSet<&'static str>,
 }
@@ -19,10 +21,14 @@ struct Notice {
 }
 
 impl Notices {
+    pub fn new(operator: Operator) -> Self {
+        Self { operator, ..Self::default() }
+    }
+
     pub fn begin(&mut self, subject: &str, error: &Error) {
         let known = self.open.remove(subject);
         if known.as_ref().is_none_or(|known| known.last != *error) {
-            warn(&format!("{} {error}", time::show(time::now_ms())));
+            self.operator.warn(&format!("{} {error}", time::show(time::now_ms())));
         }
         let (since, refused_since) =
             known.map_or((Instant::now(), None), |known| (known.since, known.refused_since));
@@ -49,7 +55,7 @@ impl Notices {
     /// Tells a fact that is not a fault.
     pub fn remark(&mut self, subject: &'static str, text: &str) {
         if self.remarked.insert(subject) {
-            warn(text);
+            self.operator.warn(text);
         }
     }
 

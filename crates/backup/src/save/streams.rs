@@ -9,9 +9,10 @@ use crate::archive::snapshot_name;
 use crate::catalog::{Line, LineId, Snapshot, UnknownCommand};
 use crate::periods::HANDOVER_MS;
 use crate::servers::{Primary, Servers};
-use crate::{ErrorKind, Outcome, Target, labels, say, size_text, time};
+use crate::{ErrorKind, Outcome, Target, labels, size_text, time};
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
+use shoal_manager::Operator;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -46,6 +47,7 @@ struct Stream {
 
 pub(super) struct Streams {
     servers: Servers,
+    operator: Operator,
     target: Arc<Target>,
     follows: bool,
     streams: BTreeMap<ReaderId, Stream>,
@@ -72,6 +74,7 @@ impl Streams {
         let (sender, reports) = mpsc::sync_channel(REPORTS_MAX);
         Self {
             servers: options.servers.clone(),
+            operator: options.operator.clone(),
             target: Arc::clone(target),
             follows: options.follows,
             streams: BTreeMap::new(),
@@ -190,7 +193,7 @@ impl Streams {
     pub fn snapshot_stored(&mut self, id: LineId, snapshot: Snapshot, journal: &mut Journal) {
         self.uploading.remove(&id);
         if let Some(line) = journal.catalog().lines.get(&id) {
-            say(&format!(
+            self.operator.print(&format!(
                 "{} Stored a snapshot of {}: {}.",
                 time::show(time::now_ms()),
                 line.address,
@@ -234,7 +237,10 @@ impl Streams {
             Report::Continued { line, offset, replication_id } if journal.continue_line(line, offset)? => {
                 (stream.line, stream.replication_id) = (Some(line), replication_id);
                 notices.end(&address);
-                say(&format!("{} Continuing with the changes of {address}.", time::show(time::now_ms())));
+                self.operator.print(&format!(
+                    "{} Continuing with the changes of {address}.",
+                    time::show(time::now_ms())
+                ));
             }
             Report::Continued { .. } => self.end_where(journal, |other, _| other == id),
             Report::Began { replication_id, origin, keys } => {

@@ -3,9 +3,10 @@
 use super::lease::{DEATH_MS, Lease, Process, RENEWAL_MS};
 use crate::error::fail;
 use crate::time::uptime_ms;
-use crate::{Error, ErrorKind, Outcome, Target, warn};
+use crate::{Error, ErrorKind, Outcome, Target};
 use rustix::process::{Pid, test_kill_process};
 use shoal_client::wait_for;
+use shoal_manager::Operator;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,7 +39,7 @@ pub(super) struct Gate {
 impl Tenure {
     /// # Errors
     /// Another process writes to the target, or the target cannot be used.
-    pub fn win(target: &Arc<Target>, must_stop: &AtomicBool) -> Outcome<Self> {
+    pub fn win(target: &Arc<Target>, must_stop: &AtomicBool, operator: &Operator) -> Outcome<Self> {
         let (writer, own) = (RandomState::new().hash_one(0).max(1), own_process());
         let tenure = Self { writer, gate: Arc::default(), lease: Arc::default(), target: Arc::clone(target) };
         if target.lock()? {
@@ -65,7 +66,7 @@ impl Tenure {
         };
         while !renew_patiently()? {
             if !std::mem::replace(&mut is_announced, true) {
-                warn(&format!(
+                operator.warn(&format!(
                     "{target} has had another writer. Waiting up to {} seconds to see whether it runs.",
                     DEATH_MS / 1000
                 ));

@@ -2,12 +2,11 @@
 
 use super::options::{Options, Readers};
 use super::server::{ServerConfiguration, open};
-use crate::console::{err, out};
-use crate::exit::{Step, fail};
-use shoal_client::Address;
-use shoal_client::ClientError;
+use shoal_client::{Address, ClientError};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_protocol::slot::tag_of_slot;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::output::{err, out};
 use std::sync::RwLock;
 
 /// A primary that owns slots, or one of its replicas.

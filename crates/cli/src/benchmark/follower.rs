@@ -49,7 +49,7 @@ impl<'a> Follower<'a> {
             return None;
         }
         std::thread::sleep(PAUSE);
-        let (host, port) = self.options.server.group.wait_for_primary(&self.options.server.login())?;
+        let (host, port) = self.options.server.group.wait_for_primary(&self.options.server.login)?;
         found.target = Target::resolve(&Address::Tcp { host, port }).ok();
         found.at = Instant::now();
         found.target.clone()

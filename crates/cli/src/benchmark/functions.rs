@@ -2,8 +2,8 @@
 
 use super::Benchmark;
 use super::server::open;
-use crate::exit::{Step, fail};
 use shoal_protocol::value::encode_request;
+use shoal_terminal::exit::{Step, fail};
 
 /// The names for `-t`.
 pub(super) const NAMES: [&str; 2] = ["function_load", "fcall"];

@@ -16,9 +16,6 @@ mod scanner;
 mod sequence;
 mod server;
 
-use crate::console::{self, err, out};
-use crate::exit::OrFail;
-use crate::exit::{Step, fail};
 use crate::text::{lossy, read_standard_input};
 use cluster::Member;
 use follower::Follower;
@@ -30,6 +27,8 @@ use report::Outcome;
 use request::{SUITE, Template, check_tests};
 use server::ServerConfiguration;
 use shoal_client::Address;
+use shoal_terminal::exit::{OrFail, Step, fail};
+use shoal_terminal::output::{self, err, out};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Barrier, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
@@ -44,7 +43,7 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step {
         check_tests(names)?;
     }
     if options.server.group.is_used() {
-        let found = options.server.group.primary(&options.server.login());
+        let found = options.server.group.primary(&options.server.login);
         (options.server.host, options.server.port) = found.or_else(|reason| fail!("{reason}"))?;
     }
     let (mut members, mut configuration) = (Vec::new(), None);
@@ -128,7 +127,7 @@ impl Benchmark {
         let options = &self.options;
         let mut template =
             Template::new(request, options.pipeline, options.key_count.is_some(), options.cluster);
-        if let Some(words) = options.server.login().request() {
+        if let Some(words) = options.server.login.words() {
             template.push_prefix(&words);
         }
         if options.readers != Readers::Primaries {
@@ -273,7 +272,7 @@ impl Progress<'_> {
         }
         if self.options.idle {
             out!("clients: {}\r", self.options.clients);
-            console::flush();
+            output::flush();
             return;
         }
         let now = Snapshot {
@@ -290,7 +289,7 @@ impl Progress<'_> {
         );
         self.printed = line.len();
         out!("{line}");
-        console::flush();
+        output::flush();
         self.last = now;
     }
 }

@@ -1,13 +1,13 @@
 //! The command line of the benchmark. Parsing and `--help` use the same table with one row per option.
 
 use crate::connection::{ConnectionOptions, Setting};
-use crate::console::{err, out};
-use crate::exit::{Exit, Step, fail};
 use crate::options::seconds;
-use crate::repeated::Given;
 use crate::text::{lossy, option_integer, option_number};
-use crate::tls::TlsOptions;
 use crate::version;
+use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::output::{err, out};
+use shoal_terminal::repeated::Given;
+use shoal_terminal::tls::TlsOptions;
 use std::time::Duration;
 
 const THREADS_MAX: i64 = 500;
@@ -42,7 +42,7 @@ pub(super) enum Readers {
 }
 
 /// All settings from the command line.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Options {
     pub server: ConnectionOptions,
     pub clients: u64,
@@ -429,14 +429,17 @@ mod tests {
     #[test]
     fn empty_names_and_passwords_mean_none() {
         let (options, _) = parsed("-u redis://:secret@h").unwrap();
-        assert_eq!((options.server.user, options.server.password), (None, Some(b"secret".to_vec())));
-        assert_eq!(parsed("-a  -q").unwrap().0.server.password, None);
+        assert_eq!(
+            (options.server.login.user, options.server.login.password),
+            (None, Some(b"secret".to_vec()))
+        );
+        assert_eq!(parsed("-a  -q").unwrap().0.server.login.password, None);
     }
 
     #[test]
     fn wrong_command_lines_are_refused() {
         for line in ["--nosuch", "-c", "-r -q", "-u http://h", "-n many", "-n 0", "--dbnum cache"] {
-            assert_eq!(parsed(line).unwrap_err(), Exit(1), "{line}");
+            assert_eq!(parsed(line).err(), Some(Exit(1)), "{line}");
         }
     }
 }

@@ -4,8 +4,8 @@ use super::cluster::Member;
 use super::histogram::Histogram;
 use super::options::{Options, Output};
 use super::server::ServerConfiguration;
-use crate::console::out;
 use serde_json::json;
+use shoal_terminal::output::out;
 use std::time::Duration;
 
 /// The first line with `--csv`.
@@ -80,7 +80,7 @@ impl Outcome<'_> {
                 out!("    {}\n", figures.map(|figure| format!("{figure:9.3}")).join(" "));
             }
         }
-        crate::console::flush();
+        shoal_terminal::output::flush();
     }
 
     fn print_setting(

@@ -1,9 +1,9 @@
 //! The requests of the benchmark. These are the tests of the default suite, and templates with parts that change for every
 //! request.
 
-use crate::console::err;
-use crate::exit::{Step, fail};
 use shoal_protocol::value::encode_request;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::output::err;
 
 /// A random number with the same length replaces this text.
 const RANDOM_PLACEHOLDER: &[u8] = b"__rand_int__";

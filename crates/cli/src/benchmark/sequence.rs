@@ -1,8 +1,8 @@
 //! The commands of the command line. A `;` separates them, and a number before a command repeats it.
 
-use crate::exit::{Step, fail};
 use crate::text::lossy;
 use shoal_protocol::value::encode_request;
+use shoal_terminal::exit::{Step, fail};
 
 /// The value of `-d` replaces this text.
 const DATA_PLACEHOLDER: &[u8] = b"__data__";

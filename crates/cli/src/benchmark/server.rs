@@ -1,11 +1,10 @@
 //! Connects to a server and reads its settings before the load begins.
 
 use super::options::Options;
-use crate::console::err;
-use crate::exit::{Exit, Step};
-use shoal_client::ClientError;
-use shoal_client::{Address, Client, Timeouts, io_error_text};
+use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
 use shoal_protocol::value::Value;
+use shoal_terminal::exit::{Exit, Step};
+use shoal_terminal::output::err;
 
 /// The persistence settings of the server, for the report. They affect the speed of writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +44,7 @@ pub(super) fn open(address: &Address, options: &Options) -> Step<Option<Client>>
             return Ok(None);
         }
     };
-    match options.server.login().request().map(|words| connection.run(&words)) {
+    match options.server.login.words().map(|words| connection.run(&words)) {
         None | Some(Ok(_)) => Ok(Some(connection)),
         Some(Err(ClientError::Refused(error))) => Err(complain(address, &error)),
         Some(Err(_)) => {

@@ -1,10 +1,12 @@
 //! The commands of `shoal cli --cluster`, and their help.
 
-use crate::exit::{Step, fail};
+use super::flags::Line;
+use crate::text::{leading_integer, lossy};
 use shoal_backup::for_manager;
 use shoal_manager::{
-    Options, create, drain, fix, goal, import, inspect, membership, plan, rebalance, reshard,
+    Context, create, drain, fix, goal, import, inspect, membership, plan, rebalance, reshard,
 };
+use shoal_terminal::exit::{Step, fail};
 
 /// How many arguments a command takes.
 #[derive(Clone, Copy)]
@@ -27,7 +29,7 @@ struct Row {
 #[derive(Clone, Copy)]
 pub(super) enum Body {
     /// A function that returns the exit code.
-    Manager(fn(&[Vec<u8>], &Options) -> shoal_manager::Step<i32>),
+    Manager(fn(Line<'_>, &Context) -> shoal_manager::Step<i32>),
     Call,
     Help,
 }
@@ -42,7 +44,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(2),
         arguments: "host1:port1 ... hostN:portN",
         options: &["replicas <arg>"],
-        body: Body::Manager(create::run),
+        body: Body::Manager(|line, context| create::run(&line.create(), context)),
     },
     Row {
         name: "check",
@@ -50,7 +52,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &["search-multiple-owners"],
-        body: Body::Manager(inspect::check),
+        body: Body::Manager(|line, context| inspect::check(&line.check()?, context)),
     },
     Row {
         name: "info",
@@ -58,7 +60,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(1),
         arguments: ANY_NODE,
         options: &[],
-        body: Body::Manager(inspect::info),
+        body: Body::Manager(|line, context| inspect::info(&line.any_node()?, context)),
     },
     Row {
         name: "fix",
@@ -70,7 +72,7 @@ const COMMANDS: &[Row] = &[
             "fix-with-unreachable-masters",
             "fix-owner most-keys|highest-epoch|<node id>",
         ],
-        body: Body::Manager(fix::run),
+        body: Body::Manager(|line, context| fix::run(&line.fix()?, context)),
     },
     Row {
         name: "reshard",
@@ -86,7 +88,7 @@ const COMMANDS: &[Row] = &[
             "pipeline <arg>",
             "replace",
         ],
-        body: Body::Manager(reshard::run),
+        body: Body::Manager(|line, context| reshard::run(&line.reshard()?, context)),
     },
     Row {
         name: "rebalance",
@@ -104,7 +106,7 @@ const COMMANDS: &[Row] = &[
             "by slots|keys|bytes|load",
             "no-failover",
         ],
-        body: Body::Manager(rebalance::run),
+        body: Body::Manager(|line, context| rebalance::run(&line.rebalance()?, context)),
     },
     Row {
         name: "add-node",
@@ -112,7 +114,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "new_host:new_port existing_host:existing_port",
         options: &["slave", "master-id <arg>"],
-        body: Body::Manager(membership::add_node),
+        body: Body::Manager(|line, context| membership::add_node(&line.add_node()?, context)),
     },
     Row {
         name: "del-node",
@@ -120,7 +122,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port node_id",
         options: &[],
-        body: Body::Manager(membership::del_node),
+        body: Body::Manager(|line, context| membership::del_node(&line.del_node()?, context)),
     },
     Row {
         name: "replicate",
@@ -128,7 +130,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(3),
         arguments: "host:port node_id master_id",
         options: &[],
-        body: Body::Manager(membership::replicate),
+        body: Body::Manager(|line, context| membership::replicate(&line.replicate()?, context)),
     },
     Row {
         name: "drain",
@@ -136,7 +138,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port node_id",
         options: &["delete", "simulate", "yes", "timeout <arg>", "pipeline <arg>"],
-        body: Body::Manager(drain::run),
+        body: Body::Manager(|line, context| drain::run(&line.drain()?, context)),
     },
     Row {
         name: "plan",
@@ -144,7 +146,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::AtLeast(2),
         arguments: "create|reshard|rebalance|drain|add-node|del-node|replicate|fix|restore|import and its arguments",
         options: &[],
-        body: Body::Manager(plan::run),
+        body: Body::Manager(show_plan),
     },
     Row {
         name: "goal",
@@ -160,7 +162,7 @@ const COMMANDS: &[Row] = &[
             "resume",
             "wait",
         ],
-        body: Body::Manager(goal::run),
+        body: Body::Manager(|line, context| goal::run(&line.goal()?, context)),
     },
     Row {
         name: "call",
@@ -176,7 +178,9 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port milliseconds",
         options: &[],
-        body: Body::Manager(membership::set_timeout),
+        body: Body::Manager(|line, context| {
+            membership::set_timeout(&line.entry()?, leading_integer(line.word(1)?), context)
+        }),
     },
     Row {
         name: "import",
@@ -184,7 +188,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(1),
         arguments: "host:port",
         options: &["from <arg>", "from-user <arg>", "from-pass <arg>", "from-askpass", "copy", "replace"],
-        body: Body::Manager(import::run),
+        body: Body::Manager(|line, context| import::run(&line.import()?, context)),
     },
     Row {
         name: "backup",
@@ -192,7 +196,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &[],
-        body: Body::Manager(for_manager::backup),
+        body: Body::Manager(|line, context| for_manager::backup(&line.backup()?, context)),
     },
     Row {
         name: "restore",
@@ -200,7 +204,7 @@ const COMMANDS: &[Row] = &[
         arity: Arity::Exactly(2),
         arguments: "host:port backup_directory",
         options: &["replace"],
-        body: Body::Manager(for_manager::restore),
+        body: Body::Manager(|line, context| for_manager::restore(&line.restore()?, context)),
     },
     Row {
         name: "help",
@@ -265,6 +269,15 @@ pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
          \nCluster Manager Options:\n  --cluster-yes  Answer every question with yes\n\n",
     );
     text
+}
+
+/// The first argument names the command.
+fn show_plan(line: Line<'_>, context: &Context) -> shoal_manager::Step<i32> {
+    let line = Line { name: &lossy(line.word(0)?), arguments: &line.arguments[1..], ..line };
+    match line.name {
+        "create" => plan::of_create(&line.create(), context),
+        _ => plan::run(&line.subject()?, context),
+    }
 }
 
 #[cfg(test)]

@@ -2,15 +2,17 @@
 //! describes the JSON objects.
 
 use super::commands::{self, Body};
-use super::terminal;
-use crate::console::{self, out};
-use crate::exit::Step;
+use super::flags::Line;
 use crate::format::{format_reply, raw};
 use crate::options::{Options, insert_standard_input};
 use crate::text::lossy;
 use serde_json::{Value as Json, json};
-use shoal_manager::operator::Transcript;
+use shoal_manager::operator::{Manner, Transcript};
+use shoal_manager::{Access, Context, Operator};
 use shoal_protocol::value::Value;
+use shoal_terminal::exit::Step;
+use shoal_terminal::frontend;
+use shoal_terminal::output::{self, out};
 
 /// Carries out the command of the options. Returns the exit code.
 pub(crate) fn run(options: &Options) -> Step<i32> {
@@ -19,17 +21,27 @@ pub(crate) fn run(options: &Options) -> Step<i32> {
     insert_standard_input(&options.standard_input, &mut arguments)?;
     let body = commands::find(&name, &arguments)?;
     let mut own = Vec::new();
-    let mut command = || match body {
-        Body::Manager(function) => function(&arguments, &options.for_manager()),
-        Body::Call => call(&arguments, options, &mut own),
+    let flags = &options.cluster;
+    let line = Line { name: &lossy(&name), arguments: &arguments, flags };
+    let access = Access { limits: flags.limits, ..Access::new(options.server.login.clone()) };
+    let manner = Manner {
+        style: flags.style,
+        is_json: options.format.is_json(),
+        is_verbose: options.verbose,
+        says_yes: flags.yes,
+    };
+    let command = |operator: &Operator| match body {
+        Body::Manager(function) => function(line, &Context::new(access, operator.clone())),
+        Body::Call => call(line, &Context::new(access, operator.clone()), options, &mut own),
         Body::Help => {
             own = commands::help_text(b"help", &arguments).into_bytes();
             Ok(0)
         }
     };
     let outcome = if options.format.is_json() {
-        let (outcome, mut transcript) =
-            Transcript::of(|| command().inspect_err(shoal_manager::Error::report));
+        let (outcome, mut transcript) = Transcript::of(manner, |operator| {
+            command(&operator).inspect_err(|error| error.report(&operator))
+        });
         match serde_json::from_str(&lossy(&own)) {
             Ok(object) => transcript.answer = Some(object),
             Err(_) => transcript.text += &lossy(&own),
@@ -38,30 +50,34 @@ pub(crate) fn run(options: &Options) -> Step<i32> {
         out!("{}\n", to_json(&lossy(&name), code, transcript));
         Ok(code)
     } else {
-        terminal::attend(command).inspect(|_| console::write_out_bytes(&own))
+        frontend::attend(manner, command).inspect(|_| output::write_out_bytes(&own))
     };
-    console::flush();
+    output::flush();
     outcome
 }
 
 /// Prints each reply at once, or collects all in one JSON `object`. With `-e`, the exit code is 1 unless all
 /// chosen nodes have run the command.
-fn call(arguments: &[Vec<u8>], options: &Options, object: &mut Vec<u8>) -> shoal_manager::Step<i32> {
+fn call(
+    line: Line<'_>,
+    context: &Context,
+    options: &Options,
+    object: &mut Vec<u8>,
+) -> shoal_manager::Step<i32> {
     let mut pairs = Vec::new();
-    let have_run =
-        shoal_manager::call::run(arguments, &options.for_manager(), |address, reply| match reply {
-            _ if options.format.is_json() => {
-                let reply = reply.unwrap_or_else(|error| Value::Error(error.into_bytes()));
-                pairs.push((Value::Bulk(address.into_bytes()), reply));
-            }
-            Ok(reply) => {
-                let mut text = format!("{address}: ").into_bytes();
-                raw::write(&reply, &options.delimiters.element, &mut text);
-                text.push(b'\n');
-                console::write_out_bytes(&text);
-            }
-            Err(_) => out!("{address}: Failed!\n"),
-        })?;
+    let have_run = shoal_manager::call::run(&line.call()?, context, |address, reply| match reply {
+        _ if options.format.is_json() => {
+            let reply = reply.unwrap_or_else(|error| Value::Error(error.into_bytes()));
+            pairs.push((Value::Bulk(address.into_bytes()), reply));
+        }
+        Ok(reply) => {
+            let mut text = format!("{address}: ").into_bytes();
+            raw::write(&reply, &options.delimiters.element, &mut text);
+            text.push(b'\n');
+            output::write_out_bytes(&text);
+        }
+        Err(_) => out!("{address}: Failed!\n"),
+    })?;
     if options.format.is_json() {
         *object = format_reply(&Value::Map(pairs), options.format, &options.delimiters);
     }

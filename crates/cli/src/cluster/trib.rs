@@ -3,11 +3,11 @@
 //! The commands do the same as those of `--cluster`. The order of the arguments differs, and some lines are printed in
 //! another way ([`ManagerStyle::Trib`]). Unlike the original, this version accepts `-a` and `--user`.
 
-use crate::console::out;
-use crate::exit::{Exit, Step, fail};
 use crate::options::{self, Options};
 use crate::text::lossy;
-use shoal_manager::ManagerStyle;
+use shoal_manager::operator::ManagerStyle;
+use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::output::out;
 
 /// A command with its arguments for the help text. `count` has the minimum and maximum number of arguments. An option with a
 /// value has `<arg>` after its name.
@@ -175,13 +175,16 @@ mod tests {
         let options = parsed("create --replicas 1 -a secret a:1 b:2").unwrap();
         assert_eq!(options.cluster_command.as_deref(), Some(b"create".as_slice()));
         assert_eq!(options.cluster_arguments, [b"a:1".to_vec(), b"b:2".to_vec()]);
-        assert_eq!(options.cluster.replicas, Some(1));
-        assert_eq!(options.server.password.as_deref(), Some(b"secret".as_slice()));
+        assert_eq!(options.cluster.goal.replicas, Some(1));
+        assert_eq!(options.server.login.password.as_deref(), Some(b"secret".as_slice()));
         let options =
             parsed("reshard --from all --to x --slots 10 --yes --pipeline 7 --timeout 9 a:1").unwrap();
         let cluster = &options.cluster;
         assert_eq!((cluster.from.as_deref(), cluster.to.as_deref()), (Some("all"), Some("x")));
-        assert_eq!((cluster.slots, cluster.yes, cluster.pipeline, cluster.timeout_ms), (10, true, 7, 9));
+        assert_eq!(
+            (cluster.slots, cluster.yes, cluster.keys.batch_keys, cluster.limits.migrate_ms),
+            (10, true, 7, 9)
+        );
         let options =
             parsed("rebalance --weight ab=2 --auto-weights --use-empty-masters --simulate a:1").unwrap();
         assert_eq!(options.cluster.weights, ["ab=2"]);
@@ -189,7 +192,7 @@ mod tests {
         let options = parsed("call a:1 set -x y").unwrap();
         assert_eq!(options.cluster_arguments.len(), 4);
         let options = parsed("import --from h:1 --copy --replace a:1").unwrap();
-        assert!(options.cluster.copy && options.cluster.replace);
+        assert!(options.cluster.copy && options.cluster.keys.replaces);
     }
 
     #[test]

@@ -3,9 +3,9 @@
 pub(crate) mod csv;
 pub(crate) mod json;
 pub(crate) mod raw;
-pub(crate) mod tty;
 
 use shoal_protocol::value::Value;
+use shoal_terminal::replies as tty;
 
 /// The forms in which replies are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,6 +42,15 @@ impl Default for Delimiters {
     fn default() -> Self {
         Self { element: b"\n".to_vec(), reply: b"\n".to_vec() }
     }
+}
+
+/// The messages of client-side caching, in one line.
+pub(crate) fn write_invalidation(keys: &[Value], out: &mut Vec<u8>) {
+    out.extend_from_slice(b"-> invalidate: ");
+    write_separated(keys, b", ", out, |key, out| {
+        out.extend([b"'", key.as_bytes().unwrap_or_default(), b"'"].concat());
+    });
+    out.push(b'\n');
 }
 
 /// Appends each item with `write`, and `separator` between two of them.

@@ -2,12 +2,12 @@
 
 use super::connection;
 use super::scan::survey;
-use crate::console::{err, out};
-use crate::exit::{Step, fail};
 use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::output::{err, out};
 
 /// The hottest keys so far, the coldest of them first.
 struct Hottest {

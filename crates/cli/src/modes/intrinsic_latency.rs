@@ -2,9 +2,9 @@
 //! many short runs is a lower limit for the worst latency of any server on this machine.
 
 use super::interrupt_flag;
-use crate::console::{self, out};
-use crate::exit::Step;
 use crate::options::Options;
+use shoal_terminal::exit::Step;
+use shoal_terminal::output::{self, out};
 use std::hint::black_box;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ pub(super) fn run(options: &Options) -> Step {
         if latency_us > longest_us {
             longest_us = latency_us;
             out!("Max latency so far: {longest_us} microseconds.\n");
-            console::flush();
+            output::flush();
         }
         if interrupted.load(Ordering::Relaxed) || start.elapsed() > duration {
             break;

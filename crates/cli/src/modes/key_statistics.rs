@@ -3,11 +3,11 @@
 use super::interrupt_flag;
 use super::keys::{Found, Measure, ratio, sizes_of, types_of, usual_types};
 use super::scan::{Scan, total_size};
-use crate::console::{self, out};
-use crate::exit::{Step, fail};
 use crate::session::Session;
 use hdrhistogram::Histogram;
 use shoal_protocol::quoting::quote;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::output::{self, out};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -45,9 +45,9 @@ pub(super) fn run(session: &mut Session) -> Step {
         && let Some(keys) = scan.next_keys(session)?
     {
         statistics.add(session, &keys)?;
-        if console::is_output_terminal() && scan.rounds.is_multiple_of(100) {
+        if output::is_output_terminal() && scan.rounds.is_multiple_of(100) {
             out!("{}\r", statistics.progress(total));
-            console::flush();
+            output::flush();
         }
         scan.pause(session);
     }

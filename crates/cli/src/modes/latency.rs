@@ -1,10 +1,10 @@
 //! The modes `--latency` and `--latency-history`. They measure the time of PING in milliseconds.
 
 use super::call_reconnecting;
-use crate::console::{self, out};
-use crate::exit::Step;
 use crate::format::OutputFormat;
 use crate::session::Session;
+use shoal_terminal::exit::Step;
+use shoal_terminal::output::{self, out};
 use std::time::{Duration, Instant};
 
 /// Time between two samples.
@@ -26,7 +26,7 @@ struct Samples {
 /// Measures until interrupted if the output goes to a terminal or `--latency-history` is given. Otherwise prints one result and ends.
 pub(super) fn run(session: &mut Session) -> Step {
     let (history, format) = (session.options.latency_history, session.options.format);
-    let is_live = format == OutputFormat::Tty && console::is_output_terminal();
+    let is_live = format == OutputFormat::Tty && output::is_output_terminal();
     let mut samples = Samples::default();
     let mut start = Instant::now();
     loop {
@@ -36,7 +36,7 @@ pub(super) fn run(session: &mut Session) -> Step {
         if is_live {
             out!("\x1b[0G\x1b[2K");
             samples.print(format);
-            console::flush();
+            output::flush();
         } else if !history && start.elapsed() > session.options.interval_or(SINGLE_INTERVAL_DEFAULT) {
             samples.print(format);
             if format == OutputFormat::Tty {
@@ -52,7 +52,7 @@ pub(super) fn run(session: &mut Session) -> Step {
             if format == OutputFormat::Tty {
                 out!(" -- {:.2} seconds range\n", start.elapsed().as_secs_f64());
             }
-            console::flush();
+            output::flush();
             start = Instant::now();
             samples = Samples::default();
         }

@@ -2,9 +2,9 @@
 
 use super::call_reconnecting;
 use super::latency::SAMPLE_INTERVAL;
-use crate::console::{self, out};
-use crate::exit::Step;
 use crate::session::Session;
+use shoal_terminal::exit::Step;
+use shoal_terminal::output::{self, out};
 use std::time::{Duration, Instant};
 
 /// Length of a line's period.
@@ -64,7 +64,7 @@ pub(super) fn run(session: &mut Session) -> Step {
         call_reconnecting(session, &["PING"])?;
         counts[bucket(sent.elapsed().as_micros())] += 1;
         if start.elapsed() > interval {
-            if console::allows_colors() {
+            if output::allows_colors() {
                 if lines % LEGEND_EVERY == 0 {
                     print_legend(palette);
                 }
@@ -73,7 +73,7 @@ pub(super) fn run(session: &mut Session) -> Step {
                 out!("{}\n", listed(&counts));
             }
             lines += 1;
-            console::flush();
+            output::flush();
             counts = [0; BUCKETS.len()];
             start = Instant::now();
         }

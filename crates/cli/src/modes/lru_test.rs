@@ -1,11 +1,11 @@
 //! The mode `--lru-test`. It sends 80 % of the requests to 20 % of the keys and shows the hit rate of the cache.
 
 use super::connection;
-use crate::console::{self, err, out};
-use crate::exit::{Step, fail};
 use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::value::Value;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::output::{self, err, out};
 use std::time::{Duration, Instant};
 
 /// Time between two lines of output.
@@ -48,7 +48,7 @@ pub(super) fn run(session: &mut Session) -> Step {
             percent(hits),
             percent(misses)
         );
-        console::flush();
+        output::flush();
     }
 }
 

@@ -14,12 +14,12 @@ pub(crate) mod replica;
 mod scan;
 pub(crate) mod statistics;
 
-use crate::console::{self, err, out};
-use crate::exit::{Exit, Step, fail};
 use crate::options::{Mode, Options};
 use crate::session::{Complaints, Session};
 use shoal_client::{Client, ClientError};
 use shoal_protocol::value::Value;
+use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::output::{self, err, out};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -77,7 +77,9 @@ fn connection(session: &mut Session) -> Step<&mut Client> {
 
 /// Sends a command and returns its reply. A broken connection ends the program.
 fn call(session: &mut Session, words: &[&[u8]]) -> Step<Value> {
-    let value = connection(session)?.call(words).or_else(|error| fail!("{}", crate::exit::broken(&error)))?;
+    let value = connection(session)?
+        .call(words)
+        .or_else(|error| fail!("{}", shoal_terminal::exit::broken(&error)))?;
     session.hints.note(&value);
     Ok(value)
 }
@@ -92,7 +94,7 @@ fn call_reconnecting(session: &mut Session, words: &[&str]) -> Step<Value> {
         };
         match result {
             Ok(value) => {
-                if attempts > 0 && console::is_output_terminal() {
+                if attempts > 0 && output::is_output_terminal() {
                     out!("\r\x1b[0K");
                 }
                 session.hints.note(&value);
@@ -101,12 +103,12 @@ fn call_reconnecting(session: &mut Session, words: &[&str]) -> Step<Value> {
             Err(error @ ClientError::Protocol(_)) => fail!("Error: {error}"),
             Err(_) => {
                 attempts += 1;
-                if console::is_output_terminal() {
+                if output::is_output_terminal() {
                     out!("\r\x1b[0KReconnecting... {attempts}\r");
                 } else {
                     err!("Reconnecting... {attempts}");
                 }
-                console::flush();
+                output::flush();
                 // A failure shows in the next attempt.
                 let _ = session.connect(Complaints::Keep);
                 std::thread::sleep(RECONNECT_INTERVAL);

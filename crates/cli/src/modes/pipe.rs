@@ -5,12 +5,11 @@
 
 mod cluster;
 
-use crate::console::{self, err, out};
-use crate::exit::OrFail;
-use crate::exit::{Exit, Step, fail};
 use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::value::{Value, encode_request};
+use shoal_terminal::exit::{Exit, OrFail, Step, fail};
+use shoal_terminal::output::{self, err, out};
 use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -92,7 +91,7 @@ fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) -> St
         writer.write_all(&chunk[..count]).or_fail("Error writing to the server")?;
     }
     out!("All data transferred. Waiting for the last reply...\n");
-    console::flush();
+    output::flush();
     // The line end completes an unfinished line of the input.
     let mut request = b"\r\n".to_vec();
     encode_request(&[b"ECHO".as_slice(), magic], &mut request);

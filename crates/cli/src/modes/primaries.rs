@@ -1,9 +1,9 @@
 //! The primaries of a cluster, for the modes that `-c` extends to all of them.
 
 use super::call;
-use crate::exit::{Step, fail};
 use crate::session::{Complaints, Session};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
+use shoal_terminal::exit::{Step, fail};
 
 /// Whether the connected server belongs to a cluster. Scripts give `-c` to single servers, too.
 pub(super) fn is_cluster(session: &mut Session) -> Step<bool> {

@@ -4,12 +4,12 @@ mod merge;
 
 use super::replica::configure;
 use super::{connection, primaries};
-use crate::cluster::terminal::attend;
-use crate::console::{self, err};
-use crate::exit::OrFail;
-use crate::exit::{Exit, Step, fail};
 use crate::session::Session;
+use shoal_manager::operator::Manner;
 use shoal_manager::snapshot;
+use shoal_terminal::exit::{Exit, OrFail, Step, fail};
+use shoal_terminal::frontend::attend;
+use shoal_terminal::output::{self, err};
 use std::fs::File;
 use std::path::Path;
 
@@ -62,12 +62,12 @@ fn fetch_server(session: &mut Session, path: &Path) -> Step {
     }
     let print = |bytes: &[u8], _| {
         if path == Path::new("-") {
-            console::write_out_bytes(bytes);
+            output::write_out_bytes(bytes);
         }
     };
     let connection = connection(session)?;
-    attend(|| snapshot::fetch(connection, path, print))?;
-    console::flush();
+    attend(Manner::default(), |operator| snapshot::fetch(connection, path, operator, print))?;
+    output::flush();
     session.connection = None;
     Ok(())
 }

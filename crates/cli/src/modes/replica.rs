@@ -1,12 +1,13 @@
 //! The mode `--replica`, and SYNC as a command. It prints the commands that a primary sends to its replicas.
 
 use super::{call, connection};
-use crate::cluster::terminal::attend;
-use crate::console::err;
-use crate::exit::Step;
 use crate::format::OutputFormat;
 use crate::session::Session;
+use shoal_manager::operator::Manner;
 use shoal_manager::snapshot::{self, Payload};
+use shoal_terminal::exit::Step;
+use shoal_terminal::frontend::attend;
+use shoal_terminal::output::err;
 use std::time::Duration;
 
 /// The delay before the first acknowledgement. The primary checks only at intervals whether its child process has ended.
@@ -33,7 +34,7 @@ pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Step<
 /// Starts replication on the session's connection and prints the commands that come.
 pub(crate) fn follow(session: &mut Session) -> Step {
     let connection = connection(session)?;
-    let payload = attend(|| snapshot::start(connection))?;
+    let payload = attend(Manner::default(), |_| snapshot::start(connection))?;
     match payload {
         Payload::Length(length) => {
             err!("SYNC with master, discarding {length} bytes of bulk transfer...");
@@ -42,7 +43,7 @@ pub(crate) fn follow(session: &mut Session) -> Step {
             err!("SYNC with master, discarding bytes of bulk transfer until EOF marker...");
         }
     }
-    let count = attend(|| snapshot::transfer(connection, payload, |_| Ok(())))?;
+    let count = attend(Manner::default(), |_| snapshot::transfer(connection, payload, |_| Ok(())))?;
     match payload {
         Payload::Length(_) => err!("SYNC done. Logging commands from master."),
         Payload::Mark(mark) => {

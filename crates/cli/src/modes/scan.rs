@@ -1,14 +1,14 @@
 //! The mode `--scan`, and the scan of all keys that other modes share.
 
 use super::{call, interrupt_flag, primaries};
-use crate::console::{self, err, out};
-use crate::exit::{Step, fail};
 use crate::format::{OutputFormat, json};
 use crate::session::Session;
 use crate::text::leading_integer;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::output::{self, err, out};
 use std::sync::atomic::Ordering;
 
 /// Prints all keys, one per line.
@@ -27,7 +27,7 @@ pub(super) fn run(session: &mut Session) -> Step {
             }
             text.push(b'\n');
         }
-        console::write_out_bytes(&text);
+        output::write_out_bytes(&text);
         if interrupted.load(Ordering::Relaxed) {
             break;
         }
@@ -138,7 +138,7 @@ pub(super) fn survey(
     while let Some(keys) = scan.next_keys(session)? {
         progress.percent = 100.0 * progress.sampled as f64 / total as f64;
         visit(session, &keys, &mut progress)?;
-        console::flush();
+        output::flush();
         scan.pause(session);
         if interrupted.load(Ordering::Relaxed) {
             break;

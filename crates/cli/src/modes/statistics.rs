@@ -1,10 +1,10 @@
 //! The mode `--stat`. It prints a line of figures at each interval.
 
 use super::call_reconnecting;
-use crate::console::{self, out};
-use crate::exit::{Step, fail};
 use crate::session::Session;
 use shoal_protocol::info::{database_sizes, info_number};
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::output::{self, out};
 use std::time::Duration;
 
 /// Time between two lines.
@@ -30,7 +30,7 @@ pub(super) fn run(session: &mut Session) -> Step {
         }
         lines += 1;
         out!("{}\n", line(&info, requests_before));
-        console::flush();
+        output::flush();
         requests_before = info_number(&info, "total_commands_processed");
         std::thread::sleep(interval);
     }

@@ -4,16 +4,18 @@
 
 pub(crate) mod table;
 
+use crate::cluster::flags::Flags;
 use crate::connection::{ConnectionOptions, Setting};
-use crate::console::{self, err, out};
-use crate::exit::{Exit, Step, fail};
 use crate::format::{Delimiters, OutputFormat};
-use crate::repeated::Given;
 use crate::text::{lossy, option_integer, option_number, read_standard_input};
 use crate::version;
 use shoal_client::Timeouts;
-use shoal_manager::{Leaving, Options as ClusterOptions};
+use shoal_manager::goal::Leaving;
 use shoal_protocol::quoting::split_arguments;
+use shoal_terminal::access;
+use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::output::{self, err, out};
+use shoal_terminal::repeated::Given;
 use std::path::PathBuf;
 use std::time::Duration;
 use table::{Action, Row};
@@ -106,7 +108,7 @@ pub(crate) enum StandardInput {
 }
 
 /// All settings from the command line and the environment.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Options {
     pub server: ConnectionOptions,
     pub ask_password: bool,
@@ -150,12 +152,12 @@ pub(crate) struct Options {
     /// The command of the manager. `None` if the manager is not used.
     pub cluster_command: Option<Vec<u8>>,
     pub cluster_arguments: Vec<Vec<u8>>,
-    pub cluster: ClusterOptions,
+    pub cluster: Flags,
 }
 
 impl Options {
     fn new() -> Self {
-        let terminal = console::is_output_terminal();
+        let terminal = output::is_output_terminal();
         Self {
             repeat: 1,
             format: if terminal { OutputFormat::Tty } else { OutputFormat::Raw },
@@ -163,7 +165,6 @@ impl Options {
             hot_keys: 16,
             top_keys: 10,
             pipe_timeout_s: PIPE_TIMEOUT_S_DEFAULT,
-            cluster: ClusterOptions::new(),
             ..Self::default()
         }
     }
@@ -194,23 +195,7 @@ impl Options {
         if self.resp2 && self.protocol == ProtocolChoice::Resp3 {
             fail!("Options -2 and -3 are mutually exclusive.");
         }
-        if !self.no_auth_warning && self.server.password.is_some() {
-            err!(
-                "Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe."
-            );
-        }
         Ok(())
-    }
-
-    /// The options of the manager, with those that it shares with the client.
-    pub(crate) fn for_manager(&self) -> ClusterOptions {
-        ClusterOptions {
-            user: self.server.user.clone(),
-            password: self.server.password.clone(),
-            is_json: self.format.is_json(),
-            verbose: self.verbose,
-            ..self.cluster.clone()
-        }
     }
 
     /// The interval of `-i`, or else this one.
@@ -224,23 +209,9 @@ impl Options {
     }
 
     fn apply_environment(&mut self) {
-        use std::os::unix::ffi::OsStringExt;
-        let variable = |name: &str| {
-            let values =
-                ["REDISCLI", "VALKEYCLI"].map(|program| std::env::var_os(format!("{program}_{name}")));
-            values.into_iter().flatten().find(|value| !value.is_empty())
-        };
-        if self.server.password.is_none() {
-            self.server.password = variable("AUTH").map(OsStringExt::into_vec);
-            let password = self.server.password.as_deref().unwrap_or_default();
-            if let Some(warning) = shoal_protocol::secret_text::warning_about("REDISCLI_AUTH", password) {
-                err!("{warning}");
-            }
-        }
-        for text in [&mut self.cluster.from_user, &mut self.cluster.from_password] {
-            text.take_if(|text| text.is_empty());
-        }
-        self.cluster.yes |= variable("CLUSTER_YES").is_some_and(|value| value == "1");
+        access::complete(&mut self.server.login, self.no_auth_warning);
+        access::drop_empty(&mut self.cluster.from_login);
+        self.cluster.yes |= access::variable("CLUSTER_YES").is_some_and(|value| value == "1");
     }
 }
 
@@ -463,7 +434,7 @@ fn set_rdb(options: &mut Options, value: &[u8], functions_only: bool) -> Step {
 }
 
 /// Chooses the leaving nodes by a list with commas.
-fn set_leaving(cluster: &mut ClusterOptions, choice: fn(Vec<String>) -> Leaving, list: &str) {
+fn set_leaving(cluster: &mut Flags, choice: fn(Vec<String>) -> Leaving, list: &str) {
     let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
     cluster.goal.leaving = Some(choice(names.map(str::to_owned).collect()));
 }
@@ -510,7 +481,7 @@ mod tests {
             let (options, command) = parsed(line);
             assert_eq!(options.cluster_command.as_deref(), Some(b"create".as_slice()));
             assert_eq!(options.cluster_arguments, [b"a:1".to_vec(), b"b:2".to_vec()], "{line}");
-            assert_eq!((options.cluster.replicas, options.cluster.yes), (Some(1), true));
+            assert_eq!((options.cluster.goal.replicas, options.cluster.yes), (Some(1), true));
             assert!(command.is_empty());
         }
     }
@@ -537,7 +508,7 @@ mod tests {
             "-u redis://h/cache",
             "--ldb",
         ] {
-            assert_eq!(parse(&crate::text::words(line)).unwrap_err(), Exit(1), "{line}");
+            assert_eq!(parse(&crate::text::words(line)).err(), Some(Exit(1)), "{line}");
         }
     }
 

@@ -1,13 +1,15 @@
 //! The table of options, with one row for each.
 
-use super::{ClusterOptions, Leaving, set_leaving};
-use super::{Mode, Options, OutputFormat, ProtocolChoice};
-use super::{StandardInput, seconds, set_json, set_quoted_pattern, set_rdb, set_show_pushes, set_tag};
+use super::{
+    Flags, Leaving, Mode, Options, OutputFormat, ProtocolChoice, StandardInput, seconds, set_json,
+    set_leaving, set_quoted_pattern, set_rdb, set_show_pushes, set_tag,
+};
 use crate::connection::Setting;
-use crate::exit::Step;
-use crate::tls::TlsOptions;
+use shoal_terminal::exit::Step;
+use shoal_terminal::tls::TlsOptions;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The effect of an option.
 #[derive(Clone, Copy)]
@@ -19,7 +21,7 @@ pub(crate) enum Action {
     /// The next argument is the value.
     Text(fn(&mut Options, &[u8])),
     /// The next argument is a name or a keyword for the manager.
-    Name(fn(&mut ClusterOptions, String)),
+    Name(fn(&mut Flags, String)),
     Connection(Setting),
     /// The next argument is a value that can be wrong.
     Value(fn(&mut Options, &[u8]) -> Step),
@@ -88,6 +90,10 @@ const fn row(usage: &'static str, explanation: &'static str, action: Action) -> 
 
 const fn hidden(usage: &'static str, action: Action) -> Row {
     Row { usage, explanation: None, action }
+}
+
+fn time_limit(milliseconds: i64) -> Duration {
+    Duration::from_millis(milliseconds.max(1).unsigned_abs())
 }
 
 pub(crate) fn path(value: &[u8]) -> PathBuf {
@@ -315,7 +321,7 @@ pub(crate) const ROWS: &[Row] = &[
         "\nThe cluster manager, see --cluster help.",
         Action::ClusterCommand,
     ),
-    hidden("--cluster-replicas <n>", Integer(|options, number| options.cluster.replicas = Some(number))),
+    hidden("--cluster-replicas <n>", Integer(|options, number| options.cluster.goal.replicas = Some(number))),
     hidden("--cluster-shards <n>", Integer(|options, number| options.cluster.goal.shards = Some(number))),
     hidden("--cluster-pause", Flag(|options| options.cluster.goal.is_paused = Some(true))),
     hidden("--cluster-resume", Flag(|options| options.cluster.goal.is_paused = Some(false))),
@@ -340,36 +346,39 @@ pub(crate) const ROWS: &[Row] = &[
     hidden("--cluster-to <node>", Name(|cluster, id| cluster.to = Some(id))),
     hidden(
         "--cluster-from-user <user>",
-        Text(|options, value| options.cluster.from_user = Some(value.to_vec())),
+        Text(|options, value| options.cluster.from_login.user = Some(value.to_vec())),
     ),
     hidden(
         "--cluster-from-pass <password>",
-        Text(|options, value| options.cluster.from_password = Some(value.to_vec())),
+        Text(|options, value| options.cluster.from_login.password = Some(value.to_vec())),
     ),
     hidden("--cluster-from-askpass", Flag(|options| options.cluster.from_ask_password = true)),
     hidden("--cluster-weight <node=weight>", Action::Weights),
     hidden("--cluster-slots <n>", Integer(|options, number| options.cluster.slots = number)),
-    hidden("--cluster-timeout <ms>", Integer(|options, number| options.cluster.timeout_ms = number)),
+    hidden("--cluster-timeout <ms>", Integer(|options, number| options.cluster.limits.migrate_ms = number)),
     hidden(
         "--cluster-connect-timeout <ms>",
-        Integer(|options, number| options.cluster.connect_timeout_ms = number.max(1)),
+        Integer(|options, number| options.cluster.limits.connect = time_limit(number)),
     ),
     hidden(
         "--cluster-reply-timeout <ms>",
-        Integer(|options, number| options.cluster.reply_timeout_ms = number.max(1)),
+        Integer(|options, number| options.cluster.limits.reply = time_limit(number)),
     ),
     hidden(
         "--cluster-wait-timeout <ms>",
-        Integer(|options, number| options.cluster.wait_timeout_ms = number.max(1)),
+        Integer(|options, number| options.cluster.limits.wait = time_limit(number)),
     ),
     hidden(
         "--cluster-fix-owner <most-keys|highest-epoch|node id>",
         Name(|cluster, rule| cluster.fix_owner = Some(rule)),
     ),
-    hidden("--cluster-pipeline <n>", Integer(|options, number| options.cluster.pipeline = number.max(1))),
+    hidden(
+        "--cluster-pipeline <n>",
+        Integer(|options, number| options.cluster.keys.batch_keys = number.max(1)),
+    ),
     hidden(
         "--cluster-threshold <percent>",
-        Number(|options, number| options.cluster.threshold = number as f32),
+        Number(|options, number| options.cluster.threshold = Some(number as f32)),
     ),
     hidden("--cluster-no-failover", Flag(|options| options.cluster.no_failover = true)),
     hidden("--cluster-simulate", Flag(|options| options.cluster.simulate = true)),
@@ -377,10 +386,10 @@ pub(crate) const ROWS: &[Row] = &[
     hidden("--cluster-by <slots|keys|bytes|load>", Name(|cluster, cost| cluster.by = Some(cost))),
     hidden(
         "--cluster-save-dir <directory>",
-        Text(|options, value| options.cluster.save_directory = Some(path(value))),
+        Text(|options, value| options.cluster.keys.save_directory = path(value)),
     ),
     hidden("--cluster-delete", Flag(|options| options.cluster.delete = true)),
-    hidden("--cluster-replace", Flag(|options| options.cluster.replace = true)),
+    hidden("--cluster-replace", Flag(|options| options.cluster.keys.replaces = true)),
     hidden("--cluster-copy", Flag(|options| options.cluster.copy = true)),
     hidden("--cluster-replica", Flag(|options| options.cluster.as_replica = true)),
     hidden("--cluster-slave", Flag(|options| options.cluster.as_replica = true)),

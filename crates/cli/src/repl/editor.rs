@@ -1,8 +1,8 @@
-//! The line editor on a terminal, with completion, hints and masked input for passwords.
+//! The line editor on a terminal, with completion and hints.
 
 use super::help::{find, groups, topics};
 use rustyline::completion::Completer;
-use rustyline::highlight::{CmdKind, Highlighter};
+use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::history::MemHistory;
 use rustyline::validate::Validator;
@@ -16,11 +16,9 @@ const HISTORY_LINES_MAX: usize = 100;
 pub(crate) struct Assistant {
     /// Show the rest of the syntax behind the cursor.
     pub hints: bool,
-    /// Show stars instead of what is typed.
-    pub masked: bool,
 }
 
-/// An editor for the prompt, or for one password.
+/// An editor for the prompt.
 pub(crate) fn new_editor(assistant: Assistant) -> rustyline::Result<Editor<Assistant, MemHistory>> {
     let config = Config::builder()
         .completion_type(CompletionType::Circular)
@@ -74,7 +72,7 @@ impl Completer for Assistant {
         _position: usize,
         _context: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<String>)> {
-        Ok((0, if self.masked { Vec::new() } else { completions(line) }))
+        Ok((0, completions(line)))
     }
 }
 
@@ -82,21 +80,13 @@ impl Hinter for Assistant {
     type Hint = String;
 
     fn hint(&self, line: &str, position: usize, _context: &Context<'_>) -> Option<String> {
-        (self.hints && !self.masked && position == line.len()).then(|| hint(line)).flatten()
+        (self.hints && position == line.len()).then(|| hint(line)).flatten()
     }
 }
 
 impl Highlighter for Assistant {
-    fn highlight<'l>(&self, line: &'l str, _position: usize) -> Cow<'l, str> {
-        if self.masked { Cow::Owned("*".repeat(line.chars().count())) } else { Cow::Borrowed(line) }
-    }
-
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
-        Cow::Owned(crate::console::styled("90", hint))
-    }
-
-    fn highlight_char(&self, _line: &str, _position: usize, _kind: CmdKind) -> bool {
-        self.masked
+        Cow::Owned(shoal_terminal::output::styled("90", hint))
     }
 }
 

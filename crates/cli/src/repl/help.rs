@@ -1,11 +1,11 @@
 //! The help of the prompt. Names, syntax and groups come from the command table. The summaries come from the server, if it
 //! has them.
 
-use crate::console::{out, styled};
 use crate::text::lossy;
 use shoal_client::Client;
 use shoal_protocol::command::{Argument, ArgumentKind, COMMANDS, Command};
 use shoal_protocol::value::Value;
+use shoal_terminal::output::{out, styled};
 use std::sync::LazyLock;
 
 /// A topic of `help`, which is a command or a subcommand.

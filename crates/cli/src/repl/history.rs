@@ -1,7 +1,7 @@
 //! The history file. It has one line per input line, like the file of `redis-cli`.
 
-use crate::text::command_of;
 use rustyline::history::{History, MemHistory, SearchDirection};
+use shoal_protocol::Command;
 use shoal_protocol::secrets::secret_words;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -55,7 +55,7 @@ pub(crate) fn dot_file(variable: &str, name: &str) -> Option<PathBuf> {
 
 /// Whether a command holds a password, so that it must not be remembered.
 pub(crate) fn is_sensitive(words: &[Vec<u8>]) -> bool {
-    command_of(words)
+    Command::of_words(words)
         .is_some_and(|command| !secret_words(command, words.iter().map(Vec::as_slice)).is_empty())
 }
 

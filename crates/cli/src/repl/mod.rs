@@ -4,8 +4,6 @@ mod editor;
 pub(crate) mod help;
 mod history;
 
-use crate::console::{self, out};
-use crate::exit::{Exit, Step, fail};
 use crate::format::OutputFormat;
 use crate::session::{Complaints, Session};
 use crate::text::{leading_integer, lossy};
@@ -15,15 +13,13 @@ use rustyline::Editor;
 use rustyline::error::ReadlineError;
 use rustyline::history::MemHistory;
 use shoal_protocol::quoting::split_arguments;
-use shoal_protocol::secret_text::SecretText;
-use std::io::BufRead;
+use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::input::{BYTE_ORDER_MARK, read_plain_line};
+use shoal_terminal::output::{self, out};
 use std::time::{Duration, Instant};
 
 /// The duration from which the time of a command is printed.
 const SLOW_COMMAND: Duration = Duration::from_millis(500);
-
-/// Some editors write these bytes at the beginning of a file.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The source of the input lines.
 enum Lines {
@@ -58,13 +54,13 @@ pub(crate) fn run(mut session: Session) -> Step<i32> {
         let failures = session.failures;
         let next = carry_out(&line, &mut session, &mut lines).inspect_err(|_| {
             if session.is_piped {
-                console::err!("The script stops at line {number}.");
+                output::err!("The script stops at line {number}.");
             }
         })?;
         if session.is_piped && session.options.error_code && session.failures > failures {
             let shown =
                 if holds_password(&line) { "(it holds a password)".to_owned() } else { shortened(&line) };
-            console::err!("Line {number} has failed: {shown}");
+            output::err!("Line {number} has failed: {shown}");
         }
         if let Next::End = next {
             break;
@@ -96,31 +92,6 @@ fn holds_password(line: &[u8]) -> bool {
     is_sensitive(&words[usize::from(repeat_count(&words).is_some())..])
 }
 
-/// Asks for a password on the terminal and shows stars. If the input is not a terminal, reads a plain line.
-pub(crate) fn ask_password(prompt: &str) -> Step<Vec<u8>> {
-    if !console::is_input_terminal() {
-        return Ok(password_in(&read_plain_line().unwrap_or_default()));
-    }
-    let line =
-        new_editor(Assistant { hints: false, masked: true }).and_then(|mut editor| editor.readline(prompt));
-    line.map(String::into_bytes).map_err(|_| Exit(1))
-}
-
-/// Decodes the line of a file that was saved on Windows. Other lines keep their spaces.
-fn password_in(line: &[u8]) -> Vec<u8> {
-    // In UTF-16, the line end is a part of the last character.
-    let text = SecretText::read(&[line, b"\n"].concat());
-    let plain = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
-    if text.undecoded.is_some() { text.secret } else { plain.strip_suffix(b"\r").unwrap_or(plain).to_vec() }
-}
-
-fn read_plain_line() -> Option<Vec<u8>> {
-    let mut line = Vec::new();
-    std::io::stdin().lock().read_until(b'\n', &mut line).ok().filter(|count| *count > 0)?;
-    line.pop_if(|last| *last == b'\n');
-    Some(line)
-}
-
 /// Makes Ctrl-C end the program, except while messages are being read.
 fn install_interrupt_handler(session: &Session) {
     use signal_hook::consts::SIGINT;
@@ -131,11 +102,10 @@ fn install_interrupt_handler(session: &Session) {
 
 impl Lines {
     fn open() -> Step<Self> {
-        if !console::is_input_terminal() {
+        if !output::is_input_terminal() {
             return Ok(Self::Pipe);
         }
-        let editor =
-            new_editor(Assistant { hints: true, masked: false }).or_else(|error| fail!("Error: {error}"))?;
+        let editor = new_editor(Assistant { hints: true }).or_else(|error| fail!("Error: {error}"))?;
         let mut lines = Self::Terminal { editor: Box::new(editor), file: HistoryFile::find() };
         if let Self::Terminal { editor, file: Some(file) } = &mut lines {
             file.load(editor.history_mut());
@@ -237,7 +207,7 @@ fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Step<Next
             // A failure is harmless here, because the next command connects again.
             let _ = session.connect(Complaints::Print);
         }
-        (b"clear", 1) if console::is_output_terminal() => out!("\x1b[H\x1b[2J"),
+        (b"clear", 1) if output::is_output_terminal() => out!("\x1b[H\x1b[2J"),
         (b"clear", 1) => {}
         _ => {
             let start = Instant::now();
@@ -249,7 +219,7 @@ fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Step<Next
             }
         }
     }
-    console::flush();
+    output::flush();
     Ok(Next::Read)
 }
 
@@ -286,13 +256,5 @@ mod tests {
         for line in ["", "get auth", "set a \"x", "3"] {
             assert!(!holds_password(line.as_bytes()), "{line}");
         }
-    }
-
-    #[test]
-    fn a_password_from_a_windows_file_is_read() {
-        for line in [&b"a b\r"[..], b"\xef\xbb\xbfa b", b"\xff\xfea\0 \0b\0\r\0", b"\xfe\xff\0a\0 \0b\0"] {
-            assert_eq!(password_in(line), b"a b", "{line:?}");
-        }
-        assert_eq!(password_in(b" a "), b" a ");
     }
 }

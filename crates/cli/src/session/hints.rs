@@ -1,7 +1,7 @@
 //! Advice for errors that an option of the client avoids. It goes to standard error, once in a run.
 
-use crate::console::err;
 use shoal_protocol::value::Value;
+use shoal_terminal::output::err;
 
 /// The beginnings of errors, and the advice for them.
 const HINTS: [(&[&str], &str); 2] = [

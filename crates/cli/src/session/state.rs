@@ -4,13 +4,12 @@
 //! impossible, because its next commands would have another effect than its author meant.
 
 use super::Session;
-use crate::exit::{Step, fail};
 use crate::options::ProtocolChoice;
-use crate::text::command_of;
 use crate::text::leading_integer;
-use shoal_protocol::CommandId;
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::value::Value;
+use shoal_protocol::{Command, CommandId};
+use shoal_terminal::exit::{Step, fail};
 
 /// The commands since MULTI. The limit of the server for transactions also bounds them.
 #[derive(Debug, Default)]
@@ -118,7 +117,7 @@ impl Session {
                 self.record_database(0);
                 self.reads_from_replicas = false;
                 self.options.protocol = ProtocolChoice::Default;
-                (self.options.server.user, self.options.server.password) = (None, None);
+                (self.options.server.login.user, self.options.server.login.password) = (None, None);
             }
             _ => {}
         }
@@ -129,15 +128,15 @@ impl Session {
     }
 
     fn record_login(&mut self, user: Option<&Vec<u8>>, password: &[u8]) {
-        self.options.server.user = user.cloned();
-        self.options.server.password = Some(password.to_vec());
+        self.options.server.login.user = user.cloned();
+        self.options.server.login.password = Some(password.to_vec());
         // The server may have refused the database before the login. Another refusal has been printed.
         let _ = self.select_database();
     }
 }
 
 fn id_of(words: &[Vec<u8>]) -> Option<CommandId> {
-    command_of(words).map(|command| command.id)
+    Command::of_words(words).map(|command| command.id)
 }
 
 fn changes_state(words: &[Vec<u8>]) -> bool {
@@ -147,7 +146,7 @@ fn changes_state(words: &[Vec<u8>]) -> bool {
 
 /// Whether a command can read or change keys. An unknown one can be renamed, or belong to a module.
 fn may_use_data(words: &[Vec<u8>]) -> bool {
-    command_of(words).is_none_or(|command| {
+    Command::of_words(words).is_none_or(|command| {
         command.flags.intersects(Flags(Flags::WRITE.0 | Flags::READONLY.0))
             || command.categories.0 & Categories::SCRIPTING.0 != 0
     })

@@ -8,13 +8,13 @@ use crate::nodes::{Peer, ask_all};
 use crate::text::{bytes_of, escape};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
-use shoal_cli::{command_of, write_for_people};
 use shoal_client::ClientError;
 use shoal_protocol::quoting::split_arguments;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::secrets::SECRET_DIRECTIVES;
 use shoal_protocol::value::Value;
 use shoal_protocol::{Command, OwnedRequest, keys};
+use shoal_terminal::replies;
 
 /// The console stops reading a reply after about this number of bytes.
 const REPLY_BYTES_MAX: usize = 1 << 20;
@@ -65,7 +65,7 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request) -> Result<Reply, Refu
     if words.is_empty() {
         return Err("The line has no command.".to_owned().into());
     }
-    let command = command_of(&words);
+    let command = Command::of_words(&words);
     let name = command.map_or_else(String::new, |command| command.name.replace('|', " ").to_uppercase());
     if let Some(reason) = command.and_then(|command| rules::refusal(command, &words)) {
         return Err(format!("{name} {reason}.").into());
@@ -161,6 +161,6 @@ fn text_of(command: &str, mut reply: Value) -> String {
         _ => {}
     }
     let mut text = Vec::new();
-    write_for_people(&reply, "", &mut text);
+    replies::write(&reply, "", &mut text);
     String::from_utf8_lossy(text.trim_ascii_end()).into_owned()
 }

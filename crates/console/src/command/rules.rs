@@ -69,11 +69,11 @@ fn is_among(name: &str, names: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_cli::command_of;
+    use shoal_protocol::Command;
 
     fn judge(line: &str) -> (bool, bool) {
         let words: Vec<Vec<u8>> = line.split([' ', '|']).map(Vec::from).collect();
-        let command = command_of(&words).unwrap_or_else(|| panic!("{line} is not in the table"));
+        let command = Command::of_words(&words).unwrap_or_else(|| panic!("{line} is not in the table"));
         (refusal(command, &words).is_some(), warning(command).is_some())
     }
 

@@ -5,12 +5,11 @@ use crate::nodes::{Peer, ask_all, cause};
 use crate::survey::is_request;
 use crate::text::{self, bytes_of};
 use serde_json::{Value as Json, json};
-use shoal_cli::command_of;
 use shoal_client::{Client, ClientError};
 use shoal_manager::Access;
 use shoal_protocol::command::Flags;
 use shoal_protocol::quoting::split_arguments;
-use shoal_protocol::{OwnedRequest, keys};
+use shoal_protocol::{Command, OwnedRequest, keys};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -80,7 +79,7 @@ impl Sample {
         let (time_s, database) = (time.parse().ok()?, origin.split(' ').next()?.parse().ok()?);
         self.span_s = Some((self.span_s.map_or(time_s, |(first, _)| first), time_s));
         let words = split_arguments(words.as_bytes()).ok()?;
-        let command = command_of(&words).filter(|command| command.arity_fits(words.len()))?;
+        let command = Command::of_words(&words).filter(|command| command.arity_fits(words.len()))?;
         if is_request(command.name.as_bytes(), is_replica) {
             self.commands += 1;
             let column = usize::from(command.flags.contains(Flags::WRITE));

@@ -4,8 +4,8 @@ use super::greatest;
 use crate::nodes::{CLIENT_NAME, Peer, ask_all, cause};
 use crate::text::{bytes_of, count, elements, shown};
 use serde_json::{Value as Json, json};
-use shoal_cli::command_of;
 use shoal_manager::Access;
+use shoal_protocol::Command;
 use shoal_protocol::secrets::secret_words;
 use shoal_protocol::value::Value;
 
@@ -37,7 +37,8 @@ fn row(entry: &Value, node: &str) -> Option<Json> {
 
 /// Writes a command without its passwords. Older servers keep them in their log.
 fn command_line(mut words: Vec<Vec<u8>>) -> String {
-    let secrets = command_of(&words).map(|command| secret_words(command, words.iter().map(Vec::as_slice)));
+    let secrets =
+        Command::of_words(&words).map(|command| secret_words(command, words.iter().map(Vec::as_slice)));
     for (_, word) in words
         .iter_mut()
         .enumerate()

@@ -1,10 +1,9 @@
 //! Brings requests to the primaries of their keys. It follows redirections, and connects again after a failure.
 
 use crate::client::{CallError, Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::error::{Step, fail};
 use crate::node::parse_address;
-use crate::operator::Transcript;
-use crate::options::Options;
 use crate::timeouts::Deadline;
 use shoal_client::Address;
 use shoal_protocol::info::{info_count, info_field};
@@ -66,7 +65,7 @@ pub(super) struct Link {
 
 pub(super) struct Delivery<'a> {
     pub cluster: &'a mut Cluster,
-    options: &'a Options,
+    pub context: &'a Context,
     locate: Option<&'a mut Locate>,
     /// The member that owns each slot.
     owners: Vec<Option<usize>>,
@@ -90,11 +89,11 @@ impl Request {
 }
 
 impl<'a> Delivery<'a> {
-    pub fn new(cluster: &'a mut Cluster, options: &'a Options, locate: Option<&'a mut Locate>) -> Step<Self> {
+    pub fn new(cluster: &'a mut Cluster, context: &'a Context, locate: Option<&'a mut Locate>) -> Step<Self> {
         let (owners, links, answers, again) = Default::default();
         let mut delivery = Self {
             cluster,
-            options,
+            context,
             locate,
             owners,
             links,
@@ -311,10 +310,10 @@ impl<'a> Delivery<'a> {
         let known: Vec<_> =
             known.into_iter().map(|(_, member)| (member.node.host.clone(), member.node.port)).collect();
         let load = |(host, port): (String, i64)| {
-            Transcript::of(|| Cluster::load_any(&host, port, self.options)).0.ok()
+            Cluster::load_any(&Entry { host, port }, &self.context.silent()).ok()
         };
         if let Some(cluster) = located.into_iter().chain(known).find_map(load) {
-            *self.cluster = cluster;
+            *self.cluster = Cluster { operator: self.context.operator.clone(), ..cluster };
             self.again.iter_mut().for_each(|request| request.asked = None);
             self.learn();
         }

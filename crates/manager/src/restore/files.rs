@@ -2,7 +2,7 @@
 
 use crate::backup::{NODES_FILE, SNAPSHOT};
 use crate::error::{Error, ErrorKind, OrFail, Step, fail};
-use crate::operator::Unit;
+use crate::operator::{Operator, Unit};
 use crate::progress::Progress;
 use serde_json::Value as Json;
 use shoal_formats::listpack::{self, Listpack};
@@ -16,23 +16,28 @@ use std::path::{Path, PathBuf};
 /// Bytes read at a time.
 const PIECE_BYTES: usize = 256 * 1024;
 
-pub(super) fn read_all(path: &Path, title: &str, mut take: impl FnMut(RdbEvent<'_>) -> Step) -> Step {
-    read_events(path, Some(title), |event| take(event).map(ControlFlow::Continue))
+pub(super) fn read_all(
+    path: &Path,
+    title: &str,
+    operator: &Operator,
+    mut take: impl FnMut(RdbEvent<'_>) -> Step,
+) -> Step {
+    read_events(path, Some((title, operator)), |event| take(event).map(ControlFlow::Continue))
 }
 
-/// Passes the events of a snapshot to `take`, until that breaks. `title` is that of a progress bar.
+/// Passes the events of a snapshot to `take`, until that breaks. `bar` has the title and the viewer of a progress bar.
 ///
 /// # Errors
 /// The file cannot be read or is damaged, or `take` has failed.
 pub fn read_events<E: From<Error>>(
     path: &Path,
-    title: Option<&str>,
+    bar: Option<(&str, &Operator)>,
     mut take: impl FnMut(RdbEvent<'_>) -> Result<ControlFlow<()>, E>,
 ) -> Result<(), E> {
     let unreadable = format!("[ERR] Cannot read {}", path.display());
     let mut file = File::open(path).or_fail(&unreadable)?;
     let length = file.metadata().ok().map(|metadata| metadata.len());
-    let progress = title.map(|title| Progress::alone(title, Unit::Bytes, length));
+    let progress = bar.map(|(title, operator)| Progress::alone(title, Unit::Bytes, length, operator));
     let mut reader = RdbReader::new(true).skipping_modules();
     let mut piece = vec![0; PIECE_BYTES];
     loop {

@@ -25,6 +25,7 @@ pub(crate) fn restore_libraries(
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         let Some(present) = libraries_of(member)? else {
             log!(
+                cluster.operator,
                 Warning,
                 "*** Node {} does not know FUNCTION: {} function libraries of the backup are not restored there.\n",
                 member.node.address(),
@@ -39,6 +40,7 @@ pub(crate) fn restore_libraries(
                     fail!("[ERR] Node {}: {conflict}", member.node.address());
                 }
                 log!(
+                    cluster.operator,
                     Warning,
                     "*** Node {} does not get the library {name}: {conflict}\n",
                     member.node.address()
@@ -60,7 +62,7 @@ pub(crate) fn restore_libraries(
             loaded += 1;
         }
     }
-    log!(Information, ">>> {} function libraries, {loaded} loads\n", libraries.len());
+    log!(cluster.operator, Information, ">>> {} function libraries, {loaded} loads\n", libraries.len());
     Ok(loaded)
 }
 
@@ -131,8 +133,8 @@ fn libraries_of(member: &mut Member) -> Step<Option<Vec<Library>>> {
 pub fn library_name(code: &[u8]) -> String {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let words = split_arguments(first).unwrap_or_default();
-    let mut options = words.iter().filter_map(|word| word.split_at_checked(b"name=".len()));
-    let name = options.find(|(key, _)| key.eq_ignore_ascii_case(b"name=")).map(|(_, name)| name);
+    let mut fields = words.iter().filter_map(|word| word.split_at_checked(b"name=".len()));
+    let name = fields.find(|(key, _)| key.eq_ignore_ascii_case(b"name=")).map(|(_, name)| name);
     String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
 }
 

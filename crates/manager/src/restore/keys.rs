@@ -93,7 +93,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
         let mut opened = None;
         self.database = 0;
         let title = if matches!(self.pass, Pass::Restore(_)) { "Restoring" } else { "Planning" };
-        read_all(path, title, |event| self.take(event, &mut opened))?;
+        read_all(path, title, &self.delivery.context.operator, |event| self.take(event, &mut opened))?;
         self.delivery.finish()?;
         self.take_answers()
     }

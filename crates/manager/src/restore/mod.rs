@@ -14,13 +14,11 @@ mod room;
 pub use files::{read_events, snapshots_in};
 pub use functions::library_name;
 
-use crate::access::Access;
-use crate::check;
-use crate::client::{self, Cluster, Member};
-use crate::databases;
+use crate::client::{Cluster, Member};
+use crate::context::{Context, Entry};
 use crate::error::{Step, fail};
-use crate::operator::{self, Transcript, log};
-use crate::options::Options;
+use crate::operator::log;
+use crate::{check, databases};
 use delivery::{Delivery, Locate, has_slots};
 use functions::{refuse_other_libraries, restore_libraries};
 use keys::{Pass, Restoration, refuse_module};
@@ -28,15 +26,20 @@ use room::Evictions;
 use serde_json::json;
 use shoal_client::Address;
 use shoal_formats::rdb::RdbEvent;
-use shoal_planner::plans::step::{self, Action, Arrival, PlannedStep, Risk};
+use shoal_planner::plans::step::{self, Action, Arrival, ArrivalRules, PlannedStep, Risk};
 use shoal_protocol::info::info_count;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// The number of times that all keys are sent, if primaries fail meanwhile.
 const PASSES_MAX: usize = 3;
+
+#[derive(Clone, Debug)]
+pub struct Restore {
+    pub entry: Entry,
+    pub directory: PathBuf,
+    pub rules: ArrivalRules,
+}
 
 /// The fate of a key that the destination has already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +71,7 @@ pub struct Look {
 /// A cluster or a single primary that gets the keys of snapshots.
 pub struct Destination {
     cluster: Cluster,
-    options: Options,
+    context: Context,
     locate: Option<Locate>,
     /// The fates of existing keys, and of other libraries with the same names.
     existing: (Existing, Existing),
@@ -77,8 +80,8 @@ pub struct Destination {
 }
 
 impl Existing {
-    fn of(options: &Options) -> Self {
-        match (options.replace, options.if_needed) {
+    fn of(rules: ArrivalRules) -> Self {
+        match (rules.replace, rules.if_needed) {
             (true, _) => Self::Replace,
             (false, true) => Self::Keep,
             (false, false) => Self::Refuse,
@@ -91,13 +94,12 @@ impl Destination {
     ///
     /// # Errors
     /// A node cannot be reached, or the cluster has a problem with its slots.
-    pub fn open(address: &Address, access: &Access, existing: Existing, is_partial: bool) -> Step<Self> {
-        let options = access.options.clone();
+    pub fn open(address: &Address, context: &Context, existing: Existing, is_partial: bool) -> Step<Self> {
         let Address::Tcp { host, port } = address else { fail!("A restore needs host:port.") };
-        let mut cluster = Cluster::load_any(host, *port, &options)?;
+        let mut cluster = Cluster::load_any(&Entry { host: host.clone(), port: *port }, context)?;
         if !is_partial
             && cluster.node(0).has_flag("myself")
-            && !Transcript::of(|| check::check(&mut cluster, false)).0?.is_clean()
+            && !check::check_quietly(&mut cluster, false)?.is_clean()
         {
             fail!(
                 "The cluster has open or uncovered slots, or its nodes disagree. `shoal status {address}` shows more.\n\
@@ -106,7 +108,7 @@ impl Destination {
         }
         Ok(Self {
             cluster,
-            options,
+            context: context.clone(),
             locate: None,
             existing: (existing, existing),
             is_partial,
@@ -124,10 +126,10 @@ impl Destination {
     /// # Errors
     /// The snapshots cannot be restored whole.
     pub fn look(&mut self, snapshots: &[PathBuf]) -> Step<Look> {
-        let databases = databases_in(snapshots)?;
-        let delivery = &mut Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
+        let databases = databases_in(snapshots, &self.context)?;
+        let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
-            refuse_pause(member, &self.options)?;
+            refuse_pause(member, &self.context)?;
         }
         require_databases(delivery, &databases)?;
         let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
@@ -153,7 +155,7 @@ impl Destination {
 
     /// A primary that fails can take keys with it that it has confirmed. So all keys are sent again after that.
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Step<Restored> {
-        let delivery = &mut Delivery::new(&mut self.cluster, &self.options, self.locate.as_mut())?;
+        let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         let (mut existing, mut first) = (self.existing.0, None);
         let mut evictions = Evictions::new(delivery);
         let mut rewound = None;
@@ -181,7 +183,11 @@ impl Destination {
                 let keys = (first.keys + first.unserved).saturating_sub(restored.unserved);
                 return Ok(Restored { keys, unserved: restored.unserved, libraries, ..first });
             }
-            log!(Warning, "*** A primary was replaced, and may have lost keys. Sending all keys again.\n");
+            log!(
+                self.context.operator,
+                Warning,
+                "*** A primary was replaced, and may have lost keys. Sending all keys again.\n"
+            );
             rewound = rewound.or(delivery.rewound_since(&processes));
             existing = match self.existing.0 {
                 // No key has existed, so one that the snapshot of a node has brought back is out of date.
@@ -194,41 +200,46 @@ impl Destination {
     }
 }
 
-/// The command `--cluster restore`. It restores these snapshots into the cluster of the first argument.
-pub fn run(arguments: &[Vec<u8>], snapshots: &[PathBuf], options: &Options) -> Step<i32> {
-    let mut cluster = client::load(&arguments[..1], options)?;
+/// The command `--cluster restore`. It restores these snapshots into a cluster, and does not look at the directory.
+pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Step<i32> {
+    let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
-    let databases = databases_in(snapshots)?;
-    require_databases(&mut Delivery::new(&mut cluster, options, None)?, &databases)?;
-    let existing =
-        (Existing::of(options), if options.replace { Existing::Replace } else { Existing::Refuse });
+    let databases = databases_in(snapshots, context)?;
+    require_databases(&mut Delivery::new(&mut cluster, context, None)?, &databases)?;
+    let existing = (
+        Existing::of(command.rules),
+        if command.rules.replace { Existing::Replace } else { Existing::Refuse },
+    );
     let mut destination = Destination {
         cluster,
-        options: options.clone(),
+        context: context.clone(),
         locate: None,
         existing,
         is_partial: false,
         has_looked: false,
     };
-    let Restored { keys, expired, kept, libraries, .. } =
-        destination.send(snapshots, |path| log!(Information, ">>> Restoring {}\n", name_of(path)))?;
-    operator::record("keys", json!(keys));
-    operator::record("expired", json!(expired));
-    operator::record("kept", json!(kept));
-    operator::record("libraries", json!(libraries));
-    operator::record("snapshots", snapshots.iter().map(|path| name_of(path)).collect());
+    let Restored { keys, expired, kept, libraries, .. } = destination
+        .send(snapshots, |path| log!(context.operator, Information, ">>> Restoring {}\n", name_of(path)))?;
+    context.operator.record("keys", json!(keys));
+    context.operator.record("expired", json!(expired));
+    context.operator.record("kept", json!(kept));
+    context.operator.record("libraries", json!(libraries));
+    context.operator.record("snapshots", snapshots.iter().map(|path| name_of(path)).collect());
     let count = snapshots.len();
     let kept = if kept > 0 { format!("; {kept} were there already") } else { String::new() };
-    log!(Success, "[OK] {keys} keys restored from {count} snapshots; {expired} had expired{kept}.\n");
+    log!(
+        context.operator,
+        Success,
+        "[OK] {keys} keys restored from {count} snapshots; {expired} had expired{kept}.\n"
+    );
     Ok(0)
 }
 
 /// The steps that would restore the backup in a directory. There is one for each snapshot and primary, and one for the
 /// function libraries. This reads the snapshots and asks the primaries which keys exist already.
-pub(crate) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options) -> Step<Vec<PlannedStep>> {
-    let directory = Path::new(OsStr::from_bytes(directory));
-    let snapshots = snapshots_in(directory)?;
-    let (delivery, mut libraries) = (&mut Delivery::new(cluster, options, None)?, BTreeSet::new());
+pub(crate) fn planned(cluster: &mut Cluster, command: &Restore, context: &Context) -> Step<Vec<PlannedStep>> {
+    let snapshots = snapshots_in(&command.directory)?;
+    let (delivery, mut libraries) = (&mut Delivery::new(cluster, context, None)?, BTreeSet::new());
     let mut steps = Vec::new();
     for path in &snapshots {
         let mut look = Restoration::new(delivery, Pass::Count, true);
@@ -238,13 +249,13 @@ pub(crate) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options
         for node in delivery.cluster.members.iter().map(|member| &member.node) {
             if let Some(arrival) = seen.get(node.address().as_str()).filter(|arrival| arrival.keys > 0) {
                 let text = format!("restore keys of {} at {}", name_of(path), node.address());
-                steps.push(step::arrival(Action::RestoreKeys, text, node, *arrival, options.arrival_rules()));
+                steps.push(step::arrival(Action::RestoreKeys, text, node, *arrival, command.rules));
             }
         }
     }
     if !libraries.is_empty() {
         let text = format!("load {} function libraries at every primary", libraries.len());
-        let (risk, why) = match options.replace {
+        let (risk, why) = match command.rules.replace {
             true => (Risk::Medium, "other libraries of the same names are replaced"),
             false => (Risk::Low, "another library of the same name ends it, and nothing is replaced"),
         };
@@ -254,10 +265,10 @@ pub(crate) fn planned(cluster: &mut Cluster, directory: &[u8], options: &Options
 }
 
 /// The databases that the snapshots use. It refuses a snapshot that cannot be restored whole, before the first key is sent.
-fn databases_in(snapshots: &[PathBuf]) -> Step<BTreeSet<u64>> {
+fn databases_in(snapshots: &[PathBuf], context: &Context) -> Step<BTreeSet<u64>> {
     let mut databases = BTreeSet::new();
     for path in snapshots {
-        files::read_all(path, "Checking", |event| {
+        files::read_all(path, "Checking", &context.operator, |event| {
             match event {
                 RdbEvent::ModuleEntry { key, .. } => refuse_module(key)?,
                 RdbEvent::SelectDatabase(index) => _ = databases.insert(index),
@@ -283,9 +294,9 @@ fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> St
 }
 
 /// Operators stop the writers with a long pause before a restore. It would hold the restored keys too.
-fn refuse_pause(member: &mut Member, options: &Options) -> Step {
+fn refuse_pause(member: &mut Member, context: &Context) -> Step {
     let left_ms = info_count(&member.text(&["INFO"]).unwrap_or_default(), "paused_timeout_milliseconds");
-    if (1..left_ms).contains(&options.reply_timeout_ms.unsigned_abs()) {
+    if (1..left_ms).contains(&u64::try_from(context.access.limits.reply.as_millis()).unwrap_or(u64::MAX)) {
         let (address, seconds) = (member.node.address(), left_ms / 1000);
         fail!(
             "CLIENT PAUSE stops the writes at {address} for {seconds} more seconds, also those of a restore. Send CLIENT UNPAUSE."

@@ -6,9 +6,12 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use shoal_backup::restore::{Existing, RestoreOptions, Wish};
 use shoal_backup::save::{SaveOptions, Servers, Status};
 use shoal_backup::{ErrorKind, Outcome, Target, TargetOptions, inspect, restore, save, time};
-use shoal_cli::{AccessOptions, with_terminal};
 use shoal_client::Address;
+use shoal_manager::operator::{Manner, Operator};
 use shoal_protocol::cluster_nodes::parse_address;
+use shoal_terminal::access::AccessOptions;
+use shoal_terminal::frontend::attend;
+use shoal_terminal::output::outlive_output;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -24,11 +27,11 @@ pub fn backup_main(arguments: Vec<OsString>) -> i32 {
     let run = || match parse(backup_command(), others)? {
         matches if matches.subcommand().is_none() => {
             let servers = servers(&matches, connection)?;
-            finish(|| save(&matches, servers))
+            finish(|operator| save(&matches, servers, operator))
         }
-        matches => finish(|| match matches.subcommand() {
-            Some(("list", matches)) => inspect::list(&target(matches)?, matches.get_flag("json")),
-            other => other.map_or(Ok(()), |(_, matches)| inspect::verify(&target(matches)?)),
+        matches => finish(|operator| match matches.subcommand() {
+            Some(("list", matches)) => inspect::list(operator, &target(matches)?, matches.get_flag("json")),
+            other => other.map_or(Ok(()), |(_, matches)| inspect::verify(operator, &target(matches)?)),
         }),
     };
     run().err().unwrap_or(0)
@@ -64,8 +67,8 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
             has_settings: matches.get_flag("settings"),
             is_dry_run: matches.get_flag("dry-run"),
         };
-        shoal_cli::outlive_output();
-        finish(|| restore::run(&options, &target(&matches)?))
+        outlive_output();
+        finish(|operator| restore::run(operator, &options, &target(&matches)?))
     };
     run().err().unwrap_or(0)
 }
@@ -208,10 +211,10 @@ fn address_text(matches: &ArgMatches) -> &str {
     matches.get_one::<String>("ADDRESS").map_or("", String::as_str)
 }
 
-fn servers(matches: &ArgMatches, connection: Vec<Vec<u8>>) -> Result<Servers, i32> {
+fn servers(matches: &ArgMatches, connection: AccessOptions) -> Result<Servers, i32> {
     let text = address_text(matches);
     let address = tcp_address(text);
-    let (access, of_url) = AccessOptions::apply(connection, address.is_none().then_some(text))?;
+    let (access, of_url) = connection.apply(address.is_none().then_some(text)).map_err(|exit| exit.0)?;
     Ok(Servers {
         address: address.unwrap_or(of_url),
         group: matches.get_one("group").cloned(),
@@ -225,13 +228,13 @@ fn target(matches: &ArgMatches) -> Outcome<Target> {
     Target::open(matches.get_one::<String>("TARGET").map_or("", String::as_str), &options)
 }
 
-fn finish(work: impl FnOnce() -> Outcome) -> Result<(), i32> {
-    with_terminal(|| Ok(work()?))
+fn finish(work: impl FnOnce(&Operator) -> Outcome) -> Result<(), i32> {
+    attend(Manner::default(), |operator| Ok(work(operator)?)).map_err(|exit| exit.0)
 }
 
-fn save(matches: &ArgMatches, servers: Servers) -> Outcome {
-    shoal_cli::outlive_output();
-    let usual = SaveOptions::new(servers);
+fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome {
+    outlive_output();
+    let usual = SaveOptions::new(servers, operator.clone());
     let options = SaveOptions {
         batch_time: matches.get_one("store-every").copied().unwrap_or(usual.batch_time),
         follows: matches.get_flag("follow"),

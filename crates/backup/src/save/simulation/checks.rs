@@ -8,6 +8,7 @@ use crate::restore::stage::{self, Selection};
 use crate::restore::{Wish, open_at};
 use crate::{Outcome, labels, losses, periods};
 use shoal_formats::rdb::{RdbEntry, RdbEvent, RdbString, RdbValue};
+use shoal_manager::Operator;
 use shoal_manager::restore::read_events;
 use std::ops::ControlFlow;
 
@@ -140,7 +141,14 @@ impl World {
             labels::clock_ms(catalog, time_ms).cast_signed() - START_MS.cast_signed()
         ));
         let (scratch, mut values) = (tempfile::tempdir().unwrap(), [None; 2]);
-        for staged in stage::at(&self.target, catalog, time_ms, Selection::default(), scratch.path())? {
+        for staged in stage::at(
+            &Operator::default(),
+            &self.target,
+            catalog,
+            time_ms,
+            Selection::default(),
+            scratch.path(),
+        )? {
             read_events(&staged.path, None, |event| {
                 if let RdbEvent::Entry(RdbEntry {
                     key,

@@ -7,20 +7,17 @@
 //! ```
 
 use super::super::primaries;
-use crate::console::{self, err, out};
-use crate::exit::OrFail;
-use crate::exit::{Exit, Step, fail};
 use crate::session::{Complaints, Session};
-use crate::text::command_of;
 use crate::text::lossy;
 use shoal_client::Client;
-use shoal_protocol::CommandId;
 use shoal_protocol::cluster_nodes::Node;
-use shoal_protocol::keys;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::request::{Limits, Request, RequestReader};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
+use shoal_protocol::{Command, CommandId, keys};
+use shoal_terminal::exit::{Exit, OrFail, Step, fail};
+use shoal_terminal::output::{self, err, out};
 use std::io::Read;
 use std::time::{Duration, Instant};
 
@@ -105,7 +102,7 @@ pub(super) fn run(session: &mut Session) -> Step {
     }
     out!("All data transferred. Waiting for the last reply...\nLast reply received from server.\n");
     out!("errors: {}, replies: {}\n", totals.errors, totals.replies);
-    console::flush();
+    output::flush();
     if totals.errors > 0 { Err(Exit(1)) } else { Ok(()) }
 }
 
@@ -121,7 +118,7 @@ fn add(
 ) -> Result<(), String> {
     let words: Words = request.iter().map(<[u8]>::to_vec).collect();
     let Some(name) = words.first() else { return Ok(()) };
-    let command = command_of(&words);
+    let command = Command::of_words(&words);
     match command.map(|command| command.id) {
         // Every reply is counted.
         Some(CommandId::ClientReply) => return Ok(()),

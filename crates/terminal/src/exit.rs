@@ -11,16 +11,17 @@ pub struct Exit(pub i32);
 pub type Step<T = ()> = Result<T, Exit>;
 
 /// Prints to standard error and ends the program with code 1.
+#[macro_export]
 macro_rules! fail {
     ($($argument:tt)*) => {{
-        $crate::console::err!($($argument)*);
+        $crate::err!($($argument)*);
         return Err($crate::exit::Exit(1))
     }};
 }
-pub(crate) use fail;
+pub use crate::fail;
 
 /// The text of `redis-cli` for a broken connection, with the reason if TLS has ended it.
-pub(crate) fn broken(error: &ClientError) -> String {
+pub fn broken(error: &ClientError) -> String {
     match error {
         ClientError::Tls(reason) => format!("\nI/O error: {reason}"),
         _ => "\nI/O error".to_owned(),
@@ -28,7 +29,7 @@ pub(crate) fn broken(error: &ClientError) -> String {
 }
 
 /// Ends the program after an I/O error.
-pub(crate) trait OrFail<T> {
+pub trait OrFail<T> {
     /// Like [`fail`], with the text `what: error`.
     fn or_fail(self, what: impl fmt::Display) -> Step<T>;
 }

@@ -1,11 +1,11 @@
 //! `redis://[[user:]password@][host[:port]][/database]`, the provisional scheme registered with IANA. `valkey://` is the same.
 
-use crate::text::leading_integer;
+use shoal_protocol::number::leading_integer;
 use std::fmt;
 
 /// The parts of a server URI. Missing parts are `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ServerUri {
+pub struct ServerUri {
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
     pub host: Option<String>,
@@ -17,7 +17,7 @@ pub(crate) struct ServerUri {
 
 /// Why a URI is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UriError {
+pub enum UriError {
     Scheme,
     Incomplete,
     Character,
@@ -35,7 +35,7 @@ impl fmt::Display for UriError {
     }
 }
 
-pub(crate) fn parse(uri: &[u8]) -> Result<ServerUri, UriError> {
+pub fn parse(uri: &[u8]) -> Result<ServerUri, UriError> {
     let mut server = ServerUri::default();
     let encrypted = strip_scheme(uri, b"rediss://").or(strip_scheme(uri, b"valkeys://"));
     let plain = strip_scheme(uri, b"redis://").or(strip_scheme(uri, b"valkey://"));

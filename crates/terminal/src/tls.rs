@@ -2,13 +2,12 @@
 
 use crate::exit::{Step, fail};
 use crate::repeated::Given;
-use crate::text::lossy;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 use std::sync::Arc;
 
 /// The options for TLS.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TlsOptions {
+pub struct TlsOptions {
     /// The option `--tls`, or an address with `rediss`.
     pub is_on: bool,
     pub name: Option<String>,
@@ -47,7 +46,7 @@ impl TlsOptions {
                 };
                 let value = words.get(1)?;
                 given.replace(name, value);
-                *place = lossy(value).into_owned();
+                *place = String::from_utf8_lossy(value).into_owned();
                 return Some(2);
             }
         }
@@ -84,7 +83,7 @@ impl TlsOptions {
         };
         let tls = Tls::load(&settings).or_else(|error| fail!("Invalid SSL configuration: {error}"))?;
         for warning in &tls.warnings {
-            crate::console::err!("WARNING: {warning}");
+            crate::output::err!("WARNING: {warning}");
         }
         shoal_client::use_tls(Arc::new(tls), self.name.clone());
         Ok(())

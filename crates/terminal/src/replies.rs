@@ -29,15 +29,6 @@ pub fn write(value: &Value, prefix: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// The messages of client-side caching, in one line.
-pub(crate) fn write_invalidation(keys: &[Value], out: &mut Vec<u8>) {
-    out.extend_from_slice(b"-> invalidate: ");
-    super::write_separated(keys, b", ", out, |key, out| {
-        out.extend([b"'", key.as_bytes().unwrap_or_default(), b"'"].concat());
-    });
-    out.push(b'\n');
-}
-
 fn write_elements(elements: &[Value], separator: char, prefix: &str, out: &mut Vec<u8>) {
     let width = digits(elements.len());
     let inner = format!("{prefix}{:width$}", "", width = width + 2);

@@ -1,16 +1,15 @@
-//! The terminal as the operator of the manager: colours, questions, Ctrl-C, and progress bars on standard
+//! The terminal as the frontend of an operator: colours, questions, Ctrl-C, and progress bars on standard
 //! error.
 
-use crate::console::{self, err, out};
 use crate::exit::{Exit, Step};
-use crate::repl::ask_password;
+use crate::input::ask_password;
+use crate::output::{self, err, out};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use shoal_manager::operator::{self, Bar, Level, Operator, Unit};
+use shoal_manager::operator::{Bar, Frontend, Level, Manner, Operator, Unit};
 use shoal_manager::{Control, Error};
 use std::any::Any;
-use std::cell::RefCell;
 use std::fmt::Arguments;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The interval at which the rate and the remaining time are redrawn without progress.
@@ -20,33 +19,34 @@ const KEYS: &str = "{prefix} [{bar:30}] {pos}/{len} keys, {per_sec}, {eta} left{
 const BYTES: &str = "{prefix} [{bar:30}] {bytes}/{total_bytes}, {bytes_per_sec}, {eta} left{msg}";
 const BYTES_WITHOUT_END: &str = "{prefix} {spinner} {bytes}, {bytes_per_sec}{msg}";
 
-/// Runs code of the manager in the terminal, and prints its error.
-pub(crate) fn attend<T>(body: impl FnOnce() -> Result<T, Error>) -> Step<T> {
-    operator::attend(Rc::new(Terminal::default()), || body().inspect_err(Error::report).map_err(|_| Exit(1)))
-}
-
-/// Runs code of the manager for another program, and shows all its messages.
+/// Runs code of the manager in the terminal.
 ///
 /// # Errors
-/// The exit code. The message has been printed.
-pub fn with_terminal<T>(body: impl FnOnce() -> Result<T, Error>) -> Result<T, i32> {
-    attend(body).map_err(|Exit(code)| code)
+/// Its error has been printed.
+pub fn attend<T>(manner: Manner, body: impl FnOnce(&Operator) -> Result<T, Error>) -> Step<T> {
+    let operator = Operator::new(Arc::new(Terminal::default()), manner);
+    body(&operator).inspect_err(|error| error.report(&operator)).map_err(|_| Exit(1))
 }
 
 /// Runs code of the manager, and shows only its progress bars and hints. Also returns its other messages.
-pub fn with_progress<T>(body: impl FnOnce() -> Result<T, Error>) -> (Result<T, Error>, String) {
-    let terminal = Rc::new(Terminal { kept: Some(RefCell::default()) });
-    let outcome = operator::attend(Rc::<Terminal>::clone(&terminal), || body().inspect_err(Error::report));
-    (outcome, terminal.kept.as_ref().map(RefCell::take).unwrap_or_default())
+pub fn with_progress<T>(
+    manner: Manner,
+    body: impl FnOnce(&Operator) -> Result<T, Error>,
+) -> (Result<T, Error>, String) {
+    let terminal = Arc::new(Terminal { kept: Some(Mutex::default()) });
+    let operator = Operator::new(Arc::<Terminal>::clone(&terminal), manner);
+    let outcome = body(&operator).inspect_err(|error| error.report(&operator));
+    let kept = terminal.kept.as_ref().and_then(|kept| kept.lock().ok());
+    (outcome, kept.map(|text| text.clone()).unwrap_or_default())
 }
 
 #[derive(Default)]
 struct Terminal {
     /// The messages, if they are not printed.
-    kept: Option<RefCell<String>>,
+    kept: Option<Mutex<String>>,
 }
 
-impl Operator for Terminal {
+impl Frontend for Terminal {
     fn say(&self, level: Level, text: Arguments<'_>) {
         let color = match level {
             Level::Aside => return err!("{}", text.to_string().trim_end_matches('\n')),
@@ -57,13 +57,13 @@ impl Operator for Terminal {
             Level::Success => Some("32;1m"),
         };
         if let Some(kept) = &self.kept {
-            return kept.borrow_mut().push_str(&text.to_string());
+            return kept.lock().into_iter().for_each(|mut kept| kept.push_str(&text.to_string()));
         }
-        match color.filter(|_| console::has_colors()) {
+        match color.filter(|_| output::has_colors()) {
             Some(color) => out!("\x1b[{color}{text}\x1b[0m"),
             None => out!("{text}"),
         }
-        console::flush();
+        output::flush();
     }
 
     fn read_line(&self) -> Option<String> {
