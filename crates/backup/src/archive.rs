@@ -1,7 +1,7 @@
 //! The objects of a target, by their numbers.
 
 use crate::audit::Audit;
-use crate::catalog::{Batch, Catalog, LineId, Snapshot};
+use crate::catalog::{Batch, Catalog, Snapshot, TimelineId};
 use crate::error::fail;
 use crate::{Error, Outcome, Target, batches, object, time};
 use std::ops::ControlFlow;
@@ -19,7 +19,7 @@ pub(crate) const SNAPSHOTS: Folder = Folder("snapshots");
 /// The present state of a target.
 #[derive(Default)]
 pub(crate) struct Archive {
-    /// The newest readable catalog, with the batches that follow it, and the harmed lines that are whole again.
+    /// The newest readable catalog, with the batches that follow it, and the harmed timelines that are whole again.
     pub catalog: Catalog,
     /// The numbers after those of all objects.
     pub next_catalog: u64,
@@ -72,10 +72,10 @@ impl Archive {
             }
         }
         let catalog = &mut archive.catalog;
-        if !archive.faults.is_empty() && catalog.next_line > 0 {
-            // The damaged catalog may have named further lines.
-            let last = SNAPSHOTS.list(target, catalog.next_line)?.pop();
-            catalog.next_line = last.map_or(catalog.next_line, |last| last.0 + 1);
+        if !archive.faults.is_empty() && catalog.next_timeline > 0 {
+            // The damaged catalog may have named further timelines.
+            let last = SNAPSHOTS.list(target, catalog.next_timeline)?.pop();
+            catalog.next_timeline = last.map_or(catalog.next_timeline, |last| last.0 + 1);
         }
         // A pack is written before its batches are deleted, so this order of the listings misses none.
         let next_single = BATCHES.list(target, catalog.next_batch)?.last().map_or(0, |last| last.0 + 1);
@@ -83,12 +83,15 @@ impl Archive {
         archive.next_batch = catalog.next_batch.max(next_single).max(archive.next_unmerged);
         // A writer of version 1 can store a catalog that has points of the batch that it is filling.
         let open_batch = (catalog.writer == 0).then_some(catalog.next_batch);
-        let mut next_line = catalog.next_line;
+        let mut next_timeline = catalog.next_timeline;
         batches::for_each(target, catalog.next_batch..archive.next_batch, |number, found| {
             match found.and_then(|found| {
                 let batch = found.decode()?.0;
-                next_line =
-                    batch.chunks.iter().map(|chunk| chunk.line.saturating_add(1)).fold(next_line, u64::max);
+                next_timeline = batch
+                    .chunks
+                    .iter()
+                    .map(|chunk| chunk.timeline.saturating_add(1))
+                    .fold(next_timeline, u64::max);
                 add_batch(catalog, number, batch, open_batch == Some(number))
                     .map_err(|fault| found.damage(fault))
             }) {
@@ -97,8 +100,8 @@ impl Archive {
             }
             Ok(ControlFlow::Break(()))
         })?;
-        // A catalog names each line before a batch does. A running writer may have stored it since the listing.
-        if next_line > catalog.next_line && CATALOGS.list(target, archive.next_catalog)?.is_empty() {
+        // A catalog names each timeline before a batch does. A running writer may have stored it since the listing.
+        if next_timeline > catalog.next_timeline && CATALOGS.list(target, archive.next_catalog)?.is_empty() {
             archive.faults.push(target.missing(&CATALOGS.name(archive.next_catalog)));
         }
         Audit::of_harmed(catalog).revive(target, catalog)?;
@@ -118,9 +121,9 @@ impl Archive {
 }
 
 /// The time in the name helps a person who looks for a file.
-pub(crate) fn snapshot_name(line: LineId, time_ms: u64) -> String {
+pub(crate) fn snapshot_name(timeline: TimelineId, time_ms: u64) -> String {
     let time = time::show(time_ms).replace(['-', ':'], "");
-    format!("{}-{}Z.rdb", SNAPSHOTS.name(line), time.split('.').next().unwrap_or_default())
+    format!("{}-{}Z.rdb", SNAPSHOTS.name(timeline), time.split('.').next().unwrap_or_default())
 }
 
 pub(crate) fn read_catalog(target: &Target, number: u64, name: &str) -> Outcome<Catalog> {
@@ -130,14 +133,16 @@ pub(crate) fn read_catalog(target: &Target, number: u64, name: &str) -> Outcome<
 
 fn add_batch(catalog: &mut Catalog, number: u64, mut batch: Batch, may_overlap: bool) -> Outcome {
     for chunk in &mut batch.chunks {
-        let Some(line) = catalog.lines.get(&chunk.line).filter(|line| chunk.start < line.end) else {
+        let Some(timeline) =
+            catalog.timelines.get(&chunk.timeline).filter(|timeline| chunk.start < timeline.end)
+        else {
             continue;
         };
-        // A lost catalog may have cut the line before this chunk.
+        // A lost catalog may have cut the timeline before this chunk.
         if !may_overlap {
-            fail!(Damaged: "does not continue the stream of snapshot {}", chunk.line);
+            fail!(Damaged: "does not continue the stream of snapshot {}", chunk.timeline);
         }
-        let known = (line.end, line.times_ms.map_or(0, |(_, last_ms)| last_ms));
+        let known = (timeline.end, timeline.times_ms.map_or(0, |(_, last_ms)| last_ms));
         chunk.points.retain(|point| (point.offset, point.time_ms) > known);
     }
     batch.chunks.iter().for_each(|chunk| catalog.apply(number, chunk));
@@ -173,7 +178,7 @@ pub(crate) fn read_snapshot(
 mod tests {
     use super::*;
     use crate::catalog::{Chunk, Point};
-    use crate::periods::tests::{catalog, line};
+    use crate::periods::tests::{catalog, timeline};
 
     #[test]
     fn only_a_catalog_of_version_1_can_have_points_of_the_next_batch() {
@@ -184,12 +189,13 @@ mod tests {
         let open = |writer| {
             let directory = tempfile::tempdir().unwrap();
             let target = Target::at(directory.path());
-            let mut catalog = Catalog { writer, next_line: 1, ..catalog([line(&[(1000, "0-16383")], 2000)]) };
+            let mut catalog =
+                Catalog { writer, next_timeline: 1, ..catalog([timeline(&[(1000, "0-16383")], 2000)]) };
             catalog.apply(0, &early);
             target.write(&CATALOGS.name(0), &object::encode(0, &catalog, &[]).unwrap()).unwrap();
             target.write(&BATCHES.name(0), &object::encode(0, &batch, &[&[0; 20]]).unwrap()).unwrap();
             let Archive { catalog, faults, .. } = Archive::open(&target).unwrap();
-            (faults.len(), catalog.lines[&0].end, catalog.lines[&0].flushes.len())
+            (faults.len(), catalog.timelines[&0].end, catalog.timelines[&0].flushes.len())
         };
         assert_eq!([open(0), open(7)], [(0, 20, 1), (1, 10, 1)]);
     }

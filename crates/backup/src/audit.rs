@@ -1,27 +1,27 @@
 //! Compares a catalog with the objects of its target. A person, or a lifecycle rule of a bucket, may have deleted some.
 //!
-//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen lines. The listings of some stores lag, so
+//! An audit lists the objects. Reading them is expensive, so it reads only those of chosen timelines. The listings of some stores lag, so
 //! an object is missing only if it cannot be read either.
 
 use crate::archive::{self, BATCHES, CATALOGS, SNAPSHOTS};
-use crate::catalog::{Catalog, Chunk, Harmed, Line, LineId, union};
+use crate::catalog::{Catalog, Chunk, Harmed, Timeline, TimelineId, union};
 use crate::{Error, ErrorKind, Outcome, Target, batches};
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
-/// The number of batches that the search for the last whole point of a line reads at a time.
+/// The number of batches that the search for the last whole point of a timeline reads at a time.
 const SEARCH_BATCHES: u64 = 64;
 
 /// The question of an audit.
 pub(crate) struct Audit {
-    pub lines: Vec<(LineId, Line)>,
+    pub timelines: Vec<(TimelineId, Timeline)>,
     /// The batches to look for. All must have been stored.
     pub batches: Range<u64>,
     /// A batch that is known to be damaged.
     pub damaged: Option<u64>,
     pub harmed: Vec<Harmed>,
-    /// The lines whose objects are also read.
-    pub lines_to_read: BTreeSet<LineId>,
+    /// The timelines whose objects are also read.
+    pub timelines_to_read: BTreeSet<TimelineId>,
 }
 
 #[derive(Debug, Default)]
@@ -34,48 +34,48 @@ pub(crate) struct Findings {
     pub returned: Vec<Returned>,
 }
 
-/// A harmed line whose first missing part is back.
+/// A harmed timeline whose first missing part is back.
 #[derive(Debug)]
 pub(crate) struct Returned {
-    /// Its line ends before the batch that is still lost.
+    /// Its timeline ends before the batch that is still lost.
     pub harmed: Harmed,
     pub lost_batch: Option<u64>,
 }
 
-/// A line that lacks a part.
+/// A timeline that lacks a part.
 #[derive(Debug)]
 pub(crate) struct Harm {
-    pub line: LineId,
+    pub timeline: TimelineId,
     pub fault: Error,
     /// The missing or damaged batch.
     pub batch: Option<u64>,
-    /// The last chunk with a point before the missing part, and its batch. Without it, nothing of the line can be restored.
+    /// The last chunk with a point before the missing part, and its batch. Without it, nothing of the timeline can be restored.
     pub last_whole: Option<(u64, Chunk)>,
 }
 
 impl Audit {
     /// Looks for all parts.
     pub fn of(catalog: &Catalog) -> Self {
-        let lines = catalog.lines.iter().filter(|(_, line)| line.snapshot.is_some());
+        let timelines = catalog.timelines.iter().filter(|(_, timeline)| timeline.snapshot.is_some());
         Self {
-            lines: lines.map(|(id, line)| (*id, line.clone())).collect(),
+            timelines: timelines.map(|(id, timeline)| (*id, timeline.clone())).collect(),
             batches: 0..catalog.next_batch,
             ..Self::of_harmed(catalog)
         }
     }
 
-    /// Looks only for the parts of the harmed lines.
+    /// Looks only for the parts of the harmed timelines.
     pub fn of_harmed(catalog: &Catalog) -> Self {
         Self {
-            lines: Vec::new(),
+            timelines: Vec::new(),
             batches: 0..0,
             damaged: None,
             harmed: catalog.harmed.clone(),
-            lines_to_read: BTreeSet::new(),
+            timelines_to_read: BTreeSet::new(),
         }
     }
 
-    /// Uses the harmed lines again that are whole.
+    /// Uses the harmed timelines again that are whole.
     pub fn revive(self, target: &Target, catalog: &mut Catalog) -> Outcome {
         if !self.harmed.is_empty() {
             self.run(target)?
@@ -89,12 +89,12 @@ impl Audit {
     /// # Errors
     /// The target does not answer.
     pub fn run(&self, target: &Target) -> Outcome<Findings> {
-        let ids = self.lines.iter().map(|(id, _)| *id).chain(self.harmed.iter().map(|harmed| harmed.id));
-        let first_line = ids.min().unwrap_or(0);
+        let ids = self.timelines.iter().map(|(id, _)| *id).chain(self.harmed.iter().map(|harmed| harmed.id));
+        let first_timeline = ids.min().unwrap_or(0);
         let first_batch =
-            self.harmed.iter().map(|harmed| harmed.line.first_batch).fold(self.batches.start, u64::min);
+            self.harmed.iter().map(|harmed| harmed.timeline.first_batch).fold(self.batches.start, u64::min);
         let snapshots: BTreeSet<String> =
-            SNAPSHOTS.list(target, first_line)?.into_iter().map(|(_, name)| name).collect();
+            SNAPSHOTS.list(target, first_timeline)?.into_iter().map(|(_, name)| name).collect();
         // A pack is written before its batches are deleted, so this order of the listings misses none.
         let singles = BATCHES.list(target, first_batch)?.into_iter().map(|(number, _)| number..number + 1);
         let packs = batches::packs(target, first_batch)?;
@@ -102,19 +102,19 @@ impl Audit {
         let mut present = union(singles.chain(packs));
         let damaged = self.damaged_batches(target)?;
         let mut harms = Vec::new();
-        for (id, line) in &self.lines {
-            if let Some(fault) = self.snapshot_fault(target, *id, line, &snapshots)? {
-                harms.push(Harm { line: *id, fault, batch: None, last_whole: None });
-            } else if let Some(number) = self.first_lost(target, line, &mut present, &damaged)? {
+        for (id, timeline) in &self.timelines {
+            if let Some(fault) = self.snapshot_fault(target, *id, timeline, &snapshots)? {
+                harms.push(Harm { timeline: *id, fault, batch: None, last_whole: None });
+            } else if let Some(number) = self.first_lost(target, timeline, &mut present, &damaged)? {
                 let name = BATCHES.name(number);
                 let is_present = present.iter().any(|range| range.contains(&number));
                 let fault =
                     if is_present { target.damage(&name, "is damaged") } else { target.missing(&name) };
                 harms.push(Harm {
-                    line: *id,
+                    timeline: *id,
                     fault,
                     batch: Some(number),
-                    last_whole: last_whole(target, *id, line, number)?,
+                    last_whole: last_whole(target, *id, timeline, number)?,
                 });
             }
         }
@@ -133,18 +133,18 @@ impl Audit {
         snapshots: &BTreeSet<String>,
         present: &[Range<u64>],
     ) -> Outcome<Option<Returned>> {
-        let lost_batch = harmed.line.batches().find_map(|needed| first_absent(needed, present));
-        let is_back = (!harmed.has_damaged_snapshot || self.lines_to_read.contains(&harmed.id))
+        let lost_batch = harmed.timeline.batches().find_map(|needed| first_absent(needed, present));
+        let is_back = (!harmed.has_damaged_snapshot || self.timelines_to_read.contains(&harmed.id))
             && (lost_batch.is_none() || lost_batch > harmed.batch)
             && first_absent(harmed.unread.clone(), present).is_none()
             && harmed.batch.map_or(Ok(true), |number| is_readable(target, number))?
-            && self.snapshot_fault(target, harmed.id, &harmed.line, snapshots)?.is_none();
+            && self.snapshot_fault(target, harmed.id, &harmed.timeline, snapshots)?.is_none();
         let harmed = match lost_batch {
             _ if !is_back => None,
             None => Some(with_unread(target, harmed.clone())?),
-            Some(lost) => last_whole(target, harmed.id, &harmed.line, lost)?.map(|(batch, chunk)| {
+            Some(lost) => last_whole(target, harmed.id, &harmed.timeline, lost)?.map(|(batch, chunk)| {
                 let mut part = harmed.clone();
-                part.line.cut(batch, &chunk);
+                part.timeline.cut(batch, &chunk);
                 part
             }),
         };
@@ -154,13 +154,13 @@ impl Audit {
     fn snapshot_fault(
         &self,
         target: &Target,
-        id: LineId,
-        line: &Line,
+        id: TimelineId,
+        timeline: &Timeline,
         present: &BTreeSet<String>,
     ) -> Outcome<Option<Error>> {
-        let checked = match &line.snapshot {
-            _ if line.is_bridged => Ok(()),
-            Some(snapshot) if self.lines_to_read.contains(&id) => {
+        let checked = match &timeline.snapshot {
+            _ if timeline.is_bridged => Ok(()),
+            Some(snapshot) if self.timelines_to_read.contains(&id) => {
                 archive::read_snapshot(target, snapshot, |_| Ok(()))
             }
             Some(snapshot) if !present.contains(&snapshot.name) => {
@@ -174,11 +174,11 @@ impl Audit {
         }
     }
 
-    /// Reads the batches of the chosen lines.
+    /// Reads the batches of the chosen timelines.
     fn damaged_batches(&self, target: &Target) -> Outcome<BTreeSet<u64>> {
         let mut damaged = BTreeSet::from_iter(self.damaged);
-        let lines = self.lines.iter().filter(|(id, _)| self.lines_to_read.contains(id));
-        for numbers in union(lines.flat_map(|(_, line)| line.batches())) {
+        let timelines = self.timelines.iter().filter(|(id, _)| self.timelines_to_read.contains(id));
+        for numbers in union(timelines.flat_map(|(_, timeline)| timeline.batches())) {
             batches::for_each(target, numbers.start..numbers.end.min(self.batches.end), |number, found| {
                 damaged.extend(found.and_then(|found| found.decode()).is_err().then_some(number));
                 Ok(ControlFlow::Continue(()))
@@ -191,12 +191,12 @@ impl Audit {
     fn first_lost(
         &self,
         target: &Target,
-        line: &Line,
+        timeline: &Timeline,
         present: &mut Vec<Range<u64>>,
         damaged: &BTreeSet<u64>,
     ) -> Outcome<Option<u64>> {
         let first_unlisted = |present: &[Range<u64>]| {
-            line.batches().find_map(|needed| {
+            timeline.batches().find_map(|needed| {
                 first_absent(needed.start.max(self.batches.start)..needed.end.min(self.batches.end), present)
             })
         };
@@ -207,20 +207,20 @@ impl Audit {
             *present = union(present.drain(..).chain(std::iter::once(number..number + 1)));
             missing = first_unlisted(present);
         }
-        Ok(missing.into_iter().chain(damaged.iter().copied().find(|number| line.needs(*number))).min())
+        Ok(missing.into_iter().chain(damaged.iter().copied().find(|number| timeline.needs(*number))).min())
     }
 }
 
 impl Findings {
-    /// Takes from the lines what cannot be restored, and keeps their earlier form. Returns the faults, each once.
+    /// Takes from the timelines what cannot be restored, and keeps their earlier form. Returns the faults, each once.
     pub fn apply(&self, catalog: &mut Catalog, now_ms: u64) -> Vec<Error> {
         let mut faults = Vec::new();
-        for Harm { line: id, fault, batch, last_whole } in &self.harms {
-            let Some(line) = catalog.lines.get_mut(id) else { continue };
-            if line.times_ms.is_some() {
+        for Harm { timeline: id, fault, batch, last_whole } in &self.harms {
+            let Some(timeline) = catalog.timelines.get_mut(id) else { continue };
+            if timeline.times_ms.is_some() {
                 catalog.harmed.push(Harmed {
                     id: *id,
-                    line: line.clone(),
+                    timeline: timeline.clone(),
                     since_ms: now_ms,
                     batch: *batch,
                     unread: 0..0,
@@ -228,8 +228,8 @@ impl Findings {
                 });
             }
             match last_whole {
-                Some((batch, chunk)) => line.cut(*batch, chunk),
-                None => _ = catalog.lines.remove(id),
+                Some((batch, chunk)) => timeline.cut(*batch, chunk),
+                None => _ = catalog.timelines.remove(id),
             }
             if !faults.contains(fault) {
                 faults.push(fault.clone());
@@ -250,9 +250,9 @@ fn with_unread(target: &Target, mut harmed: Harmed) -> Outcome<Harmed> {
         let Ok((batch, _)) = found.and_then(|found| found.decode()) else {
             return Ok(ControlFlow::Break(()));
         };
-        match batch.chunks.iter().find(|chunk| chunk.line == harmed.id) {
-            Some(chunk) if chunk.start < harmed.line.end => return Ok(ControlFlow::Break(())),
-            Some(chunk) => harmed.line.add(number, chunk),
+        match batch.chunks.iter().find(|chunk| chunk.timeline == harmed.id) {
+            Some(chunk) if chunk.start < harmed.timeline.end => return Ok(ControlFlow::Break(())),
+            Some(chunk) => harmed.timeline.add(number, chunk),
             None => {}
         }
         Ok(ControlFlow::Continue(()))
@@ -270,8 +270,13 @@ fn is_readable(target: &Target, number: u64) -> Outcome<bool> {
 }
 
 /// Searches backwards from the batch `lost`.
-fn last_whole(target: &Target, id: LineId, line: &Line, lost: u64) -> Outcome<Option<(u64, Chunk)>> {
-    let ranges: Vec<Range<u64>> = line.batches().map(|range| range.start..range.end.min(lost)).collect();
+fn last_whole(
+    target: &Target,
+    id: TimelineId,
+    timeline: &Timeline,
+    lost: u64,
+) -> Outcome<Option<(u64, Chunk)>> {
+    let ranges: Vec<Range<u64>> = timeline.batches().map(|range| range.start..range.end.min(lost)).collect();
     for mut range in ranges.into_iter().rev() {
         while !range.is_empty() {
             let (first, mut last) = (range.start.max(range.end.saturating_sub(SEARCH_BATCHES)), None);
@@ -280,7 +285,7 @@ fn last_whole(target: &Target, id: LineId, line: &Line, lost: u64) -> Outcome<Op
                     return Ok(ControlFlow::Break(()));
                 };
                 let chunk =
-                    batch.chunks.into_iter().find(|chunk| chunk.line == id && !chunk.points.is_empty());
+                    batch.chunks.into_iter().find(|chunk| chunk.timeline == id && !chunk.points.is_empty());
                 last = chunk.map(|chunk| (number, chunk)).or(last.take());
                 Ok(ControlFlow::Continue(()))
             })?;

@@ -1,7 +1,7 @@
 //! The heads of catalogs and batches.
 //!
-//! A *line* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of all lines. A *catalog*
-//! describes all lines, up to one batch. Offsets are those of replication, and name the last byte that is included.
+//! A *timeline* is a snapshot of one shard with the stream that follows it. A *batch* has the next bytes of all timelines. A *catalog*
+//! describes all timelines, up to one batch. Offsets are those of replication, and name the last byte that is included.
 //!
 //! All times are *steady times*. They never decrease, so they give the order of all that is stored. [`crate::labels`] turns them into
 //! the times of the clocks.
@@ -15,17 +15,19 @@ use shoal_spanning::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// The maximum number of flushes that a line lists. The newest stay.
+/// The maximum number of flushes that a timeline lists. The newest stay.
 const FLUSHES_MAX: usize = 1000;
 
-pub(crate) type LineId = u64;
+pub(crate) type TimelineId = u64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
     /// The first batch that this catalog does not describe.
     pub next_batch: u64,
-    pub next_line: LineId,
-    pub lines: BTreeMap<LineId, Line>,
+    #[serde(rename = "next_line")]
+    pub next_timeline: TimelineId,
+    #[serde(rename = "lines")]
+    pub timelines: BTreeMap<TimelineId, Timeline>,
     /// The slots that no node has owned, from these times on.
     pub unserved: Vec<Dated>,
     /// The shared settings, from these times on. Empty ones mean that they were dropped.
@@ -38,21 +40,22 @@ pub(crate) struct Catalog {
     /// The random number of the process that has written this catalog. It is 0 in version 1.
     #[serde(default)]
     pub writer: u64,
-    /// The lines as they were before an audit has cut or removed them. Their objects stay, because the missing ones can return.
+    /// The timelines as they were before an audit has cut or removed them. Their objects stay, because the missing ones can return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmed: Vec<Harmed>,
-    /// The clusters and servers that have lines here. Earlier catalogs lack them.
+    /// The clusters and servers that have timelines here. Earlier catalogs lack them.
     #[serde(default)]
     pub sources: BTreeMap<SourceId, Fingerprint>,
-    /// The source of new lines.
+    /// The source of new timelines.
     #[serde(default)]
     pub source: SourceId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Harmed {
-    pub id: LineId,
-    pub line: Line,
+    pub id: TimelineId,
+    #[serde(rename = "line")]
+    pub timeline: Timeline,
     /// The time of the audit.
     pub since_ms: u64,
     /// The first batch that was missing or damaged.
@@ -72,13 +75,13 @@ pub(crate) struct Label {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Line {
+pub(crate) struct Timeline {
     /// The primary that has sent the snapshot.
     pub address: String,
     #[serde(default)]
     pub source: SourceId,
-    /// The earlier line of the same shard.
-    pub replaces: Option<LineId>,
+    /// The earlier timeline of the same shard.
+    pub replaces: Option<TimelineId>,
     /// `None` until it is stored.
     pub snapshot: Option<Snapshot>,
     /// The offset of the snapshot.
@@ -89,7 +92,7 @@ pub(crate) struct Line {
     pub replication_id: String,
     pub first_batch: u64,
     pub last_batch: u64,
-    /// The difference between the clocks of the primaries. The line cannot restore this much time at each of its ends.
+    /// The difference between the clocks of the primaries. The timeline cannot restore this much time at each of its ends.
     pub margin_ms: u64,
     /// The times of the first and the last point.
     pub times_ms: Option<(u64, u64)>,
@@ -106,12 +109,12 @@ pub(crate) struct Line {
     /// The numbers of keys at the snapshot and at the end. Version 1 lacks them.
     #[serde(default)]
     pub keys: Option<(u64, u64)>,
-    /// The snapshot was taken while the stream of the earlier line was being read. So that line has all changes before it.
+    /// The snapshot was taken while the stream of the earlier timeline was being read. So that timeline has all changes before it.
     #[serde(default)]
     pub is_renewal: bool,
     #[serde(default)]
     pub falls: Vec<Fall>,
-    /// The batches that the line does not use, in their order. It had no reader then, or it has read their changes again.
+    /// The batches that the timeline does not use, in their order. It had no reader then, or it has read their changes again.
     #[serde(default)]
     pub skipped: Vec<Range<u64>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -123,7 +126,7 @@ pub(crate) struct Line {
     pub is_bridged: bool,
 }
 
-/// The first command of a line that Shoal does not know.
+/// The first command of a timeline that Shoal does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UnknownCommand {
     /// The last time that does not need it.
@@ -131,7 +134,7 @@ pub(crate) struct UnknownCommand {
     pub name: String,
 }
 
-/// A line has got slots that it was not importing key by key.
+/// A timeline has got slots that it was not importing key by key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Gain {
     pub time_ms: u64,
@@ -168,7 +171,7 @@ pub(crate) struct Dated {
 pub(crate) struct Settings {
     /// Names and values.
     pub directives: BTreeMap<String, String>,
-    /// The lines of ACL LIST.
+    /// The timelines of ACL LIST.
     pub users: Vec<String>,
 }
 
@@ -188,7 +191,8 @@ pub(crate) struct Batch {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Chunk {
-    pub line: LineId,
+    #[serde(rename = "line")]
+    pub timeline: TimelineId,
     pub replication_id: String,
     /// The offset before the first byte.
     pub start: u64,
@@ -218,7 +222,7 @@ pub(crate) struct Point {
     /// The first command since the previous point that Shoal does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unknown: Option<String>,
-    /// [`Line::lead_ms`], if it has changed.
+    /// [`Timeline::lead_ms`], if it has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead_ms: Option<i64>,
 }
@@ -226,44 +230,44 @@ pub(crate) struct Point {
 impl Catalog {
     /// Adds a chunk of the batch with this number.
     pub fn apply(&mut self, batch: u64, chunk: &Chunk) {
-        self.lines.get_mut(&chunk.line).into_iter().for_each(|line| line.add(batch, chunk));
+        self.timelines.get_mut(&chunk.timeline).into_iter().for_each(|timeline| timeline.add(batch, chunk));
     }
 
-    /// The time of the last point of any line.
+    /// The time of the last point of any timeline.
     pub fn last_ms(&self) -> Option<u64> {
-        self.kept_lines().filter_map(|(_, line)| Some(line.times_ms?.1)).max()
+        self.kept_timelines().filter_map(|(_, timeline)| Some(timeline.times_ms?.1)).max()
     }
 
-    /// The lines whose objects must stay. An ID can be repeated.
-    pub fn kept_lines(&self) -> impl Iterator<Item = (LineId, &Line)> {
-        let harmed = self.harmed.iter().map(|harmed| (harmed.id, &harmed.line));
-        self.lines.iter().map(|(id, line)| (*id, line)).chain(harmed)
+    /// The timelines whose objects must stay. An ID can be repeated.
+    pub fn kept_timelines(&self) -> impl Iterator<Item = (TimelineId, &Timeline)> {
+        let harmed = self.harmed.iter().map(|harmed| (harmed.id, &harmed.timeline));
+        self.timelines.iter().map(|(id, timeline)| (*id, timeline)).chain(harmed)
     }
 
-    /// Uses a harmed line again, unless its stream was read again meanwhile. Returns whether the catalog has changed.
-    /// With a `lost_batch`, the line also stays among the harmed ones.
+    /// Uses a harmed timeline again, unless its stream was read again meanwhile. Returns whether the catalog has changed.
+    /// With a `lost_batch`, the timeline also stays among the harmed ones.
     pub fn revive(&mut self, harmed: &Harmed, lost_batch: Option<u64>) -> bool {
-        let Harmed { id, line, .. } = harmed;
-        // A restore must not get one shard from two lines.
-        let is_rival = |(other_id, other): (&LineId, &Line)| {
+        let Harmed { id, timeline, .. } = harmed;
+        // A restore must not get one shard from two timelines.
+        let is_rival = |(other_id, other): (&TimelineId, &Timeline)| {
             let is_related =
-                other_id == id || other.replaces == Some(*id) || line.replaces == Some(*other_id);
-            let times = line.usable_ms().zip(other.usable_ms());
+                other_id == id || other.replaces == Some(*id) || timeline.replaces == Some(*other_id);
+            let times = timeline.usable_ms().zip(other.usable_ms());
             !is_related
-                && (other.address == line.address
-                    || other.replication_id == line.replication_id && !line.replication_id.is_empty())
+                && (other.address == timeline.address
+                    || other.replication_id == timeline.replication_id && !timeline.replication_id.is_empty())
                 && times.is_some_and(|(own, other)| own.0 <= other.1 && other.0 <= own.1)
         };
         let is_same = |other: &Harmed| {
             (other.id, other.since_ms, &other.unread) == (*id, harmed.since_ms, &harmed.unread)
         };
-        if !self.harmed.iter().any(is_same) || self.lines.iter().any(is_rival) {
+        if !self.harmed.iter().any(is_same) || self.timelines.iter().any(is_rival) {
             return false;
         }
         self.harmed.retain(|other| !is_same(other) || lost_batch.is_some());
         self.harmed.iter_mut().filter(|other| is_same(other)).for_each(|other| other.batch = lost_batch);
-        if self.lines.get(id).is_none_or(|present| present.times_ms < line.times_ms) {
-            self.lines.insert(*id, line.clone());
+        if self.timelines.get(id).is_none_or(|present| present.times_ms < timeline.times_ms) {
+            self.timelines.insert(*id, timeline.clone());
         }
         true
     }
@@ -277,15 +281,18 @@ impl Catalog {
         (*settings != Settings::default()).then_some(settings)
     }
 
-    /// The newest line that a primary with these replication IDs can continue. A reader that has ended just after a new snapshot
-    /// can leave a gap before it. Then the earlier line is the better one.
-    pub fn line_to_continue(&self, ids: &[String]) -> Option<(LineId, &Line)> {
-        let may_be_own = |line: &Line| line.source == self.source || !self.sources.contains_key(&line.source);
-        let fits =
-            |line: &Line| may_be_own(line) && line.times_ms.is_some() && ids.contains(&line.replication_id);
-        let (&id, newest) = self.lines.iter().rfind(|(_, line)| fits(line))?;
-        let earlier = newest.replaces.and_then(|id| Some((id, self.lines.get(&id)?)));
-        let is_better = |(_, earlier): &(LineId, &Line)| {
+    /// The newest timeline that a primary with these replication IDs can continue. A reader that has ended just after a new snapshot
+    /// can leave a gap before it. Then the earlier timeline is the better one.
+    pub fn timeline_to_continue(&self, ids: &[String]) -> Option<(TimelineId, &Timeline)> {
+        let may_be_own = |timeline: &Timeline| {
+            timeline.source == self.source || !self.sources.contains_key(&timeline.source)
+        };
+        let fits = |timeline: &Timeline| {
+            may_be_own(timeline) && timeline.times_ms.is_some() && ids.contains(&timeline.replication_id)
+        };
+        let (&id, newest) = self.timelines.iter().rfind(|(_, timeline)| fits(timeline))?;
+        let earlier = newest.replaces.and_then(|id| Some((id, self.timelines.get(&id)?)));
+        let is_better = |(_, earlier): &(TimelineId, &Timeline)| {
             let (last_ms, newest_ms) =
                 (earlier.times_ms.map_or(0, |times| times.1), newest.times_ms.map_or(0, |times| times.1));
             let has_gap =
@@ -295,15 +302,16 @@ impl Catalog {
         earlier.filter(is_better).or(Some((id, newest)))
     }
 
-    /// The batches that the lines need.
+    /// The batches that the timelines need.
     pub fn needed_batches(&self) -> Vec<Range<u64>> {
-        union(self.lines.values().flat_map(Line::batches))
+        union(self.timelines.values().flat_map(Timeline::batches))
     }
 
-    /// Drops these lines, and the history before the others.
-    pub fn drop_lines(&mut self, ids: &BTreeSet<LineId>) {
-        self.lines.retain(|id, _| !ids.contains(id));
-        let first_ms = self.kept_lines().filter_map(|(_, line)| Some(line.times_ms?.0)).min().unwrap_or(0);
+    /// Drops these timelines, and the history before the others.
+    pub fn drop_timelines(&mut self, ids: &BTreeSet<TimelineId>) {
+        self.timelines.retain(|id, _| !ids.contains(id));
+        let first_ms =
+            self.kept_timelines().filter_map(|(_, timeline)| Some(timeline.times_ms?.0)).min().unwrap_or(0);
         self.unserved.drain(..self.unserved.iter().rposition(|dated| dated.time_ms <= first_ms).unwrap_or(0));
         self.settings
             .drain(..self.settings.iter().rposition(|(since_ms, _)| *since_ms <= first_ms).unwrap_or(0));
@@ -311,8 +319,8 @@ impl Catalog {
     }
 }
 
-impl Line {
-    /// The first and the last time that the line can restore.
+impl Timeline {
+    /// The first and the last time that the timeline can restore.
     pub fn usable_ms(&self) -> Option<(u64, u64)> {
         let (first, last) = self.times_ms.filter(|_| self.snapshot.is_some())?;
         let margin_ms = self.margin_ms;
@@ -325,7 +333,7 @@ impl Line {
             && !self.undated_ms.iter().any(|&(after, before)| after < time_ms && time_ms < before)
     }
 
-    /// The batches that can have chunks of the line, in their order.
+    /// The batches that can have chunks of the timeline, in their order.
     pub fn batches(&self) -> impl Iterator<Item = Range<u64>> {
         let end = self.last_batch.saturating_add(1);
         let starts = [self.first_batch].into_iter().chain(self.skipped.iter().map(|skipped| skipped.end));
@@ -349,7 +357,7 @@ impl Line {
         chunk.keys.into_iter().for_each(|keys| self.see_keys(keys));
     }
 
-    /// Ends the line at the last point of this chunk, which is in the batch with this number.
+    /// Ends the timeline at the last point of this chunk, which is in the batch with this number.
     pub fn cut(&mut self, batch: u64, chunk: &Chunk) {
         let (Some(point), Some((first_ms, _))) = (chunk.points.last(), self.times_ms) else { return };
         let last_ms = point.time_ms.max(first_ms);
@@ -407,7 +415,7 @@ impl Chunk {
         let end = self.start.saturating_add(self.bytes);
         let offsets = [ends.0].into_iter().chain(self.points.iter().map(|point| point.offset)).chain([end]);
         if !(ends.0..=ends.1).contains(&self.start) || !offsets.is_sorted() {
-            fail!(Damaged: "does not continue the stream of snapshot {}", self.line);
+            fail!(Damaged: "does not continue the stream of snapshot {}", self.timeline);
         }
         *ends = (self.points.last().map_or(ends.0, |point| point.offset), end);
         Ok(())
@@ -445,11 +453,11 @@ pub(crate) fn slots_at(history: &[Dated], time_ms: u64) -> Option<&Slots> {
 /// Reads the bytes as an object, as its compressed part and as its head.
 pub(crate) fn fuzz(bytes: &[u8]) {
     let mut catalog = serde_json::from_slice(bytes).unwrap_or_else(|_| Catalog {
-        lines: [(
+        timelines: [(
             0,
-            Line {
+            Timeline {
                 snapshot: Some(Snapshot { name: String::new(), bytes: 0, checksum: 0 }),
-                ..Line::default()
+                ..Timeline::default()
             },
         )]
         .into(),
@@ -464,5 +472,5 @@ pub(crate) fn fuzz(bytes: &[u8]) {
     }
     drop((crate::labels::spans(&catalog, &periods::of(&catalog)), crate::flushes::of(&catalog)));
     drop(catalog.needed_batches());
-    catalog.drop_lines(&crate::save::retention::obsolete(&catalog, 0, |_| false));
+    catalog.drop_timelines(&crate::save::retention::obsolete(&catalog, 0, |_| false));
 }

@@ -62,7 +62,7 @@ impl Error {
         matches!(self.kind, ErrorKind::Missing | ErrorKind::Damaged)
     }
 
-    /// One error with a line for each of several. It has the kind of the first.
+    /// One error with a timeline for each of several. It has the kind of the first.
     pub(crate) fn join(errors: &[Self]) -> Option<Self> {
         let texts: Vec<&str> = errors.iter().map(|error| error.text.as_str()).collect();
         Some(errors.first()?.kind.error(texts.join("\n")))

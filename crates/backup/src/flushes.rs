@@ -2,7 +2,7 @@
 
 use crate::catalog::{Catalog, Flush};
 
-/// Two lines of one shard can both have a command, with times that differ by less than this.
+/// Two timelines of one shard can both have a command, with times that differ by less than this.
 const ECHO_MS: u64 = 1000;
 /// The same command on a further shard continues a series within this time. An operator may type one after another.
 const SERIES_MS: u64 = 60_000;
@@ -20,8 +20,15 @@ pub(crate) struct Series {
 
 /// Returns the flushes, the oldest first.
 pub(crate) fn of(catalog: &Catalog) -> Vec<Series> {
-    let lines = catalog.lines.values().filter(|line| line.owned.iter().any(|dated| !dated.slots.is_empty()));
-    join(lines.flat_map(|line| line.flushes.iter().map(|flush| (flush, line.address.as_str()))).collect())
+    let timelines = catalog
+        .timelines
+        .values()
+        .filter(|timeline| timeline.owned.iter().any(|dated| !dated.slots.is_empty()));
+    join(
+        timelines
+            .flat_map(|timeline| timeline.flushes.iter().map(|flush| (flush, timeline.address.as_str())))
+            .collect(),
+    )
 }
 
 /// Returns the last flush that a restore of this time repeats, if it is recent. The user has probably chosen a wrong time.
@@ -67,18 +74,18 @@ impl Series {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Dated, Line};
+    use crate::catalog::{Dated, Timeline};
     use shoal_spanning::Slots;
 
     /// The shards are named `0`, `1` and so on. Each has a FLUSHALL at its times.
     fn catalog(shards: &[&[u64]]) -> Catalog {
-        let line = |(index, times_ms): (u64, &&[u64])| Line {
+        let timeline = |(index, times_ms): (u64, &&[u64])| Timeline {
             address: index.to_string(),
             owned: vec![Dated { time_ms: 0, slots: Slots::parse(index.to_string().as_bytes()).unwrap() }],
             flushes: times_ms.iter().map(|&time_ms| Flush { time_ms, command: "FLUSHALL".into() }).collect(),
-            ..Line::default()
+            ..Timeline::default()
         };
-        Catalog { lines: (0..).zip((0..).zip(shards).map(line)).collect(), ..Catalog::default() }
+        Catalog { timelines: (0..).zip((0..).zip(shards).map(timeline)).collect(), ..Catalog::default() }
     }
 
     fn found(shards: &[&[u64]]) -> Vec<String> {

@@ -9,13 +9,13 @@ use crate::{Outcome, Target, periods};
 use shoal_client::Address;
 use shoal_manager::backup::{Backup, Moment, NODES_FILE};
 use shoal_manager::restore::{self, Restore};
-use shoal_manager::{Context, Operator, Step};
+use shoal_manager::{Context, Operator};
 use std::path::Path;
 use std::sync::Arc;
 
 /// # Errors
 /// Those of the manager's command.
-pub fn backup(command: &Backup, context: &Context) -> Step<i32> {
+pub fn backup(command: &Backup, context: &Context) -> shoal_manager::Outcome<i32> {
     shoal_manager::backup::run(command, context, |address, directory| {
         save_moment(address, directory, context).map_err(|error| error.to_string())
     })
@@ -25,7 +25,7 @@ pub fn backup(command: &Backup, context: &Context) -> Step<i32> {
 ///
 /// # Errors
 /// Those of the manager's command.
-pub fn restore(command: &Restore, context: &Context) -> Step<i32> {
+pub fn restore(command: &Restore, context: &Context) -> shoal_manager::Outcome<i32> {
     let (directory, operator) = (&command.directory, &context.operator);
     let has_catalogs = directory.join(crate::archive::CATALOGS.0).exists();
     if directory.join(NODES_FILE).exists() || !has_catalogs {

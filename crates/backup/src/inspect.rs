@@ -1,7 +1,7 @@
 //! `shoal backup list` and `shoal backup verify`.
 
 use crate::archive::{self, Archive, BATCHES};
-use crate::catalog::{Catalog, Chunk, LineId, Snapshot, UnknownCommand};
+use crate::catalog::{Catalog, Chunk, Snapshot, TimelineId, UnknownCommand};
 use crate::error::fail;
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
@@ -186,10 +186,13 @@ fn show_times(operator: &Operator, catalog: &Catalog, spans: &[Span]) {
             Some((end, _)) => operator.print(&format!("    a gap of {}", length(first - end))),
             None => {}
         }
-        let lines = periods::lines_at(catalog, span.steady_ms.0);
-        let bytes =
-            lines.iter().filter_map(|(_, line)| line.snapshot.as_ref()).map(|snapshot| snapshot.bytes).sum();
-        let source = lines.first().map_or("", |(_, line)| &line.address);
+        let timelines = periods::timelines_at(catalog, span.steady_ms.0);
+        let bytes = timelines
+            .iter()
+            .filter_map(|(_, timeline)| timeline.snapshot.as_ref())
+            .map(|snapshot| snapshot.bytes)
+            .sum();
+        let source = timelines.first().map_or("", |(_, timeline)| &timeline.address);
         operator.print(&format!(
             "  {}  to  {}  from {source}, at first {}",
             time::show(first),
@@ -237,16 +240,20 @@ fn show_mistakes(operator: &Operator, catalog: &Catalog, mistakes: &[Mistake]) {
     }
 }
 
-/// A warning for each line that a restore cannot replay to its end.
+/// A warning for each timeline that a restore cannot replay to its end.
 fn unknown_commands(catalog: &Catalog) -> impl Iterator<Item = String> {
-    catalog.lines.values().filter_map(|line| {
-        let UnknownCommand { time_ms, name } = line.unknown.as_ref()?;
-        Some(format!("{} {}", labels::show(catalog, *time_ms), UnknownCommand::warning(&line.address, name)))
+    catalog.timelines.values().filter_map(|timeline| {
+        let UnknownCommand { time_ms, name } = timeline.unknown.as_ref()?;
+        Some(format!(
+            "{} {}",
+            labels::show(catalog, *time_ms),
+            UnknownCommand::warning(&timeline.address, name)
+        ))
     })
 }
 
 fn snapshots(catalog: &Catalog) -> impl Iterator<Item = &Snapshot> {
-    catalog.lines.values().filter_map(|line| line.snapshot.as_ref())
+    catalog.timelines.values().filter_map(|timeline| timeline.snapshot.as_ref())
 }
 
 fn verify_parts(operator: &Operator, target: &Target, catalog: &Catalog) -> Outcome<Vec<Error>> {
@@ -301,9 +308,9 @@ fn verify_batches(
     faults: &mut Vec<Error>,
 ) -> Outcome {
     let progress = Progress::alone("Checking changes", Unit::Bytes, None, operator);
-    let mut ends: BTreeMap<LineId, (u64, u64)> =
-        catalog.lines.iter().map(|(id, line)| (*id, (line.origin, line.origin))).collect();
-    // A line without a point may name a batch that was never written.
+    let mut ends: BTreeMap<TimelineId, (u64, u64)> =
+        catalog.timelines.iter().map(|(id, timeline)| (*id, (timeline.origin, timeline.origin))).collect();
+    // A timeline without a point may name a batch that was never written.
     for numbers in
         catalog.needed_batches().into_iter().map(|numbers| numbers.start..numbers.end.min(catalog.next_batch))
     {
@@ -313,13 +320,14 @@ fn verify_batches(
                 faults.extend((faults.len() == FAULTS_MAX).then(|| ErrorKind::Damaged.error(text)));
                 return Ok(ControlFlow::Break(()));
             }
-            let needs = |id: &LineId| catalog.lines.get(id).is_some_and(|line| line.needs(number));
+            let needs =
+                |id: &TimelineId| catalog.timelines.get(id).is_some_and(|timeline| timeline.needs(number));
             let checked = found.and_then(|found| {
                 let (batch, data) = found.decode()?;
                 progress.advance(data.len() as u64);
-                let mut chunks = batch.chunks.iter().filter(|chunk| needs(&chunk.line));
+                let mut chunks = batch.chunks.iter().filter(|chunk| needs(&chunk.timeline));
                 let follow =
-                    |chunk: &Chunk| ends.get_mut(&chunk.line).map_or(Ok(()), |ends| chunk.follow(ends));
+                    |chunk: &Chunk| ends.get_mut(&chunk.timeline).map_or(Ok(()), |ends| chunk.follow(ends));
                 batch
                     .with_data(&data)
                     .and_then(|_| chunks.try_for_each(follow))
@@ -327,7 +335,7 @@ fn verify_batches(
             });
             if let Err(fault) = checked {
                 faults.extend((faults.last() != Some(&fault)).then_some(fault));
-                // The later chunks of these lines cannot follow either.
+                // The later chunks of these timelines cannot follow either.
                 ends.retain(|id, _| !needs(id));
             }
             Ok(ControlFlow::Continue(()))

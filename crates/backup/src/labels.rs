@@ -64,10 +64,10 @@ pub(crate) fn begin(catalog: &mut Catalog, own_ms: u64, primaries_ms: &[u64]) ->
         // The primaries decide a tie, unless the earlier writer has seen their error, or their time has passed already.
         let error_ms = time::lead_ms(theirs_ms, own_ms).saturating_add(shift_ms);
         let was_seen = catalog
-            .lines
+            .timelines
             .values()
             .next_back()
-            .is_some_and(|line| line.lead_ms.abs_diff(error_ms) <= AGREEMENT_MS);
+            .is_some_and(|timeline| timeline.lead_ms.abs_diff(error_ms) <= AGREEMENT_MS);
         if was_seen || is_possible(own_ms) && !is_possible(theirs_ms) { own_ms } else { theirs_ms }
     });
     if is_possible(now_ms) {
@@ -77,7 +77,7 @@ pub(crate) fn begin(catalog: &mut Catalog, own_ms: u64, primaries_ms: &[u64]) ->
     let shift_ms = round(time::lead_ms(now_ms, since_ms.saturating_add(AGREEMENT_MS)));
     catalog.labels.push(Label { since_ms, shift_ms });
     // The length of the pause is unknown, so the old lead would give the missed changes wrong times.
-    catalog.lines.values_mut().for_each(|line| line.lead_ms = shift_ms);
+    catalog.timelines.values_mut().for_each(|timeline| timeline.lead_ms = shift_ms);
     now_ms.saturating_add_signed(shift_ms.saturating_neg())
 }
 
@@ -118,7 +118,7 @@ fn majority(own_ms: u64, primaries_ms: &[u64]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::periods::tests::{catalog, line};
+    use crate::periods::tests::{catalog, timeline};
 
     const HOUR: u64 = 3_600_000;
 
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_writer_continues_after_all_that_is_stored() {
-        let stored = || catalog([line(&[(HOUR, "0-16383")], 2 * HOUR)]);
+        let stored = || catalog([timeline(&[(HOUR, "0-16383")], 2 * HOUR)]);
         assert_eq!(begin(&mut stored(), 9 * HOUR, &[3 * HOUR]), 3 * HOUR);
         assert_eq!(begin(&mut stored(), 3 * HOUR, &[HOUR]), 3 * HOUR);
         let catalog = &mut stored();

@@ -1,6 +1,6 @@
 //! The times that a catalog can restore.
 
-use crate::catalog::{Catalog, Line, LineId, slots_at};
+use crate::catalog::{Catalog, Timeline, TimelineId, slots_at};
 use shoal_formats::mark::STEP_MS;
 use shoal_spanning::Slots;
 use std::collections::BTreeSet;
@@ -21,11 +21,14 @@ pub(crate) fn of_any_shard(catalog: &Catalog) -> Vec<Period> {
     join(pieces(catalog).filter(|(first, _)| !slots_at_time(catalog, *first).is_empty()))
 }
 
-/// The slots that the lines of this time have.
+/// The slots that the timelines of this time have.
 pub(crate) fn slots_at_time(catalog: &Catalog, time_ms: u64) -> Slots {
     let mut all = Slots::default();
-    let lines = lines_at(catalog, time_ms);
-    lines.iter().filter_map(|(_, line)| slots_at(&line.owned, time_ms)).for_each(|slots| all.add(slots));
+    let timelines = timelines_at(catalog, time_ms);
+    timelines
+        .iter()
+        .filter_map(|(_, timeline)| slots_at(&timeline.owned, time_ms))
+        .for_each(|slots| all.add(slots));
     all
 }
 
@@ -45,14 +48,16 @@ pub(crate) fn newest_ms(catalog: &Catalog) -> Option<u64> {
     pieces(catalog).rfind(|(first, _)| is_complete(catalog, *first)).map(|(_, last)| last)
 }
 
-/// The times in which no line begins, ends or changes its slots.
+/// The times in which no timeline begins, ends or changes its slots.
 fn pieces(catalog: &Catalog) -> impl DoubleEndedIterator<Item = Period> {
     let mut times: BTreeSet<u64> = catalog.unserved.iter().map(|dated| dated.time_ms).collect();
-    for line in catalog.lines.values() {
-        let Some((first, last)) = line.usable_ms() else { continue };
+    for timeline in catalog.timelines.values() {
+        let Some((first, last)) = timeline.usable_ms() else { continue };
         times.extend([first, last.saturating_add(1)]);
-        times.extend(line.owned.iter().map(|dated| dated.time_ms));
-        times.extend(line.undated_ms.iter().flat_map(|&(after, before)| [after.saturating_add(1), before]));
+        times.extend(timeline.owned.iter().map(|dated| dated.time_ms));
+        times.extend(
+            timeline.undated_ms.iter().flat_map(|&(after, before)| [after.saturating_add(1), before]),
+        );
     }
     let times: BTreeSet<u64> =
         times.into_iter().filter_map(|time| time.checked_next_multiple_of(STEP_MS)).collect();
@@ -61,31 +66,31 @@ fn pieces(catalog: &Catalog) -> impl DoubleEndedIterator<Item = Period> {
     pairs.into_iter()
 }
 
-/// The lines that a restore of this time uses.
-pub(crate) fn lines_at(catalog: &Catalog, time_ms: u64) -> Vec<(LineId, &Line)> {
-    let usable = || catalog.lines.iter().filter(|(_, line)| line.is_usable_at(time_ms));
-    let replaced: BTreeSet<LineId> = usable().filter_map(|(_, line)| line.replaces).collect();
-    usable().filter(|(id, _)| !replaced.contains(id)).map(|(&id, line)| (id, line)).collect()
+/// The timelines that a restore of this time uses.
+pub(crate) fn timelines_at(catalog: &Catalog, time_ms: u64) -> Vec<(TimelineId, &Timeline)> {
+    let usable = || catalog.timelines.iter().filter(|(_, timeline)| timeline.is_usable_at(time_ms));
+    let replaced: BTreeSet<TimelineId> = usable().filter_map(|(_, timeline)| timeline.replaces).collect();
+    usable().filter(|(id, _)| !replaced.contains(id)).map(|(&id, timeline)| (id, timeline)).collect()
 }
 
 fn is_complete(catalog: &Catalog, time_ms: u64) -> bool {
-    let lines = lines_at(catalog, time_ms);
+    let timelines = timelines_at(catalog, time_ms);
     let mut covered = catalog.unserved_at(time_ms);
     let (mut left, mut coming) = (Slots::default(), Slots::default());
-    for (_, line) in &lines {
-        slots_at(&line.owned, time_ms).into_iter().for_each(|slots| covered.add(slots));
+    for (_, timeline) in &timelines {
+        slots_at(&timeline.owned, time_ms).into_iter().for_each(|slots| covered.add(slots));
     }
     if covered == Slots::all() {
-        return !lines.is_empty();
+        return !timelines.is_empty();
     }
-    // A slot that one line has given up, and another one gets soon, is on its way.
-    for (_, line) in &lines {
-        let index_at = |time_ms| line.owned.partition_point(|dated| dated.time_ms <= time_ms);
+    // A slot that one timeline has given up, and another one gets soon, is on its way.
+    for (_, timeline) in &timelines {
+        let index_at = |time_ms| timeline.owned.partition_point(|dated| dated.time_ms <= time_ms);
         let (first, now) =
             (index_at(time_ms.saturating_sub(HANDOVER_MS)).saturating_sub(1), index_at(time_ms));
         let end = index_at(time_ms.saturating_add(HANDOVER_MS));
-        line.owned.get(first..now).into_iter().flatten().for_each(|dated| left.add(&dated.slots));
-        line.owned.get(now..end).into_iter().flatten().for_each(|dated| coming.add(&dated.slots));
+        timeline.owned.get(first..now).into_iter().flatten().for_each(|dated| left.add(&dated.slots));
+        timeline.owned.get(now..end).into_iter().flatten().for_each(|dated| coming.add(&dated.slots));
     }
     !coming.is_empty()
         && Slots::all()
@@ -98,67 +103,71 @@ pub(crate) mod tests {
     use super::*;
     use crate::catalog::{Dated, Snapshot};
 
-    /// The first of `owned` begins the line.
-    pub fn line(owned: &[(u64, &str)], last_ms: u64) -> Line {
+    /// The first of `owned` begins the timeline.
+    pub fn timeline(owned: &[(u64, &str)], last_ms: u64) -> Timeline {
         let dated =
             |&(time_ms, text): &(u64, &str)| Dated { time_ms, slots: Slots::parse(text.as_bytes()).unwrap() };
-        Line {
+        Timeline {
             snapshot: Some(Snapshot { name: String::new(), bytes: 0, checksum: 0 }),
             margin_ms: 100,
             times_ms: Some((owned[0].0, last_ms)),
             owned: owned.iter().map(dated).collect(),
-            ..Line::default()
+            ..Timeline::default()
         }
     }
 
-    pub fn catalog(lines: impl IntoIterator<Item = Line>) -> Catalog {
-        Catalog { lines: (0..).zip(lines).collect(), ..Catalog::default() }
+    pub fn catalog(timelines: impl IntoIterator<Item = Timeline>) -> Catalog {
+        Catalog { timelines: (0..).zip(timelines).collect(), ..Catalog::default() }
     }
 
     #[test]
     fn a_time_needs_all_slots() {
         let mut catalog = catalog([
-            line(&[(1000, "0-99")], 9000),
-            line(&[(1500, "100-16383")], 4000),
-            line(&[(6000, "100-16383")], 9500),
-            line(&[(3000, "")], 3500),
+            timeline(&[(1000, "0-99")], 9000),
+            timeline(&[(1500, "100-16383")], 4000),
+            timeline(&[(6000, "100-16383")], 9500),
+            timeline(&[(3000, "")], 3500),
         ]);
         assert_eq!(of(&catalog), [(1600, 3900), (6100, 8900)]);
         assert_eq!(of_any_shard(&catalog), [(1100, 9400)]);
-        catalog.lines.get_mut(&0).unwrap().undated_ms = vec![(2000, 3000)];
-        catalog.lines.get_mut(&2).unwrap().snapshot = None;
+        catalog.timelines.get_mut(&0).unwrap().undated_ms = vec![(2000, 3000)];
+        catalog.timelines.get_mut(&2).unwrap().snapshot = None;
         assert_eq!(of(&catalog), [(1600, 2000), (3000, 3900)]);
     }
 
     #[test]
     fn a_slot_on_its_way_makes_no_gap() {
-        let source = || line(&[(1000, "0-16383"), (2000, "1-16383")], 20_000);
-        assert_eq!(of(&catalog([source(), line(&[(1000, ""), (2400, "0")], 20_000)])), [(1100, 19_900)]);
-        assert_eq!(of(&catalog([source(), line(&[(2400, "0")], 20_000)])), [(1100, 1900), (2500, 19_900)]);
-        let late = line(&[(1000, ""), (15_000, "0")], 20_000);
+        let source = || timeline(&[(1000, "0-16383"), (2000, "1-16383")], 20_000);
+        assert_eq!(of(&catalog([source(), timeline(&[(1000, ""), (2400, "0")], 20_000)])), [(1100, 19_900)]);
+        assert_eq!(
+            of(&catalog([source(), timeline(&[(2400, "0")], 20_000)])),
+            [(1100, 1900), (2500, 19_900)]
+        );
+        let late = timeline(&[(1000, ""), (15_000, "0")], 20_000);
         assert_eq!(of(&catalog([source(), late])), [(1100, 1900), (15_000, 19_900)]);
     }
 
     #[test]
-    fn the_line_continues_that_leaves_no_gap() {
+    fn the_timeline_continues_that_leaves_no_gap() {
         for (old_ms, new_ms, wanted) in [(5000, 5400, 0), (5200, 5400, 1), (5000, 60_000, 1)] {
-            let new = Line { replaces: Some(0), ..line(&[(5000, "0-16383")], new_ms) };
-            let catalog = catalog([line(&[(1000, "0-16383")], old_ms), new]);
-            assert_eq!(catalog.line_to_continue(&[String::new()]).map(|(id, _)| id), Some(wanted));
+            let new = Timeline { replaces: Some(0), ..timeline(&[(5000, "0-16383")], new_ms) };
+            let catalog = catalog([timeline(&[(1000, "0-16383")], old_ms), new]);
+            assert_eq!(catalog.timeline_to_continue(&[String::new()]).map(|(id, _)| id), Some(wanted));
         }
     }
 
     #[test]
     fn a_new_snapshot_replaces_the_old_one_as_soon_as_it_is_usable() {
-        let new = Line { replaces: Some(0), ..line(&[(5000, "0-16383")], 9000) };
-        let mut catalog = catalog([line(&[(1000, "0-16383")], 6000), new]);
-        let used =
-            |catalog: &Catalog, time_ms| Vec::from_iter(lines_at(catalog, time_ms).iter().map(|line| line.0));
+        let new = Timeline { replaces: Some(0), ..timeline(&[(5000, "0-16383")], 9000) };
+        let mut catalog = catalog([timeline(&[(1000, "0-16383")], 6000), new]);
+        let used = |catalog: &Catalog, time_ms| {
+            Vec::from_iter(timelines_at(catalog, time_ms).iter().map(|timeline| timeline.0))
+        };
         assert_eq!(
             (of(&catalog), used(&catalog, 5000), used(&catalog, 5100)),
             (vec![(1100, 8900)], vec![0], vec![1])
         );
-        catalog.drop_lines(&[0].into());
+        catalog.drop_timelines(&[0].into());
         assert_eq!(of(&catalog), [(5100, 8900)]);
     }
 }

@@ -41,7 +41,7 @@ pub(crate) struct Primary {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Survey {
+pub(crate) struct SourceView {
     pub primaries: Vec<Primary>,
     /// The slots without an owner.
     pub unserved: Slots,
@@ -61,7 +61,7 @@ pub(crate) struct Survey {
 
 /// The answer of one server.
 struct View {
-    survey: Survey,
+    survey: SourceView,
     /// The other servers that can answer.
     peers: Vec<Address>,
 }
@@ -100,7 +100,7 @@ impl Surveyor {
 
     /// # Errors
     /// No server has answered. The text is about the first one.
-    pub fn survey(&mut self) -> Outcome<Survey> {
+    pub fn survey(&mut self) -> Outcome<SourceView> {
         let mut first_error = None;
         for _ in 0..self.known.len() {
             let address = self.known[0].clone();
@@ -117,7 +117,7 @@ impl Surveyor {
     }
 
     /// As [`Surveyor::survey`]. A server that loads its data or runs a long command gets this much time.
-    pub fn first_survey(&mut self, limit: Duration) -> Outcome<Survey> {
+    pub fn first_survey(&mut self, limit: Duration) -> Outcome<SourceView> {
         let ask = || {
             Some(self.survey())
                 .filter(|survey| !matches!(survey, Err(error) if error.kind == ErrorKind::Busy))
@@ -126,7 +126,7 @@ impl Surveyor {
     }
 
     /// Only the address of the user can lead to a new cluster, and only while the old one is silent.
-    fn accept(&mut self, address: &Address, View { survey, peers }: View) -> Outcome<Survey> {
+    fn accept(&mut self, address: &Address, View { survey, peers }: View) -> Outcome<SourceView> {
         if let Some((fingerprint, epoch)) = &self.last {
             self.doubted_views = self.doubted_views.saturating_add(1);
             let has_waited = self.doubted_views > DOUBTED_VIEWS_MAX.max(self.known.len() as u32);
@@ -208,7 +208,7 @@ impl Surveyor {
                 info_field(info, "cluster_name").unwrap_or_default(),
             );
         }
-        let survey = Survey {
+        let survey = SourceView {
             fingerprint,
             primaries: primaries().filter(is_alive).map(primary).collect(),
             unserved: minus(&Slots::all(), &served),
@@ -249,11 +249,11 @@ impl Surveyor {
             fingerprint.add_id(&format!("{id} watches {name}"));
         }
         self.servers.group = Some(name);
-        let survey = Survey {
+        let survey = SourceView {
             fingerprint,
             primaries: Vec::from_iter(address_of(&primary).map(Primary::alone)),
             epoch: text(&primary, "config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0),
-            ..Survey::default()
+            ..SourceView::default()
         };
         Ok(View { survey, peers: others.iter().filter_map(address_of).collect() })
     }
@@ -283,13 +283,13 @@ impl Surveyor {
         }
         let is_cut_off = info_field(info, "master_link_status").is_some_and(|status| status.trim() != "up");
         let is_replica = primary_in(info).is_some();
-        let survey = Survey {
+        let survey = SourceView {
             primaries: vec![Primary::alone(address)],
             is_proxy: pool_of(info).is_some(),
             is_replica,
             is_cut_off,
             fingerprint,
-            ..Survey::default()
+            ..SourceView::default()
         };
         Ok(View { survey, peers: Vec::new() })
     }

@@ -1,6 +1,6 @@
 //! Tells one cluster, group or server from another. An address cannot do that, because addresses are reused.
 
-use crate::catalog::{Catalog, Line};
+use crate::catalog::{Catalog, Timeline};
 use serde::{Deserialize, Serialize};
 use shoal_formats::crc64::crc64;
 use shoal_protocol::cluster_nodes::parse_address;
@@ -62,27 +62,30 @@ impl Fingerprint {
     /// if it has later changes of the other one.
     pub fn unless_copy(mut self, catalog: &Catalog) -> Self {
         self.parent.take_if(|(id, offset)| {
-            catalog.lines.values().any(|line| line.replication_id == *id && line.end >= *offset)
+            catalog
+                .timelines
+                .values()
+                .any(|timeline| timeline.replication_id == *id && timeline.end >= *offset)
         });
         self
     }
 }
 
-/// Makes these servers the source of new lines. Returns whether the catalog has changed.
+/// Makes these servers the source of new timelines. Returns whether the catalog has changed.
 ///
-/// `is_own` judges the lines of a catalog that has no fingerprints yet.
+/// `is_own` judges the timelines of a catalog that has no fingerprints yet.
 pub(crate) fn choose(
     catalog: &mut Catalog,
     fingerprint: &Fingerprint,
-    is_own: impl Fn(&Line) -> bool,
+    is_own: impl Fn(&Timeline) -> bool,
 ) -> bool {
     if catalog.sources.get(&catalog.source).is_some_and(|known| known.facts == fingerprint.facts) {
         return false;
     }
-    let used: BTreeSet<SourceId> = catalog.kept_lines().map(|(_, line)| line.source).collect();
+    let used: BTreeSet<SourceId> = catalog.kept_timelines().map(|(_, timeline)| timeline.source).collect();
     let is_same = |id: &SourceId| match catalog.sources.get(id) {
         Some(known) => known.matches(fingerprint),
-        None => catalog.lines.values().any(|line| line.source == *id && is_own(line)),
+        None => catalog.timelines.values().any(|timeline| timeline.source == *id && is_own(timeline)),
     };
     let same = [catalog.source].into_iter().chain(used.iter().copied()).find(is_same);
     catalog.source = same.unwrap_or_else(|| used.last().map_or(0, |last| last.saturating_add(1)));
@@ -91,10 +94,10 @@ pub(crate) fn choose(
     true
 }
 
-/// The catalog without the lines of the sources that `is_wanted` refuses.
+/// The catalog without the timelines of the sources that `is_wanted` refuses.
 pub(crate) fn only(catalog: &Catalog, is_wanted: impl Fn(SourceId) -> bool) -> Catalog {
     let mut part = catalog.clone();
-    part.lines.retain(|_, line| is_wanted(line.source));
+    part.timelines.retain(|_, timeline| is_wanted(timeline.source));
     part
 }
 
@@ -120,14 +123,14 @@ mod tests {
         ] {
             assert!(choose(&mut catalog, &fingerprint, |_| true), "{case}");
             assert_eq!(catalog.source, source, "{case}");
-            catalog.lines.insert(source, Line { source, ..Line::default() });
+            catalog.timelines.insert(source, Timeline { source, ..Timeline::default() });
         }
     }
 
     #[test]
-    fn lines_without_a_fingerprint_are_judged_by_the_caller() {
+    fn timelines_without_a_fingerprint_are_judged_by_the_caller() {
         for (is_own, source) in [(true, 0), (false, 1)] {
-            let mut catalog = Catalog { lines: [(0, Line::default())].into(), ..Catalog::default() };
+            let mut catalog = Catalog { timelines: [(0, Timeline::default())].into(), ..Catalog::default() };
             choose(&mut catalog, &cluster("", &[("a", "h:1")]), |_| is_own);
             assert_eq!(catalog.source, source);
         }

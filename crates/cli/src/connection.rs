@@ -5,7 +5,7 @@ use crate::sentinel::Group;
 use crate::text::{lossy, option_integer};
 use shoal_client::{Address, Preferences};
 use shoal_manager::Login;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::tls::TlsOptions;
 use shoal_terminal::uri;
 use std::path::PathBuf;
@@ -54,7 +54,7 @@ impl Default for ConnectionOptions {
 
 impl ConnectionOptions {
     /// Applies the option with this name.
-    pub fn set(&mut self, setting: Setting, name: &str, value: &[u8]) -> Step {
+    pub fn set(&mut self, setting: Setting, name: &str, value: &[u8]) -> Outcome {
         match setting {
             Setting::Host => self.host = lossy(value).into_owned(),
             Setting::Port => self.port = option_integer(name, value)?,
@@ -78,7 +78,7 @@ impl ConnectionOptions {
     }
 
     /// Uses the options for all connections of this program.
-    pub fn apply(&mut self) -> Step {
+    pub fn apply(&mut self) -> Outcome {
         shoal_terminal::access::drop_empty(&mut self.login);
         shoal_client::prefer(self.preferences);
         self.tls.apply()

@@ -26,7 +26,7 @@ mod text;
 
 use crate::options::Options;
 use crate::session::{Complaints, Session};
-use shoal_terminal::exit::{Exit, OrFail, Step};
+use shoal_terminal::exit::{Exit, OrFail, Outcome};
 use shoal_terminal::output::{self, out};
 use std::ffi::OsString;
 
@@ -65,7 +65,7 @@ fn version() -> String {
     format!("{REDIS_CLI_VERSION} (shoal {})", env!("CARGO_PKG_VERSION"))
 }
 
-fn run(arguments: &[Vec<u8>]) -> Step<i32> {
+fn run(arguments: &[Vec<u8>]) -> Outcome<i32> {
     let (mut options, command) = options::parse(arguments)?;
     if options.ask_password {
         shoal_terminal::access::ask(&mut options.server.login)?;
@@ -85,7 +85,7 @@ fn run(arguments: &[Vec<u8>]) -> Step<i32> {
     run_command(options, command)
 }
 
-fn run_command(options: Options, mut words: Vec<Vec<u8>>) -> Step<i32> {
+fn run_command(options: Options, mut words: Vec<Vec<u8>>) -> Outcome<i32> {
     if options.quoted_input {
         let unquoted: Option<Vec<_>> = words.iter().map(|word| options::unquote(word)).collect();
         let Some(unquoted) = unquoted else {
@@ -103,7 +103,7 @@ fn run_command(options: Options, mut words: Vec<Vec<u8>>) -> Step<i32> {
 }
 
 /// Runs the script file of `--eval`. A comma separates its keys from its other arguments.
-fn evaluate(options: Options, mut arguments: Vec<Vec<u8>>) -> Step<i32> {
+fn evaluate(options: Options, mut arguments: Vec<Vec<u8>>) -> Outcome<i32> {
     let Some(path) = options.eval.clone() else { return Ok(1) };
     let repeat = options.repeat;
     let mut session = Session::new(options);

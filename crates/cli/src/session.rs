@@ -20,7 +20,7 @@ use replies::Replies;
 use shoal_client::{Address, Client, ClientError, io_error_text};
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use state::Transaction;
 use std::sync::Arc;
@@ -249,7 +249,7 @@ impl Session {
     ///
     /// # Errors
     /// The program must end. This happens only outside the prompt.
-    pub(crate) fn issue(&mut self, words: &[Vec<u8>], repeat: i64) -> Step<Result<(), Failed>> {
+    pub(crate) fn issue(&mut self, words: &[Vec<u8>], repeat: i64) -> Outcome<Result<(), Failed>> {
         if words.first().is_some_and(|word| word.eq_ignore_ascii_case(b"help") || word == b"?") {
             crate::repl::help::print(&words[1..], self.connection.as_mut());
             return Ok(Ok(()));
@@ -344,7 +344,7 @@ impl Session {
         self.connection = None;
     }
 
-    fn send(&mut self, words: &[Vec<u8>]) -> Step<Result<(), Failed>> {
+    fn send(&mut self, words: &[Vec<u8>]) -> Outcome<Result<(), Failed>> {
         let verbatim = is_shown_raw(words) && !self.options.format.is_json();
         let command = words.first().map(|word| word.to_ascii_lowercase()).unwrap_or_default();
         self.shutting_down = command == b"shutdown";
@@ -390,7 +390,7 @@ impl Session {
     }
 
     /// Prints messages until there is an error or, at the prompt, Ctrl-C.
-    fn read_messages(&mut self, verbatim: bool, pushes_are_replies: bool) -> Step<Result<(), Failed>> {
+    fn read_messages(&mut self, verbatim: bool, pushes_are_replies: bool) -> Outcome<Result<(), Failed>> {
         self.interrupted.store(false, Ordering::Relaxed);
         self.interrupt_ends.store(!self.interactive, Ordering::Relaxed);
         let result = loop {
@@ -410,13 +410,13 @@ impl Session {
     ///
     /// # Errors
     /// The connection broke outside the prompt.
-    pub(crate) fn print_until_lost(&mut self) -> Step {
+    pub(crate) fn print_until_lost(&mut self) -> Outcome {
         while self.read(false, true)?.is_ok() {}
         Ok(())
     }
 
     /// Reads one reply and prints it, and before it any pushes.
-    fn read(&mut self, verbatim: bool, pushes_are_replies: bool) -> Step<Result<Read, Failed>> {
+    fn read(&mut self, verbatim: bool, pushes_are_replies: bool) -> Outcome<Result<Read, Failed>> {
         let value = loop {
             match self.receive() {
                 Ok(Some(Value::Push(elements))) if !pushes_are_replies => {
@@ -478,7 +478,7 @@ impl Session {
     }
 
     /// Handles a broken connection. After SHUTDOWN this is expected. At the prompt, the next command connects again.
-    fn lost(&mut self, error: &ClientError) -> Step<Result<Read, Failed>> {
+    fn lost(&mut self, error: &ClientError) -> Outcome<Result<Read, Failed>> {
         if self.shutting_down {
             self.connection = None;
             return Ok(Ok(Read::Gone));

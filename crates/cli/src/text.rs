@@ -1,6 +1,6 @@
 //! Parses numbers like C. Text that is not a number gives 0, and text after a number is ignored.
 
-use shoal_terminal::exit::{OrFail, Step, fail};
+use shoal_terminal::exit::{OrFail, Outcome, fail};
 use shoal_terminal::output::err;
 use std::ffi::OsString;
 use std::io::Read;
@@ -22,7 +22,7 @@ pub(crate) fn leading_number(text: &[u8]) -> f64 {
 }
 
 /// Reads the whole number of an option. See [`option_number`].
-pub(crate) fn option_integer(name: &str, value: &[u8]) -> Step<i64> {
+pub(crate) fn option_integer(name: &str, value: &[u8]) -> Outcome<i64> {
     checked(name, value, leading_integer(value))
 }
 
@@ -30,11 +30,11 @@ pub(crate) fn option_integer(name: &str, value: &[u8]) -> Step<i64> {
 ///
 /// # Errors
 /// The value does not begin with a number. The error has been printed.
-pub(crate) fn option_number(name: &str, value: &[u8]) -> Step<f64> {
+pub(crate) fn option_number(name: &str, value: &[u8]) -> Outcome<f64> {
     checked(name, value, leading_number(value))
 }
 
-fn checked<T: std::str::FromStr + std::fmt::Display>(name: &str, value: &[u8], leading: T) -> Step<T> {
+fn checked<T: std::str::FromStr + std::fmt::Display>(name: &str, value: &[u8], leading: T) -> Outcome<T> {
     let text = lossy(value.trim_ascii());
     if !text.is_empty()
         && !text.trim_start_matches(['+', '-', '.']).starts_with(|first: char| first.is_ascii_digit())
@@ -57,7 +57,7 @@ pub(crate) fn lossy(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
 }
 
 /// Reads all of standard input, for `-x` and `-X`.
-pub(crate) fn read_standard_input() -> Step<Vec<u8>> {
+pub(crate) fn read_standard_input() -> Outcome<Vec<u8>> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().read_to_end(&mut bytes).or_fail("Reading from standard input")?;
     Ok(bytes)

@@ -9,9 +9,9 @@ pub fn join_digest(list: &str) -> Option<u64> {
     (!list.is_empty()).then(|| digest(&Vec::from_iter(entries).join(",")))
 }
 
-/// The mark of the cluster with this name that `cluster-fork` makes of a cluster with that mark.
-pub(crate) fn forked_mark(mark: Option<u64>, name: &str) -> u64 {
-    digest(&format!("{} {name}", mark.unwrap_or(0)))
+/// The ID that `cluster-fork` gives a copy of the cluster with this ID, under a new name.
+pub(crate) fn forked_cluster_id(cluster_id: Option<u64>, name: &str) -> u64 {
+    digest(&format!("{} {name}", cluster_id.unwrap_or(0)))
 }
 
 fn digest(text: &str) -> u64 {
@@ -26,6 +26,6 @@ mod tests {
     #[test]
     fn the_digests_never_change() {
         assert_eq!([join_digest("B:1, a"), join_digest("")], [Some(0xd585_7a61_6af4_afba), None]);
-        assert_eq!(forked_mark(Some(7), "staging"), 0x92ce_8a8f_c696_af08);
+        assert_eq!(forked_cluster_id(Some(7), "staging"), 0x92ce_8a8f_c696_af08);
     }
 }

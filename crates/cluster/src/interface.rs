@@ -177,8 +177,8 @@ pub enum NodeMessage {
     Meet(Contact),
     /// The addresses behind `cluster-join`. Only a node that is kept out of its cluster sends them.
     Seeds(Vec<Contact>),
-    /// Give the cluster this mark, unless it has one.
-    Mark(u64),
+    /// Give the cluster this ID, unless it has one.
+    ClusterId(u64),
     /// These nodes should not lead their shards. Only nodes with `cluster-join` send it.
     Unfit(Vec<NodeId>),
     /// Whether the members of a durable shard include this node. Only nodes with `cluster-join` send it.
@@ -218,7 +218,7 @@ pub enum NodeMessage {
     },
     /// This node has the keys of slots that the primary which it has replaced still owns, and that primary is down.
     InheritSlots,
-    /// The members have elected this replica as their deputy, and have saved its new epoch.
+    /// The members have elected this replica as their provisional primary, and have saved its new epoch.
     Elected(Box<SafeSlots>),
     /// CONFIG SET changed the configuration.
     ConfigChanged(Arc<ClusterConfig>),
@@ -240,7 +240,7 @@ pub struct NodeStatus {
     pub primary_link: PrimaryLink,
     /// Whether the link of a replica has been up since the replica began to follow this primary. If so, the replica has the
     /// data of this primary.
-    pub has_been_in_step: bool,
+    pub has_caught_up: bool,
     /// Whether the node has neither keys nor a position in a replication stream, or is loading them.
     pub is_without_data: bool,
     /// Whether the node has keys in the slots that it or its primary owns.
@@ -322,7 +322,7 @@ pub enum MachineMessage {
     Coordination { from: NodeId, bytes: Arc<[u8]> },
     /// This node has answered a handshake at this address.
     Met { contact: Contact, node: NodeId },
-    /// An unknown node with a mark has called this node, which has none.
+    /// An unknown node with a cluster ID has called this node, which has none.
     Visited {
         from: String,
         /// The caller has another `cluster-join`, so this node does not join it.

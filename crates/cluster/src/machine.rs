@@ -19,7 +19,6 @@
 
 mod announce;
 mod commands;
-mod deputy;
 mod effects;
 mod election;
 mod epochs;
@@ -35,9 +34,10 @@ mod links;
 mod migration;
 mod name_search;
 mod process_death;
+mod provisional_primary;
 mod ranking;
 mod ratification;
-mod relief;
+mod replacement;
 mod restart;
 mod saved;
 mod self_election;
@@ -58,7 +58,6 @@ use crate::{
     Output,
 };
 use announce::Announcements;
-use deputy::Deputy;
 use effects::{Action, Check, Effect, Timer};
 use election::Election;
 use failure::FailureDetector;
@@ -68,8 +67,9 @@ use health::Health;
 use identity::Identity;
 use key_moves::KeyMoves;
 use links::{Links, Peer};
+use provisional_primary::ProvisionalPrimary;
 use ratification::Ratification;
-use restart::Step;
+use restart::RestartAction;
 use shoal_state_machine::{Machine, Monotonic, Now, Rng};
 use slot_claims::SlotClaims;
 use state::State;
@@ -86,7 +86,7 @@ pub struct ClusterMachine {
     gossip: Gossip,
     failure_detector: FailureDetector,
     election: Election,
-    deputy: Deputy,
+    provisional_primary: ProvisionalPrimary,
     ratification: Ratification,
     hand_over: HandOver,
     slot_claims: SlotClaims,
@@ -162,7 +162,7 @@ impl ClusterMachine {
             gossip: Gossip::default(),
             failure_detector: FailureDetector::default(),
             election: Election::new(&mut state, saved),
-            deputy: Deputy::default(),
+            provisional_primary: ProvisionalPrimary::default(),
             ratification: Ratification::default(),
             hand_over: HandOver::default(),
             slot_claims: SlotClaims::new(&state),
@@ -331,9 +331,9 @@ impl ClusterMachine {
         self.carry_out(pings);
         let ping = self.hand_over.cron(&mut self.state);
         self.carry_out(ping);
-        let news = self.election.review_relief(&mut self.state, self.health.status());
+        let news = self.election.review_replacement(&mut self.state, self.health.status());
         self.carry_out(news);
-        self.review_deputy();
+        self.review_provisional_primary();
         self.review_ratification();
         self.election.cron(&mut self.state);
         if self.state.me().is_replica() {
@@ -398,7 +398,7 @@ impl ClusterMachine {
             NodeMessage::Seeds(seeds) => self.identity.record_seeds(state, &seeds),
             NodeMessage::Unfit(nodes) => ranking::record_unfit(state, &nodes),
             NodeMessage::Membership(is_member) => self.election.record_membership(is_member),
-            NodeMessage::Mark(mark) => self.identity.adopt_mark(state, mark),
+            NodeMessage::ClusterId(cluster_id) => self.identity.adopt_cluster_id(state, cluster_id),
             NodeMessage::Paused { ticket, offset } => {
                 if let Some(ping) = self.hand_over.on_paused(ticket, offset) {
                     let status = NodeStatus { replication_offset: offset, ..*self.health.status() };
@@ -418,7 +418,7 @@ impl ClusterMachine {
                 }
             }
             NodeMessage::InheritSlots => self.election.inherit_late(state, true),
-            NodeMessage::Elected(safe) => self.promote_deputy(&safe),
+            NodeMessage::Elected(safe) => self.promote_provisional_primary(&safe),
             NodeMessage::Progress => {}
             NodeMessage::ConfigChanged(config) => announce::apply_config(state, config),
         }
@@ -609,7 +609,7 @@ impl ClusterMachine {
             let effect = self.election.on_hand_over(&mut self.state, sender);
             self.carry_out(effect);
         }
-        self.learn_about_deputies(sender, header, extensions);
+        self.learn_about_provisional_primaries(sender, header, extensions);
         // Only the leader knows all ratifications of its shard.
         let may_confirm =
             !self.state.is_self_electing() || self.election.is_leader(&self.state, self.health.status());
@@ -632,8 +632,8 @@ impl ClusterMachine {
     /// Continues the comparison with the replicas after a start.
     fn compare_with_replicas(&mut self) {
         match self.health.update_restart_stage(&mut self.state) {
-            Some(Step::Ask(replicas)) => self.carry_out(replicas.into_iter().map(Effect::Ping)),
-            Some(Step::HandOver(replica)) => {
+            Some(RestartAction::Ask(replicas)) => self.carry_out(replicas.into_iter().map(Effect::Ping)),
+            Some(RestartAction::HandOver(replica)) => {
                 let ping = self.hand_over.ask_after_loss(&mut self.state, replica);
                 self.carry_out(ping);
             }
@@ -708,9 +708,9 @@ impl ClusterMachine {
                 extensions.ratification = self.ratification.request_for(state, key);
                 extensions.key_moves = self.key_moves.for_receiver(state, key);
             }
-            extensions.wants_relief = self.election.wants_relief() && node.is_shoal;
-            extensions.is_provisional =
-                node.is_shoal && (state.me().is_provisional || state.deputy() == Some(state.myself()));
+            extensions.wants_replacement = self.election.wants_replacement() && node.is_shoal;
+            extensions.is_provisional = node.is_shoal
+                && (state.me().is_provisional || state.provisional_primary() == Some(state.myself()));
             extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal);
             extensions.copy =
                 self.health.own_copy().filter(|_| node.is_shoal && target == state.my_primary());

@@ -147,8 +147,8 @@ pub struct Extensions {
     pub shard_id: Option<NodeId>,
     /// The address of the sender for clients. Valkey 8 has the extension for addresses. The one for ports comes from Shoal.
     pub client: Option<Arc<ClientAddress>>,
-    /// The mark of the sender's cluster, if that has a goal (Shoal).
-    pub mark: Option<u64>,
+    /// The ID of the sender's cluster, if that has a goal (Shoal).
+    pub cluster_id: Option<u64>,
     /// The name of the sender's cluster (Shoal).
     pub cluster_name: Option<Arc<str>>,
     /// The digest of the sender's `cluster-join`. The MEET of an operator has none (Shoal).
@@ -162,7 +162,7 @@ pub struct Extensions {
     /// The sender's `durability` is not `async` (Shoal).
     pub is_durable: bool,
     /// The sender wants another primary for its durable shard (Shoal).
-    pub wants_relief: bool,
+    pub wants_replacement: bool,
     /// The sender leads its shard without votes of the primaries, or is a replica that tries to (Shoal).
     pub is_provisional: bool,
     /// The greatest known epoch of a ratification, or of an election in a shard with safe slots. Older claims

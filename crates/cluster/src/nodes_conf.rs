@@ -28,7 +28,7 @@ const UNCLAIMED_SLOTS: &str = "unclaimedSlots";
 const VOTED_AGAINST: &str = "votedAgainst";
 
 /// Shoal's own variable, which is 1 if this replica has never had the data of its primary.
-const NEVER_IN_STEP: &str = "neverInStep";
+const NEVER_CAUGHT_UP: &str = "neverInStep";
 /// The variable for [`NodesConf::had_keys`].
 const HAD_KEYS: &str = "hadKeys";
 /// The variable for [`NodesConf::is_provisional`].
@@ -39,8 +39,8 @@ const LAST_RATIFICATION: &str = "lastRatification";
 /// Shoal's own variable for the addresses of nodes for clients. The format is `NODE,client-ipv4=ADDRESS,…`, separated by
 /// semicolons. The fields are those of Valkey 9.
 const CLIENT_ADDRESSES: &str = "clientAddresses";
-/// The variable for [`NodesConf::mark`].
-const MARK: &str = "clusterMark";
+/// The variable for [`NodesConf::cluster_id`].
+const CLUSTER_ID: &str = "clusterMark";
 /// The variable for [`NodesConf::name`].
 const NAME: &str = "clusterName";
 /// The variable for [`NodesConf::join_digest`].
@@ -78,7 +78,7 @@ pub struct NodesConf {
     /// not known.
     pub voted_against: Vec<(NodeId, NodeId)>,
     /// The number by which the nodes of a cluster with a goal recognise each other.
-    pub mark: Option<u64>,
+    pub cluster_id: Option<u64>,
     /// The `cluster-name` of this node, or of another node of its cluster.
     pub name: Option<Arc<str>>,
     /// The [`crate::join_digest`] of the last `cluster-join` with which this node has taken part in its cluster.
@@ -196,9 +196,9 @@ impl NodesConf {
             } else {
                 match value.parse().map_err(|_| "a variable that is not a number")? {
                     value if is("currentEpoch") => self.current_epoch = value,
-                    value if is(NEVER_IN_STEP) => self.never_synced = value != 0,
+                    value if is(NEVER_CAUGHT_UP) => self.never_synced = value != 0,
                     value if is(HAD_KEYS) => self.had_keys = value != 0,
-                    value if is(MARK) => self.mark = Some(value),
+                    value if is(CLUSTER_ID) => self.cluster_id = Some(value),
                     value if is(JOIN_DIGEST) => self.join_digest = Some(value),
                     value if is(FORK_ID) => self.fork_id = Some(value),
                     value if is(PROVISIONAL) => self.is_provisional = value != 0,
@@ -458,7 +458,9 @@ impl fmt::Display for NodesConf {
             let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
             write!(formatter, "{before}{id}={zone}")?;
         }
-        for (name, value) in [(MARK, self.mark), (JOIN_DIGEST, self.join_digest), (FORK_ID, self.fork_id)] {
+        for (name, value) in
+            [(CLUSTER_ID, self.cluster_id), (JOIN_DIGEST, self.join_digest), (FORK_ID, self.fork_id)]
+        {
             value.into_iter().try_for_each(|value| write!(formatter, " {name} {value}"))?;
         }
         self.name.iter().try_for_each(|name| write!(formatter, " {NAME} {name}"))?;
@@ -466,7 +468,7 @@ impl fmt::Display for NodesConf {
             write!(formatter, " {HAD_KEYS} 1")?;
         }
         if self.never_synced {
-            write!(formatter, " {NEVER_IN_STEP} 1")?;
+            write!(formatter, " {NEVER_CAUGHT_UP} 1")?;
         }
         writeln!(formatter)
     }

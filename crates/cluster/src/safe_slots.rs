@@ -21,7 +21,7 @@ pub struct SafeSlots {
     pub slots: SlotSet,
     /// The shard has claimed all of the slots with this config epoch.
     pub claimed_in: u64,
-    /// The config epoch of the last deputy or ratification, which may not be announced yet. 0 without one.
+    /// The config epoch of the last provisional primary or ratification, which may not be announced yet. 0 without one.
     pub reserved_epoch: u64,
 }
 
@@ -46,7 +46,7 @@ impl SafeSlots {
         if Rule::ReserveEpoch.applies() { config_epoch.max(self.reserved_epoch) } else { config_epoch }
     }
 
-    /// Chooses the config epoch of a deputy. Its shard has this `rank` among all `shards`, so deputies of
+    /// Chooses the config epoch of a provisional primary. Its shard has this `rank` among all `shards`, so provisional primaries of
     /// other shards choose other epochs.
     #[must_use]
     pub fn with_new_epoch(&self, current_epoch: u64, rank: u64, shards: u64) -> Self {
@@ -61,8 +61,8 @@ impl SafeSlots {
         Self { reserved_epoch: self.reserved_epoch.max(epoch), ..self.clone() }
     }
 
-    /// The slots that a deputy claims. Its own table gives `of_primary` to the replaced primary.
-    pub fn for_deputy(&self, of_primary: &SlotSet) -> SlotSet {
+    /// The slots that a provisional primary claims. Its own table gives `of_primary` to the replaced primary.
+    pub fn for_provisional_primary(&self, of_primary: &SlotSet) -> SlotSet {
         if Rule::OnlySafeSlots.applies() { self.slots.clone() } else { self.slots.union(of_primary) }
     }
 
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn deputies_of_different_shards_choose_different_epochs() {
+    fn provisional_primaries_of_different_shards_choose_different_epochs() {
         let safe = SafeSlots { claimed_in: 7, ..SafeSlots::default() };
         let epochs = [(9, 0), (3, 1), (8, 2)].map(|(known, rank)| safe.with_new_epoch(known, rank, 3));
         assert_eq!(epochs.map(|safe| safe.reserved_epoch), [12, 10, 11]);

@@ -11,7 +11,7 @@ pub const PREFIX: &str = "shoal-mark-1 ";
 pub const STEP_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark<'a> {
+pub struct StreamTimestamp<'a> {
     /// The changes up to the next mark were made in the step that begins at this time.
     pub time_ms: u64,
     /// The offset up to which a majority has the stream. `None` without `durability`.
@@ -24,7 +24,7 @@ pub struct Mark<'a> {
     pub slots: Option<[&'a str; 3]>,
 }
 
-impl<'a> Mark<'a> {
+impl<'a> StreamTimestamp<'a> {
     /// Returns `None` if the bytes are not a mark.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut words = str::from_utf8(bytes.strip_prefix(PREFIX.as_bytes())?).ok()?.split(' ');
@@ -38,7 +38,7 @@ impl<'a> Mark<'a> {
     }
 }
 
-impl fmt::Display for Mark<'_> {
+impl fmt::Display for StreamTimestamp<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let confirmed = self.confirmed.map_or_else(|| "all".to_owned(), |offset| offset.to_string());
         let place = if self.is_first { "first" } else { "next" };
@@ -54,8 +54,8 @@ mod tests {
     #[test]
     fn marks_keep_their_texts() {
         for text in ["shoal-mark-1 1200 all 10 first", "shoal-mark-1 1300 77 3600 next 0-5,9;;5"] {
-            assert_eq!(Mark::parse(text.as_bytes()).unwrap().to_string(), text);
+            assert_eq!(StreamTimestamp::parse(text.as_bytes()).unwrap().to_string(), text);
         }
-        assert_eq!(Mark::parse(b"shoal-mark-1 1200 all 10"), None);
+        assert_eq!(StreamTimestamp::parse(b"shoal-mark-1 1200 all 10"), None);
     }
 }

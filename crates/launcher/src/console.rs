@@ -85,11 +85,11 @@ fn launch(
         spawn(path, command)
     };
     let (mut outcome, mut remark) = (attempt(options.port)?, None);
-    if outcome == Outcome::Ended(Some(PORT_IS_TAKEN)) {
+    if outcome == Start::Ended(Some(PORT_IS_TAKEN)) {
         outcome = attempt(Some(0))?;
         remark = options.port.map(|port| format!("port {port} is taken, so the console has another one."));
     }
-    if outcome == Outcome::Listens {
+    if outcome == Start::Listens {
         return Ok(remark);
     }
     let log = fs::read_to_string(path.join(LOG_FILE)).unwrap_or_default();
@@ -97,13 +97,13 @@ fn launch(
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Outcome {
+enum Start {
     Listens,
     /// The process has ended, with this exit code.
     Ended(Option<i32>),
 }
 
-fn spawn(path: &Path, mut command: Command) -> io::Result<Outcome> {
+fn spawn(path: &Path, mut command: Command) -> io::Result<Start> {
     let create =
         |name| File::options().write(true).create(true).truncate(true).mode(0o600).open(path.join(name));
     let mut pid_file = create(PID_FILE)?;
@@ -112,11 +112,11 @@ fn spawn(path: &Path, mut command: Command) -> io::Result<Outcome> {
     let mut child = command.stdout(create(OUTPUT_FILE)?).stderr(create(LOG_FILE)?).spawn()?;
     let listens = writeln!(pid_file, "{}", child.id()).and_then(|()| wait_for_address(path, &mut child));
     if let Ok(true) = listens {
-        return Ok(Outcome::Listens);
+        return Ok(Start::Listens);
     }
     child.kill()?;
     let code = child.wait()?.code();
-    listens.map(|_| Outcome::Ended(code))
+    listens.map(|_| Start::Ended(code))
 }
 
 fn wait_for_address(path: &Path, child: &mut Child) -> io::Result<bool> {

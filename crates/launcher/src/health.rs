@@ -208,8 +208,8 @@ fn promise(weakness: &Weakness<'_>) -> Option<String> {
         {
             Some(format!("is not durable, because {}", report.cause()))
         }
-        Weakness::FewInStep { in_step, expected } => {
-            Some(format!("has {in_step} of {expected} members in step"))
+        Weakness::FewCaughtUp { caught_up, expected } => {
+            Some(format!("has {caught_up} of {expected} members in step"))
         }
         _ => None,
     }
@@ -266,8 +266,8 @@ mod tests {
         }
     }
 
-    /// A primary of all slots with this state and this number of members in step, and its replicas.
-    fn shard(state: &str, in_step: usize, replicas: u16) -> Vec<NodeReport> {
+    /// A primary of all slots with this state and this number of members caught up, and its replicas.
+    fn shard(state: &str, caught_up: usize, replicas: u16) -> Vec<NodeReport> {
         let holds = u8::from(state == "ok");
         let durable = format!("durability:disk\ndurability_holds:{holds}\ndurability_state:{state}\n");
         let ports = 2..2 + replicas;
@@ -275,7 +275,7 @@ mod tests {
             .clone()
             .map(|port| format!("slave{port}:ip=h,port={port},state=online,offset=0\n"))
             .collect();
-        let info = format!("{durable}{fed}durability_members_in_step:{in_step}\n");
+        let info = format!("{durable}{fed}durability_members_in_step:{caught_up}\n");
         let replica = |port| report(port, "slave n1 0 0 1 connected", WELL, &format!("{LINKED}{durable}"));
         [report(1, &primary("0-16383"), WELL, &info)].into_iter().chain(ports.map(replica)).collect()
     }

@@ -11,7 +11,7 @@ use super::{Failure, connect, needs_password, password};
 use shoal_manager::fix::{self, Fix};
 use shoal_manager::operator::Manner;
 use shoal_manager::rebalance::Rebalance;
-use shoal_manager::{Access, Context, Entry, ErrorKind, KeyMoves, Login, Operator, Step, create};
+use shoal_manager::{Access, Context, Entry, ErrorKind, KeyMoves, Login, Operator, Outcome, create};
 use shoal_planner::plans::create::plan_in_order;
 use shoal_protocol::value::Value;
 
@@ -121,7 +121,7 @@ fn run(
     plan: &Plan,
     name: &str,
     manner: Manner,
-    command: impl FnOnce(&Context) -> Step<i32>,
+    command: impl FnOnce(&Context) -> Outcome<i32>,
 ) -> Result<(), Failure> {
     let log = directory.manager_log_path();
     let (outcome, text) =

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use super::plan::Plan;
 use super::ports::meet_words;
 use super::progress::{Interrupt, Progress};
-use super::steps::{self, Member};
+use super::steps::{self, LocalNode};
 use super::{Failure, connect, is_locked};
 use shoal_client::ClientError;
 use shoal_planner::Durability;
@@ -114,11 +114,11 @@ pub(super) fn view_of(port: u16) -> Option<View> {
     View::read(port, &super::survey::nodes_when_loaded(&mut connect(port).ok()?).ok()?)
 }
 
-pub(super) fn members(views: &[View]) -> Vec<Member> {
+pub(super) fn members(views: &[View]) -> Vec<LocalNode> {
     let member = |view: &View| {
         let primary_id = view.own().and_then(|own| own.primary_id.as_ref());
         let primary = views.iter().find(|other| Some(&other.id) == primary_id).map(|primary| primary.port);
-        Member { port: view.port, primary, has_slots: view.has_slots() }
+        LocalNode { port: view.port, primary, has_slots: view.has_slots() }
     };
     views.iter().map(member).collect()
 }

@@ -17,7 +17,7 @@ use super::options::UpOptions;
 use super::plan::Plan;
 use super::progress::{Interrupt, Progress};
 use super::repair::{self, View};
-use super::steps::{self, Step};
+use super::steps::{self, Resizing};
 use super::{Failure, added, connect, manager, survey};
 use shoal_client::ClientError;
 use shoal_protocol::info::info_field;
@@ -104,7 +104,7 @@ impl Change<'_, '_> {
             match outcome {
                 Ok(None) => return self.save(Plan { wanted_nodes: None, ..*self.plan }),
                 Ok(Some(step)) => {
-                    is_balanced |= matches!(step, Step::Balance { .. });
+                    is_balanced |= matches!(step, Resizing::Balance { .. });
                     attempts = 0;
                 }
                 Err(failure) if attempts + 1 == ATTEMPTS_MAX => return Err(failure),
@@ -115,34 +115,34 @@ impl Change<'_, '_> {
     }
 
     /// Carries out the next step, and returns it.
-    fn advance(&mut self, is_balanced: bool) -> Result<Option<Step>, Failure> {
+    fn advance(&mut self, is_balanced: bool) -> Result<Option<Resizing>, Failure> {
         let views = self.settle()?;
         let Some(step) = steps::next(&self.plan.goal(), &repair::members(&views), is_balanced)? else {
             return Ok(None);
         };
         match step {
-            Step::Promote(port) => {
+            Resizing::Promote(port) => {
                 self.show(&format!("Making 127.0.0.1:{port} a primary"));
                 call(port, &["CLUSTER", "FAILOVER"])?;
                 let has_slots = || repair::view_of(port).is_some_and(|view| view.has_slots());
                 self.wait(has_slots, &format!("127.0.0.1:{port} does not take over from its primary"))?;
             }
-            Step::Detach(port) => {
+            Resizing::Detach(port) => {
                 self.show(&format!("Making 127.0.0.1:{port} a primary"));
                 // With a new id, the node is not a member of a durable shard any more.
                 call(port, &["CLUSTER", "RESET", "HARD"])?;
                 repair::repair(self.plan, self.progress, self.interrupt)?;
             }
-            Step::Replicate { replica, primary } => {
+            Resizing::Replicate { replica, primary } => {
                 self.show(&format!("Making 127.0.0.1:{replica} a replica of 127.0.0.1:{primary}"));
                 call(replica, &["CLUSTER", "REPLICATE", &call(primary, &["CLUSTER", "MYID"])?])?;
             }
-            Step::Balance { ref drained, has_empty_target } => {
+            Resizing::Balance { ref drained, has_empty_target } => {
                 self.show("Moving slots");
                 manager::rebalance(self.directory, self.plan, drained, has_empty_target)?;
                 self.save_snapshots()?;
             }
-            Step::Remove(port) => self.remove(port)?,
+            Resizing::Remove(port) => self.remove(port)?,
         }
         Ok(Some(step))
     }

@@ -10,7 +10,7 @@ use shoal_protocol::slot::SLOT_COUNT;
 
 /// A node of the cluster. Its port is its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Member {
+pub(super) struct LocalNode {
     pub port: u16,
     /// The node that this one replicates.
     pub primary: Option<u16>,
@@ -18,7 +18,7 @@ pub(super) struct Member {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum Resizing {
     /// This replica takes over from its primary, which will leave.
     Promote(u16),
     /// This replica becomes an empty primary.
@@ -37,11 +37,15 @@ pub(super) enum Step {
 }
 
 /// Returns the next step, or `None` if the cluster matches `plan`. `members` are sorted by port.
-/// `is_balanced` tells whether a [`Step::Balance`] has succeeded.
+/// `is_balanced` tells whether a [`Resizing::Balance`] has succeeded.
 ///
 /// # Errors
 /// The planner's reason why no step is possible.
-pub(super) fn next(plan: &Plan, members: &[Member], is_balanced: bool) -> Result<Option<Step>, String> {
+pub(super) fn next(
+    plan: &Plan,
+    members: &[LocalNode],
+    is_balanced: bool,
+) -> Result<Option<Resizing>, String> {
     let leaving = members.iter().map(|member| member.port).filter(|port| !plan.has(*port));
     let goal = Goal {
         shards: plan.primaries().into(),
@@ -60,28 +64,32 @@ pub(super) fn next(plan: &Plan, members: &[Member], is_balanced: bool) -> Result
     let follower =
         |port| members.iter().find(|member| member.primary == Some(port)).map(|member| member.port);
     Ok(Some(match planner::next(&goal, &layout) {
-        Next::Step(planner::Step::Promote(replica), _) => Step::Promote(port_of(replica)),
+        Next::Step(planner::Step::Promote(replica), _) => Resizing::Promote(port_of(replica)),
         Next::Step(planner::Step::Replicate { replica, primary }, _) => {
             let replica = follower(port_of(replica)).unwrap_or(port_of(replica));
             let primary = port_of(primary);
-            detach(members, &[primary]).unwrap_or(Step::Replicate { replica, primary })
+            detach(members, &[primary]).unwrap_or(Resizing::Replicate { replica, primary })
         }
         Next::Step(planner::Step::MoveSlots { .. }, _) => balance(members, &owners),
         Next::Step(step, _) => return Err(format!("`shoal up` cannot take this step: {step}")),
         Next::Wait(obstacle) => return Err(obstacle.to_string().trim_end_matches('.').to_owned()),
         Next::Reached if !is_balanced => balance(members, &owners),
         Next::Reached => match leaving.max() {
-            Some(last) => (follower(last).zip(owners.first()))
-                .map_or(Step::Remove(last), |(replica, &primary)| Step::Replicate { replica, primary }),
+            Some(last) => {
+                (follower(last).zip(owners.first())).map_or(Resizing::Remove(last), |(replica, &primary)| {
+                    Resizing::Replicate { replica, primary }
+                })
+            }
             None => return Ok(None),
         },
     }))
 }
 
 /// The primary that a further node follows.
-pub(super) fn primary_for(port: u16, members: &[Member]) -> Option<u16> {
+pub(super) fn primary_for(port: u16, members: &[LocalNode]) -> Option<u16> {
     let owns_slots = |port| members.iter().any(|member| member.port == port && member.has_slots);
-    let counts = |member: &Member| member.port == port || owns_slots(member.primary.unwrap_or(member.port));
+    let counts =
+        |member: &LocalNode| member.port == port || owns_slots(member.primary.unwrap_or(member.port));
     let layout = layout(&members.iter().copied().filter(counts).collect::<Vec<_>>());
     let goal = Goal { shards: layout.owners().count(), uses_all_nodes: true, ..Goal::default() };
     match planner::next(&goal, &layout) {
@@ -92,11 +100,11 @@ pub(super) fn primary_for(port: u16, members: &[Member]) -> Option<u16> {
 
 /// The id of a node is its port. Each owner gets an equal share, so a move does not change the choice of
 /// shards.
-fn layout(members: &[Member]) -> Layout {
+fn layout(members: &[LocalNode]) -> Layout {
     let owners = members.iter().filter(|member| member.has_slots).count();
     let bound = |rank: usize| (rank * usize::from(SLOT_COUNT)).div_ceil(owners) as u16;
     let mut shares = (0..owners).map(|rank| (bound(rank), bound(rank + 1) - 1));
-    let node = |member: &Member| Node {
+    let node = |member: &LocalNode| Node {
         id: member.port.to_string(),
         address: format!("127.0.0.1:{}", member.port),
         role: Role::following(member.primary.map(|port| port.to_string()).as_deref()),
@@ -111,17 +119,17 @@ fn port_of(node: &Node) -> u16 {
 }
 
 /// The step for the first of these future primaries that is still a replica.
-fn detach(members: &[Member], ports: &[u16]) -> Option<Step> {
+fn detach(members: &[LocalNode], ports: &[u16]) -> Option<Resizing> {
     let replica = members.iter().find(|member| ports.contains(&member.port) && member.primary.is_some())?;
-    Some(Step::Detach(replica.port))
+    Some(Resizing::Detach(replica.port))
 }
 
 /// The manager makes all moves of the planner together.
-fn balance(members: &[Member], owners: &[u16]) -> Step {
+fn balance(members: &[LocalNode], owners: &[u16]) -> Resizing {
     let primaries = members.iter().filter(|member| member.primary.is_none());
-    let (targets, others): (Vec<&Member>, Vec<_>) =
+    let (targets, others): (Vec<&LocalNode>, Vec<_>) =
         primaries.partition(|member| owners.contains(&member.port));
-    detach(members, owners).unwrap_or_else(|| Step::Balance {
+    detach(members, owners).unwrap_or_else(|| Resizing::Balance {
         drained: others.iter().map(|other| other.port).collect(),
         has_empty_target: targets.iter().any(|target| !target.has_slots),
     })
@@ -132,35 +140,39 @@ mod tests {
     use super::*;
 
     /// One word per node from port 1 on: `P` has slots, `-` is an empty primary, and a number is the primary of a replica.
-    fn members(text: &str) -> Vec<Member> {
-        let member =
-            |(word, port): (&str, u16)| Member { port, primary: word.parse().ok(), has_slots: word == "P" };
+    fn members(text: &str) -> Vec<LocalNode> {
+        let member = |(word, port): (&str, u16)| LocalNode {
+            port,
+            primary: word.parse().ok(),
+            has_slots: word == "P",
+        };
         text.split(' ').zip(1..).map(member).collect()
     }
 
     /// Acts as the cluster does, and asserts that the step is safe.
-    fn apply(step: &Step, members: &mut Vec<Member>) {
+    fn apply(step: &Resizing, members: &mut Vec<LocalNode>) {
         let at = |port: u16| usize::from(port) - 1;
-        let follow = |members: &mut [Member], old: u16, new: u16| {
+        let follow = |members: &mut [LocalNode], old: u16, new: u16| {
             for member in
                 members.iter_mut().filter(|member| member.port == old || member.primary == Some(old))
             {
-                *member = Member { port: member.port, primary: Some(new), has_slots: false };
+                *member = LocalNode { port: member.port, primary: Some(new), has_slots: false };
             }
         };
         match *step {
-            Step::Promote(port) => {
+            Resizing::Promote(port) => {
                 let old = members[at(port)].primary.unwrap();
                 follow(members, old, port);
-                members[at(port)] = Member { port, primary: None, has_slots: true };
+                members[at(port)] = LocalNode { port, primary: None, has_slots: true };
             }
-            Step::Detach(port) => assert!(members[at(port)].primary.take().is_some()),
-            Step::Replicate { replica, primary } => {
+            Resizing::Detach(port) => assert!(members[at(port)].primary.take().is_some()),
+            Resizing::Replicate { replica, primary } => {
                 assert!(!members[at(replica)].has_slots && members[at(primary)].primary.is_none());
                 members[at(replica)].primary = Some(primary);
             }
-            Step::Balance { ref drained, has_empty_target } => {
-                let is_target = |member: &Member| member.primary.is_none() && !drained.contains(&member.port);
+            Resizing::Balance { ref drained, has_empty_target } => {
+                let is_target =
+                    |member: &LocalNode| member.primary.is_none() && !drained.contains(&member.port);
                 let target = members.iter().copied().find(is_target).unwrap().port;
                 for member in members.iter_mut().filter(|member| is_target(member)) {
                     member.has_slots |= has_empty_target;
@@ -171,7 +183,7 @@ mod tests {
                     }
                 }
             }
-            Step::Remove(port) => {
+            Resizing::Remove(port) => {
                 assert_eq!(members.pop().map(|last| (last.port, last.has_slots)), Some((port, false)));
                 assert!(members.iter().all(|member| member.primary != Some(port)));
             }
@@ -179,18 +191,18 @@ mod tests {
     }
 
     /// Returns all steps, and asserts that they reach the goal.
-    fn walk(mut members: Vec<Member>, nodes: u16, replicas: u16) -> Vec<Step> {
+    fn walk(mut members: Vec<LocalNode>, nodes: u16, replicas: u16) -> Vec<Resizing> {
         let (goal, first) = (Plan::new(1, nodes, replicas).unwrap(), members.clone());
         let mut steps = Vec::new();
         while let Some(step) =
-            next(&goal, &members, steps.iter().any(|step| matches!(step, Step::Balance { .. })))
+            next(&goal, &members, steps.iter().any(|step| matches!(step, Resizing::Balance { .. })))
                 .unwrap_or_else(|error| panic!("{first:?} to {nodes}: {error}"))
         {
             apply(&step, &mut members);
             steps.push(step);
             assert!(steps.len() <= 3 * first.len(), "{first:?} to {nodes}: {steps:?}");
         }
-        let primaries: Vec<&Member> = members.iter().filter(|member| member.primary.is_none()).collect();
+        let primaries: Vec<&LocalNode> = members.iter().filter(|member| member.primary.is_none()).collect();
         assert_eq!((members.len(), primaries.len()), (nodes.into(), goal.primaries().into()), "{first:?}");
         for primary in primaries {
             let count = members.iter().filter(|member| member.primary == Some(primary.port)).count();
@@ -199,28 +211,28 @@ mod tests {
         steps
     }
 
-    fn balance(drained: &[u16], has_empty_target: bool) -> Step {
-        Step::Balance { drained: drained.to_vec(), has_empty_target }
+    fn balance(drained: &[u16], has_empty_target: bool) -> Resizing {
+        Resizing::Balance { drained: drained.to_vec(), has_empty_target }
     }
 
     #[test]
     fn a_new_primary_gets_its_replica_before_its_slots() {
-        let expected = |replica, primary| [Step::Replicate { replica, primary }, balance(&[], true)];
+        let expected = |replica, primary| [Resizing::Replicate { replica, primary }, balance(&[], true)];
         assert_eq!(walk(members("P P P 1 2 3 - -"), 8, 1), expected(8, 7));
         assert_eq!(walk(members("P P P 1 2 3 1 -"), 8, 1), expected(4, 8));
     }
 
     #[test]
     fn a_shard_gets_its_new_replica_before_the_old_one_leaves() {
-        let replicate = Step::Replicate { replica: 4, primary: 3 };
-        let expected = [balance(&[4], false), replicate, Step::Remove(8), Step::Remove(7)];
+        let replicate = Resizing::Replicate { replica: 4, primary: 3 };
+        let expected = [balance(&[4], false), replicate, Resizing::Remove(8), Resizing::Remove(7)];
         assert_eq!(walk(members("P P P P 1 2 3 4"), 6, 1), expected);
     }
 
     #[test]
     fn a_leaving_primary_hands_over_if_its_shard_stays() {
         let steps = walk(members("P P 7 8 1 2 P P"), 6, 1);
-        assert_eq!(steps[..2], [Step::Promote(3), balance(&[8], false)]);
+        assert_eq!(steps[..2], [Resizing::Promote(3), balance(&[8], false)]);
     }
 
     #[test]
@@ -231,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_drained_node_can_become_a_primary_again() {
-        assert_eq!(walk(members("P P P 1 2 3 1 1"), 8, 1)[0], Step::Detach(8));
+        assert_eq!(walk(members("P P P 1 2 3 1 1"), 8, 1)[0], Resizing::Detach(8));
     }
 
     #[test]
@@ -241,9 +253,9 @@ mod tests {
         for number in (0..9_u32.pow(7)).step_by(31) {
             let member = |port: u16| {
                 let digit = (number / 9_u32.pow(u32::from(port) - 1) % 9) as u16;
-                Member { port, primary: (1..8).contains(&digit).then_some(digit), has_slots: digit == 0 }
+                LocalNode { port, primary: (1..8).contains(&digit).then_some(digit), has_slots: digit == 0 }
             };
-            let members: Vec<Member> = (1..=7).map(member).collect();
+            let members: Vec<LocalNode> = (1..=7).map(member).collect();
             let is_primary = |port: u16| members[usize::from(port) - 1].primary.is_none();
             if members.iter().any(|member| member.has_slots)
                 && members.iter().all(|member| member.primary.is_none_or(is_primary))

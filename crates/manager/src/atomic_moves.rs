@@ -9,7 +9,7 @@
 use crate::client::{CallError, Cluster};
 use crate::context::Context;
 use crate::costs;
-use crate::error::{Step, abort};
+use crate::error::{Outcome, abort};
 use crate::moving::MoveOptions;
 use crate::node::ranges;
 use crate::operator::{Unit, out};
@@ -64,7 +64,7 @@ pub(crate) fn carry_out(
     moving: MoveOptions<'_>,
     context: &Context,
     done: Done<'_>,
-) -> Step {
+) -> Outcome {
     cluster.prepare_moves(batches)?;
     let _caught =
         context.operator.frontend().and_then(|frontend| frontend.catch_interruptions(&context.control));
@@ -108,9 +108,9 @@ pub(crate) fn carry_out(
             let is_over = look(cluster, &batches[index], &mut stages[index], moving, context, &progress)
                 .inspect_err(|_| cancel(cluster, batches, &stages));
             let is_at_once = match is_over? {
-                Outcome::Goes => continue,
-                Outcome::Moved => true,
-                Outcome::MovedOneByOne => false,
+                Advance::Goes => continue,
+                Advance::Moved => true,
+                Advance::MovedOneByOne => false,
             };
             record_moved(cluster, &batches[index]);
             progress.aside(|| done(cluster, &batches[index], is_at_once));
@@ -136,7 +136,7 @@ enum Started {
     No,
 }
 
-fn start(cluster: &mut Cluster, batch: &Transfer) -> Step<Started> {
+fn start(cluster: &mut Cluster, batch: &Transfer) -> Outcome<Started> {
     let (ranges, target) = (sorted_ranges(&batch.slots), cluster.members[batch.target].node.id.clone());
     let mut words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(str::to_owned).to_vec();
     words.extend(ranges.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]));
@@ -161,7 +161,7 @@ fn start(cluster: &mut Cluster, batch: &Transfer) -> Step<Started> {
     }
 }
 
-fn jobs_of(cluster: &mut Cluster, index: usize) -> Step<Vec<Value>> {
+fn jobs_of(cluster: &mut Cluster, index: usize) -> Outcome<Vec<Value>> {
     let reply = cluster.members[index].call_or_complain(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
     Ok(reply.as_elements().unwrap_or_default().to_vec())
 }
@@ -171,7 +171,7 @@ fn text(job: &Value, field: &str) -> String {
 }
 
 /// The state of a migration after a check.
-enum Outcome {
+enum Advance {
     Goes,
     Moved,
     MovedOneByOne,
@@ -185,8 +185,8 @@ fn look(
     moving: MoveOptions<'_>,
     context: &Context,
     progress: &Progress,
-) -> Step<Outcome> {
-    let Stage::Running { name, sign_of_life, since, reached } = stage else { return Ok(Outcome::Goes) };
+) -> Outcome<Advance> {
+    let Stage::Running { name, sign_of_life, since, reached } = stage else { return Ok(Advance::Goes) };
     let jobs = jobs_of(cluster, batch.source)?;
     let Some(job) = jobs.iter().find(|job| text(job, "name") == *name) else {
         let reason = "the node has forgotten the migration; it may have been restarted";
@@ -194,10 +194,10 @@ fn look(
     };
     let message = text(job, "message");
     match text(job, "state").as_str() {
-        "success" => return Ok(Outcome::Moved),
+        "success" => return Ok(Advance::Moved),
         "failed" if message.starts_with(REFUSED) => {
             one_by_one(cluster, batch, moving, context, progress)?;
-            return Ok(Outcome::MovedOneByOne);
+            return Ok(Advance::MovedOneByOne);
         }
         "failed" | "cancelled" => {
             let reason = if message.is_empty() { "the migration was cancelled" } else { &message };
@@ -219,7 +219,7 @@ fn look(
     if since.elapsed() > limit {
         return complain(cluster, batch.source, "the migration makes no progress");
     }
-    Ok(Outcome::Goes)
+    Ok(Advance::Goes)
 }
 
 fn one_by_one(
@@ -228,7 +228,7 @@ fn one_by_one(
     moving: MoveOptions<'_>,
     context: &Context,
     progress: &Progress,
-) -> Step {
+) -> Outcome {
     costs::require_room(cluster, batch)?;
     for &slot in &batch.slots {
         if context.control.is_cancelled() {
@@ -285,7 +285,7 @@ fn cancel(cluster: &mut Cluster, batches: &[Transfer], stages: &[Stage]) {
 }
 
 /// Waits until every node knows the new owners, so that the next command finds a consistent cluster.
-fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], context: &Context) -> Step {
+fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     for index in 0..cluster.members.len() {
         let has_agreed = deadline.wait(|| {
@@ -312,7 +312,7 @@ pub(crate) fn move_all(
     batches: &[Transfer],
     moving: MoveOptions<'_>,
     context: &Context,
-) -> Step {
+) -> Outcome {
     carry_out(cluster, batches, moving, context, &mut |cluster, batch, is_at_once| {
         if is_at_once && moving.verbose {
             let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
@@ -324,7 +324,7 @@ pub(crate) fn move_all(
     })
 }
 
-fn complain<T>(cluster: &Cluster, at: usize, reason: &str) -> Step<T> {
+fn complain<T>(cluster: &Cluster, at: usize, reason: &str) -> Outcome<T> {
     abort!(Node: "*** Slots cannot be moved. Node {}: {reason}", cluster.address(at))
 }
 

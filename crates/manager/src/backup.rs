@@ -3,7 +3,7 @@
 use crate::check::{self, Findings};
 use crate::client::Cluster;
 use crate::context::{Context, Entry};
-use crate::error::{OrFail, Step, abort};
+use crate::error::{OrFail, Outcome, abort};
 use crate::node::{Node, ranges};
 use crate::operator::{Unit, log};
 use crate::progress::Progress;
@@ -38,7 +38,7 @@ pub fn run(
     command: &Backup,
     context: &Context,
     save_moment: impl FnOnce(Address, &Path) -> Result<Moment, String>,
-) -> Step<i32> {
+) -> Outcome<i32> {
     let directory = &command.directory;
     if let Err(error) = std::fs::create_dir_all(directory) {
         abort!(File: "[ERR] Cannot use directory '{}': {}", directory.display(), io_error_text(&error));

@@ -2,7 +2,7 @@
 
 use crate::client::Cluster;
 use crate::context::{Context, Entry};
-use crate::error::Step;
+use crate::error::Outcome;
 use crate::operator::{log, out};
 use shoal_protocol::value::Value;
 
@@ -21,7 +21,7 @@ pub fn run(
     command: &Call,
     context: &Context,
     mut take: impl FnMut(String, Result<Value, String>),
-) -> Step<bool> {
+) -> Outcome<bool> {
     let words = &command.words;
     let mut cluster = Cluster::load(&command.entry, context)?;
     if !context.operator.manner.is_json {

@@ -2,12 +2,12 @@
 //! carried out.
 
 use crate::access::Access;
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
 use crate::control::Control;
 use crate::costs::{Measure, measure_at};
 use crate::drain::{self, Drain};
-use crate::error::{Error, Step, fail};
+use crate::error::{Error, Outcome, fail};
 use crate::goal::{self, Goal, GoalChange};
 use crate::membership::{self, AddNode, DelNode};
 use crate::moving::KeyMoves;
@@ -118,7 +118,7 @@ impl Plan {
     }
 
     /// Returns the exit code.
-    fn run(&self, context: &Context) -> Step<i32> {
+    fn run(&self, context: &Context) -> Outcome<i32> {
         let unchanged = || {
             let cluster = Cluster::load(&self.entry, context)?;
             if layout(&cluster) != self.layout {
@@ -156,7 +156,7 @@ impl Plan {
     }
 
     /// The planned moves, for a cluster with the layout of the plan.
-    fn transfers(&self, cluster: &Cluster) -> Step<Vec<Transfer>> {
+    fn transfers(&self, cluster: &Cluster) -> Outcome<Vec<Transfer>> {
         let find = |id: &Option<String>| member(cluster, id.as_deref().unwrap_or_default());
         let transfer = |step: &PlannedStep| {
             Ok(Transfer { source: find(&step.from)?, target: find(&step.to)?, slots: step.slots.clone() })
@@ -167,7 +167,7 @@ impl Plan {
 
 impl Access {
     /// Plans a change, and changes nothing. `entry` is `host:port` of a node, or of a Sentinel of the group.
-    pub fn plan(&self, entry: &str, change: Change) -> Step<Plan> {
+    pub fn plan(&self, entry: &str, change: Change) -> Outcome<Plan> {
         let (entry, context) = (Entry::parse(entry)?, &self.context());
         let command = Command::of(change, entry.clone());
         let of = |subject: &Subject| {
@@ -191,7 +191,7 @@ impl Access {
     }
 
     /// Carries out a plan. Refuses it if nodes, roles or slots have changed since it was made.
-    pub fn carry_out(&self, plan: &Plan, control: &Control) -> Step {
+    pub fn carry_out(&self, plan: &Plan, control: &Control) -> Outcome {
         let context = Context { control: control.clone(), ..self.context() };
         match plan.run(&context).map_err(|error| self.censor(error))? {
             0 => Ok(()),
@@ -200,12 +200,12 @@ impl Access {
     }
 
     /// Measures sorted slots at their owner. `by` is `keys`, `bytes` or `load`, as for `--cluster-by`.
-    pub fn measure_slots(&self, owner: &Node, by: &str, timeouts: Timeouts) -> Step<Vec<u64>> {
+    pub fn measure_slots(&self, owner: &Node, by: &str, timeouts: Timeouts) -> Outcome<Vec<u64>> {
         let Some(measure) = Measure::parse(by) else { fail!("Slots are measured by keys, bytes or load.") };
         let mut context = self.context();
         context.access.limits.connect = timeouts.connect.unwrap_or(Duration::MAX);
         context.access.limits.reply = timeouts.reply.unwrap_or(Duration::MAX);
-        let member = Member::connect(owner.clone(), &context);
+        let member = LinkedNode::connect(owner.clone(), &context);
         member
             .and_then(|mut member| measure_at(&mut member, &owner.slots, measure))
             .map_err(|error| self.censor(error))
@@ -222,7 +222,7 @@ impl Access {
     }
 }
 
-fn member(cluster: &Cluster, name: &str) -> Step<usize> {
+fn member(cluster: &Cluster, name: &str) -> Outcome<usize> {
     let Some(index) = cluster.find_member(name)? else { fail!("The cluster has no node {name}.") };
     Ok(index)
 }

@@ -1,11 +1,11 @@
 //! Checks whether a cluster is complete and consistent. The findings are values, and text and JSON are made from them.
 
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::costs::count_keys;
-use crate::error::{Error, ErrorKind, Step, fail};
+use crate::error::{Error, ErrorKind, Outcome, fail};
 use crate::node::{Node, OpenSlots, describe, ranges, signature};
 use crate::operator::{Operator, log, out};
-use crate::{equipment, layout, links};
+use crate::{layout, links, node_settings};
 use serde_json::{Value as Json, json};
 use shoal_planner::Layout;
 use shoal_planner::findings::{Finding, Problem, findings as judge, unfolded};
@@ -128,7 +128,7 @@ pub(crate) fn agree(views: &[Option<Vec<Node>>]) -> bool {
 }
 
 /// The nodes that each member knows. `None` for a member that does not answer.
-pub(crate) fn views(members: &mut [Member]) -> Vec<Option<Vec<Node>>> {
+pub(crate) fn views(members: &mut [LinkedNode]) -> Vec<Option<Vec<Node>>> {
     members
         .iter_mut()
         .map(|member| member.known_nodes().inspect_err(|error| error.report(&member.operator)).ok())
@@ -136,7 +136,7 @@ pub(crate) fn views(members: &mut [Member]) -> Vec<Option<Vec<Node>>> {
 }
 
 /// Checks a cluster and prints the results. Returns the findings.
-pub(crate) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
+pub(crate) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Outcome<Findings> {
     print_headline(cluster);
     cluster.members.iter().for_each(|member| {
         out!(cluster.operator, "{}\n", describe(&member.node, cluster.operator.manner.style))
@@ -145,7 +145,7 @@ pub(crate) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Step
 }
 
 /// Checks a cluster, without output for JSON. Ends the command if there is a problem. `doing` names the command.
-pub(crate) fn require_clean(cluster: &mut Cluster, doing: &str) -> Step {
+pub(crate) fn require_clean(cluster: &mut Cluster, doing: &str) -> Outcome {
     let check = if cluster.operator.manner.is_json { check_quietly } else { check };
     if !check(cluster, false)?.is_clean() {
         fail!("*** Please fix your cluster problems before {doing}");
@@ -154,7 +154,7 @@ pub(crate) fn require_clean(cluster: &mut Cluster, doing: &str) -> Step {
 }
 
 /// Like [`require_clean`], but always prints the check. The check is the only message about a problem.
-pub(crate) fn show_clean(cluster: &mut Cluster) -> Step {
+pub(crate) fn show_clean(cluster: &mut Cluster) -> Outcome {
     let text = "The cluster has problems. `shoal cli --cluster check` shows them.";
     check(cluster, false)?
         .is_clean()
@@ -163,7 +163,7 @@ pub(crate) fn show_clean(cluster: &mut Cluster) -> Step {
 }
 
 /// Like [`check`], but does not print the list of nodes.
-pub(crate) fn check_without_nodes(cluster: &mut Cluster) -> Step<Findings> {
+pub(crate) fn check_without_nodes(cluster: &mut Cluster) -> Outcome<Findings> {
     print_headline(cluster);
     check_configuration(cluster, false)
 }
@@ -176,7 +176,7 @@ pub(crate) fn print_headline(cluster: &Cluster) {
     }
 }
 
-fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
+fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> Outcome<Findings> {
     let nodes = cluster.nodes();
     let views = views(&mut cluster.members);
     let mut findings = diagnose(&nodes, &views);
@@ -185,7 +185,7 @@ fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> S
     print_coverage(&findings, &cluster.operator);
     findings.layout = layout::collect(cluster);
     findings.replica_faults = replica_faults(cluster, judge(&findings.layout).iter());
-    findings.gaps = equipment::gaps(&mut cluster.members);
+    findings.gaps = node_settings::gaps(&mut cluster.members);
     for fault in findings.replica_faults.iter().chain(&findings.gaps) {
         log!(cluster.operator, Warning, "[WARNING] {fault}\n");
     }
@@ -198,12 +198,12 @@ fn check_configuration(cluster: &mut Cluster, search_multiple_owners: bool) -> S
 }
 
 /// Checks a cluster without any output.
-pub(crate) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool) -> Step<Findings> {
+pub(crate) fn check_quietly(cluster: &mut Cluster, search_multiple_owners: bool) -> Outcome<Findings> {
     let views = views(&mut cluster.members);
     let mut findings = diagnose(&cluster.nodes(), &views);
     findings.layout = layout::collect(cluster);
     findings.replica_faults = replica_faults(cluster, unfolded(&judge(&findings.layout)));
-    findings.gaps = equipment::gaps(&mut cluster.members);
+    findings.gaps = node_settings::gaps(&mut cluster.members);
     if search_multiple_owners {
         findings.multiple_owners = Some(find_multiple_owners(cluster)?);
     }
@@ -257,7 +257,7 @@ fn print_multiple_owners(findings: &Findings, operator: &Operator) {
 }
 
 /// Slots that several primaries own or hold keys of.
-pub(crate) fn find_multiple_owners(cluster: &mut Cluster) -> Step<Vec<(u16, Vec<String>)>> {
+pub(crate) fn find_multiple_owners(cluster: &mut Cluster) -> Outcome<Vec<(u16, Vec<String>)>> {
     let mut owners: Vec<Vec<String>> = vec![Vec::new(); usize::from(SLOT_COUNT)];
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
         let address = member.node.address();

@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Entry};
 use crate::entrance::{needs_host_names, use_host_names};
-use crate::error::{Error, ErrorKind, Step, fail};
+use crate::error::{Error, ErrorKind, Outcome, fail};
 use crate::hints::{Side, WITHOUT_TLS, hint_on};
 use crate::node::{Node, parse_nodes};
 use crate::operator::{Operator, log};
@@ -22,7 +22,7 @@ const SUSPECT_REPLY_LIMIT: Duration = Duration::from_secs(1);
 pub(crate) const NOT_A_NODE: &str = "is not configured as a cluster node.";
 
 /// A node and the connection to it.
-pub(crate) struct Member {
+pub(crate) struct LinkedNode {
     pub node: Node,
     pub connection: Client,
     pub operator: Operator,
@@ -44,14 +44,14 @@ pub(crate) struct Member {
 
 /// All reachable nodes of a cluster. The first one is the node that the user named.
 pub(crate) struct Cluster {
-    pub members: Vec<Member>,
+    pub members: Vec<LinkedNode>,
     pub operator: Operator,
     /// The number of primaries with slots that could not be reached.
     pub unreachable_primaries: usize,
     /// The other nodes that the first member knows. They refuse connections, hang, have failed or have no address.
     pub unreachable: Vec<Node>,
     /// The connections to those of these nodes that answer, although the cluster says that they have failed.
-    pub failed_members: Vec<Member>,
+    pub failed_members: Vec<LinkedNode>,
     /// The errors of those of these nodes that refuse the user or the password, by ID.
     pub login_errors: BTreeMap<String, String>,
 }
@@ -79,14 +79,14 @@ impl std::fmt::Display for CallError {
     }
 }
 
-impl Member {
+impl LinkedNode {
     /// Connects to a node of the cluster and authenticates.
-    pub(crate) fn connect(node: Node, context: &Context) -> Step<Self> {
+    pub(crate) fn connect(node: Node, context: &Context) -> Outcome<Self> {
         Self::connect_as(Side::Cluster, node, context)
     }
 
     /// Connects with the user and password of the context, which belong to `side`.
-    pub(crate) fn connect_as(side: Side, node: Node, context: &Context) -> Step<Self> {
+    pub(crate) fn connect_as(side: Side, node: Node, context: &Context) -> Outcome<Self> {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
         let timeouts = Timeouts { connect: Some(context.access.limits.connect), reply: None };
         let connection = Client::connect(&address, timeouts).or_else(
@@ -159,7 +159,7 @@ impl Member {
 
     /// Sends a command that must succeed. While the node loads its data, for example after a change of its
     /// primary, the command is retried until the reply timeout.
-    pub(crate) fn call_or_complain(&mut self, words: &[impl AsRef<[u8]>]) -> Step<Value> {
+    pub(crate) fn call_or_complain(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Value> {
         let deadline = Deadline::of_answer(self.limits.0);
         loop {
             match self.call(words) {
@@ -171,7 +171,7 @@ impl Member {
     }
 
     /// Sends a command about a key that the node holds, even if the node is still importing its slot.
-    pub(crate) fn read_held(&mut self, command: &[u8], key: &[u8]) -> Step<Value> {
+    pub(crate) fn read_held(&mut self, command: &[u8], key: &[u8]) -> Outcome<Value> {
         self.call_or_complain(&["ASKING"])?;
         self.call_or_complain(&[command, key])
     }
@@ -191,13 +191,13 @@ impl Member {
     }
 
     /// Sends a command and returns the reply as text.
-    pub(crate) fn text(&mut self, words: &[&str]) -> Step<String> {
+    pub(crate) fn text(&mut self, words: &[&str]) -> Outcome<String> {
         let reply = self.call_or_complain(words)?;
         Ok(reply.as_text().unwrap_or_default().into_owned())
     }
 
     /// Waits while the node loads its data. It then answers CLUSTER NODES, but no command that changes it.
-    pub(crate) fn known_nodes(&mut self) -> Step<Vec<Node>> {
+    pub(crate) fn known_nodes(&mut self) -> Outcome<Vec<Node>> {
         match self.call(&["PING"]) {
             Err(CallError::Refused(text)) if text.starts_with("LOADING ") => {
                 drop(self.call_or_complain(&["PING"])?);
@@ -211,18 +211,18 @@ impl Member {
     }
 
     /// Whether the slot has an owner in the view of this node.
-    pub(crate) fn knows_owner_of(&mut self, slot: u16) -> Step<bool> {
+    pub(crate) fn knows_owner_of(&mut self, slot: u16) -> Outcome<bool> {
         Ok(self.known_nodes()?.iter().any(|node| node.slots.binary_search(&slot).is_ok()))
     }
 
     /// The number of keys in all databases.
-    pub(crate) fn size(&mut self) -> Step<i64> {
+    pub(crate) fn size(&mut self) -> Outcome<i64> {
         // INFO alone would not wait for the end of a load.
         self.call_or_complain(&["DBSIZE"])?;
         self.size_in_info()
     }
 
-    pub(crate) fn size_in_info(&mut self) -> Step<i64> {
+    pub(crate) fn size_in_info(&mut self) -> Outcome<i64> {
         Ok(database_sizes(&self.text(&["INFO", "keyspace"])?).map(|(_, keys)| keys).sum())
     }
 
@@ -250,8 +250,8 @@ impl Member {
         Ok(())
     }
 
-    /// Like [`Member::try_select`], for a database that must exist.
-    pub(crate) fn select(&mut self, database: u64) -> Step {
+    /// Like [`LinkedNode::try_select`], for a database that must exist.
+    pub(crate) fn select(&mut self, database: u64) -> Outcome {
         self.try_select(database).map_err(|error| self.complain(&error))
     }
 
@@ -263,7 +263,7 @@ impl Member {
     }
 
     /// Makes sure that the node is in cluster mode.
-    pub(crate) fn require_cluster_mode(&mut self) -> Step {
+    pub(crate) fn require_cluster_mode(&mut self) -> Outcome {
         let error = match self.call(&["INFO"]) {
             Ok(info) if info_number(&info.as_text().unwrap_or_default(), "cluster_enabled") == 1 => {
                 return Ok(());
@@ -275,12 +275,12 @@ impl Member {
         Err(Error::in_output(ErrorKind::Node, text).with_hint(self.hint(&error)))
     }
 
-    pub(crate) fn has_keys(&mut self) -> Step<bool> {
+    pub(crate) fn has_keys(&mut self) -> Outcome<bool> {
         Ok(database_sizes(&self.text(&["INFO", "keyspace"])?).next().is_some())
     }
 
     /// Whether the node has no keys and knows no other node.
-    pub(crate) fn is_empty(&mut self) -> Step<bool> {
+    pub(crate) fn is_empty(&mut self) -> Outcome<bool> {
         if self.has_keys()? {
             return Ok(false);
         }
@@ -290,7 +290,7 @@ impl Member {
 
     /// Makes sure that the node has no keys and knows no other node. The hint of the error ends with
     /// `remark`.
-    pub(crate) fn require_empty(&mut self, remark: &str) -> Step {
+    pub(crate) fn require_empty(&mut self, remark: &str) -> Outcome {
         if self.is_empty()? {
             return Ok(());
         }
@@ -304,7 +304,7 @@ impl Member {
     }
 
     /// Updates the description of this node from CLUSTER NODES. Returns the other nodes that it knows.
-    pub(crate) fn load(&mut self) -> Step<Vec<Node>> {
+    pub(crate) fn load(&mut self) -> Outcome<Vec<Node>> {
         let (mut myself, others): (Vec<_>, Vec<_>) =
             self.known_nodes()?.into_iter().partition(|node| node.has_flag("myself"));
         if let Some(loaded) = myself.pop() {
@@ -317,7 +317,7 @@ impl Member {
     }
 
     /// Connects to a node that this one knows, and loads it. Prints the reason of a failure.
-    fn reach(&mut self, node: &Node, context: &Context) -> Step<Self> {
+    fn reach(&mut self, node: &Node, context: &Context) -> Outcome<Self> {
         let mut context = context.clone();
         if self.sees_hang_of(node, &context) {
             context
@@ -384,7 +384,7 @@ impl Cluster {
     pub(crate) fn members_at(
         &mut self,
         is_chosen: impl Fn(usize) -> bool,
-    ) -> impl Iterator<Item = &mut Member> {
+    ) -> impl Iterator<Item = &mut LinkedNode> {
         self.members
             .iter_mut()
             .enumerate()
@@ -392,8 +392,8 @@ impl Cluster {
     }
 
     /// Loads the cluster of the node at this address. Leaves out nodes that cannot be reached, and prints a message about each.
-    pub(crate) fn load(entry: &Entry, context: &Context) -> Step<Self> {
-        let mut first = Member::connect(Node::at(&entry.host, entry.port), context).map_err(|error| {
+    pub(crate) fn load(entry: &Entry, context: &Context) -> Outcome<Self> {
+        let mut first = LinkedNode::connect(Node::at(&entry.host, entry.port), context).map_err(|error| {
             error.with_hint(
                 "Does a server run there, and can it be reached from here? Any other node of the cluster will \
                  do as well.",
@@ -412,8 +412,8 @@ impl Cluster {
     }
 
     /// As [`Cluster::load`]. A server outside a cluster becomes the only member, and has all slots.
-    pub(crate) fn load_any(entry: &Entry, context: &Context) -> Step<Self> {
-        let mut first = Member::connect(Node::at(&entry.host, entry.port), context)?;
+    pub(crate) fn load_any(entry: &Entry, context: &Context) -> Outcome<Self> {
+        let mut first = LinkedNode::connect(Node::at(&entry.host, entry.port), context)?;
         if info_number(&first.text(&["INFO", "cluster"])?, "cluster_enabled") == 1 {
             return Self::load(entry, context);
         }
@@ -421,7 +421,7 @@ impl Cluster {
         Ok(Self::of(first, context))
     }
 
-    fn of(first: Member, context: &Context) -> Self {
+    fn of(first: LinkedNode, context: &Context) -> Self {
         Self {
             members: vec![first],
             operator: context.operator.clone(),
@@ -469,7 +469,7 @@ impl Cluster {
     }
 
     /// Refuses the id of a node that cannot be reached.
-    pub(crate) fn refuse_unreachable(&self, id: &str) -> Step {
+    pub(crate) fn refuse_unreachable(&self, id: &str) -> Outcome {
         let Some(node) = self.find_unreachable(id) else { return Ok(()) };
         fail!(
             "[ERR] Node {id} at {} cannot be reached. Start it again, or remove it with `--cluster del-node`.",

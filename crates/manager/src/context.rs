@@ -2,7 +2,7 @@
 
 use crate::access::Access;
 use crate::control::Control;
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::node::parse_address;
 use crate::operator::Operator;
 use shoal_client::Address;
@@ -37,7 +37,7 @@ impl Context {
 impl Entry {
     /// # Errors
     /// The host is empty, or the port is 0.
-    pub fn new(host: &str, port: i64) -> Step<Self> {
+    pub fn new(host: &str, port: i64) -> Outcome<Self> {
         if host.is_empty() || port == 0 {
             fail!(
                 "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space \
@@ -49,7 +49,7 @@ impl Entry {
 
     /// # Errors
     /// The text is not `host:port`.
-    pub fn parse(address: &str) -> Step<Self> {
+    pub fn parse(address: &str) -> Outcome<Self> {
         let (host, port, _) = parse_address(address).unwrap_or_default();
         Self::new(&host, port)
     }

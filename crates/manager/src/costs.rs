@@ -3,8 +3,8 @@
 //! Keys are counted with CLUSTER COUNTKEYSINSLOT. Bytes and load come from CLUSTER SLOT-STATS. For a node without these
 //! statistics, the bytes are estimated from the size of its dataset.
 
-use crate::client::{Cluster, Member};
-use crate::error::{Step, fail};
+use crate::client::{Cluster, LinkedNode};
+use crate::error::{Outcome, fail};
 use crate::node::ranges;
 use crate::{databases, value_types};
 use shoal_planner::plans::slots::Transfer;
@@ -44,12 +44,17 @@ impl Measure {
 ///
 /// # Errors
 /// The node does not answer, or does not measure the load.
-pub(crate) fn measure(cluster: &mut Cluster, at: usize, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
+pub(crate) fn measure(
+    cluster: &mut Cluster,
+    at: usize,
+    slots: &[u16],
+    measure: Measure,
+) -> Outcome<Vec<u64>> {
     measure_at(&mut cluster.members[at], slots, measure)
 }
 
 /// Does the same as [`measure`] for a node alone.
-pub(crate) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -> Step<Vec<u64>> {
+pub(crate) fn measure_at(member: &mut LinkedNode, slots: &[u16], measure: Measure) -> Outcome<Vec<u64>> {
     if measure == Measure::Keys {
         return count_keys(member, slots);
     }
@@ -71,7 +76,7 @@ pub(crate) fn measure_at(member: &mut Member, slots: &[u16], measure: Measure) -
 
 /// Ends the command if the slots seem too large for a Shoal target. MIGRATE would evict its keys, or stop in
 /// the middle of a slot. A server that refuses INFO is not checked.
-pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Step {
+pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Outcome {
     let reply = cluster.members[transfer.target].call(&["INFO", "memory"]).ok();
     let info = reply.as_ref().and_then(|reply| reply.as_text()).unwrap_or_default();
     let bytes = |name| u64::try_from(info_number(&info, name)).unwrap_or(0);
@@ -95,7 +100,7 @@ pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Step {
 }
 
 /// The number of keys that a member holds of each slot, in all databases.
-pub(crate) fn count_keys(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
+pub(crate) fn count_keys(member: &mut LinkedNode, slots: &[u16]) -> Outcome<Vec<u64>> {
     let (mut counts, used) = (vec![0; slots.len()], databases::used(member)?);
     databases::in_each(member, &used, |member| {
         counts
@@ -108,7 +113,7 @@ pub(crate) fn count_keys(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
 }
 
 /// Reads one figure of CLUSTER SLOT-STATS for each slot. Returns `None` if the node does not have it.
-fn from_statistics(member: &mut Member, slots: &[u16], measure: Measure) -> Option<Vec<u64>> {
+fn from_statistics(member: &mut LinkedNode, slots: &[u16], measure: Measure) -> Option<Vec<u64>> {
     let mut costs = Vec::with_capacity(slots.len());
     for (first, last) in ranges(slots) {
         let words = ["CLUSTER", "SLOT-STATS", "SLOTSRANGE", &first.to_string(), &last.to_string()];

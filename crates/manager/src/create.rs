@@ -1,9 +1,9 @@
 //! The command `--cluster create`. It connects to the nodes, makes a plan, asks for confirmation, executes the plan and
 //! checks the cluster.
 
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
-use crate::error::{Step, abort, fail};
+use crate::error::{Outcome, abort, fail};
 use crate::joining::{meet_words, wait_for_join};
 use crate::node::{Node, format_slots, parse_address};
 use crate::operator::{ManagerStyle, Operator, log, out};
@@ -35,7 +35,7 @@ enum Standing {
 }
 
 /// Creates a cluster of the nodes at these addresses.
-pub fn run(command: &Create, context: &Context) -> Step<i32> {
+pub fn run(command: &Create, context: &Context) -> Outcome<i32> {
     if context.operator.manner.style == ManagerStyle::Trib {
         log!(context.operator, Information, ">>> Creating cluster\n");
     }
@@ -71,13 +71,13 @@ pub fn run(command: &Create, context: &Context) -> Step<i32> {
 }
 
 /// Makes a cluster of these nodes with the caller's plan. A second call continues after an error.
-pub fn carry_out(addresses: &[String], plan: &CreatePlan, context: &Context) -> Step {
+pub fn carry_out(addresses: &[String], plan: &CreatePlan, context: &Context) -> Outcome {
     let (mut members, _) = gather(addresses, true, context)?;
     form(&mut members, plan, context).map(drop)
 }
 
 /// Assigns the slots, joins the nodes, and attaches the replicas. Returns each new replica with its primary.
-fn form(members: &mut [Member], plan: &CreatePlan, context: &Context) -> Step<Vec<(usize, usize)>> {
+fn form(members: &mut [LinkedNode], plan: &CreatePlan, context: &Context) -> Outcome<Vec<(usize, usize)>> {
     assign_slots(members, plan)?;
     log!(context.operator, Information, ">>> Nodes configuration updated\n");
     log!(context.operator, Information, ">>> Assign a different config epoch to each node\n");
@@ -97,7 +97,7 @@ fn form(members: &mut [Member], plan: &CreatePlan, context: &Context) -> Step<Ve
 }
 
 /// The steps that would create a cluster of these nodes.
-pub(crate) fn planned(command: &Create, context: &Context) -> Step<Vec<PlannedStep>> {
+pub(crate) fn planned(command: &Create, context: &Context) -> Outcome<Vec<PlannedStep>> {
     let (mut members, standing) = gather(&command.addresses, command.if_needed, context)?;
     let plan = plan(&mut members, standing, command.replicas)?;
     if standing == Standing::Whole {
@@ -132,9 +132,9 @@ pub(crate) fn planned(command: &Create, context: &Context) -> Step<Vec<PlannedSt
 }
 
 /// Assigns slots to primaries and replicas to primaries. Existing assignments stay.
-fn plan(members: &mut [Member], standing: Standing, replicas: usize) -> Step<CreatePlan> {
+fn plan(members: &mut [LinkedNode], standing: Standing, replicas: usize) -> Outcome<CreatePlan> {
     // The announced hosts change when the nodes meet, but a second run must make the same plan.
-    let place = |member: &mut Member| Place::new(&layout::observe(member).place.zone, &member.node.host);
+    let place = |member: &mut LinkedNode| Place::new(&layout::observe(member).place.zone, &member.node.host);
     let places: Vec<Place> = members.iter_mut().map(place).collect();
     let mut plan = plan_create(&places, replicas, &mut fastrand::Rng::new())
         .or_else(|needed| abort!("{}", too_few_nodes(places.len(), replicas, needed)))?;
@@ -157,7 +157,7 @@ fn plan(members: &mut [Member], standing: Standing, replicas: usize) -> Step<Cre
 }
 
 /// Adapts a plan to the results of an earlier run. That run had the same plan, except for the placement of replicas.
-fn keep_what_is_done(plan: &mut CreatePlan, nodes: &[&Node]) -> Step {
+fn keep_what_is_done(plan: &mut CreatePlan, nodes: &[&Node]) -> Outcome {
     let refused = |node: &Node, what: &str| {
         abort!(
             "[ERR] Node {} {what}, which does not fit the rest of what was asked for. CLUSTER RESET at each node undoes what \
@@ -191,7 +191,7 @@ fn missing_slots(node: &Node, planned: &PlannedPrimary) -> Vec<u16> {
 }
 
 /// The planned replicas that do not follow a primary yet, each with its planned primary.
-fn followers(members: &[Member], plan: &CreatePlan) -> Vec<(usize, usize)> {
+fn followers(members: &[LinkedNode], plan: &CreatePlan) -> Vec<(usize, usize)> {
     let pairs = plan.primary_of.iter().enumerate();
     let pairs = pairs.filter_map(|(replica, primary)| Some((replica, (*primary)?)));
     pairs.filter(|(replica, _)| members[*replica].node.primary_id.is_none()).collect()
@@ -208,15 +208,15 @@ fn too_few_nodes(nodes: usize, replicas: usize, needed: usize) -> String {
 
 /// Connects to all nodes and checks that they can form a new cluster. `--cluster-if-needed` also allows nodes from an
 /// earlier run.
-fn gather(addresses: &[String], if_needed: bool, context: &Context) -> Step<(Vec<Member>, Standing)> {
-    let mut members: Vec<Member> = Vec::with_capacity(addresses.len());
+fn gather(addresses: &[String], if_needed: bool, context: &Context) -> Outcome<(Vec<LinkedNode>, Standing)> {
+    let mut members: Vec<LinkedNode> = Vec::with_capacity(addresses.len());
     let mut known = Vec::new();
     let mut taken = None;
     for text in addresses {
         let Some((host, port, _)) = parse_address(text) else {
             fail!("Invalid address format: {text}. Say host:port.");
         };
-        let mut member = Member::connect(Node::at(&host, port), context)?;
+        let mut member = LinkedNode::connect(Node::at(&host, port), context)?;
         member.require_cluster_mode()?;
         known.extend(member.load()?);
         if let Some(twin) = members.iter().find(|other| other.node.id == member.node.id) {
@@ -241,7 +241,7 @@ fn gather(addresses: &[String], if_needed: bool, context: &Context) -> Step<(Vec
 }
 
 /// The state of nodes that are not all empty. `None` if they cannot become the requested cluster.
-fn standing(members: &mut [Member], known: &[Node]) -> Step<Option<Standing>> {
+fn standing(members: &mut [LinkedNode], known: &[Node]) -> Outcome<Option<Standing>> {
     let nodes: Vec<Node> = members.iter().map(|member| member.node.clone()).collect();
     // A node has a provisional id during the handshake, so its address is compared too.
     let is_given = |node: &Node| {
@@ -263,7 +263,7 @@ fn standing(members: &mut [Member], known: &[Node]) -> Step<Option<Standing>> {
     Ok(Some(Standing::Begun))
 }
 
-fn print_plan(members: &[Member], plan: &CreatePlan, operator: &Operator) {
+fn print_plan(members: &[LinkedNode], plan: &CreatePlan, operator: &Operator) {
     let style = operator.manner.style;
     log!(operator, Information, ">>> Performing hash slots allocation on {} nodes...\n", members.len());
     if style == ManagerStyle::Trib {
@@ -316,7 +316,7 @@ fn print_plan(members: &[Member], plan: &CreatePlan, operator: &Operator) {
     }
 }
 
-fn assign_slots(members: &mut [Member], plan: &CreatePlan) -> Step {
+fn assign_slots(members: &mut [LinkedNode], plan: &CreatePlan) -> Outcome {
     for primary in &plan.primaries {
         let member = &mut members[primary.node];
         let slots = missing_slots(&member.node, primary);
@@ -331,7 +331,7 @@ fn assign_slots(members: &mut [Member], plan: &CreatePlan) -> Step {
 }
 
 /// Introduces every node to the first one.
-fn meet(members: &mut [Member]) -> Step {
+fn meet(members: &mut [LinkedNode]) -> Outcome {
     let Some((first, others)) = members.split_first_mut() else { return Ok(()) };
     let words = meet_words(&first.node)?;
     for member in others {

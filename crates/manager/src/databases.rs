@@ -1,8 +1,8 @@
 //! The databases of a node (`cluster-databases`). Between the steps of a command, each connection has
 //! database 0 selected.
 
-use crate::client::{CallError, Cluster, Member};
-use crate::error::{Step, fail};
+use crate::client::{CallError, Cluster, LinkedNode};
+use crate::error::{Outcome, fail};
 use shoal_protocol::info::database_sizes;
 use shoal_protocol::value::Value;
 
@@ -12,7 +12,7 @@ const SCAN_COUNT: &str = "1000";
 const PIPELINE_LENGTH: usize = 1024;
 
 /// Database 0 of a cluster node, and the others that have keys.
-pub(crate) fn used(member: &mut Member) -> Step<Vec<u64>> {
+pub(crate) fn used(member: &mut LinkedNode) -> Outcome<Vec<u64>> {
     if member.has_one_database() {
         return Ok(vec![0]);
     }
@@ -25,17 +25,17 @@ pub(crate) fn used(member: &mut Member) -> Step<Vec<u64>> {
 
 /// Lets `work` use each of these databases.
 pub(crate) fn in_each(
-    member: &mut Member,
+    member: &mut LinkedNode,
     databases: &[u64],
-    mut work: impl FnMut(&mut Member) -> Step,
-) -> Step {
+    mut work: impl FnMut(&mut LinkedNode) -> Outcome,
+) -> Outcome {
     let outcome =
         databases.iter().try_for_each(|&database| member.select(database).and_then(|()| work(member)));
     outcome.and(member.select(0))
 }
 
 /// Whether a node lets the manager use a database.
-pub(crate) fn has(member: &mut Member, database: u64) -> Step<bool> {
+pub(crate) fn has(member: &mut LinkedNode, database: u64) -> Outcome<bool> {
     match member.try_select(database) {
         Ok(()) => member.select(0).map(|()| true),
         Err(CallError::Refused(_)) => Ok(false),
@@ -44,7 +44,7 @@ pub(crate) fn has(member: &mut Member, database: u64) -> Step<bool> {
 }
 
 /// The address of an owner of slots that lacks a database.
-pub(crate) fn owner_without(cluster: &mut Cluster, database: u64) -> Step<Option<String>> {
+pub(crate) fn owner_without(cluster: &mut Cluster, database: u64) -> Outcome<Option<String>> {
     for member in cluster.members.iter_mut().filter(|member| !member.node.slots.is_empty()) {
         if !has(member, database)? {
             return Ok(Some(member.node.address()));
@@ -59,7 +59,7 @@ pub(crate) fn find_missing(
     cluster: &mut Cluster,
     (source, target): (usize, usize),
     slots: &[u16],
-) -> Step<Option<String>> {
+) -> Outcome<Option<String>> {
     for database in used(&mut cluster.members[source])? {
         let mut count = 0;
         if !has(&mut cluster.members[target], database)? {
@@ -79,7 +79,7 @@ pub(crate) fn find_missing(
 }
 
 /// The number of keys that a member holds of each slot, in the selected database.
-pub(crate) fn count_selected(member: &mut Member, slots: &[u16]) -> Step<Vec<u64>> {
+pub(crate) fn count_selected(member: &mut LinkedNode, slots: &[u16]) -> Outcome<Vec<u64>> {
     let mut counts = Vec::with_capacity(slots.len());
     for slots in slots.chunks(PIPELINE_LENGTH) {
         for slot in slots {
@@ -96,14 +96,17 @@ pub(crate) fn count_selected(member: &mut Member, slots: &[u16]) -> Step<Vec<u64
 
 /// Lists all keys in these databases of the source, some at a time. Their database is selected meanwhile.
 pub(crate) fn scan(
-    source: &mut Member,
+    source: &mut LinkedNode,
     used: &[u64],
-    mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step,
-) -> Step {
+    mut take: impl FnMut(&mut LinkedNode, &[&[u8]]) -> Outcome,
+) -> Outcome {
     in_each(source, used, |source| scan_selected(source, &mut take))
 }
 
-fn scan_selected(source: &mut Member, mut take: impl FnMut(&mut Member, &[&[u8]]) -> Step) -> Step {
+fn scan_selected(
+    source: &mut LinkedNode,
+    mut take: impl FnMut(&mut LinkedNode, &[&[u8]]) -> Outcome,
+) -> Outcome {
     let mut cursor = b"0".to_vec();
     loop {
         let reply =

@@ -3,7 +3,7 @@
 
 use crate::client::Cluster;
 use crate::context::{Context, Entry};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::moving::KeyMoves;
 use crate::names::ADVICE;
 use crate::node::ranges;
@@ -23,7 +23,7 @@ pub struct Drain {
 }
 
 /// Loads, checks, plans, asks and carries the plan out.
-pub fn run(command: &Drain, context: &Context) -> Step<i32> {
+pub fn run(command: &Drain, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     let is_json = context.operator.manner.is_json;
     check::require_clean(&mut cluster, "draining a node")?;
@@ -65,7 +65,7 @@ pub(crate) fn delete(
     source: usize,
     transfers: &[Transfer],
     context: &Context,
-) -> Step<i32> {
+) -> Outcome<i32> {
     // After the loss of its last slot, the node and its replicas may follow another primary. So the cluster is loaded again.
     let id = &cluster.node(source).id;
     let asked = cluster.entry(transfers.first().map_or(other_than(source), |transfer| transfer.target));
@@ -76,7 +76,7 @@ pub(crate) fn delete(
 }
 
 /// Finds the primary with this address or id, and plans the transfer of its slots to the other primaries.
-pub(crate) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfer>)> {
+pub(crate) fn transfers(cluster: &Cluster, id: &str) -> Outcome<(usize, Vec<Transfer>)> {
     let found = cluster.find_member(id)?;
     let Some(source) = found.filter(|&index| !cluster.members[index].node.is_replica()) else {
         fail!("*** The specified node ({id}) is not known or not a master. {ADVICE}");
@@ -90,7 +90,7 @@ pub(crate) fn transfers(cluster: &Cluster, id: &str) -> Step<(usize, Vec<Transfe
 }
 
 /// The steps, with the keys that they move.
-fn show(cluster: &mut Cluster, transfers: &[Transfer], source: usize, command: &Drain) -> Step {
+fn show(cluster: &mut Cluster, transfers: &[Transfer], source: usize, command: &Drain) -> Outcome {
     let mut keys = Vec::new();
     for transfer in transfers {
         keys.push(

@@ -4,7 +4,7 @@ use crate::operator::{Level, Operator};
 use shoal_client::io_error_text;
 use std::{fmt, io};
 
-pub type Step<T = ()> = Result<T, Error>;
+pub type Outcome<T = ()> = Result<T, Error>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -105,11 +105,11 @@ impl From<Error> for String {
 
 pub(crate) trait OrFail<T> {
     /// Turns the error of a file into one with the text `what: error`.
-    fn or_fail(self, what: impl fmt::Display) -> Step<T>;
+    fn or_fail(self, what: impl fmt::Display) -> Outcome<T>;
 }
 
 impl<T> OrFail<T> for io::Result<T> {
-    fn or_fail(self, what: impl fmt::Display) -> Step<T> {
+    fn or_fail(self, what: impl fmt::Display) -> Outcome<T> {
         self.or_else(|error| fail!(File: "{what}: {}", io_error_text(&error)))
     }
 }

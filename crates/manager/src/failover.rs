@@ -4,7 +4,7 @@ use crate::access::Access;
 use crate::check;
 use crate::client::Cluster;
 use crate::context::{Context, Entry};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::node::Node;
 use crate::timeouts::Deadline;
 use shoal_client::{Client, Timeouts};
@@ -18,7 +18,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The step in which a member replaces its primary.
-pub(crate) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
+pub(crate) fn plan(cluster: &Cluster, replica: usize) -> Outcome<PlannedStep> {
     let (primary, is_reached) = primary_of(cluster, replica)?;
     let (risk, why) = match is_reached {
         true => (Risk::Low, "writes wait until the replica has caught up, and none is lost"),
@@ -30,7 +30,7 @@ pub(crate) fn plan(cluster: &Cluster, replica: usize) -> Step<PlannedStep> {
 }
 
 /// Starts the failover, and waits until all members know the new primary. Returns the exit code.
-pub(crate) fn run(cluster: &mut Cluster, replica: usize, context: &Context) -> Step<i32> {
+pub(crate) fn run(cluster: &mut Cluster, replica: usize, context: &Context) -> Outcome<i32> {
     let (_, is_reached) = primary_of(cluster, replica)?;
     let words: &[&str] =
         if is_reached { &["CLUSTER", "FAILOVER"] } else { &["CLUSTER", "FAILOVER", "FORCE"] };
@@ -44,7 +44,7 @@ pub(crate) fn run(cluster: &mut Cluster, replica: usize, context: &Context) -> S
 }
 
 /// The step in which the Sentinels replace the primary of a group.
-pub(crate) fn plan_group(access: &Access, sentinel: &Entry, name: &str) -> Step<PlannedStep> {
+pub(crate) fn plan_group(access: &Access, sentinel: &Entry, name: &str) -> Outcome<PlannedStep> {
     let primary = primary_of_group(&mut connect(access, sentinel)?, name)?;
     let text = format!("let the Sentinels replace {primary}, the primary of {name}, with its best replica");
     let why =
@@ -53,7 +53,12 @@ pub(crate) fn plan_group(access: &Access, sentinel: &Entry, name: &str) -> Step<
 }
 
 /// Starts the planned failover of a group, and waits until the Sentinel names another primary. Returns the exit code.
-pub(crate) fn run_group(sentinel: &Entry, name: &str, steps: &[PlannedStep], context: &Context) -> Step<i32> {
+pub(crate) fn run_group(
+    sentinel: &Entry,
+    name: &str,
+    steps: &[PlannedStep],
+    context: &Context,
+) -> Outcome<i32> {
     let mut client = connect(&context.access, sentinel)?;
     let old = primary_of_group(&mut client, name)?;
     if steps.iter().any(|step| step.from.as_ref() != Some(&old)) {
@@ -67,7 +72,7 @@ pub(crate) fn run_group(sentinel: &Entry, name: &str, steps: &[PlannedStep], con
     })
 }
 
-fn wait(advice: &str, context: &Context, mut is_done: impl FnMut() -> Step<bool>) -> Step<i32> {
+fn wait(advice: &str, context: &Context, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<i32> {
     let control = &context.control;
     Deadline::of_answer(FAILOVER_TIMEOUT).wait(|| Ok(control.is_cancelled() || is_done()?))?;
     match (is_done()?, control.is_cancelled()) {
@@ -78,7 +83,7 @@ fn wait(advice: &str, context: &Context, mut is_done: impl FnMut() -> Step<bool>
 }
 
 /// The primary of a member, and whether it can be reached.
-pub(crate) fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool)> {
+pub(crate) fn primary_of(cluster: &Cluster, replica: usize) -> Outcome<(&Node, bool)> {
     let id = cluster.node(replica).primary_id.as_deref().unwrap_or_default();
     let reached =
         cluster.members.iter().find(|member| member.node.id == id).map(|member| (&member.node, true));
@@ -88,13 +93,13 @@ pub(crate) fn primary_of(cluster: &Cluster, replica: usize) -> Step<(&Node, bool
     }
 }
 
-fn connect(access: &Access, sentinel: &Entry) -> Step<Client> {
+fn connect(access: &Access, sentinel: &Entry) -> Outcome<Client> {
     access
         .connect(&sentinel.address(), Timeouts::all(access.limits.connect))
         .or_else(|error| fail!(Node: "Sentinel {sentinel}: {error}"))
 }
 
-fn primary_of_group(sentinel: &mut Client, name: &str) -> Step<String> {
+fn primary_of_group(sentinel: &mut Client, name: &str) -> Outcome<String> {
     let reply = sentinel.run(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]);
     let reply = reply.or_else(|error| fail!(Node: "The Sentinel does not name the primary: {error}"))?;
     let parts: Vec<_> = reply.as_elements().unwrap_or_default().iter().filter_map(Value::as_text).collect();

@@ -4,7 +4,7 @@
 
 use crate::client::Cluster;
 use crate::context::{Context, Entry};
-use crate::error::{Error, ErrorKind, Step, abort};
+use crate::error::{Error, ErrorKind, Outcome, abort};
 use crate::fix_ambiguous::{self, Verdict};
 use crate::info::KeyCounts;
 use crate::moving::{KeyMoves, MoveOptions};
@@ -38,14 +38,21 @@ struct Repair<'a> {
 
 impl Repair<'_> {
     /// Moves a slot, with a line for it. A cold move only carries keys, and neither opens nor closes the slot.
-    fn move_slot(&self, cluster: &mut Cluster, slot: u16, source: usize, target: usize, cold: bool) -> Step {
+    fn move_slot(
+        &self,
+        cluster: &mut Cluster,
+        slot: u16,
+        source: usize,
+        target: usize,
+        cold: bool,
+    ) -> Outcome {
         let moving = MoveOptions { keys: &self.command.keys, verbose: true, cold, fix: true };
         cluster.move_slot(slot, source, target, moving, self.context)
     }
 }
 
 /// Checks a cluster and repairs the problems.
-pub fn run(command: &Fix, context: &Context) -> Step<i32> {
+pub fn run(command: &Fix, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     let repair = &Repair { command, context };
     KeyCounts::collect(&mut cluster)?.print(&cluster);
@@ -93,7 +100,7 @@ pub fn run(command: &Fix, context: &Context) -> Step<i32> {
 }
 
 /// Refuses a repair while primaries are unreachable, unless the options allow it. Their slots and keys would look lost.
-fn require_reachable(cluster: &Cluster, what: &str, repair: &Repair<'_>) -> Step {
+fn require_reachable(cluster: &Cluster, what: &str, repair: &Repair<'_>) -> Outcome {
     let count = cluster.unreachable_primaries;
     if count == 0 || repair.command.gives_up_unreachable {
         return Ok(());
@@ -117,7 +124,7 @@ struct Parties {
 }
 
 /// Repairs a slot that is migrating or importing at some node. Returns false if that is impossible.
-fn fix_open_slot(cluster: &mut Cluster, slot: u16, repair: &Repair<'_>) -> Step<bool> {
+fn fix_open_slot(cluster: &mut Cluster, slot: u16, repair: &Repair<'_>) -> Outcome<bool> {
     log!(cluster.operator, Information, ">>> Fixing open slot {slot}\n");
     let mut parties = find_parties(cluster, slot)?;
     let single = if let [owner] = parties.owners[..] { Some(owner) } else { None };
@@ -180,7 +187,7 @@ fn cannot_fix(cluster: &Cluster, owner: usize, shown: &(String, String)) -> bool
     false
 }
 
-fn find_parties(cluster: &mut Cluster, slot: u16) -> Step<Parties> {
+fn find_parties(cluster: &mut Cluster, slot: u16) -> Outcome<Parties> {
     let mut parties = Parties::default();
     for index in cluster.primaries() {
         if cluster.members[index].node.slots.binary_search(&slot).is_ok() {
@@ -199,7 +206,7 @@ fn find_parties(cluster: &mut Cluster, slot: u16) -> Step<Parties> {
 }
 
 /// Finds the nodes that are migrating or importing the slot. A node that only has keys of the slot counts as importing.
-fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: &mut Parties) -> Step {
+fn find_states(cluster: &mut Cluster, slot: u16, owner: Option<usize>, parties: &mut Parties) -> Outcome {
     for index in cluster.primaries() {
         let node = &cluster.members[index].node;
         if node.migrating.contains_key(&slot) {
@@ -226,7 +233,7 @@ fn choose_owner(
     slot: u16,
     parties: &mut Parties,
     repair: &Repair<'_>,
-) -> Step<Option<usize>> {
+) -> Outcome<Option<usize>> {
     let verdict = fix_ambiguous::judge(cluster, slot, repair.command.owner.as_deref())?;
     let owner = match verdict {
         Verdict::Refused => return Ok(None),
@@ -255,7 +262,7 @@ fn choose_owner(
 }
 
 /// Removes the slot from all nodes except its owner. These nodes then count as importing, because their keys move next.
-fn depose_others(cluster: &mut Cluster, slot: u16, owner: usize, parties: &mut Parties) -> Step {
+fn depose_others(cluster: &mut Cluster, slot: u16, owner: usize, parties: &mut Parties) -> Outcome {
     for index in parties.owners.clone().into_iter().filter(|index| *index != owner) {
         delete_slot(cluster, index, slot)?;
         cluster.set_slot(index, slot, "node", owner)?;
@@ -274,7 +281,7 @@ fn bring_keys_home(
     owner: usize,
     importing: &[usize],
     repair: &Repair<'_>,
-) -> Step {
+) -> Outcome {
     log!(
         cluster.operator,
         Information,
@@ -300,7 +307,7 @@ fn finish_or_close(
     source: usize,
     importing: &[usize],
     repair: &Repair<'_>,
-) -> Step {
+) -> Outcome {
     let target_id = cluster.members[source].node.migrating.get(&slot).cloned().unwrap_or_default();
     let target = importing.iter().copied().find(|&index| cluster.members[index].node.id == target_id);
     let Some(target) = target else {
@@ -324,7 +331,7 @@ fn finish_or_close(
 }
 
 /// Gives uncovered slots to primaries, after asking. Returns how many.
-fn cover(cluster: &mut Cluster, uncovered: &[u16], repair: &Repair<'_>) -> Step<usize> {
+fn cover(cluster: &mut Cluster, uncovered: &[u16], repair: &Repair<'_>) -> Outcome<usize> {
     log!(cluster.operator, Information, ">>> Fixing slots coverage...\n");
     let mut holders: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
     for &slot in uncovered {
@@ -372,7 +379,7 @@ fn gather_in_one_place(
     slots: Vec<u16>,
     holders: &BTreeMap<u16, Vec<usize>>,
     repair: &Repair<'_>,
-) -> Step<usize> {
+) -> Outcome<usize> {
     let mut targets = BTreeMap::new();
     for slot in slots {
         if let Verdict::Told(owner) = fix_ambiguous::judge(cluster, slot, repair.command.owner.as_deref())? {
@@ -406,7 +413,7 @@ fn gather_keys(
     target: usize,
     holders: &[usize],
     repair: &Repair<'_>,
-) -> Step {
+) -> Outcome {
     log!(
         cluster.operator,
         Information,
@@ -423,7 +430,7 @@ fn gather_keys(
 }
 
 /// Leaves one owner for every slot. Returns false if a slot could not be repaired.
-fn fix_multiple_owners(cluster: &mut Cluster, repair: &Repair<'_>) -> Step<bool> {
+fn fix_multiple_owners(cluster: &mut Cluster, repair: &Repair<'_>) -> Outcome<bool> {
     log!(cluster.operator, Information, ">>> Check for multiple slot owners...\n");
     let several = check::find_multiple_owners(cluster)?;
     for (slot, owners) in &several {
@@ -455,7 +462,7 @@ fn fix_multiple_owners(cluster: &mut Cluster, repair: &Repair<'_>) -> Step<bool>
 }
 
 /// Makes a node the owner of a slot with a new config epoch, in one transaction.
-fn set_owner(cluster: &mut Cluster, owner: usize, slot: u16, close: bool) -> Step {
+fn set_owner(cluster: &mut Cluster, owner: usize, slot: u16, close: bool) -> Outcome {
     let number = slot.to_string();
     let member = &mut cluster.members[owner];
     member.call_or_complain(&["MULTI"])?;
@@ -477,7 +484,7 @@ fn set_owner(cluster: &mut Cluster, owner: usize, slot: u16, close: bool) -> Ste
 }
 
 /// Removes the owner of a slot in the view of a node. The slot may already have no owner there.
-fn delete_slot(cluster: &mut Cluster, at: usize, slot: u16) -> Step {
+fn delete_slot(cluster: &mut Cluster, at: usize, slot: u16) -> Outcome {
     let member = &mut cluster.members[at];
     if let Err(error) = member.call(&["CLUSTER", "DELSLOTS", &slot.to_string()])
         && member.knows_owner_of(slot)?
@@ -488,7 +495,7 @@ fn delete_slot(cluster: &mut Cluster, at: usize, slot: u16) -> Step {
     Ok(())
 }
 
-fn with_most_keys(cluster: &mut Cluster, candidates: &[usize], slot: u16) -> Step<Option<usize>> {
+fn with_most_keys(cluster: &mut Cluster, candidates: &[usize], slot: u16) -> Outcome<Option<usize>> {
     let mut best: Option<(usize, i64)> = None;
     for &index in candidates {
         let keys = cluster.count_keys(index, slot)?;

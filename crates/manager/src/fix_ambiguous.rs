@@ -3,7 +3,7 @@
 
 use crate::client::Cluster;
 use crate::costs::count_keys;
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::names::ADVICE;
 use crate::operator::{Operator, log, out};
 use shoal_planner::plans::repair::{Party, SlotState};
@@ -33,7 +33,7 @@ pub(crate) enum Verdict {
 
 /// Decides about the owner of a slot. If the owner is ambiguous, prints the known facts and follows
 /// the rule with this name.
-pub(crate) fn judge(cluster: &mut Cluster, slot: u16, name: Option<&str>) -> Step<Verdict> {
+pub(crate) fn judge(cluster: &mut Cluster, slot: u16, name: Option<&str>) -> Outcome<Verdict> {
     let states = look_at(cluster, &[slot])?;
     let Some(state) = states.first().filter(|state| state.is_ambiguous()) else { return Ok(Verdict::Clear) };
     show(state, &cluster.operator);
@@ -54,7 +54,7 @@ pub(crate) fn judge(cluster: &mut Cluster, slot: u16, name: Option<&str>) -> Ste
 }
 
 /// Asks all primaries about slots.
-pub(crate) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Step<Vec<SlotState>> {
+pub(crate) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Outcome<Vec<SlotState>> {
     let mut states: Vec<_> = slots.iter().map(|&slot| SlotState { slot, parties: Vec::new() }).collect();
     for index in cluster.primaries() {
         let counts = count_keys(&mut cluster.members[index], slots)?;
@@ -89,7 +89,7 @@ fn show(state: &SlotState, operator: &Operator) {
     }
 }
 
-fn rule(cluster: &Cluster, name: Option<&str>) -> Step<Option<Rule>> {
+fn rule(cluster: &Cluster, name: Option<&str>) -> Outcome<Option<Rule>> {
     let rule = match name {
         None => return Ok(None),
         Some("most-keys") => Rule::MostKeys,

@@ -4,7 +4,7 @@
 //! failure.
 
 use crate::context::{Context, Entry};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::health::goal_json;
 use crate::names::{ADVICE, is_named};
 use crate::node::{Node, parse_address, parse_nodes};
@@ -57,7 +57,7 @@ struct Status {
 }
 
 /// Changes the goal, shows it, and with `--cluster-wait` waits until it is reached.
-pub fn run(command: &Goal, context: &Context) -> Step<i32> {
+pub fn run(command: &Goal, context: &Context) -> Outcome<i32> {
     let Goal { ref change, waits, .. } = *command;
     if waits && change.is_paused == Some(true) {
         fail!("[ERR] A paused cluster takes no steps. Leave out --cluster-pause or --cluster-wait.");
@@ -91,7 +91,7 @@ pub fn run(command: &Goal, context: &Context) -> Step<i32> {
 }
 
 /// The differences between the present goal and the changed one, except for leaving nodes.
-pub(crate) fn plan(command: &Goal, context: &Context) -> Step<Vec<PlannedStep>> {
+pub(crate) fn plan(command: &Goal, context: &Context) -> Outcome<Vec<PlannedStep>> {
     let change = &command.change;
     let goal = match Contact::new(command, context).status() {
         Ok(status) => status.goal,

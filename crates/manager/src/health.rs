@@ -182,7 +182,7 @@ impl<'a> Health<'a> {
                 "state": report.map(|report| &report.state),
                 "reason": report.and_then(|report| report.reason.as_ref()),
                 "members": report.map(|report| report.members),
-                "members_in_step": report.map(|report| report.members_in_step),
+                "members_in_step": report.map(|report| report.members_caught_up),
             })
         };
         json!({
@@ -246,7 +246,7 @@ impl<'a> Health<'a> {
                 let member = known.map_or(*name, |node| &node.address);
                 format!("Member {member} of the shard of {master} is {state}.")
             }
-            Weakness::Reported { .. } | Weakness::FewInStep { .. } | Weakness::AsyncPrimary(_) => {
+            Weakness::Reported { .. } | Weakness::FewCaughtUp { .. } | Weakness::AsyncPrimary(_) => {
                 return None;
             }
         })

@@ -1,14 +1,14 @@
 //! The command `--cluster import`. It moves the keys of a server that is not in cluster mode into a cluster.
 
 use crate::access::Login;
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
-use crate::error::{Error, ErrorKind, Step, abort, fail};
+use crate::error::{Error, ErrorKind, Outcome, abort, fail};
 use crate::hints::{SOURCE_WITH_TLS, Side, hint_on};
 use crate::node::{Node, parse_address};
 use crate::operator::{Unit, log, out};
 use crate::progress::Progress;
-use crate::{check, databases, equipment, value_types};
+use crate::{check, databases, node_settings, value_types};
 use shoal_planner::plans::step::{self, Action, Arrival, ArrivalRules, PlannedStep};
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -26,7 +26,7 @@ pub struct Import {
 }
 
 /// Imports the databases of the server that `--cluster-from` names, as far as the cluster has them.
-pub fn run(command: &Import, context: &Context) -> Step<i32> {
+pub fn run(command: &Import, context: &Context) -> Outcome<i32> {
     let (host, port) = source_address(command)?;
     log!(
         context.operator,
@@ -60,7 +60,7 @@ pub fn run(command: &Import, context: &Context) -> Step<i32> {
                 out!(context.operator, "Migrating {} to {}: ", String::from_utf8_lossy(key), owner.address());
                 migrate(source, owner, key, command.rules, context)?;
                 log!(context.operator, Success, "OK\n");
-                Step::Ok(())
+                Outcome::Ok(())
             })?;
             progress.advance(1);
         }
@@ -84,7 +84,7 @@ fn has_changed(before: &str, after: &str) -> bool {
 }
 
 /// Makes sure that the primaries can hold the values, and gives them the functions of the source.
-fn prepare(cluster: &mut Cluster, source: &mut Member, used: &[u64]) -> Step {
+fn prepare(cluster: &mut Cluster, source: &mut LinkedNode, used: &[u64]) -> Outcome {
     let mut slots = std::collections::BTreeSet::new();
     for index in 0..cluster.members.len() {
         if value_types::has_shoal(cluster, index) {
@@ -94,9 +94,9 @@ fn prepare(cluster: &mut Cluster, source: &mut Member, used: &[u64]) -> Step {
     if let Some(text) = value_types::find_unheld_in(source, used, &slots)? {
         fail!("[ERR] {text} Nothing was moved.");
     }
-    let libraries = equipment::libraries(source).unwrap_or_default();
+    let libraries = node_settings::libraries(source).unwrap_or_default();
     for member in cluster.members.iter_mut().filter(|member| !member.node.is_replica()) {
-        equipment::give_libraries(&libraries, member);
+        node_settings::give_libraries(&libraries, member);
     }
     Ok(())
 }
@@ -110,7 +110,7 @@ struct Databases {
 }
 
 impl Databases {
-    fn of(cluster: &mut Cluster, info: &str) -> Step<Self> {
+    fn of(cluster: &mut Cluster, info: &str) -> Outcome<Self> {
         let mut found = Self { imported: [(0, 0)].into(), left_out: Vec::new() };
         for (database, keys) in database_sizes(info) {
             match databases::owner_without(cluster, database)? {
@@ -123,14 +123,18 @@ impl Databases {
 }
 
 /// Asks for the size first, which waits for the end of a load. Until then, INFO lacks databases.
-fn info_of(source: &mut Member) -> Step<String> {
+fn info_of(source: &mut LinkedNode) -> Outcome<String> {
     source.size()?;
     source.text(&["INFO"])
 }
 
 /// The steps of an import, one for each primary. Lists all keys of the source and asks the primaries which of them exist
 /// already.
-pub(crate) fn planned(cluster: &mut Cluster, command: &Import, context: &Context) -> Step<Vec<PlannedStep>> {
+pub(crate) fn planned(
+    cluster: &mut Cluster,
+    command: &Import,
+    context: &Context,
+) -> Outcome<Vec<PlannedStep>> {
     let (host, port) = source_address(command)?;
     let mut source = connect(&host, port, command, context)?;
     let info = info_of(&mut source)?;
@@ -174,7 +178,7 @@ pub(crate) fn planned(cluster: &mut Cluster, command: &Import, context: &Context
 }
 
 /// The server that `--cluster-from` names.
-fn source_address(command: &Import) -> Step<(String, i64)> {
+fn source_address(command: &Import) -> Outcome<(String, i64)> {
     let Some(from) = &command.from else {
         fail!("[ERR] Option '--cluster-from' is required for subcommand 'import'.");
     };
@@ -187,7 +191,7 @@ fn source_address(command: &Import) -> Step<(String, i64)> {
 }
 
 /// The server that is read, with its own name and password.
-fn connect(host: &str, port: i64, command: &Import, context: &Context) -> Step<Member> {
+fn connect(host: &str, port: i64, command: &Import, context: &Context) -> Outcome<LinkedNode> {
     let mut own = context.clone();
     own.access.login = command.login.clone();
     if command.asks_for_password {
@@ -196,12 +200,12 @@ fn connect(host: &str, port: i64, command: &Import, context: &Context) -> Step<M
         own.access.login.password =
             Some(typed.ok_or_else(|| Error::new(ErrorKind::Cancelled, "No password was given."))?);
     }
-    Member::connect_as(Side::Source, Node::at(host, port), &own)
+    LinkedNode::connect_as(Side::Source, Node::at(host, port), &own)
         .map_err(|error| error.with_hint(shoal_client::uses_tls().then_some(SOURCE_WITH_TLS)))
 }
 
 /// The primary of every slot.
-fn owners(cluster: &Cluster) -> Step<Vec<usize>> {
+fn owners(cluster: &Cluster) -> Outcome<Vec<usize>> {
     let mut owners = vec![None; usize::from(SLOT_COUNT)];
     for index in cluster.primaries() {
         cluster.node(index).slots.iter().for_each(|slot| owners[usize::from(*slot)] = Some(index));
@@ -212,7 +216,13 @@ fn owners(cluster: &Cluster) -> Step<Vec<usize>> {
         .ok_or_else(|| Error::new(ErrorKind::Refused, "A slot has no owner."))
 }
 
-fn migrate(source: &mut Member, owner: &Node, key: &[u8], rules: ArrivalRules, context: &Context) -> Step {
+fn migrate(
+    source: &mut LinkedNode,
+    owner: &Node,
+    key: &[u8],
+    rules: ArrivalRules,
+    context: &Context,
+) -> Outcome {
     let database = source.database().to_string();
     let (port, timeout) = (owner.port.to_string(), context.access.limits.migrate_ms.to_string());
     let mut words: Vec<&[u8]> = vec![

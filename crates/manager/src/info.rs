@@ -1,8 +1,8 @@
 //! The command `--cluster info`. It shows the keys, slots and replicas of each primary.
 
 use crate::check::node_json;
-use crate::client::{CallError, Cluster, Member};
-use crate::error::Step;
+use crate::client::{CallError, Cluster, LinkedNode};
+use crate::error::Outcome;
 use crate::operator::{log, out};
 use serde_json::{Value as Json, json};
 use shoal_protocol::slot::SLOT_COUNT;
@@ -15,10 +15,10 @@ pub(crate) struct KeyCounts(Vec<(usize, i64)>);
 
 impl KeyCounts {
     /// Asks every primary.
-    pub(crate) fn collect(cluster: &mut Cluster) -> Step<Self> {
+    pub(crate) fn collect(cluster: &mut Cluster) -> Outcome<Self> {
         let counts =
             cluster.primaries().into_iter().map(|index| Ok((index, key_count(&mut cluster.members[index])?)));
-        counts.collect::<Step<_>>().map(Self)
+        counts.collect::<Outcome<_>>().map(Self)
     }
 
     fn total(&self) -> i64 {
@@ -59,7 +59,7 @@ impl KeyCounts {
 }
 
 /// DBSIZE shows whether the node serves its keys. A durable primary without a majority refuses it. INFO has the numbers, so the check can continue and name the fault.
-fn key_count(primary: &mut Member) -> Step<i64> {
+fn key_count(primary: &mut LinkedNode) -> Outcome<i64> {
     match primary.call(&["DBSIZE"]) {
         Ok(_) => primary.size_in_info(),
         Err(CallError::Refused(text)) if text.starts_with("NOREPLICAS") => primary.size_in_info(),

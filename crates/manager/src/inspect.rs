@@ -3,7 +3,7 @@
 use crate::client::{self, Cluster};
 use crate::context::{Context, Entry};
 use crate::entrance::NO_INFO;
-use crate::error::Step;
+use crate::error::Outcome;
 use crate::health::Health;
 use crate::info::KeyCounts;
 use crate::operator::ManagerStyle;
@@ -17,7 +17,7 @@ pub struct Check {
 }
 
 /// Returns the exit code 1 if the cluster has a fault.
-pub fn check(command: &Check, context: &Context) -> Step<i32> {
+pub fn check(command: &Check, context: &Context) -> Outcome<i32> {
     let mut cluster = load(&command.entry, context)?;
     let keys = KeyCounts::collect(&mut cluster)?;
     let multiple_owners = command.searches_multiple_owners;
@@ -46,7 +46,7 @@ pub fn check(command: &Check, context: &Context) -> Step<i32> {
 }
 
 /// Shows the keys, slots and replicas of each primary.
-pub fn info(entry: &Entry, context: &Context) -> Step<i32> {
+pub fn info(entry: &Entry, context: &Context) -> Outcome<i32> {
     let mut cluster = load(entry, context)?;
     let keys = KeyCounts::collect(&mut cluster)?;
     if context.operator.manner.is_json {
@@ -58,7 +58,7 @@ pub fn info(entry: &Entry, context: &Context) -> Step<i32> {
 }
 
 /// Loads the cluster of a node, or the one behind a forwarding port or a proxy.
-fn load(entry: &Entry, context: &Context) -> Step<Cluster> {
+fn load(entry: &Entry, context: &Context) -> Outcome<Cluster> {
     Cluster::load(entry, context).or_else(|error| {
         let behind =
             || context.access.node_behind(&entry.address(), Timeouts::all(context.access.limits.connect));

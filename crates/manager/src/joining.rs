@@ -1,9 +1,9 @@
 //! Joins nodes to a cluster with CLUSTER MEET, and waits until all nodes know each other.
 
 use crate::check;
-use crate::client::Member;
+use crate::client::LinkedNode;
 use crate::context::Context;
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::node::{Node, signature};
 use crate::operator::{ManagerStyle, Operator, log, out};
 use crate::timeouts::Deadline;
@@ -24,7 +24,7 @@ const ADVICE: &str = "Let every node reach the bus port (port + 10000, or cluste
                       again with --cluster-if-needed: the manager continues where it stopped. CLUSTER RESET on each node undoes the changes.";
 
 /// CLUSTER MEET with the address of this node.
-pub(crate) fn meet_words(node: &Node) -> Step<Vec<String>> {
+pub(crate) fn meet_words(node: &Node) -> Outcome<Vec<String>> {
     let Node { host, port, bus_port, .. } = node;
     // CLUSTER MEET needs an IP address, not a host name.
     let Some(address) = (host.as_str(), 0).to_socket_addrs().ok().and_then(|mut addresses| addresses.next())
@@ -43,7 +43,7 @@ pub(crate) fn meet_words(node: &Node) -> Step<Vec<String>> {
 ///
 /// # Errors
 /// The time limit has passed. The error names the missing nodes.
-pub(crate) fn wait_for_join(members: &mut [Member], context: &Context) -> Step {
+pub(crate) fn wait_for_join(members: &mut [LinkedNode], context: &Context) -> Outcome {
     let is_trib = context.operator.manner.style == ManagerStyle::Trib;
     out!(context.operator, "Waiting for the cluster to join{}", if is_trib { "" } else { "\n" });
     let deadline = Deadline::of_wait(context);
@@ -75,7 +75,7 @@ pub(crate) fn wait_for_join(members: &mut [Member], context: &Context) -> Step {
 }
 
 /// Like [`wait_for_join`], but prints only errors.
-pub(crate) fn wait_quietly(members: &mut [Member], context: &Context) -> Step {
+pub(crate) fn wait_quietly(members: &mut [LinkedNode], context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     loop {
         let views = check::views(members);

@@ -1,6 +1,6 @@
 //! Collects the facts of all nodes for the planner.
 
-use crate::client::{CallError, Cluster, Member};
+use crate::client::{CallError, Cluster, LinkedNode};
 use crate::node::{Node, parse_nodes, ranges};
 use shoal_planner::facts::{Facts, zones_in};
 use shoal_planner::{Layout, Observation, Place, Progress, Role};
@@ -49,7 +49,7 @@ pub(crate) fn collect(cluster: &mut Cluster) -> Layout {
     Layout { nodes, ..Layout::default() }
 }
 
-pub(crate) fn observe(member: &mut Member) -> shoal_planner::Node {
+pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
     let info = member.call(&["INFO"]).map_err(|error| error.to_string());
     let mut node =
         convert(&member.node, info.map(|info| Facts::read(&info.as_text().unwrap_or_default(), "")));

@@ -12,7 +12,7 @@
 //! | `plan`, `change` | the steps of a command, shown before they run |
 //! | `inspect`, `create`, `fix`, `reshard` and others | one command each |
 //! | `check`, `joining`, `moving`, `atomic_moves` | the work that commands share |
-//! | `client`, `databases`, `costs`, `equipment` and others | questions to nodes |
+//! | `client`, `databases`, `costs`, `node_settings` and others | questions to nodes |
 //! | `context`, `access`, `operator`, `error` | the input and the output |
 
 mod access;
@@ -29,7 +29,6 @@ pub mod create;
 mod databases;
 pub mod drain;
 pub mod entrance;
-mod equipment;
 mod error;
 mod failover;
 mod fingerprint;
@@ -48,6 +47,7 @@ pub mod membership;
 mod moving;
 mod names;
 mod node;
+mod node_settings;
 pub mod operator;
 pub mod plan;
 mod progress;
@@ -66,7 +66,7 @@ pub use access::{Access, Login};
 pub use change::{Change, Plan};
 pub use context::{Context, Entry};
 pub use control::Control;
-pub use error::{Error, ErrorKind, Step};
+pub use error::{Error, ErrorKind, Outcome};
 pub use health::{domains_json, goal_json, remarks_json, versions_json};
 pub use layout::examine;
 pub use moving::KeyMoves;

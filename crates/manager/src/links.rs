@@ -1,8 +1,8 @@
 //! Checks that replicas receive the data of their primaries.
 
-use crate::client::Member;
+use crate::client::LinkedNode;
 use crate::context::Context;
-use crate::error::{Step, abort};
+use crate::error::{Outcome, abort};
 use crate::timeouts::Deadline;
 use shoal_planner::facts::Facts;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 const LINK_WAIT: Duration = Duration::from_secs(10);
 
 /// Says why a replica receives nothing.
-pub(crate) fn fault(replica: &mut Member) -> String {
+pub(crate) fn fault(replica: &mut LinkedNode) -> String {
     let cause = if lacks_password(replica) {
         "It has no masterauth: CONFIG SET masterauth gives it the password of its master, and its configuration file needs it, too."
     } else {
@@ -21,24 +21,24 @@ pub(crate) fn fault(replica: &mut Member) -> String {
 }
 
 /// Whether a replica receives data. `None` if the node is a primary, or will become a replica in a moment.
-fn receives(node: &mut Member) -> Option<bool> {
+fn receives(node: &mut LinkedNode) -> Option<bool> {
     let info = node.call(&["INFO", "replication"]).ok()?;
     Facts::read(&info.as_text()?, "").link.map(|link| link.is_up || link.copied_bytes > 0)
 }
 
 /// Whether a replica has no password for its primary. All nodes of a cluster have the same password.
-fn lacks_password(replica: &mut Member) -> bool {
+fn lacks_password(replica: &mut LinkedNode) -> bool {
     let mut is_set = |name: &str| {
         let reply = replica.call(&["CONFIG", "GET", name]).ok()?;
         Some(reply.as_elements()?.get(1)?.as_bytes()? != b"")
     };
     is_set("masterauth") == Some(false)
         && is_set("requirepass") == Some(true)
-        && crate::equipment::secret_rule(replica).is_none()
+        && crate::node_settings::secret_rule(replica).is_none()
 }
 
 /// Waits until these replicas receive data. Prints what is in the way of the others, and returns false.
-pub(crate) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, context: &Context) -> bool {
+pub(crate) fn wait<'a>(replicas: impl Iterator<Item = &'a mut LinkedNode>, context: &Context) -> bool {
     let deadline = deadline(context);
     replicas
         .filter_map(|replica| wait_for(replica, &deadline).err())
@@ -48,7 +48,7 @@ pub(crate) fn wait<'a>(replicas: impl Iterator<Item = &'a mut Member>, context: 
 }
 
 /// Waits until a replica receives data, or ends the command.
-pub(crate) fn require(replica: &mut Member, context: &Context) -> Step {
+pub(crate) fn require(replica: &mut LinkedNode, context: &Context) -> Outcome {
     wait_for(replica, &deadline(context))
 }
 
@@ -56,7 +56,7 @@ fn deadline(context: &Context) -> Deadline {
     Deadline::of_answer(LINK_WAIT.min(context.access.limits.wait))
 }
 
-fn wait_for(replica: &mut Member, deadline: &Deadline) -> Step {
+fn wait_for(replica: &mut LinkedNode, deadline: &Deadline) -> Outcome {
     loop {
         match receives(replica) {
             Some(true) => return Ok(()),

@@ -1,9 +1,9 @@
 //! The commands `--cluster add-node`, `replicate`, `del-node` and `set-timeout`. They change the members of a cluster, their
 //! roles and their node timeout.
 
-use crate::client::{CallError, Cluster, Member};
+use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
-use crate::error::{Error, ErrorKind, Step, abort, fail};
+use crate::error::{Error, ErrorKind, Outcome, abort, fail};
 use crate::joining::{meet_words, wait_for_join, wait_quietly};
 use crate::names::{ADVICE, unknown_name};
 use crate::node::{Node, parse_address};
@@ -45,15 +45,15 @@ pub struct Replicate {
 }
 
 /// Adds an empty node to a cluster.
-pub fn add_node(command: &AddNode, context: &Context) -> Step<i32> {
+pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     let AddNode { address: new, entry, .. } = command;
     let Some((host, port, _)) = parse_address(new) else { fail!("Invalid address format: {new}") };
     log!(context.operator, Information, ">>> Adding node {new} to cluster {entry}\n");
     let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
     let primary = if command.as_replica { Some(primary_for(&cluster, command)?) } else { None };
-    let Ok(mut member) =
-        Member::connect(Node::at(&host, port), context).inspect_err(|error| error.report(&context.operator))
+    let Ok(mut member) = LinkedNode::connect(Node::at(&host, port), context)
+        .inspect_err(|error| error.report(&context.operator))
     else {
         abort!(Node: "[ERR] Sorry, can't connect to node {host}:{port}");
     };
@@ -102,7 +102,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Step<i32> {
         cluster.members.push(member);
         wait_quietly(&mut cluster.members, context)?;
     }
-    for gap in crate::equipment::gaps(&mut cluster.members) {
+    for gap in crate::node_settings::gaps(&mut cluster.members) {
         log!(context.operator, Warning, "[WARNING] {gap}\n");
     }
     log!(context.operator, Success, "[OK] New node added correctly.\n");
@@ -110,7 +110,7 @@ pub fn add_node(command: &AddNode, context: &Context) -> Step<i32> {
 }
 
 /// Refuses a node whose id another node of the cluster has. This happens after a copy of its directory.
-fn require_own_id(cluster: &mut Cluster, new: &mut Member) -> Step {
+fn require_own_id(cluster: &mut Cluster, new: &mut LinkedNode) -> Outcome {
     let Some(twin) = cluster.members.iter_mut().find(|member| member.node.id == new.node.id) else {
         return Ok(());
     };
@@ -147,11 +147,11 @@ pub(crate) enum Place {
 /// The node is not empty and cannot get the requested role.
 pub(crate) fn place_of(
     cluster: &Cluster,
-    member: &mut Member,
+    member: &mut LinkedNode,
     known: &[Node],
     primary: Option<usize>,
     command: &AddNode,
-) -> Step<Place> {
+) -> Outcome<Place> {
     if !command.if_needed {
         let remark = "With --cluster-if-needed, a node that already belongs to this cluster is not an error.";
         return member.require_empty(remark).map(|()| Place::Outside);
@@ -181,7 +181,7 @@ pub(crate) fn place_of(
 }
 
 /// The primary for a new replica. This is the one named by the command, or one with the fewest replicas.
-pub(crate) fn primary_for(cluster: &Cluster, command: &AddNode) -> Step<usize> {
+pub(crate) fn primary_for(cluster: &Cluster, command: &AddNode) -> Outcome<usize> {
     if let Some(id) = &command.primary_id {
         let found = cluster.find_member(id)?.filter(|&index| !cluster.members[index].node.is_replica());
         return found.ok_or_else(|| unknown_name(format!("[ERR] No such master ID {id}")));
@@ -198,7 +198,7 @@ fn with_fewest_replicas(cluster: &Cluster, but: Option<usize>) -> Option<usize> 
 }
 
 /// Copies the functions of the cluster to a new primary. Skips this step if the cluster does not support functions.
-fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
+fn copy_functions(existing: &mut LinkedNode, new: &mut LinkedNode) -> Outcome {
     log!(existing.operator, Information, ">>> Getting functions from cluster\n");
     let dump = match existing.call(&["FUNCTION", "DUMP"]) {
         Ok(dump) => dump,
@@ -232,7 +232,7 @@ fn copy_functions(existing: &mut Member, new: &mut Member) -> Step {
 }
 
 /// Waits until a new node knows its future primary.
-fn wait_until_known(member: &mut Member, primary: &Node, context: &Context) -> Step {
+fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     let is_known = |node: &Node| node.id == primary.id && !node.has_flag("handshake");
     if !deadline.wait(|| Ok(member.known_nodes()?.iter().any(is_known)))? {
@@ -246,7 +246,7 @@ fn wait_until_known(member: &mut Member, primary: &Node, context: &Context) -> S
 }
 
 /// Makes a member the replica of another one. Waits until the first node sees this.
-pub fn replicate(command: &Replicate, context: &Context) -> Step<i32> {
+pub fn replicate(command: &Replicate, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     let (replica, primary) = pair(&cluster, &command.replica, &command.primary)?;
     let (id, node) = (cluster.members[replica].node.id.clone(), cluster.members[primary].node.clone());
@@ -275,7 +275,7 @@ pub fn replicate(command: &Replicate, context: &Context) -> Step<i32> {
 }
 
 /// Finds a member and its new primary by their names, and checks that the member can become a replica.
-pub(crate) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usize, usize)> {
+pub(crate) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Outcome<(usize, usize)> {
     let find = |name: &str| match cluster.find_member(name)? {
         Some(index) => Ok(index),
         None => fail!("[ERR] No such node ID {name}. {ADVICE}"),
@@ -292,7 +292,7 @@ pub(crate) fn pair(cluster: &Cluster, replica: &str, primary: &str) -> Step<(usi
 }
 
 /// Takes a node without slots out of the cluster.
-pub fn del_node(command: &DelNode, context: &Context) -> Step<i32> {
+pub fn del_node(command: &DelNode, context: &Context) -> Outcome<i32> {
     let DelNode { node: id, entry, .. } = command;
     log!(context.operator, Information, ">>> Removing node {id} from cluster {entry}\n");
     let mut cluster = Cluster::load(&command.entry, context)?;
@@ -321,7 +321,7 @@ pub fn del_node(command: &DelNode, context: &Context) -> Step<i32> {
 }
 
 /// Takes a node out that cannot be reached.
-fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Step<i32> {
+fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Outcome<i32> {
     let address = node.address();
     log!(cluster.operator, Warning, "*** Node {address} cannot be reached\n");
     if !node.slots.is_empty() {
@@ -343,7 +343,7 @@ fn remove_unreachable(cluster: &mut Cluster, node: &Node) -> Step<i32> {
 
 /// Makes all members forget a node, except the member with the index `but`. The replicas of the node get other primaries.
 /// `listener` gets the steps.
-fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operator) -> Step {
+fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operator) -> Outcome {
     log!(listener, Information, ">>> Sending CLUSTER FORGET messages to the cluster...\n");
     for index in (0..cluster.members.len()).filter(|index| Some(*index) != but) {
         if cluster.members[index].node.primary_id.as_deref() == Some(id) {
@@ -366,7 +366,7 @@ fn forget(cluster: &mut Cluster, id: &str, but: Option<usize>, listener: &Operat
 }
 
 /// Makes all nodes forget a node without slots. Then resets the node or shuts it down. Returns the exit code.
-pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> Step<i32> {
+pub(crate) fn remove(cluster: &mut Cluster, removed: usize, is_quiet: bool) -> Outcome<i32> {
     let listener = &if is_quiet { Operator::default() } else { cluster.operator.clone() };
     let id = cluster.members[removed].node.id.clone();
     forget(cluster, &id, Some(removed), listener)?;
@@ -392,7 +392,7 @@ fn find_other_primary(
     replica: usize,
     removed: Option<usize>,
     listener: &Operator,
-) -> Step {
+) -> Outcome {
     let Some(primary) = with_fewest_replicas(cluster, removed) else {
         fail!("[ERR] Node {} has no other master to follow.", cluster.address(replica));
     };
@@ -405,7 +405,7 @@ fn find_other_primary(
 }
 
 /// Sets the node timeout of all nodes and saves it in their configuration files.
-pub fn set_timeout(entry: &Entry, timeout_ms: i64, context: &Context) -> Step<i32> {
+pub fn set_timeout(entry: &Entry, timeout_ms: i64, context: &Context) -> Outcome<i32> {
     if timeout_ms < TIMEOUT_MIN_MS {
         fail!("Setting a node timeout of less than {TIMEOUT_MIN_MS} milliseconds is a bad idea.");
     }

@@ -1,10 +1,10 @@
 //! Moves a slot from one primary to another. The steps are to open the slot, to MIGRATE its keys and to close it.
 
-use crate::client::{CallError, Cluster, Member};
+use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::Context;
-use crate::error::{Step, abort, fail};
+use crate::error::{Outcome, abort, fail};
 use crate::operator::{log, out};
-use crate::{databases, equipment, saved_keys, value_types};
+use crate::{databases, node_settings, saved_keys, value_types};
 use shoal_planner::plans::slots::Transfer;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,20 +55,20 @@ impl KeyMoves {
 
 impl Cluster {
     /// Sets the state of a slot at a node. `state` is `importing`, `migrating` or `node`, and `node` is the other node.
-    pub(crate) fn set_slot(&mut self, at: usize, slot: u16, state: &str, node: usize) -> Step {
+    pub(crate) fn set_slot(&mut self, at: usize, slot: u16, state: &str, node: usize) -> Outcome {
         let id = self.members[node].node.id.clone();
         self.members[at].call_or_complain(&["CLUSTER", "SETSLOT", &slot.to_string(), state, &id])?;
         Ok(())
     }
 
     /// Ends the migration or import of a slot at a node.
-    pub(crate) fn set_stable(&mut self, at: usize, slot: u16) -> Step {
+    pub(crate) fn set_stable(&mut self, at: usize, slot: u16) -> Outcome {
         self.members[at].call_or_complain(&["CLUSTER", "SETSLOT", &slot.to_string(), "STABLE"])?;
         Ok(())
     }
 
     /// The number of keys that a node holds of a slot.
-    pub(crate) fn count_keys(&mut self, at: usize, slot: u16) -> Step<i64> {
+    pub(crate) fn count_keys(&mut self, at: usize, slot: u16) -> Outcome<i64> {
         let (mut count, used) = (0, databases::used(&mut self.members[at])?);
         databases::in_each(&mut self.members[at], &used, |member| {
             let reply = member.call_or_complain(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
@@ -79,7 +79,7 @@ impl Cluster {
     }
 
     /// Makes sure that the targets can hold the values, and gives them the functions of their sources.
-    pub(crate) fn prepare_moves(&mut self, transfers: &[Transfer]) -> Step {
+    pub(crate) fn prepare_moves(&mut self, transfers: &[Transfer]) -> Outcome {
         let mut to_shoal: BTreeMap<usize, BTreeSet<u16>> = BTreeMap::new();
         for transfer in transfers.iter().filter(|transfer| value_types::has_shoal(self, transfer.target)) {
             to_shoal.entry(transfer.source).or_default().extend(&transfer.slots);
@@ -99,8 +99,8 @@ impl Cluster {
     }
 
     fn copy_libraries(&mut self, source: usize, target: usize) {
-        let libraries = equipment::libraries(&mut self.members[source]).unwrap_or_default();
-        equipment::give_libraries(&libraries, &mut self.members[target]);
+        let libraries = node_settings::libraries(&mut self.members[source]).unwrap_or_default();
+        node_settings::give_libraries(&libraries, &mut self.members[target]);
     }
 
     /// Ends the command if the target cannot hold a key of an open slot. The source gets the other keys back, and keeps the slot.
@@ -110,7 +110,7 @@ impl Cluster {
         (source, target): (usize, usize),
         moving: MoveOptions<'_>,
         context: &Context,
-    ) -> Step {
+    ) -> Outcome {
         let mut unheld = databases::find_missing(self, (source, target), &[slot])?;
         if unheld.is_none() && value_types::has_shoal(self, target) {
             self.members[source].load()?;
@@ -134,7 +134,7 @@ impl Cluster {
         target: usize,
         moving: MoveOptions<'_>,
         context: &Context,
-    ) -> Step {
+    ) -> Outcome {
         if moving.fix {
             self.undo_if_unheld(slot, (source, target), moving, context)?;
             self.copy_libraries(source, target);
@@ -168,7 +168,7 @@ impl Cluster {
 
     /// Makes the target the owner of the slot in the view of all primaries. The target comes first. If its command failed after
     /// the others, no node would own the slot.
-    fn close_slot(&mut self, slot: u16, source: usize, target: usize) -> Step {
+    fn close_slot(&mut self, slot: u16, source: usize, target: usize) -> Outcome {
         self.set_slot(target, slot, "node", target)?;
         let id = self.members[target].node.id.clone();
         let words = ["CLUSTER", "SETSLOT", &slot.to_string(), "node", &id];
@@ -191,7 +191,7 @@ impl Cluster {
         target: usize,
         moving: MoveOptions<'_>,
         context: &Context,
-    ) -> Step {
+    ) -> Outcome {
         // A node refuses to list an empty database 0 for a client that seems to forget the others.
         let outcome =
             databases::used(&mut self.members[source])?.into_iter().rev().try_for_each(|database| {
@@ -208,7 +208,7 @@ impl Cluster {
         target: usize,
         moving: MoveOptions<'_>,
         context: &Context,
-    ) -> Step {
+    ) -> Outcome {
         let (number, count) = (slot.to_string(), moving.keys.batch_keys.to_string());
         loop {
             let reply =
@@ -239,7 +239,7 @@ impl Cluster {
         error: &CallError,
         moving: MoveOptions<'_>,
         context: &Context,
-    ) -> Step {
+    ) -> Outcome {
         let exists = error.to_string().contains("BUSYKEY");
         let is_served = exists || self.members[source].knows_owner_of(slot)?;
         if !exists && is_served {
@@ -266,7 +266,7 @@ impl Cluster {
     }
 
     /// Checks that keys on both nodes have equal values. Only then may they be replaced.
-    fn require_equal_values(&mut self, source: usize, target: usize, keys: &[Vec<u8>]) -> Step {
+    fn require_equal_values(&mut self, source: usize, target: usize, keys: &[Vec<u8>]) -> Outcome {
         log!(self.operator, Warning, "*** Checking key values on both nodes...\n");
         let digests = [source, target].map(|at| self.members[at].digests(keys));
         let [at_source, at_target] = match digests {
@@ -298,7 +298,7 @@ impl Cluster {
     }
 }
 
-impl Member {
+impl LinkedNode {
     fn digests(&mut self, keys: &[Vec<u8>]) -> Result<Vec<Fingerprint>, CallError> {
         let mut words: Vec<&[u8]> = vec![b"DEBUG", b"DIGEST-VALUE"];
         words.extend(keys.iter().map(Vec::as_slice));
@@ -311,7 +311,7 @@ impl Member {
     }
 
     /// The fingerprints of values from DUMP.
-    fn dumps(&mut self, keys: &[Vec<u8>]) -> Step<Vec<Fingerprint>> {
+    fn dumps(&mut self, keys: &[Vec<u8>]) -> Outcome<Vec<Fingerprint>> {
         let dump = |key: &Vec<u8>| {
             let reply = self.read_held(b"DUMP", key).inspect_err(|error| error.report(&self.operator));
             let Ok(reply) = reply else { abort!(Node: "*** Value check failed!") };
@@ -322,7 +322,7 @@ impl Member {
 }
 
 /// The request that moves keys into the selected database of the target.
-fn migrate_request(target: &Member, keys: &[Vec<u8>], replace: bool, context: &Context) -> Vec<Vec<u8>> {
+fn migrate_request(target: &LinkedNode, keys: &[Vec<u8>], replace: bool, context: &Context) -> Vec<Vec<u8>> {
     let (node, database) = (&target.node, target.database().to_string());
     let (port, timeout) = (node.port.to_string(), context.access.limits.migrate_ms.to_string());
     let mut words: Vec<&[u8]> =

@@ -1,7 +1,7 @@
 //! The names of nodes on the command line. A name is an id, the beginning of an id, or an address.
 
 use crate::client::Cluster;
-use crate::error::{Error, ErrorKind, Step, fail};
+use crate::error::{Error, ErrorKind, Outcome, fail};
 use crate::node::{Node, parse_address};
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Several nodes have this name.
-    pub(crate) fn id_of(&self, name: &str) -> Step<String> {
+    pub(crate) fn id_of(&self, name: &str) -> Outcome<String> {
         let nodes = self.members.iter().map(|member| &member.node).chain(&self.unreachable);
         match nodes.filter(|node| is_named(node, name)).collect::<Vec<_>>()[..] {
             [] => Ok(name.to_owned()),
@@ -32,7 +32,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Several nodes have this name, or the node cannot be reached.
-    pub(crate) fn find_member(&self, name: &str) -> Step<Option<usize>> {
+    pub(crate) fn find_member(&self, name: &str) -> Outcome<Option<usize>> {
         let id = self.id_of(name)?;
         self.refuse_unreachable(&id)?;
         Ok(self.members.iter().position(|member| member.node.id == id))
@@ -42,7 +42,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Several nodes have this name.
-    pub(crate) fn find_primary(&self, name: &str) -> Step<Option<usize>> {
+    pub(crate) fn find_primary(&self, name: &str) -> Outcome<Option<usize>> {
         let id = self.id_of(name)?;
         Ok(self.members.iter().position(|member| member.node.id == id && !member.node.is_replica()))
     }
@@ -51,7 +51,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The name is too short for an id, or it has a host name where the cluster has an IP address.
-    pub(crate) fn refuse_near_name(&self, name: &str) -> Step<()> {
+    pub(crate) fn refuse_near_name(&self, name: &str) -> Outcome<()> {
         let is_ip = |host: &str| host.parse::<IpAddr>().is_ok();
         let may_mean = |node: &&Node| match parse_address(name) {
             Some((host, port, _)) => node.port == port && !is_ip(&host) && is_ip(&node.host),

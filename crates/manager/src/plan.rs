@@ -1,12 +1,12 @@
 //! The command `--cluster plan KIND …`. It shows the steps of another command with their costs and risks, and changes
 //! nothing.
 
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
 use crate::costs::{Measure, measure};
 use crate::create::{self, Create};
 use crate::drain::{self, Drain};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::fix_ambiguous::look_at;
 use crate::import::{self, Import};
 use crate::membership::{self, AddNode, DelNode, Place, Replicate};
@@ -55,19 +55,19 @@ impl Subject {
 }
 
 /// Shows the plan of a command.
-pub fn run(subject: &Subject, context: &Context) -> Step<i32> {
+pub fn run(subject: &Subject, context: &Context) -> Outcome<i32> {
     show(subject.head().0, &make(subject, context)?.1, &context.operator);
     Ok(0)
 }
 
 /// Shows the plan for a new cluster.
-pub fn of_create(command: &Create, context: &Context) -> Step<i32> {
+pub fn of_create(command: &Create, context: &Context) -> Outcome<i32> {
     show("create", &create::planned(command, context)?, &context.operator);
     Ok(0)
 }
 
 /// Plans a command. Also returns the cluster that the plan is for.
-pub(crate) fn make(subject: &Subject, context: &Context) -> Step<(Cluster, Vec<PlannedStep>)> {
+pub(crate) fn make(subject: &Subject, context: &Context) -> Outcome<(Cluster, Vec<PlannedStep>)> {
     let mut cluster = Cluster::load(subject.head().1, context)?;
     let findings = check::check_quietly(&mut cluster, false)?;
     if !matches!(subject, Subject::Fix(_) | Subject::DelNode(_) | Subject::Replicate(_))
@@ -197,7 +197,7 @@ fn show(kind: &str, steps: &[PlannedStep], operator: &Operator) {
     );
 }
 
-fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>> {
+fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Outcome<Vec<PlannedStep>> {
     let mut steps = Vec::new();
     for transfer in transfers {
         let mut slots = transfer.slots.clone();
@@ -216,7 +216,7 @@ fn moves(cluster: &mut Cluster, transfers: &[Transfer]) -> Step<Vec<PlannedStep>
 }
 
 /// The keys and bytes that a member holds of these slots.
-fn data_of(cluster: &mut Cluster, at: usize, slots: &[u16]) -> Step<Cost> {
+fn data_of(cluster: &mut Cluster, at: usize, slots: &[u16]) -> Outcome<Cost> {
     let mut total = |kind| measure(cluster, at, slots, kind).map(|costs| costs.iter().sum());
     Ok(Cost { slots: 0, keys: total(Measure::Keys)?, bytes: total(Measure::Bytes)? })
 }
@@ -243,10 +243,10 @@ fn removal(cluster: &Cluster, node: &Node) -> Vec<PlannedStep> {
 }
 
 /// The steps that add a new node.
-fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Step<Vec<PlannedStep>> {
+fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Outcome<Vec<PlannedStep>> {
     let new = &command.address;
     let Some((host, port, _)) = parse_address(new) else { fail!("Invalid address format: {new}") };
-    let mut member = Member::connect(Node::at(&host, port), context)?;
+    let mut member = LinkedNode::connect(Node::at(&host, port), context)?;
     member.require_cluster_mode()?;
     let known = member.load()?;
     let primary = if command.as_replica { Some(membership::primary_for(cluster, command)?) } else { None };
@@ -265,7 +265,7 @@ fn addition(cluster: &mut Cluster, command: &AddNode, context: &Context) -> Step
 }
 
 /// The steps that make a member the replica of another one.
-fn replication(cluster: &mut Cluster, replica: usize, primary: usize) -> Step<Vec<PlannedStep>> {
+fn replication(cluster: &mut Cluster, replica: usize, primary: usize) -> Outcome<Vec<PlannedStep>> {
     let node = cluster.members[replica].node.clone();
     if node.primary_id.as_ref() == Some(&cluster.members[primary].node.id) {
         return Ok(Vec::new());
@@ -273,7 +273,7 @@ fn replication(cluster: &mut Cluster, replica: usize, primary: usize) -> Step<Ve
     Ok(vec![following(cluster, &node, primary)?])
 }
 
-fn following(cluster: &mut Cluster, replica: &Node, primary: usize) -> Step<PlannedStep> {
+fn following(cluster: &mut Cluster, replica: &Node, primary: usize) -> Outcome<PlannedStep> {
     let node = cluster.members[primary].node.clone();
     let cost = data_of(cluster, primary, &node.slots)?;
     let (risk, why) = if replica.is_replica() {

@@ -1,10 +1,10 @@
 //! The command `--cluster rebalance`. It gives every primary its share of the slots, and spreads crowded
 //! primaries.
 
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
 use crate::costs::{self, Measure};
-use crate::error::{Step, abort, fail};
+use crate::error::{Outcome, abort, fail};
 use crate::moving::KeyMoves;
 use crate::names::unknown_name;
 use crate::operator::{ManagerStyle, log, out};
@@ -47,7 +47,7 @@ impl Rebalance {
 }
 
 /// Loads, checks, plans and carries the plan out.
-pub fn run(command: &Rebalance, context: &Context) -> Step<i32> {
+pub fn run(command: &Rebalance, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     let is_json = context.operator.manner.is_json;
     let shares = shares(&cluster, command)?;
@@ -85,7 +85,7 @@ fn move_slots(
     weights: &[f32],
     command: &Rebalance,
     context: &Context,
-) -> Step<i32> {
+) -> Outcome<i32> {
     let Some(plan) = plan else {
         let threshold = command.threshold;
         let threshold = shown(threshold, threshold.fract() == 0.0, context);
@@ -126,7 +126,7 @@ fn move_slots(
     Ok(0)
 }
 
-pub(crate) fn transfers(cluster: &mut Cluster, command: &Rebalance) -> Step<Vec<Transfer>> {
+pub(crate) fn transfers(cluster: &mut Cluster, command: &Rebalance) -> Outcome<Vec<Transfer>> {
     let shares = shares(cluster, command)?;
     name_empty_primaries(cluster, command);
     Ok(planned(cluster, shares, command)?.map_or_else(Vec::new, |plan| plan.transfers))
@@ -150,7 +150,7 @@ fn name_empty_primaries(cluster: &Cluster, command: &Rebalance) {
     if command.use_empty_primaries || cluster.operator.manner.is_json {
         return;
     }
-    for Member { node, .. } in &cluster.members {
+    for LinkedNode { node, .. } in &cluster.members {
         if !node.is_replica() && node.slots.is_empty() {
             cluster.operator.hint(&format!(
                 "Node {} has no slots. --cluster-use-empty-masters gives it a share.",
@@ -161,7 +161,7 @@ fn name_empty_primaries(cluster: &Cluster, command: &Rebalance) {
 }
 
 /// The primaries that take part.
-fn shares(cluster: &Cluster, command: &Rebalance) -> Step<Vec<Share>> {
+fn shares(cluster: &Cluster, command: &Rebalance) -> Outcome<Vec<Share>> {
     let weights = weights(cluster, &command.weights)?;
     let share = |node| Share { node, slots: cluster.node(node).slots.clone(), weight: weights[node] };
     let takes_part = |share: &Share| command.use_empty_primaries || !share.slots.is_empty();
@@ -173,7 +173,7 @@ fn shares(cluster: &Cluster, command: &Rebalance) -> Step<Vec<Share>> {
 }
 
 /// Plans by the number of slots, or by the cost that `--cluster-by` names. Returns `None` if all nodes have their shares.
-fn planned(cluster: &mut Cluster, shares: Vec<Share>, command: &Rebalance) -> Step<Option<Balance>> {
+fn planned(cluster: &mut Cluster, shares: Vec<Share>, command: &Rebalance) -> Outcome<Option<Balance>> {
     let by = command.by.as_str();
     if by == "slots" {
         return Ok(balance(shares, command.threshold));
@@ -201,7 +201,7 @@ fn shown(number: f32, is_whole: bool, context: &Context) -> String {
 }
 
 /// The weight of every node. The default is 1. The options name a node by its address, or by any beginning of its id.
-fn weights(cluster: &Cluster, given: &[String]) -> Step<Vec<f32>> {
+fn weights(cluster: &Cluster, given: &[String]) -> Outcome<Vec<f32>> {
     let mut weights = vec![None; cluster.members.len()];
     for word in given {
         let Some((name, weight)) = word.split_once('=') else {
@@ -235,7 +235,7 @@ fn carry_out_quietly(
     failovers: &[usize],
     command: &Rebalance,
     context: &Context,
-) -> Step<i32> {
+) -> Outcome<i32> {
     let transfers = plan.map_or_else(Vec::new, |plan| plan.transfers);
     let pair =
         |replica: &usize| json!({"from": cluster.node(*replica).primary_id, "to": cluster.node(*replica).id});

@@ -2,7 +2,7 @@
 
 use crate::client::Cluster;
 use crate::context::{Context, Entry};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::moving::KeyMoves;
 use crate::names::unknown_name;
 use crate::operator::{Operator, log, out};
@@ -25,7 +25,7 @@ pub struct Reshard {
 }
 
 /// Loads, checks, asks what is missing, shows the plan and carries it out.
-pub fn run(command: &Reshard, context: &Context) -> Step<i32> {
+pub fn run(command: &Reshard, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     check::require_clean(&mut cluster, "resharding")?;
     let count = match command.slots {
@@ -69,7 +69,7 @@ pub fn run(command: &Reshard, context: &Context) -> Step<i32> {
 }
 
 /// The transfers of a resharding whose sources, target and number of slots are all given.
-pub(crate) fn transfers(cluster: &Cluster, command: &Reshard) -> Step<Vec<Transfer>> {
+pub(crate) fn transfers(cluster: &Cluster, command: &Reshard) -> Outcome<Vec<Transfer>> {
     let (Some(from), Some(to), Ok(count @ 1..)) =
         (&command.from, &command.to, usize::try_from(command.slots))
     else {
@@ -104,14 +104,14 @@ fn show(cluster: &Cluster, count: usize, sources: &[usize], target: usize, moves
 }
 
 /// Finds the primary with this name.
-fn primary_with_id(cluster: &Cluster, id: &str) -> Step<usize> {
+fn primary_with_id(cluster: &Cluster, id: &str) -> Outcome<usize> {
     cluster.find_primary(id)?.ok_or_else(|| {
         unknown_name(format!("*** The specified node ({id}) is not known or not a master, please retry."))
     })
 }
 
 /// Finds a source by its id. If it is the target, prints an error and returns `None`.
-fn source_with_id(cluster: &Cluster, id: &str, target: usize) -> Step<Option<usize>> {
+fn source_with_id(cluster: &Cluster, id: &str, target: usize) -> Outcome<Option<usize>> {
     let source = primary_with_id(cluster, id)?;
     if source == target {
         log!(cluster.operator, Error, "*** It is not possible to use the target node as source node.\n");
@@ -120,7 +120,11 @@ fn source_with_id(cluster: &Cluster, id: &str, target: usize) -> Step<Option<usi
     Ok(Some(source))
 }
 
-fn sources_of<'a>(cluster: &Cluster, ids: impl Iterator<Item = &'a str>, target: usize) -> Step<Vec<usize>> {
+fn sources_of<'a>(
+    cluster: &Cluster,
+    ids: impl Iterator<Item = &'a str>,
+    target: usize,
+) -> Outcome<Vec<usize>> {
     let mut sources = Vec::new();
     for id in ids.filter(|id| !id.is_empty()) {
         if id == "all" {
@@ -131,7 +135,7 @@ fn sources_of<'a>(cluster: &Cluster, ids: impl Iterator<Item = &'a str>, target:
     Ok(sources)
 }
 
-fn ask_sources(cluster: &Cluster, target: usize) -> Step<Vec<usize>> {
+fn ask_sources(cluster: &Cluster, target: usize) -> Outcome<Vec<usize>> {
     out!(
         cluster.operator,
         "Please enter all the source node IDs.\n  Type 'all' to use all the nodes as source nodes for the hash slots.\n  \
@@ -148,7 +152,7 @@ fn ask_sources(cluster: &Cluster, target: usize) -> Step<Vec<usize>> {
     }
 }
 
-fn ask_count(operator: &Operator) -> Step<usize> {
+fn ask_count(operator: &Operator) -> Outcome<usize> {
     loop {
         let answer =
             ask(operator, &format!("How many slots do you want to move (from 1 to {SLOT_COUNT})? "))?;
@@ -160,7 +164,7 @@ fn ask_count(operator: &Operator) -> Step<usize> {
 }
 
 /// Repeats a question until there is an answer. The end of the input is an error.
-fn ask(operator: &Operator, question: &str) -> Step<String> {
+fn ask(operator: &Operator, question: &str) -> Outcome<String> {
     loop {
         match operator.ask(question) {
             None => fail!(Cancelled: "\n*** No answer: the input has ended."),

@@ -2,7 +2,7 @@
 //! database, key, time to live and DUMP payload. Keys and payloads are in hexadecimal digits.
 
 use crate::client::Cluster;
-use crate::error::{OrFail, Step};
+use crate::error::{OrFail, Outcome};
 use crate::operator::log;
 use serde_json::json;
 use std::fs::OpenOptions;
@@ -10,7 +10,13 @@ use std::io::Write;
 use std::path::Path;
 
 /// Appends the values of these keys at a member to the file of this run, and syncs the file. Skips missing keys.
-pub(crate) fn save(cluster: &mut Cluster, at: usize, slot: u16, keys: &[Vec<u8>], directory: &Path) -> Step {
+pub(crate) fn save(
+    cluster: &mut Cluster,
+    at: usize,
+    slot: u16,
+    keys: &[Vec<u8>],
+    directory: &Path,
+) -> Outcome {
     let path = directory.join(format!("replaced-keys-{}.jsonl", std::process::id()));
     let unwritable = format!("[ERR] Nothing is replaced: cannot write {}", path.display());
     let mut file = OpenOptions::new().create(true).append(true).open(&path).or_fail(&unwritable)?;

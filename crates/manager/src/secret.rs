@@ -1,9 +1,9 @@
 //! Lets a new node into a cluster that has a `cluster-secret`.
 
-use crate::client::Member;
-use crate::equipment::{pairs, secret_rule};
-use crate::error::{Step, fail};
+use crate::client::LinkedNode;
+use crate::error::{Outcome, fail};
 use crate::joining::meet_words;
+use crate::node_settings::{pairs, secret_rule};
 use crate::operator::log;
 
 const SECRET: &str = "cluster-secret";
@@ -11,7 +11,7 @@ const PREVIOUS: &str = "cluster-secret-previous";
 const REQUIRED: &str = "cluster-secret-required";
 
 /// Gives the secret to a new node that has none. Does nothing if a node refuses CONFIG.
-pub(crate) fn give(known: &mut Member, new: &mut Member) -> Step {
+pub(crate) fn give(known: &mut LinkedNode, new: &mut LinkedNode) -> Outcome {
     let Some(rule) = secret_rule(known).filter(|rule| rule != "no") else { return Ok(()) };
     let Some(offered) = pairs(new, &["CONFIG", "GET", REQUIRED]) else { return Ok(()) };
     let address = new.node.address();
@@ -37,7 +37,7 @@ pub(crate) fn give(known: &mut Member, new: &mut Member) -> Step {
 }
 
 /// Makes a known node call a new one without the secret, because it would refuse the calls of that node.
-pub(crate) fn invite(known: &mut Member, new: &mut Member) -> Step {
+pub(crate) fn invite(known: &mut LinkedNode, new: &mut LinkedNode) -> Outcome {
     if secret_rule(known).is_some_and(|rule| rule == "auto") && secret_rule(new).is_none() {
         let address = new.node.address();
         log!(

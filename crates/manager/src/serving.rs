@@ -1,12 +1,12 @@
 //! Waits until nodes serve keys.
 
-use crate::client::Member;
+use crate::client::LinkedNode;
 use crate::context::Context;
-use crate::error::Step;
+use crate::error::Outcome;
 use crate::timeouts::Deadline;
 
 /// Waits until these nodes serve keys. They refuse commands for a short time after the last slot got an owner.
-pub(crate) fn wait<'a>(nodes: impl Iterator<Item = &'a mut Member>, context: &Context) -> Step {
+pub(crate) fn wait<'a>(nodes: impl Iterator<Item = &'a mut LinkedNode>, context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     for node in nodes {
         if !deadline.wait(|| Ok(node.text(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")))? {

@@ -1,6 +1,6 @@
 //! Receives a snapshot with SYNC, for backups and for the client's `--rdb` and `--replica`.
 
-use crate::error::{OrFail, Step, fail};
+use crate::error::{OrFail, Outcome, fail};
 use crate::operator::Operator;
 use shoal_client::Client;
 use shoal_protocol::number::leading_integer;
@@ -31,7 +31,7 @@ pub fn fetch(
     path: &Path,
     operator: &Operator,
     mut watch: impl FnMut(&[u8], Option<u64>),
-) -> Step {
+) -> Outcome {
     let payload = start(connection)?;
     let name = path.display();
     match payload {
@@ -59,7 +59,7 @@ pub fn fetch(
 }
 
 /// Asks for the payload and reads the line that announces it.
-pub fn start(connection: &mut Client) -> Step<Payload> {
+pub fn start(connection: &mut Client) -> Outcome<Payload> {
     connection.forget_queued();
     if connection.send_raw(b"SYNC\r\n").is_err() {
         fail!(Node: "Error writing to master");
@@ -68,7 +68,7 @@ pub fn start(connection: &mut Client) -> Step<Payload> {
 }
 
 /// Reads the line that announces the payload.
-pub fn announcement(connection: &mut Client) -> Step<Payload> {
+pub fn announcement(connection: &mut Client) -> Outcome<Payload> {
     let line = read_line(connection)?;
     if line.starts_with(b"-") {
         fail!(Node: "SYNC with master failed: {}", String::from_utf8_lossy(&line));
@@ -77,7 +77,7 @@ pub fn announcement(connection: &mut Client) -> Step<Payload> {
 }
 
 /// Reads the next line that is not empty, and no byte after it.
-pub fn read_line(connection: &mut Client) -> Step<Vec<u8>> {
+pub fn read_line(connection: &mut Client) -> Outcome<Vec<u8>> {
     let mut line = Vec::new();
     loop {
         let mut byte = [0];
@@ -105,7 +105,11 @@ fn parse_announcement(line: &[u8]) -> Payload {
 }
 
 /// Reads the payload and hands it to `sink`, without the mark. Returns how many bytes it has.
-pub fn transfer(connection: &mut Client, payload: Payload, mut sink: impl FnMut(&[u8]) -> Step) -> Step<u64> {
+pub fn transfer(
+    connection: &mut Client,
+    payload: Payload,
+    mut sink: impl FnMut(&[u8]) -> Outcome,
+) -> Outcome<u64> {
     let mut chunk = vec![0; CHUNK_LENGTH];
     let mut held = Vec::new();
     let mut count = 0u64;

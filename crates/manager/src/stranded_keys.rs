@@ -3,12 +3,12 @@
 
 use crate::client::Cluster;
 use crate::costs::count_keys;
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::node::Node;
 use std::fmt::Write;
 
 /// Refuses a repair that would lose keys of these slots.
-pub(crate) fn require_none(cluster: &mut Cluster, uncovered: &[u16]) -> Step {
+pub(crate) fn require_none(cluster: &mut Cluster, uncovered: &[u16]) -> Outcome {
     if uncovered.is_empty() {
         return Ok(());
     }
@@ -35,7 +35,7 @@ pub(crate) fn require_none(cluster: &mut Cluster, uncovered: &[u16]) -> Step {
 }
 
 /// Refuses to cover slots while a replica that may have their keys is down, unless its keys are given up.
-pub(crate) fn require_replicas(cluster: &Cluster, gives_up_unreachable: bool) -> Step {
+pub(crate) fn require_replicas(cluster: &Cluster, gives_up_unreachable: bool) -> Outcome {
     let nodes = cluster.nodes();
     match cluster.unreachable.iter().find(|node| is_orphan(node, &nodes)) {
         Some(replica) if !gives_up_unreachable => fail!(

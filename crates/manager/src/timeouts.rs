@@ -9,7 +9,7 @@
 
 use crate::context::Context;
 use crate::control::Control;
-use crate::error::{Error, ErrorKind, Step};
+use crate::error::{Error, ErrorKind, Outcome};
 use std::time::{Duration, Instant};
 
 /// The maximum time for a MIGRATE, as a multiple of its timeout. The server restarts the timeout for every part of a large
@@ -81,7 +81,7 @@ impl Deadline {
     }
 
     /// Asks until `is_done` returns true. Returns false if the time limit passes before.
-    pub(crate) fn wait(&self, mut is_done: impl FnMut() -> Step<bool>) -> Step<bool> {
+    pub(crate) fn wait(&self, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<bool> {
         while !is_done()? {
             if !self.allows_another_look() {
                 return Ok(false);

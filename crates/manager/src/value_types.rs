@@ -1,8 +1,8 @@
 //! Finds the values that Shoal cannot hold, before they would stop a move half way.
 
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::databases;
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::operator::log;
 use shoal_protocol::info::{info_field, info_number};
 use shoal_protocol::quoting::quote;
@@ -28,17 +28,17 @@ pub(crate) fn has_shoal(cluster: &mut Cluster, primary: usize) -> bool {
 }
 
 /// Describes the keys in these slots that Shoal cannot hold. `None` if there are none.
-pub(crate) fn find_unheld(source: &mut Member, slots: &BTreeSet<u16>) -> Step<Option<String>> {
+pub(crate) fn find_unheld(source: &mut LinkedNode, slots: &BTreeSet<u16>) -> Outcome<Option<String>> {
     let used = databases::used(source)?;
     find_unheld_in(source, &used, slots)
 }
 
 /// Does the same as [`find_unheld`] for some databases.
 pub(crate) fn find_unheld_in(
-    source: &mut Member,
+    source: &mut LinkedNode,
     used: &[u64],
     slots: &BTreeSet<u16>,
-) -> Step<Option<String>> {
+) -> Outcome<Option<String>> {
     let info = info(source);
     let may_have = info_field(&info, "module").is_some()
         || info_number(&info, "redis_version") >= FIRST_VERSION_WITH_MORE
@@ -63,7 +63,12 @@ pub(crate) fn find_unheld_in(
 }
 
 /// The owner for a slot whose keys are at several nodes. It is the chosen one, unless that cannot hold the keys of another.
-pub(crate) fn able_owner(cluster: &mut Cluster, slot: u16, chosen: usize, holders: &[usize]) -> Step<usize> {
+pub(crate) fn able_owner(
+    cluster: &mut Cluster,
+    slot: u16,
+    chosen: usize,
+    holders: &[usize],
+) -> Outcome<usize> {
     if has_shoal(cluster, chosen) {
         for &holder in holders.iter().filter(|holder| **holder != chosen) {
             if let Some(text) = find_unheld(&mut cluster.members[holder], &[slot].into())? {
@@ -76,7 +81,7 @@ pub(crate) fn able_owner(cluster: &mut Cluster, slot: u16, chosen: usize, holder
 }
 
 /// Ends the command if Shoal cannot hold a key in these slots.
-pub(crate) fn require_held(source: &mut Member, slots: &BTreeSet<u16>) -> Step {
+pub(crate) fn require_held(source: &mut LinkedNode, slots: &BTreeSet<u16>) -> Outcome {
     match find_unheld(source, slots)? {
         Some(text) => fail!("[ERR] {text} Nothing was moved."),
         None => Ok(()),
@@ -84,7 +89,7 @@ pub(crate) fn require_held(source: &mut Member, slots: &BTreeSet<u16>) -> Step {
 }
 
 /// The keys that Shoal cannot hold, each with the kind of its value.
-fn unheld_among<'a>(source: &mut Member, keys: &[&'a [u8]]) -> Step<Vec<(&'a [u8], String)>> {
+fn unheld_among<'a>(source: &mut LinkedNode, keys: &[&'a [u8]]) -> Outcome<Vec<(&'a [u8], String)>> {
     let mut unheld = Vec::new();
     for (&key, kind) in keys.iter().zip(ask_each(source, keys, |key| vec![b"TYPE", key])?) {
         match kind {
@@ -98,7 +103,7 @@ fn unheld_among<'a>(source: &mut Member, keys: &[&'a [u8]]) -> Step<Vec<(&'a [u8
 }
 
 /// Sends one command for each key, in a pipeline.
-fn ask_each(source: &mut Member, keys: &[&[u8]], words: fn(&[u8]) -> Vec<&[u8]>) -> Step<Vec<Value>> {
+fn ask_each(source: &mut LinkedNode, keys: &[&[u8]], words: fn(&[u8]) -> Vec<&[u8]>) -> Outcome<Vec<Value>> {
     let is_importing = !source.node.importing.is_empty();
     for key in keys {
         if is_importing {
@@ -115,6 +120,6 @@ fn ask_each(source: &mut Member, keys: &[&[u8]], words: fn(&[u8]) -> Vec<&[u8]>)
     replies.collect::<Result<_, _>>().map_err(|error| source.complain(&error))
 }
 
-fn info(member: &mut Member) -> String {
+fn info(member: &mut LinkedNode) -> String {
     member.call(&["INFO"]).ok().and_then(|reply| reply.as_text().map(String::from)).unwrap_or_default()
 }

@@ -10,7 +10,7 @@ use crate::long_reads::LongReads;
 use crate::node::{Node, NodeSettings, Parts};
 use crate::persistence::Persistence;
 use crate::prefetch::{prefetch_first_keys, prefetch_next_keys};
-use crate::replication::{Replication, Upstream};
+use crate::replication::{ReplicaLink, Replication};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
@@ -267,7 +267,7 @@ impl ClientService for Node {
         !self.is_waiting(handle)
             && self.base.core.clients.session(handle).is_some_and(is_simple)
             && !self.is_forwarded(handle)
-            && !self.base.observers.sentries.has(handle)
+            && !self.base.observers.remote_waiters.has(handle)
     }
 
     fn take_pending(&mut self, handles: &mut Vec<Handle>) {
@@ -303,7 +303,7 @@ impl ClientService for Node {
             NodeLink::Span(_) => None,
             NodeLink::Primary(ticket) => replication.primary_connected(below, ticket, identity),
             NodeLink::SnapshotChannel(ticket) => {
-                replication.upstream_mut()?.channel_connected(below, ticket, identity)
+                replication.replica_link_mut()?.channel_connected(below, ticket, identity)
             }
             NodeLink::Target(ticket) => Some(cluster.migrations.target_connected(below, ticket, identity)),
             NodeLink::Member(ticket) => {
@@ -322,10 +322,9 @@ impl ClientService for Node {
             NodeLink::Span(_) => {}
             NodeLink::Primary(ticket) => replication.primary_unreachable(below, ticket, &failure.reason),
             NodeLink::SnapshotChannel(ticket) => {
-                replication
-                    .upstream_mut()
-                    .into_iter()
-                    .for_each(|upstream| upstream.channel_unreachable(below, ticket, &failure.reason));
+                replication.replica_link_mut().into_iter().for_each(|replica_link| {
+                    replica_link.channel_unreachable(below, ticket, &failure.reason)
+                });
             }
             NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
             NodeLink::Member(ticket) => {
@@ -518,7 +517,7 @@ impl Node {
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let Base { pauses, observers, .. } = &self.base;
         let is_paused = pauses.kind().is_some();
-        let can_apply = !is_paused && self.replication.upstream().is_some_and(Upstream::is_delayed);
+        let can_apply = !is_paused && self.replication.replica_link().is_some_and(ReplicaLink::is_delayed);
         let is_due = pauses.is_script_running() || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [
             is_due.then_some(Monotonic(0)),
@@ -532,7 +531,7 @@ impl Node {
     }
 
     pub(crate) fn has_piece_to_load(&self) -> bool {
-        self.replication.upstream().is_some_and(Upstream::has_piece_to_load)
+        self.replication.replica_link().is_some_and(ReplicaLink::has_piece_to_load)
     }
 
     /// Whether a connection to the primary must not be read now.

@@ -19,8 +19,8 @@ pub struct Durability {
     /// The number of members of the shard, with this node.
     pub members: usize,
     /// The number of members that follow the primary closely, with the primary. Only a primary reports it.
-    pub members_in_step: usize,
-    /// The name and the state of each member that is not in step. A name is a node id or `host:port`.
+    pub members_caught_up: usize,
+    /// The name and the state of each member that is not caught up. A name is a node id or `host:port`.
     pub lagging: Vec<(String, String)>,
 }
 
@@ -35,7 +35,7 @@ impl Durability {
             state: field("durability_state").unwrap_or("unknown").to_owned(),
             reason: field("durability_reason").map(str::to_owned),
             members: count("durability_members"),
-            members_in_step: count("durability_members_in_step"),
+            members_caught_up: count("durability_members_in_step"),
             lagging: numbered_fields(info, "durability_member")
                 .filter_map(|(_, list)| lagging_member(list))
                 .collect(),
@@ -57,9 +57,9 @@ impl Durability {
 
     /// Says in one or two sentences whether the promise of a primary holds now.
     pub fn verdict(&self) -> String {
-        let Self { level, members, members_in_step, .. } = self;
+        let Self { level, members, members_caught_up, .. } = self;
         if self.holds {
-            format!("durability {level} holds, with {members_in_step} of {members} members in step.")
+            format!("durability {level} holds, with {members_caught_up} of {members} members in step.")
         } else {
             format!("durability {level} does not hold, because {}.", self.cause())
         }
@@ -112,7 +112,7 @@ mod tests {
                     durability_reason:Start h:2.\r\ndurability_members:2\r\ndurability_members_in_step:1\r\n\
                     durability_member0:name=h:1,state=in_step\r\ndurability_member1:name=h:2,state=absent\r\n";
         let report = Durability::read(info).unwrap();
-        assert_eq!((report.members, report.members_in_step, report.refuses_commands()), (2, 1, true));
+        assert_eq!((report.members, report.members_caught_up, report.refuses_commands()), (2, 1, true));
         assert_eq!(report.lagging, [("h:2".to_owned(), "absent".to_owned())]);
         let expected = "durability disk does not hold, because its state is no_majority. Start h:2.";
         assert_eq!(report.verdict(), expected);

@@ -39,7 +39,8 @@ pub(crate) fn next_promotion_among(layout: &Layout, may_lead: impl Fn(&Node) -> 
         |failover: &Failover<'_>| domain(&failover.primary.place) == domain(&failover.replica.place);
     let within_zones: Vec<Failover<'_>> = failovers.iter().copied().filter(in_zone).collect();
     let primaries: Vec<&Node> = owners.into_values().collect();
-    relieve(&primaries, &failovers, domain).or_else(|| relieve(&primaries, &within_zones, machine))
+    replace_unfit_primary(&primaries, &failovers, domain)
+        .or_else(|| replace_unfit_primary(&primaries, &within_zones, machine))
 }
 
 #[derive(Clone, Copy)]
@@ -59,7 +60,7 @@ fn machine(place: &Place) -> &str {
 
 /// Searches the shortest chain of failovers from a group to one with at least two primaries less. Returns the last
 /// failover of the chain, which crowds no group. The rest is then a shorter chain.
-fn relieve<'a>(
+fn replace_unfit_primary<'a>(
     primaries: &[&'a Node],
     failovers: &[Failover<'a>],
     group_of: fn(&Place) -> &str,

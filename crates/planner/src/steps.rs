@@ -120,7 +120,7 @@ pub fn next<'a>(goal: &Goal, layout: &'a Layout) -> Next<'a> {
         return Next::Wait(Obstacle::NoMajority);
     }
     let shards = Shards::new(goal, layout);
-    let next = (members::relieve(&shards))
+    let next = (members::replace_unfit_primary(&shards))
         .or_else(|| beside_silent_nodes(&shards))
         .or_else(|| founding_obstacle(goal, layout).map(Next::Wait))
         .or_else(|| node_to_forget(&shards).map(|node| Next::Step(Step::Forget(node), Cause::LostForLong)))

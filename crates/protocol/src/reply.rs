@@ -2,7 +2,7 @@
 
 mod buffer;
 
-pub use buffer::{KEPT_BYTES, Mark, OutputBuffer, SHARE_FROM_BYTES};
+pub use buffer::{KEPT_BYTES, OutputBuffer, OutputPosition, SHARE_FROM_BYTES};
 
 use crate::number::{self, DoubleText};
 use crate::request::SharedBytes;
@@ -95,7 +95,7 @@ impl From<Cow<'static, str>> for ErrorReply {
 /// An array, map or set whose length is unknown until all elements are written.
 #[derive(Debug)]
 #[must_use = "the length has to be put in with `finish_…`"]
-pub struct Deferred(Mark);
+pub struct Deferred(OutputPosition);
 
 /// Writes one client's replies in its version of the protocol.
 #[derive(Debug)]

@@ -193,7 +193,7 @@ struct Aggregate {
     elements: Vec<Value>,
 }
 
-enum Step {
+enum Parsed {
     /// The stream ends inside a reply.
     NeedMore,
     /// A value. It belongs to the innermost open aggregate, or is a reply itself.
@@ -255,13 +255,13 @@ impl Decoder {
                 None => self.read_line()?,
             };
             match step {
-                Step::NeedMore => return Ok(None),
-                Step::Opened => {
+                Parsed::NeedMore => return Ok(None),
+                Parsed::Opened => {
                     if let Some(value) = self.close_full() {
                         return Ok(Some(value));
                     }
                 }
-                Step::Value(value) => {
+                Parsed::Value(value) => {
                     if let Some(value) = self.place(value) {
                         return Ok(Some(value));
                     }
@@ -305,14 +305,14 @@ impl Decoder {
         None
     }
 
-    fn read_line(&mut self) -> Result<Step, DecodeError> {
+    fn read_line(&mut self) -> Result<Parsed, DecodeError> {
         let rest = &self.buffer[self.consumed..];
         let Some(offset) = memchr::memchr(b'\n', &rest[self.searched..]) else {
             self.searched = rest.len();
             return if rest.len() > LINE_LENGTH_MAX + 3 {
                 Err(DecodeError::LineTooLong)
             } else {
-                Ok(Step::NeedMore)
+                Ok(Parsed::NeedMore)
             };
         };
         let end = self.searched + offset;
@@ -325,7 +325,7 @@ impl Decoder {
         self.consumed += end + 1;
         self.searched = 0;
         match header {
-            Header::Value(value) => Ok(Step::Value(value)),
+            Header::Value(value) => Ok(Parsed::Value(value)),
             Header::String(length) => {
                 let pending = PendingString { kind, length };
                 self.string = Some(pending);
@@ -338,15 +338,15 @@ impl Decoder {
                 let missing = if matches!(kind, b'%' | b'|') { count * 2 } else { count };
                 let elements = Vec::with_capacity(missing.min(ELEMENTS_RESERVED_MAX) as usize);
                 self.open.push(Aggregate { kind, missing, elements });
-                Ok(Step::Opened)
+                Ok(Parsed::Opened)
             }
         }
     }
 
-    fn read_string(&mut self, pending: PendingString) -> Result<Step, DecodeError> {
+    fn read_string(&mut self, pending: PendingString) -> Result<Parsed, DecodeError> {
         let rest = &self.buffer[self.consumed..];
         if rest.len() < pending.length + 2 {
-            return Ok(Step::NeedMore);
+            return Ok(Parsed::NeedMore);
         }
         let (text, end) = rest.split_at(pending.length);
         if !end.starts_with(b"\r\n") {
@@ -364,7 +364,7 @@ impl Decoder {
         };
         self.consumed += pending.length + 2;
         self.string = None;
-        Ok(Step::Value(value))
+        Ok(Parsed::Value(value))
     }
 }
 

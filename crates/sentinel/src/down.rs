@@ -2,7 +2,7 @@
 
 use crate::common::Common;
 use crate::failover::Phase;
-use crate::group::{Group, Member, Server};
+use crate::group::{Group, Instance, Server};
 use crate::info::Role;
 use crate::lineage::Standing;
 use crate::links::{Asked, LinkKey};
@@ -25,11 +25,11 @@ const OUTAGE_MIN_MS: u64 = 2000;
 
 impl Group {
     /// Updates the own opinion about a member.
-    pub fn judge(&mut self, common: &mut Common, member: &Member) {
+    pub fn judge(&mut self, common: &mut Common, member: &Instance) {
         let now = common.now.monotonic;
         let reason = self.reason_to_be_down(common, member);
         let down_since = match member {
-            Member::Peer(id) => {
+            Instance::Peer(id) => {
                 let Some(peer) = self.peers.get_mut(id) else { return };
                 &mut peer.down_since
             }
@@ -42,7 +42,7 @@ impl Group {
             (Some(reason), None) => {
                 *down_since = Some(now);
                 self.event(common, "+sdown", member, reason);
-                if *member == Member::Master {
+                if *member == Instance::Master {
                     self.master_went_down(common);
                 }
             }
@@ -68,7 +68,7 @@ impl Group {
         common.is_urgent = true;
     }
 
-    fn reason_to_be_down(&self, common: &Common, member: &Member) -> Option<String> {
+    fn reason_to_be_down(&self, common: &Common, member: &Instance) -> Option<String> {
         let now = common.now.monotonic;
         let link = common.links.get(self.link_of(member)?)?;
         let limit_ms = self.settings.down_after_ms;
@@ -79,7 +79,7 @@ impl Group {
         if link.is_stranger {
             return Some("another Sentinel has its address".to_owned());
         }
-        if *member != Member::Master {
+        if *member != Instance::Master {
             // Clients do not read from a replica that is down.
             let server = self.server(member)?;
             let is_foreign = server.sighting.standing() == Standing::Foreign
@@ -90,7 +90,7 @@ impl Group {
         if let Some(witness) = self.witness(common) {
             return Some(format!("the server at its address lacks data that {} has", witness.address));
         }
-        if self.needs_relief(common) {
+        if self.needs_replacement(common) {
             return Some(
                 "it lacks its members or its disk, and a majority of the members is healthy".to_owned(),
             );
@@ -117,7 +117,7 @@ impl Group {
     }
 
     /// Whether a durable master answers but cannot serve, while its replicas could do without it.
-    fn needs_relief(&self, common: &Common) -> bool {
+    fn needs_replacement(&self, common: &Common) -> bool {
         let master = &self.master.sighting.report().membership;
         let is_ready = |server: &&Server| {
             let report = server.sighting.report();
@@ -153,11 +153,11 @@ impl Group {
                 self.agreed_down_since = Some(common.now.monotonic);
                 let end = format!(" #quorum {agreeing}/{quorum}");
                 let cause = format!("{agreeing} Sentinels agree, and {quorum} are enough");
-                self.event_with(common, "+odown", &Member::Master, &end, cause);
+                self.event_with(common, "+odown", &Instance::Master, &end, cause);
             }
         } else if self.agreed_down_since.take().is_some() {
             let cause = format!("only {agreeing} Sentinels agree, and {quorum} are needed");
-            self.event(common, "-odown", &Member::Master, cause);
+            self.event(common, "-odown", &Instance::Master, cause);
         }
     }
 

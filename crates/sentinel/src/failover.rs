@@ -9,7 +9,7 @@
 
 use crate::choice::NoReplica;
 use crate::common::Common;
-use crate::group::{Group, Member, Reconfiguration};
+use crate::group::{Group, Instance, Reconfiguration};
 use crate::handover::{Handover, Progress};
 use crate::info::Role;
 use crate::interface::{Address, Output};
@@ -141,7 +141,12 @@ impl Group {
                 if now.ms_since(down_since) >= OFFSETS_WAIT_MS
                     && !std::mem::replace(&mut self.failover.has_reported_no_replica, true)
                 {
-                    self.event(common, "-failover-abort-no-good-slave", &Member::Master, reason.to_string());
+                    self.event(
+                        common,
+                        "-failover-abort-no-good-slave",
+                        &Instance::Master,
+                        reason.to_string(),
+                    );
                 }
             }
         }
@@ -151,7 +156,7 @@ impl Group {
         self.failover.delay(common);
         self.begin_epoch(common);
         self.failover.enter(common.now.monotonic, Phase::WaitStart);
-        self.event(common, "+try-failover", &Member::Master, cause);
+        self.event(common, "+try-failover", &Instance::Master, cause);
     }
 
     /// Begins an election in a new epoch.
@@ -221,7 +226,7 @@ impl Group {
             common.outputs.push(Output::Crash);
         }
         self.failover.enter(now, Phase::SelectReplica);
-        self.event(common, "+failover-state-select-slave", &Member::Master, "the election is over");
+        self.event(common, "+failover-state-select-slave", &Instance::Master, "the election is over");
     }
 
     /// Moves a failover without enough votes to an epoch of its own. The majority may elect another Sentinel in the next epochs.
@@ -241,7 +246,7 @@ impl Group {
         }
         match self.choose(common) {
             Ok(address) => {
-                let member = Member::Replica(address.clone());
+                let member = Instance::Replica(address.clone());
                 let offset = self.replicas.get(&address).map_or(0, |server| server.replica.offset);
                 self.event(common, "+selected-slave", &member, format!("it has offset {offset}"));
                 self.failover.chosen = Some(address);
@@ -258,7 +263,7 @@ impl Group {
 
     /// Gives up a failover that this Sentinel leads. If no replica was told to take over, the next one need not wait.
     fn abort(&mut self, common: &mut Common, event: &'static str, cause: &str) {
-        self.event(common, event, &Member::Master, cause);
+        self.event(common, event, &Instance::Master, cause);
         if self.failover.phase < Phase::WaitPromotion {
             self.failover.started_at = None;
         }
@@ -269,7 +274,7 @@ impl Group {
     fn send_promotion(&mut self, common: &mut Common) {
         let now = common.now.monotonic;
         let Some(address) = self.failover.chosen.clone() else { return self.failover.give_up(now) };
-        let member = Member::Replica(address);
+        let member = Instance::Replica(address);
         match self.handover_progress(common, &member) {
             Progress::Waiting => return,
             Progress::Failed => {
@@ -311,16 +316,16 @@ impl Group {
         self.config_epoch = self.failover.epoch;
         self.failover.enter(common.now.monotonic, Phase::ReconfigureReplicas);
         self.config_version = common.saves.record_change();
-        let member = Member::Replica(address.clone());
+        let member = Instance::Replica(address.clone());
         self.event(common, "+promoted-slave", &member, "it reports the role of a master");
         if common.failures.crash_after_promotion {
             common.outputs.push(Output::Crash);
         }
         let cause = "the other replicas must follow the new master";
-        self.event(common, "+failover-state-reconf-slaves", &Member::Master, cause);
+        self.event(common, "+failover-state-reconf-slaves", &Instance::Master, cause);
         self.run_reconfig_script(common, "leader", address);
         // The old master may be alive. Each write that it still accepts would be lost.
-        if self.send_role(common, &Member::Master, Some(address)) {
+        if self.send_role(common, &Instance::Master, Some(address)) {
             self.end_handover(common);
         }
         self.hurry_hello(common);
@@ -351,7 +356,7 @@ impl Group {
         let mut waiting = 0;
         let mut busy = self.replicas.values().filter(|server| is_busy(server.reconfiguration)).count();
         for address in others {
-            let member = Member::Replica(address);
+            let member = Instance::Replica(address);
             let Some(server) = self.server(&member) else { continue };
             let (state, since) = (server.reconfiguration, server.reconfigured_at);
             if server.down_since.is_some() || state == Reconfiguration::Done {
@@ -390,13 +395,13 @@ impl Group {
         }
         if waiting > 0 {
             let cause = format!("{waiting} replicas have not followed the new master in time");
-            self.event(common, "+failover-end-for-timeout", &Member::Master, cause);
+            self.event(common, "+failover-end-for-timeout", &Instance::Master, cause);
         }
-        self.event(common, "+failover-end", &Member::Master, "no replica is left to wait for");
+        self.event(common, "+failover-end", &Instance::Master, "no replica is left to wait for");
         self.failover.enter(now, Phase::UpdateConfig);
     }
 
-    pub fn set_reconfiguration(&mut self, common: &Common, member: &Member, state: Reconfiguration) {
+    pub fn set_reconfiguration(&mut self, common: &Common, member: &Instance, state: Reconfiguration) {
         if let Some(server) = self.server_mut(member) {
             server.reconfiguration = state;
             server.reconfigured_at = common.now.monotonic;
@@ -405,7 +410,7 @@ impl Group {
 
     /// Makes a server a master, or a replica of `master`. Its clients are disconnected, so that they ask for the address again.
     /// Returns false if the link is down, or if the server must keep its data or its role.
-    pub fn send_role(&self, common: &mut Common, member: &Member, master: Option<&Address>) -> bool {
+    pub fn send_role(&self, common: &mut Common, member: &Instance, master: Option<&Address>) -> bool {
         let Some(server) = self.server(member) else { return false };
         let followed = master.map(|address| self.replicas.get(address).unwrap_or(&self.master));
         if followed.is_some_and(|followed| !self.may_follow(server, followed)) {

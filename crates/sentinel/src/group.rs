@@ -142,7 +142,7 @@ pub(crate) struct Group {
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Member {
+pub(crate) enum Instance {
     Master,
     Replica(Address),
     /// Another Sentinel, by its ID.
@@ -196,15 +196,15 @@ impl Group {
     }
 
     /// The text that describes a member in events.
-    pub fn describe(&self, common: &Common, member: &Member) -> String {
+    pub fn describe(&self, common: &Common, member: &Instance) -> String {
         let master = common.shown(&self.master.address);
         let (kind, name, address) = match member {
-            Member::Master => return format!("master {} {} {}", self.name, master.host, master.port),
-            Member::Replica(address) => {
+            Instance::Master => return format!("master {} {} {}", self.name, master.host, master.port),
+            Instance::Replica(address) => {
                 let address = common.shown(address);
                 ("slave", address.to_string(), address)
             }
-            Member::Peer(id) => {
+            Instance::Peer(id) => {
                 let address = self.peers.get(id).map(|peer| common.shown(&peer.address));
                 ("sentinel", id.clone(), address.unwrap_or_default())
             }
@@ -214,7 +214,13 @@ impl Group {
     }
 
     /// Reports an event about a member.
-    pub fn event(&self, common: &mut Common, name: &'static str, member: &Member, cause: impl Into<String>) {
+    pub fn event(
+        &self,
+        common: &mut Common,
+        name: &'static str,
+        member: &Instance,
+        cause: impl Into<String>,
+    ) {
         self.event_with(common, name, member, "", cause);
     }
 
@@ -223,7 +229,7 @@ impl Group {
         &self,
         common: &mut Common,
         name: &'static str,
-        member: &Member,
+        member: &Instance,
         end: &str,
         cause: impl Into<String>,
     ) {
@@ -242,39 +248,39 @@ impl Group {
         words
     }
 
-    pub fn server(&self, member: &Member) -> Option<&Server> {
+    pub fn server(&self, member: &Instance) -> Option<&Server> {
         match member {
-            Member::Master => Some(&self.master),
-            Member::Replica(address) => self.replicas.get(address),
-            Member::Peer(_) => None,
+            Instance::Master => Some(&self.master),
+            Instance::Replica(address) => self.replicas.get(address),
+            Instance::Peer(_) => None,
         }
     }
 
-    pub fn server_mut(&mut self, member: &Member) -> Option<&mut Server> {
+    pub fn server_mut(&mut self, member: &Instance) -> Option<&mut Server> {
         match member {
-            Member::Master => Some(&mut self.master),
-            Member::Replica(address) => self.replicas.get_mut(address),
-            Member::Peer(_) => None,
+            Instance::Master => Some(&mut self.master),
+            Instance::Replica(address) => self.replicas.get_mut(address),
+            Instance::Peer(_) => None,
         }
     }
 
-    pub fn hello_mut(&mut self, member: &Member) -> Option<&mut HelloTimes> {
+    pub fn hello_mut(&mut self, member: &Instance) -> Option<&mut HelloTimes> {
         match member {
-            Member::Peer(id) => self.peers.get_mut(id).map(|peer| &mut peer.hello),
+            Instance::Peer(id) => self.peers.get_mut(id).map(|peer| &mut peer.hello),
             _ => self.server_mut(member).map(|server| &mut server.hello),
         }
     }
 
     /// The member to which a link belongs.
-    pub fn member_of(&self, link: LinkKey) -> Option<Member> {
+    pub fn member_of(&self, link: LinkKey) -> Option<Instance> {
         if self.master.link == link {
-            return Some(Member::Master);
+            return Some(Instance::Master);
         }
         let replica = self.replicas.iter().find(|(_, server)| server.link == link);
         let peer = || self.peers.iter().find(|(_, peer)| peer.link == link);
         replica
-            .map(|(address, _)| Member::Replica(address.clone()))
-            .or_else(|| peer().map(|(id, _)| Member::Peer(id.clone())))
+            .map(|(address, _)| Instance::Replica(address.clone()))
+            .or_else(|| peer().map(|(id, _)| Instance::Peer(id.clone())))
     }
 
     /// Ends the use of all links.

@@ -8,7 +8,7 @@
 //! The pause ends by itself if the Sentinel dies.
 
 use crate::common::Common;
-use crate::group::{Group, Member};
+use crate::group::{Group, Instance};
 use crate::interface::Level;
 use crate::links::Asked;
 use shoal_protocol::value::Value;
@@ -70,7 +70,7 @@ impl Group {
             );
             common.log(Level::Warning, text);
             if let Some(chosen) = &self.failover.chosen {
-                self.send_role(common, &Member::Master, Some(chosen));
+                self.send_role(common, &Instance::Master, Some(chosen));
             }
         }
         let words = self.request(&["INFO"]);
@@ -82,12 +82,12 @@ impl Group {
         let dataset = crate::info::Report::read(&reply.as_text().unwrap_or_default()).dataset;
         handover.end = Some((dataset.id, dataset.offset));
         if let Some(chosen) = self.failover.chosen.clone() {
-            self.send_info(common, &Member::Replica(chosen));
+            self.send_info(common, &Instance::Replica(chosen));
         }
     }
 
     /// Tells whether a replica has all writes. A master that hangs is not waited for.
-    pub fn handover_progress(&self, common: &Common, replica: &Member) -> Progress {
+    pub fn handover_progress(&self, common: &Common, replica: &Instance) -> Progress {
         let Some((handover, server)) = self.failover.handover.as_ref().zip(self.server(replica)) else {
             return Progress::Ready;
         };
@@ -114,7 +114,7 @@ impl Group {
             let words = self.request(&["CLIENT", "UNPAUSE"]);
             common.links.send(self.master.link, vec![words], Asked::Nothing, &mut common.outputs);
         } else if self.failover.promoted().is_none() {
-            self.send_role(common, &Member::Master, None);
+            self.send_role(common, &Instance::Master, None);
         }
     }
 }

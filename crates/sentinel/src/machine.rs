@@ -2,7 +2,7 @@
 
 use crate::common::{Common, SimulatedFailures};
 use crate::failover::Phase;
-use crate::group::{Group, Member};
+use crate::group::{Group, Instance};
 use crate::hello::{Hello, PEERS_MAX};
 use crate::info::Report;
 use crate::interface::{Address, Answer, ConnectionId, Input, Level, Output, Request, ScriptEnd};
@@ -143,7 +143,7 @@ impl Sentinel {
             group.add_peer(&mut self.common, id, address, link);
         }
         let end = format!(" quorum {}", group.settings.quorum);
-        group.event_with(&mut self.common, "+monitor", &Member::Master, &end, "it is configured");
+        group.event_with(&mut self.common, "+monitor", &Instance::Master, &end, "it is configured");
         self.groups.insert(name, group);
     }
 
@@ -280,15 +280,15 @@ impl Sentinel {
             Asked::Id => {
                 let id = value.as_text().filter(|id| crate::info::is_id(id));
                 let member = owner_of(&mut self.groups, key).map(|(_, member)| member);
-                link.is_stranger = id.is_some_and(|id| member != Some(Member::Peer(id.into_owned())));
+                link.is_stranger = id.is_some_and(|id| member != Some(Instance::Peer(id.into_owned())));
             }
             Asked::Introduction => link.refuses_introduction = value.is_error(),
             Asked::Info => self.take_info(key, &value),
             Asked::Pause | Asked::LastOffset => match owner_of(&mut self.groups, key) {
-                Some((group, Member::Master)) if asked == Asked::Pause => {
+                Some((group, Instance::Master)) if asked == Asked::Pause => {
                     group.take_pause(&mut self.common, &value);
                 }
-                Some((group, Member::Master)) => group.take_last_offset(&mut self.common, &value),
+                Some((group, Instance::Master)) => group.take_last_offset(&mut self.common, &value),
                 _ => {}
             },
             Asked::Hello(name) => {
@@ -302,7 +302,7 @@ impl Sentinel {
             }
             Asked::IsMasterDown(name) => {
                 if let Some(group) = self.groups.get_mut(&name)
-                    && let Some(Member::Peer(id)) = group.member_of(key)
+                    && let Some(Instance::Peer(id)) = group.member_of(key)
                 {
                     group.take_answer(&mut self.common, &id, &value);
                 }
@@ -440,7 +440,7 @@ impl Sentinel {
             return;
         }
         let cause = format!("it knows the configuration of epoch {}", hello.config_epoch);
-        group.event(common, "+config-update-from", &Member::Peer(hello.id), cause);
+        group.event(common, "+config-update-from", &Instance::Peer(hello.id), cause);
         group.run_reconfig_script(common, "observer", &hello.master);
         report_switch(common, group, &hello.master);
         group.switch_master(common, &hello.master);
@@ -457,7 +457,7 @@ impl Sentinel {
         let same_place = group.peers.iter().find(|(_, peer)| peer.address == hello.sender);
         if let Some(id) = same_place.map(|(id, _)| id.clone()) {
             let cause = "another Sentinel has this address now";
-            group.event(&mut self.common, "+sentinel-invalid-addr", &Member::Peer(id.clone()), cause);
+            group.event(&mut self.common, "+sentinel-invalid-addr", &Instance::Peer(id.clone()), cause);
             self.remove_peer(&id);
         }
         let is_full = self.groups.get(&hello.group).is_some_and(|group| group.peers.len() >= PEERS_MAX);
@@ -468,7 +468,7 @@ impl Sentinel {
         let Self { common, groups, .. } = self;
         let Some(group) = groups.get_mut(&hello.group) else { return };
         group.add_peer(common, hello.id.clone(), hello.sender.clone(), link);
-        group.event(common, "+sentinel", &Member::Peer(hello.id.clone()), "it has announced itself");
+        group.event(common, "+sentinel", &Instance::Peer(hello.id.clone()), "it has announced itself");
         common.saves.record_change();
         common.is_urgent = true;
     }
@@ -490,10 +490,10 @@ impl Sentinel {
         let Some(group) = groups.get(&hello.group) else { return };
         let end = format!(" ip {} port {} for {}", hello.sender.host, hello.sender.port, hello.id);
         let cause = "the Sentinel announces another address";
-        group.event_with(common, "+sentinel-address-switch", &Member::Master, &end, cause);
+        group.event_with(common, "+sentinel-address-switch", &Instance::Master, &end, cause);
         if others > 0 {
             let end = format!(" {others} additional matching instances");
-            let member = Member::Peer(hello.id.clone());
+            let member = Instance::Peer(hello.id.clone());
             group.event_with(common, "+sentinel-address-update", &member, &end, cause);
         }
         common.saves.record_change();
@@ -600,7 +600,7 @@ impl Sentinel {
             group.master.info_at = None;
             group.forget_failure(common);
             common.saves.record_change();
-            group.event(common, "+reset-master", &Member::Master, "a client has asked for it");
+            group.event(common, "+reset-master", &Instance::Master, "a client has asked for it");
         }
         names.len()
     }
@@ -625,7 +625,7 @@ impl Sentinel {
     fn remove(&mut self, name: &str) -> Result<Answer, ErrorReply> {
         let group = self.groups.remove(name).ok_or(NO_SUCH_MASTER)?;
         let common = &mut self.common;
-        group.event(common, "-monitor", &Member::Master, "a client has asked for it");
+        group.event(common, "-monitor", &Instance::Master, "a client has asked for it");
         group.release(common);
         common.saves.record_change();
         Ok(Answer::Ok)
@@ -647,7 +647,7 @@ impl Sentinel {
         group.settings = settings;
         for end in events {
             let end = format!(" {end}");
-            group.event_with(common, "+set", &Member::Master, &end, "a client has asked for it");
+            group.event_with(common, "+set", &Instance::Master, &end, "a client has asked for it");
         }
         if has_new_login {
             for server in group.replicas.values().chain([&group.master]) {
@@ -662,9 +662,9 @@ impl Sentinel {
 
 impl Group {
     fn tick(&mut self, common: &mut Common) {
-        let replicas = self.replicas.keys().cloned().map(Member::Replica);
-        let peers = self.peers.keys().cloned().map(Member::Peer);
-        let members: Vec<Member> = [Member::Master].into_iter().chain(replicas).chain(peers).collect();
+        let replicas = self.replicas.keys().cloned().map(Instance::Replica);
+        let peers = self.peers.keys().cloned().map(Instance::Peer);
+        let members: Vec<Instance> = [Instance::Master].into_iter().chain(replicas).chain(peers).collect();
         for member in &members {
             self.tend(common, member);
             if !common.tilt.is_on() {
@@ -688,7 +688,7 @@ impl Group {
 }
 
 /// Finds the group and the member that a link belongs to. It is the first group for a Sentinel of several groups.
-fn owner_of(groups: &mut BTreeMap<String, Group>, key: LinkKey) -> Option<(&mut Group, Member)> {
+fn owner_of(groups: &mut BTreeMap<String, Group>, key: LinkKey) -> Option<(&mut Group, Instance)> {
     groups.values_mut().find_map(|group| group.member_of(key).map(|member| (group, member)))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::common::Common;
 use crate::failover::Phase;
-use crate::group::{Group, Member, Reconfiguration, Server};
+use crate::group::{Group, Instance, Reconfiguration, Server};
 use crate::info::{Report, Role};
 use crate::interface::{Address, Level};
 use crate::lineage::Standing;
@@ -20,7 +20,7 @@ impl Group {
     pub fn take_info(
         &mut self,
         common: &mut Common,
-        member: &Member,
+        member: &Instance,
         (text, report): (String, Report),
         is_claimed: bool,
     ) {
@@ -47,13 +47,13 @@ impl Group {
             server.role = role;
             server.role_since = now;
             server.follows_since = now;
-            let is_expected = (*member == Member::Master) == (role == Role::Master);
+            let is_expected = (*member == Instance::Master) == (role == Role::Master);
             let name = if is_expected { "+role-change" } else { "-role-change" };
             let end = format!(" new reported role is {}", role.name());
             self.event_with(common, name, member, &end, "INFO reports another role");
         }
         if role == Role::Master
-            && *member == Member::Master
+            && *member == Instance::Master
             && self.master.sighting.standing() != Standing::Foreign
         {
             self.add_replicas(common, report.replicas);
@@ -69,16 +69,16 @@ impl Group {
         }
         common.is_urgent |= self.failover.phase != Phase::None;
         match (member, role) {
-            (Member::Replica(address), Role::Master) => self.replica_is_master(common, address),
-            (Member::Replica(address), Role::Replica) => self.replica_follows(common, address),
-            (Member::Master, Role::Master) => self.master_confirmed(common),
-            (Member::Master, Role::Replica) => self.master_is_replica(common),
+            (Instance::Replica(address), Role::Master) => self.replica_is_master(common, address),
+            (Instance::Replica(address), Role::Replica) => self.replica_follows(common, address),
+            (Instance::Master, Role::Master) => self.master_confirmed(common),
+            (Instance::Master, Role::Replica) => self.master_is_replica(common),
             _ => {}
         }
     }
 
     /// Marks a new connection. While it lasts, Shoal lets the Sentinels decide whether a doubtful master replaces its data.
-    fn introduce(&self, common: &mut Common, member: &Member, report: &Report) {
+    fn introduce(&self, common: &mut Common, member: &Instance, report: &Report) {
         let Some(server) =
             self.server(member).filter(|server| report.is_shoal && !server.sighting.is_current())
         else {
@@ -98,7 +98,7 @@ impl Group {
         }
     }
 
-    fn record_restart(&mut self, common: &mut Common, member: &Member, report: &Report) {
+    fn record_restart(&mut self, common: &mut Common, member: &Instance, report: &Report) {
         let now = common.now.monotonic;
         let watches_restarts = self.settings.reboot_down_after_ms > 0;
         let Some(server) = self.server_mut(member).filter(|server| server.run_id != report.run_id) else {
@@ -110,7 +110,7 @@ impl Group {
             server.rebooted_at = watches_restarts.then_some(now);
             self.event(common, "+reboot", member, "its run ID has changed");
         }
-        if *member == Member::Master {
+        if *member == Instance::Master {
             self.replicas.values_mut().for_each(|server| server.info_asked_at = None);
             common.is_urgent = true;
         }
@@ -119,7 +119,7 @@ impl Group {
     /// The master reports its role. Either it has returned during its replacement, or servers wait for this confirmation.
     fn master_confirmed(&mut self, common: &mut Common) {
         if let Some(promoted) = self.failover.promoted() {
-            self.send_role(common, &Member::Master, Some(promoted));
+            self.send_role(common, &Instance::Master, Some(promoted));
             return;
         }
         let waiting = self.replicas.values().filter(|server| server.is_awaiting_master);
@@ -142,7 +142,7 @@ impl Group {
             && master.replica.priority > 0
             && self.failover.phase == Phase::None
             && self.choose(common).is_err()
-            && self.send_role(common, &Member::Master, None)
+            && self.send_role(common, &Instance::Master, None)
         {
             let (address, name) = (&master.address, &self.name);
             let text =
@@ -169,7 +169,7 @@ impl Group {
         self.replicas.insert(address.clone(), server);
         common.saves.record_change();
         common.is_urgent = true;
-        self.event(common, "+slave", &Member::Replica(address), cause);
+        self.event(common, "+slave", &Instance::Replica(address), cause);
     }
 
     /// A replica reports that it is a master. Either it was promoted, or it has returned after a failover.
@@ -185,7 +185,7 @@ impl Group {
     }
 
     fn replica_follows(&mut self, common: &mut Common, address: &Address) {
-        let member = Member::Replica(address.clone());
+        let member = Instance::Replica(address.clone());
         let Some(server) = self.replicas.get(address) else { return };
         let (state, is_link_up, is_refusing) =
             (server.reconfiguration, server.replica.is_link_up, server.replica.is_refusing);
@@ -221,7 +221,7 @@ impl Group {
             server.is_awaiting_master = is_due;
         }
         if is_due {
-            self.send_info(common, &Member::Master);
+            self.send_info(common, &Instance::Master);
         }
     }
 
@@ -256,7 +256,7 @@ impl Group {
     }
 
     fn repair(&mut self, common: &mut Common, address: &Address) {
-        let member = Member::Replica(address.clone());
+        let member = Instance::Replica(address.clone());
         if let Some(server) = self.replicas.get_mut(address) {
             server.is_awaiting_master = false;
         }
@@ -309,7 +309,7 @@ impl Group {
         self.hurry_hello(common);
         for address in self.replicas.keys() {
             let cause = "it belonged to the group before the master changed";
-            self.event(common, "+slave", &Member::Replica(address.clone()), cause);
+            self.event(common, "+slave", &Instance::Replica(address.clone()), cause);
         }
         common.saves.record_change();
     }

@@ -4,7 +4,7 @@
 //! When none can return any more, its data become those of the group.
 
 use crate::common::Common;
-use crate::group::{Group, Member, Server};
+use crate::group::{Group, Instance, Server};
 use crate::info::{Report, Role};
 use crate::interface::{Address, Level};
 use crate::lineage::{Evidence, Lineage, Standing};
@@ -58,7 +58,7 @@ impl Group {
     pub fn identify(
         &mut self,
         common: &mut Common,
-        member: &Member,
+        member: &Instance,
         report: &Report,
         is_known_to_other_group: bool,
     ) {
@@ -70,7 +70,7 @@ impl Group {
             Some(followed) => is_outside(followed),
             // The replicas of the master may have new addresses.
             None => {
-                *member != Member::Master
+                *member != Instance::Master
                     && !report.replicas.is_empty()
                     && report.replicas.iter().all(is_outside)
             }
@@ -81,7 +81,7 @@ impl Group {
                 && !master.report.dataset.has_backlog
                 && self.is_followed_by(common, report);
         let (is_known, is_conclusive) =
-            (self.lineage.knows(report), self.lineage.is_conclusive(*member == Member::Master));
+            (self.lineage.knows(report), self.lineage.is_conclusive(*member == Instance::Master));
         let Some(Server { sighting, address, .. }) = self.server_mut(member) else { return };
         let old = sighting.standing;
         if sighting.report.run_id != report.run_id {
@@ -96,7 +96,7 @@ impl Group {
                 sighting.standing
             },
             was_own: sighting.was_own,
-            is_restarted_master: sighting.is_restarted && *member == Member::Master,
+            is_restarted_master: sighting.is_restarted && *member == Instance::Master,
             is_known,
             is_conclusive,
             is_known_to_other_group,
@@ -110,7 +110,7 @@ impl Group {
         sighting.is_restarted &= standing == Standing::Unknown;
         sighting.was_own |= standing == Standing::Own;
         sighting.is_announced = false;
-        if standing == Standing::Foreign && old != standing && *member != Member::Master {
+        if standing == Standing::Foreign && old != standing && *member != Instance::Master {
             let text = format!(
                 "{address} has data of unknown origin, so Sentinel does not change it. To replace its data, send it REPLICAOF."
             );
@@ -306,10 +306,10 @@ impl Group {
     }
 
     /// Whether messages of Sentinels can pass through a server. Another group may have the same name.
-    pub fn carries_hellos(&self, member: &Member) -> bool {
+    pub fn carries_hellos(&self, member: &Instance) -> bool {
         let Some(Server { sighting, .. }) = self.server(member) else { return true };
         let is_member = sighting.standing.has_data()
-            || *member == Member::Master && sighting.standing == Standing::Lacking;
+            || *member == Instance::Master && sighting.standing == Standing::Lacking;
         self.lineage.ids().is_empty() || sighting.is_current && is_member
     }
 }

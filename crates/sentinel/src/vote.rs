@@ -1,7 +1,7 @@
 //! Votes and elections. Each Sentinel has one vote per master and epoch.
 
 use crate::common::Common;
-use crate::group::{Group, Member, Peer, Vote};
+use crate::group::{Group, Instance, Peer, Vote};
 use std::collections::BTreeMap;
 
 /// The state of an election.
@@ -109,6 +109,6 @@ impl Group {
 
     pub fn report_election(&self, common: &mut Common, name: &'static str, count: &Count) {
         let cause = format!("{} votes of {} needed", count.own, count.needed);
-        self.event(common, name, &Member::Master, cause);
+        self.event(common, name, &Instance::Master, cause);
     }
 }

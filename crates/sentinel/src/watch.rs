@@ -2,7 +2,7 @@
 
 use crate::common::Common;
 use crate::failover::Phase;
-use crate::group::{Group, HelloTimes, Member};
+use crate::group::{Group, HelloTimes, Instance};
 use crate::hello::Hello;
 use crate::info::Role;
 use crate::lineage::Standing;
@@ -25,21 +25,21 @@ pub(crate) fn is_due(now: Monotonic, at: Option<Monotonic>, period_ms: u64) -> b
 
 impl Group {
     /// Keeps the connections to a member, and sends what is due.
-    pub fn tend(&mut self, common: &mut Common, member: &Member) {
+    pub fn tend(&mut self, common: &mut Common, member: &Instance) {
         let Some(link) = self.link_of(member) else { return };
         self.close_silent(common, link);
         // A replaced master accepts writes from its return until it is noticed.
         let is_awaited =
-            matches!(member, Member::Replica(address) if self.replaced.as_ref() == Some(address));
+            matches!(member, Instance::Replica(address) if self.replaced.as_ref() == Some(address));
         reconnect(common, link, is_awaited);
         self.ping(common, link);
         self.ask_info(common, member);
         self.publish_hello(common, member);
     }
 
-    pub fn link_of(&self, member: &Member) -> Option<LinkKey> {
+    pub fn link_of(&self, member: &Instance) -> Option<LinkKey> {
         match member {
-            Member::Peer(id) => self.peers.get(id).map(|peer| peer.link),
+            Instance::Peer(id) => self.peers.get(id).map(|peer| peer.link),
             _ => self.server(member).map(|server| server.link),
         }
     }
@@ -88,13 +88,13 @@ impl Group {
         }
     }
 
-    fn info_period_ms(&self, common: &Common, member: &Member) -> u64 {
+    fn info_period_ms(&self, common: &Common, member: &Instance) -> u64 {
         let period_ms = common.timing.info_period_ms;
         let is_doubted = self.master.sighting.standing() != Standing::Own
             || self.master.sighting.report().membership.outage_ms > 0;
-        let Member::Replica(address) = member else {
+        let Instance::Replica(address) = member else {
             // Without a known replica there is nothing to fail over to, so a new one must be found soon.
-            let is_alone = matches!(member, Member::Master) && self.replicas.is_empty();
+            let is_alone = matches!(member, Instance::Master) && self.replicas.is_empty();
             let data = &self.master.sighting.report().dataset;
             let is_changing =
                 is_doubted || self.master.role == Role::Replica || data.id.is_some() && !data.has_backlog;
@@ -116,7 +116,7 @@ impl Group {
         if is_quick { period_ms.min(QUICK_INFO_PERIOD_MS) } else { period_ms }
     }
 
-    fn ask_info(&mut self, common: &mut Common, member: &Member) {
+    fn ask_info(&mut self, common: &mut Common, member: &Instance) {
         let now = common.now.monotonic;
         let period_ms = self.info_period_ms(common, member);
         let Some(server) = self.server(member) else { return };
@@ -129,7 +129,7 @@ impl Group {
         }
     }
 
-    pub fn send_info(&mut self, common: &mut Common, member: &Member) {
+    pub fn send_info(&mut self, common: &mut Common, member: &Instance) {
         let words = self.request(&["INFO"]);
         let now = common.now.monotonic;
         let Some(server) = self.server_mut(member) else { return };
@@ -141,13 +141,13 @@ impl Group {
     }
 
     /// Publishes a message about this group at a server, or sends it to another Sentinel.
-    fn publish_hello(&mut self, common: &mut Common, member: &Member) {
+    fn publish_hello(&mut self, common: &mut Common, member: &Instance) {
         let now = common.now.monotonic;
         let Some(&mut HelloTimes { asked_at, accepted_at }) = self.hello_mut(member) else { return };
         // Others learn about a new configuration only after it is saved. If that fails, their files must keep it.
         let is_saved = common.saves.has_saved(self.config_version) || common.saves.failure().is_some();
         // A paused master would hold back PUBLISH, and all requests behind it.
-        let is_paused = *member == Member::Master && self.failover.handover.is_some();
+        let is_paused = *member == Instance::Master && self.failover.handover.is_some();
         let period_ms = common.timing.publish_period_ms;
         if !is_saved
             || is_paused
@@ -165,7 +165,7 @@ impl Group {
         }
         let words = ["PUBLISH", crate::hello::CHANNEL, &text];
         let words = match member {
-            Member::Peer(_) => words.map(str::to_owned).to_vec(),
+            Instance::Peer(_) => words.map(str::to_owned).to_vec(),
             _ => self.request(&words),
         };
         if common.links.send(key, vec![words], Asked::Hello(self.name.clone()), &mut common.outputs)
@@ -187,11 +187,11 @@ impl Group {
     }
 
     /// The requests that begin a connection.
-    pub fn greeting(&self, common: &Common, member: &Member, kind: Kind) -> Vec<Vec<String>> {
+    pub fn greeting(&self, common: &Common, member: &Instance, kind: Kind) -> Vec<Vec<String>> {
         let suffix = if kind == Kind::Commands { "cmd" } else { "pubsub" };
         let name = common.client_name(suffix);
         let name = ["CLIENT", "SETNAME", &name];
-        let is_peer = matches!(member, Member::Peer(_));
+        let is_peer = matches!(member, Instance::Peer(_));
         let auth = if is_peer {
             [common.previous_auth.clone(), common.sentinel_auth()]
         } else {
@@ -199,7 +199,7 @@ impl Group {
             [self.previous_auth.clone(), current]
         };
         let words = |words: &[&str]| match member {
-            Member::Peer(_) => words.iter().map(|&word| word.to_owned()).collect(),
+            Instance::Peer(_) => words.iter().map(|&word| word.to_owned()).collect(),
             _ => self.request(words),
         };
         let auth =

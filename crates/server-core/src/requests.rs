@@ -6,7 +6,7 @@ use crate::host::CoreHost;
 use crate::limits::UNCHECKED_OUTPUT_BYTES;
 use crate::session::{Close, ReplyMode, Session};
 use shoal_protocol::command::{Flags, Properties};
-use shoal_protocol::reply::Mark;
+use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Command, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
 
@@ -80,7 +80,7 @@ impl ClientCore {
         host: &mut dyn CoreHost,
         handle: Handle,
         mut session: Box<Session>,
-        mark: Mark,
+        mark: OutputPosition,
     ) -> bool {
         // A waiting command has no reply yet.
         if session.reply_mode != ReplyMode::On && !session.is_blocked {
@@ -140,7 +140,7 @@ pub fn not_for_subscribers(command: &Command) -> ErrorReply {
 }
 
 /// Removes a reply that the client has turned off.
-fn suppress_reply(session: &mut Session, mark: Mark) {
+fn suppress_reply(session: &mut Session, mark: OutputPosition) {
     match session.reply_mode {
         ReplyMode::On => {}
         ReplyMode::Off | ReplyMode::SkipThis => session.output.truncate(mark),

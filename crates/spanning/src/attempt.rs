@@ -7,7 +7,7 @@
 //!
 //! Each phase sends messages, and waits for all their answers. A failure before `deciding` aborts all branches.
 
-use crate::message::{Answer, Claim, Message, SpanId, Step, Verb};
+use crate::message::{Answer, Claim, Message, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
 use crate::slots::Slots;
@@ -35,7 +35,7 @@ pub type Owners<'a> = &'a dyn Fn(u16) -> Option<Peer>;
 pub struct Call {
     pub slot: u16,
     pub may_write: bool,
-    pub step: Step,
+    pub step: SlotCommand,
 }
 
 /// The end of an attempt without replies. The bytes are the text of an error.

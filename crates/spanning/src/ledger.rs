@@ -1,6 +1,6 @@
 //! The part of a participant's state that belongs to its shard: prepared branches and decisions.
 
-use crate::message::{SpanId, Step};
+use crate::message::{SlotCommand, SpanId};
 use crate::slots::Slots;
 use crate::words::{Reader, Writer};
 use shoal_protocol::scanner::{bulk, elements};
@@ -13,7 +13,7 @@ const MARK: &[u8] = b"shoal-span-1 ";
 /// The commands that a commit runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Changes {
-    pub steps: Vec<Step>,
+    pub steps: Vec<SlotCommand>,
     /// The steps are the commands of the client. Otherwise they are effects, which must not see that keys have expired since.
     pub is_queued: bool,
 }

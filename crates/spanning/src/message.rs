@@ -17,7 +17,7 @@ pub struct SpanId {
 
 /// A command on one slot, or on all keys of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Step {
+pub struct SlotCommand {
     pub database: usize,
     pub is_resp3: bool,
     /// The command runs also above `maxmemory`, as those of a script do after its first write.
@@ -37,9 +37,9 @@ pub enum Verb {
     /// LOCK, TRY or SHARE. It begins or extends a branch, and ends it if another span has one of the slots.
     Lock(Claim),
     /// Runs commands on private copies.
-    Run(Vec<Step>),
+    Run(Vec<SlotCommand>),
     /// Stores commands for the commit.
-    Queue(Vec<Step>),
+    Queue(Vec<SlotCommand>),
     /// `steps` is the number of locks and commands so far, and `home` a slot that the home has locked.
     Prepare {
         steps: usize,
@@ -104,7 +104,7 @@ impl Message {
     }
 
     pub fn encode(&self, output: &mut OutputBuffer) {
-        let (count, steps): (usize, &[Step]) = match &self.verb {
+        let (count, steps): (usize, &[SlotCommand]) = match &self.verb {
             Verb::Run(steps) | Verb::Queue(steps) => (0, steps),
             Verb::Lock(Claim { need: Need::Lock, .. }) | Verb::Commit(_) | Verb::Ask(_) => (1, &[]),
             Verb::Lock(_) | Verb::Prepare { .. } | Verb::Decide { .. } => (2, &[]),
@@ -225,13 +225,13 @@ impl Answer {
     }
 }
 
-impl Step {
+impl SlotCommand {
     /// A command whose reply has RESP2.
     pub fn new(database: usize, words: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
         Self::of(database, Words::new(words))
     }
 
-    /// As [`Step::new`], without a copy.
+    /// As [`SlotCommand::new`], without a copy.
     pub fn of(database: usize, words: impl Into<Words>) -> Self {
         Self { database, is_resp3: false, ignores_memory: false, words: words.into() }
     }

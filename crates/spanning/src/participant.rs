@@ -9,7 +9,7 @@
 //! A method that returns a [`Record`] has applied it. The caller must write it to the shard's stream before it replies.
 
 use crate::ledger::{Changes, Ledger, Record};
-use crate::message::{Claim, SpanId, Step};
+use crate::message::{Claim, SlotCommand, SpanId};
 use crate::recovery::Recovery;
 use crate::rule::Rule;
 use crate::slots::Slots;
@@ -100,7 +100,7 @@ impl<W> Branch<W> {
     ///
     /// # Errors
     /// The branch has too many changes, or queued ones. The caller must end it.
-    pub fn add_run(&mut self, effects: Vec<Step>) -> Result<(), Refusal> {
+    pub fn add_run(&mut self, effects: Vec<SlotCommand>) -> Result<(), Refusal> {
         if self.changes.is_queued {
             return Err(Refusal::Lost);
         }
@@ -110,7 +110,7 @@ impl<W> Branch<W> {
 
     /// # Errors
     /// The branch has too many changes, or effects. The caller must end it.
-    pub fn add_queued(&mut self, steps: Vec<Step>) -> Result<(), Refusal> {
+    pub fn add_queued(&mut self, steps: Vec<SlotCommand>) -> Result<(), Refusal> {
         if !self.changes.is_queued && !self.changes.steps.is_empty() {
             return Err(Refusal::Lost);
         }
@@ -123,11 +123,11 @@ impl<W> Branch<W> {
         !self.changes.steps.is_empty()
     }
 
-    fn add(&mut self, steps: Vec<Step>) -> Result<(), Refusal> {
+    fn add(&mut self, steps: Vec<SlotCommand>) -> Result<(), Refusal> {
         if self.is_shared && !steps.is_empty() {
             return Err(Refusal::Lost);
         }
-        self.changes_bytes += steps.iter().map(Step::size_bytes).sum::<usize>();
+        self.changes_bytes += steps.iter().map(SlotCommand::size_bytes).sum::<usize>();
         self.changes.steps.extend(steps);
         if self.changes_bytes > CHANGES_MAX_BYTES { Err(Refusal::TooLarge) } else { Ok(()) }
     }

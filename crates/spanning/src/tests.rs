@@ -14,7 +14,7 @@ fn owner(slot: u16) -> Option<Peer> {
 }
 
 fn call(slot: u16, may_write: bool) -> Call {
-    Call { slot, may_write, step: Step::new(0, ["PING"]) }
+    Call { slot, may_write, step: SlotCommand::new(0, ["PING"]) }
 }
 
 fn claim(need: Need, slot: u16, waits: bool) -> Claim {
@@ -55,7 +55,7 @@ fn deciding() -> Attempt {
 fn prepared() -> Participant<()> {
     let mut participant = Participant::default();
     participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
-    participant.branch(1, ID).unwrap().add_queued(vec![Step::new(3, ["SET", "a", ""])]).unwrap();
+    participant.branch(1, ID).unwrap().add_queued(vec![SlotCommand::new(3, ["SET", "a", ""])]).unwrap();
     assert!(participant.prepare(1, ID, 2, 105).unwrap().is_some());
     participant
 }
@@ -137,7 +137,7 @@ fn readers_share_a_slot_until_a_writer_waits() {
         Err(Refusal::Locked)
     );
     assert_eq!(
-        participant.branch(1, ID).unwrap().add_run(vec![Step::new(0, ["DEL", "a"])]),
+        participant.branch(1, ID).unwrap().add_run(vec![SlotCommand::new(0, ["DEL", "a"])]),
         Err(Refusal::Lost)
     );
     [1, 2].into_iter().for_each(|connection| participant.end_connection(connection));
@@ -206,7 +206,7 @@ fn a_promoted_replica_keeps_the_locks_and_asks_the_home() {
     assert_eq!(recovery.next(), Some((Target::OwnerOf(105), Message { id: ID, verb: Verb::Ask(105) })));
     recovery.receive(&Answer::Committed);
     assert_eq!(recovery.next(), Some((Target::Myself, Message { id: ID, verb: Verb::Commit(5) })));
-    assert_eq!(replica.commit(ID).unwrap().changes.steps, [Step::new(3, ["SET", "a", ""])]);
+    assert_eq!(replica.commit(ID).unwrap().changes.steps, [SlotCommand::new(3, ["SET", "a", ""])]);
     assert!(replica.commit(ID).is_none() && replica.is_idle());
 }
 
@@ -227,7 +227,8 @@ fn waiting_requests_keep_their_order() {
 
 #[test]
 fn messages_survive_their_encoding() {
-    let step = Step { database: 2, is_resp3: true, ignores_memory: true, words: Words::new(["GET", ""]) };
+    let step =
+        SlotCommand { database: 2, is_resp3: true, ignores_memory: true, words: Words::new(["GET", ""]) };
     for verb in [
         Verb::Lock(Claim { need: Need::Lock, slots: Slots::all(), waits: true }),
         Verb::Run(vec![step.clone(), step]),

@@ -1,6 +1,6 @@
 //! The words of commands, messages and records. Large words are shared, and not copied.
 
-use crate::message::{SpanId, Step};
+use crate::message::{SlotCommand, SpanId};
 use crate::slots::Slots;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{OutputBuffer, OwnedRequest, Request};
@@ -88,7 +88,7 @@ pub(crate) struct Writer<'a>(&'a mut OutputBuffer);
 
 impl<'a> Writer<'a> {
     /// Begins an array for `count` single words and these steps.
-    pub fn begin(output: &'a mut OutputBuffer, count: usize, steps: &[Step]) -> Self {
+    pub fn begin(output: &'a mut OutputBuffer, count: usize, steps: &[SlotCommand]) -> Self {
         let count = count + steps.iter().map(|step| 3 + step.words.count()).sum::<usize>();
         shoal_protocol::Reply::new(output, false).array(count);
         Self(output)
@@ -129,7 +129,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Each step has its database, its flags, the number of its words, and these words.
-    pub fn steps(&mut self, steps: &[Step]) -> &mut Self {
+    pub fn steps(&mut self, steps: &[SlotCommand]) -> &mut Self {
         for step in steps {
             let flags = u8::from(step.is_resp3) | u8::from(step.ignores_memory) << 1;
             let request = step.words.request();
@@ -174,7 +174,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Takes all remaining words.
-    pub fn steps(&mut self) -> Option<Vec<Step>> {
+    pub fn steps(&mut self) -> Option<Vec<SlotCommand>> {
         let mut steps = Vec::new();
         while let Some(database) = self.next() {
             let flags: u8 = self.value()?;
@@ -182,7 +182,12 @@ impl<'a> Reader<'a> {
             let words = Words::chosen(self.request, self.rest.start..self.rest.start + count);
             self.rest.start += count;
             let database = parse(database)?;
-            steps.push(Step { database, is_resp3: flags & 1 != 0, ignores_memory: flags & 2 != 0, words });
+            steps.push(SlotCommand {
+                database,
+                is_resp3: flags & 1 != 0,
+                ignores_memory: flags & 2 != 0,
+                words,
+            });
         }
         Some(steps)
     }

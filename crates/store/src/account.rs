@@ -4,7 +4,7 @@
 //! any thread. Large values take long to measure, so an [`Account`] watches them:
 //!
 //! ```text
-//!  lent ── its key changes ──▶ partly shared ── its key ends ──▶ unmeasured ── Account::measure ──▶ measured
+//!  frozen ── its key changes ──▶ partly shared ── its key ends ──▶ unmeasured ── Account::measure ──▶ measured
 //!  (counts as data)            (claims the parts left to it)     (claims its smallest size)         (claims its size)
 //! ```
 
@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 /// The smallest block, and the pointer to it.
 const ALLOCATION_MIN_BYTES: usize = 16;
 /// The memory for watching one value, without the name of its key.
-const WATCH_BYTES: usize = size_of::<Kept>() + size_of::<Claim>() + 2 * size_of::<Loan>();
+const WATCH_BYTES: usize = size_of::<Kept>() + size_of::<Claim>() + 2 * size_of::<FrozenValue>();
 
 /// The memory of one owner. Clones are the same account.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ struct Books {
 
 #[derive(Debug, Default)]
 struct Watched {
-    lent: Vec<Loan>,
+    frozen: Vec<FrozenValue>,
     unmeasured: Vec<Watch>,
     /// Another thread began to free these values before they were measured.
     vanishing: Vec<Weak<Claim>>,
@@ -75,7 +75,7 @@ struct Watch {
 
 /// A value that its key still had at the last review, at least in parts.
 #[derive(Debug)]
-struct Loan {
+struct FrozenValue {
     database: usize,
     key: Box<[u8]>,
     identity: Option<usize>,
@@ -103,13 +103,20 @@ impl Account {
         kept
     }
 
-    /// Takes the result of [`Entry::lend`]. Its value counts as far as the key does not have it any more.
+    /// Takes the result of [`Entry::freeze`]. Its value counts as far as the key does not have it any more.
     pub(crate) fn borrow(&self, database: usize, twin: Entry) -> Arc<Kept> {
         let key: Box<[u8]> = twin.key().into();
         let identity = twin.value_identity();
         let shared_bytes = if twin.text().is_some() { 0 } else { twin.size_bytes(SAMPLES) };
         let (kept, watch) = self.watch(Garbage::Entry(twin), WATCH_BYTES + 2 * size_class(key.len()));
-        self.watched().lent.push(Loan { database, key, identity, since: Since::now(), shared_bytes, watch });
+        self.watched().frozen.push(FrozenValue {
+            database,
+            key,
+            identity,
+            since: Since::now(),
+            shared_bytes,
+            watch,
+        });
         kept
     }
 
@@ -117,23 +124,29 @@ impl Account {
     pub(crate) fn find_view(&self, twin: &Entry) -> Option<Arc<Kept>> {
         const SEARCHED_MAX: usize = 64;
         let watched = self.watched();
-        let (recent, identity) = (watched.lent.iter().rev().take(SEARCHED_MAX), Some(twin.value_identity()?));
-        recent.filter(|loan| loan.identity == identity).find_map(|loan| loan.watch.kept.upgrade())
+        let (recent, identity) =
+            (watched.frozen.iter().rev().take(SEARCHED_MAX), Some(twin.value_identity()?));
+        recent
+            .filter(|frozen_value| frozen_value.identity == identity)
+            .find_map(|frozen_value| frozen_value.watch.kept.upgrade())
     }
 
-    /// Ends the loans of keys that have none of their parts any more. The arguments are a database and a key.
-    pub(crate) fn end_loans(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
+    /// Stops watching the frozen values of keys that have none of their parts any more. The arguments are a database and a key.
+    pub(crate) fn end_frozen_values(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
         let watched = &mut *self.watched();
-        let ended: Vec<Loan> =
-            watched.lent.extract_if(.., |loan| is_meant(loan.database, &loan.key)).collect();
-        ended.into_iter().for_each(|loan| watched.adopt(loan.watch));
+        let ended: Vec<FrozenValue> = watched
+            .frozen
+            .extract_if(.., |frozen_value| is_meant(frozen_value.database, &frozen_value.key))
+            .collect();
+        ended.into_iter().for_each(|frozen_value| watched.adopt(frozen_value.watch));
     }
 
-    /// Finds the lent values that their keys have changed or given up.
-    pub(crate) fn review_loans(&self, keys: &Keyspace) {
+    /// Finds the frozen values that their keys have changed or given up.
+    pub(crate) fn review_frozen_values(&self, keys: &Keyspace) {
         let watched = &mut *self.watched();
-        let ended: Vec<Loan> = watched.lent.extract_if(.., |loan| !loan.review(keys)).collect();
-        ended.into_iter().for_each(|loan| watched.adopt(loan.watch));
+        let ended: Vec<FrozenValue> =
+            watched.frozen.extract_if(.., |frozen_value| !frozen_value.review(keys)).collect();
+        ended.into_iter().for_each(|frozen_value| watched.adopt(frozen_value.watch));
     }
 
     pub(crate) fn forget_freed(&self) {
@@ -141,7 +154,7 @@ impl Account {
         watched.unmeasured.retain(|watch| !watch.is_over());
         watched.unmeasured.shrink_to_fit();
         watched.vanishing.retain(|claim| claim.strong_count() > 0);
-        watched.lent.shrink_to_fit();
+        watched.frozen.shrink_to_fit();
     }
 
     /// Measures one value, or some keys of a table. Returns false if none are left. `garbage` receives the
@@ -199,7 +212,7 @@ impl Watched {
     }
 }
 
-impl Loan {
+impl FrozenValue {
     /// Claims the parts that changes have left to the value. Returns false if the key may have none of its parts.
     fn review(&mut self, keys: &Keyspace) -> bool {
         let database = keys.database(self.database);
@@ -253,7 +266,7 @@ impl Kept {
     /// Ends the use of a view. Returns it as garbage if it may be the last owner of its value.
     pub(crate) fn release(kept: Arc<Self>) -> Option<Garbage> {
         let has_other_owner = Arc::strong_count(&kept) > 1
-            || matches!(&kept.contents, Garbage::Entry(entry) if entry.is_lent());
+            || matches!(&kept.contents, Garbage::Entry(entry) if entry.is_frozen());
         (!has_other_owner).then_some(Garbage::Counted(kept))
     }
 

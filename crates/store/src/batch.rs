@@ -8,8 +8,8 @@ use crate::types::Object;
 use shoal_protocol::block_bytes;
 use std::sync::Arc;
 
-/// A value of at least this size is lent to the batch. Smaller ones are copied.
-const LENT_MIN_BYTES: usize = 16 * 1024;
+/// A value of at least this size is frozen for the batch. Smaller ones are copied.
+const FROZEN_MIN_BYTES: usize = 16 * 1024;
 /// The number of elements or keys from which a size is estimated.
 pub(crate) const SAMPLES: usize = 8;
 
@@ -94,15 +94,15 @@ impl Batch {
     pub(crate) fn push(&mut self, entry: &mut Entry, is_changing: bool) {
         // Samples can miss a large element. A collection that seems small has few, so all are measured.
         let value_bytes = entry.string_length().unwrap_or_else(|| match entry.size_bytes(SAMPLES) {
-            ..LENT_MIN_BYTES if entry.free_effort() > SAMPLES => entry.size_bytes(0),
+            ..FROZEN_MIN_BYTES if entry.free_effort() > SAMPLES => entry.size_bytes(0),
             estimate => estimate,
         });
-        if value_bytes < LENT_MIN_BYTES || matches!(entry.text(), Some(Text::Bytes(_))) {
+        if value_bytes < FROZEN_MIN_BYTES || matches!(entry.text(), Some(Text::Bytes(_))) {
             self.copy(entry, value_bytes);
         } else if is_changing && entry.text().is_some() {
-            self.kept.push((self.claim.account().keep(Garbage::Entry(entry.lend())), 0));
+            self.kept.push((self.claim.account().keep(Garbage::Entry(entry.freeze())), 0));
         } else {
-            self.kept.push((self.claim.account().borrow(self.database, entry.lend()), 0));
+            self.kept.push((self.claim.account().borrow(self.database, entry.freeze()), 0));
         }
         self.weight += (entry.key().len() + size_of::<Saved>() + value_bytes) as u64;
     }

@@ -344,9 +344,9 @@ impl Database {
         result
     }
 
-    /// See [`Entry::lend`]. The value stays the same, so a running snapshot need not save it first.
-    pub(crate) fn lend(&mut self, found: Found) -> Entry {
-        self.table_mut(found.slot()).item_mut(found.position()).lend()
+    /// See [`Entry::freeze`]. The value stays the same, so a running snapshot need not save it first.
+    pub(crate) fn freeze(&mut self, found: Found) -> Entry {
+        self.table_mut(found.slot()).item_mut(found.position()).freeze()
     }
 
     /// Sets the access clock. A running snapshot may get the new one.

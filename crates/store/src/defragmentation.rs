@@ -81,7 +81,7 @@ fn move_value(
     blocks_max: u64,
 ) -> Option<Cursor> {
     // A snapshot is reading the collection.
-    if entry.is_lent() {
+    if entry.is_frozen() {
         return None;
     }
     let limit = mover.seen().saturating_add(blocks_max);

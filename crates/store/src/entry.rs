@@ -58,7 +58,7 @@ const KIND_HASH: u8 = 6;
 const KIND_SORTED_SET: u8 = 7;
 const KIND_STREAM: u8 = 8;
 /// A collection that has a frozen view, or has had one.
-const KIND_LENT: u8 = 9;
+const KIND_FROZEN: u8 = 9;
 const KIND_ARRAY: u8 = 10;
 
 const HAS_EXPIRY: u8 = 1;
@@ -115,7 +115,7 @@ impl Header {
 }
 
 /// A collection that an entry shares with the thread that writes a snapshot.
-type Lent = Arc<ReadOnly>;
+type Frozen = Arc<ReadOnly>;
 
 #[derive(Clone, Debug)]
 struct ReadOnly(Object);
@@ -145,7 +145,7 @@ enum Word {
     /// A block with the size class of the length. Its first bytes are the string.
     Apart(Box<[MaybeUninit<u8>]>, u16),
     Object(Object),
-    Lent(Lent),
+    Frozen(Frozen),
 }
 
 impl Word {
@@ -168,7 +168,7 @@ impl Word {
             Self::Object(Object::SortedSet(_)) => KIND_SORTED_SET,
             Self::Object(Object::Array(_)) => KIND_ARRAY,
             Self::Object(Object::Stream(_)) => KIND_STREAM,
-            Self::Lent(_) => KIND_LENT,
+            Self::Frozen(_) => KIND_FROZEN,
         }
     }
 
@@ -190,7 +190,7 @@ impl Word {
                 Self::Object(Object::SortedSet(set)) => at.cast().write(set),
                 Self::Object(Object::Array(array)) => at.cast().write(array),
                 Self::Object(Object::Stream(stream)) => at.cast().write(stream),
-                Self::Lent(lent) => at.cast().write(lent),
+                Self::Frozen(frozen) => at.cast().write(frozen),
             }
         }
     }
@@ -217,7 +217,7 @@ impl Word {
                 KIND_HASH => Self::Object(Object::Hash(at.cast().read())),
                 KIND_SORTED_SET => Self::Object(Object::SortedSet(at.cast().read())),
                 KIND_ARRAY => Self::Object(Object::Array(at.cast().read())),
-                KIND_LENT => Self::Lent(at.cast().read()),
+                KIND_FROZEN => Self::Frozen(at.cast().read()),
                 _ => Self::Object(Object::Stream(at.cast().read())),
             }
         }
@@ -390,7 +390,7 @@ impl Entry {
                 KIND_HASH => Value::Hash(word.cast().as_ref()),
                 KIND_SORTED_SET => Value::SortedSet(word.cast().as_ref()),
                 KIND_ARRAY => Value::Array(word.cast().as_ref()),
-                KIND_LENT => word.cast::<Lent>().as_ref().value(),
+                KIND_FROZEN => word.cast::<Frozen>().as_ref().value(),
                 _ => Value::Stream(word.cast().as_ref()),
             }
         }
@@ -428,11 +428,11 @@ impl Entry {
 
     /// A frozen view: a second entry with the same collection or long string. The next change takes the value back, or clones it
     /// if the view still exists.
-    pub(crate) fn lend(&mut self) -> Self {
+    pub(crate) fn freeze(&mut self) -> Self {
         let mut twin = if self.kind() == Type::String {
             self.copied(self.key())
         } else {
-            let word = Word::Lent(self.lend_collection());
+            let word = Word::Frozen(self.freeze_collection());
             Self::build(self.key(), 0, self.expiry_ms(), word, &[])
         };
         twin.set_access(self.access());
@@ -443,36 +443,36 @@ impl Entry {
     pub(crate) fn value_identity(&self) -> Option<usize> {
         match self.text() {
             Some(Text::Shared(bytes)) => Some(Arc::as_ptr(bytes).addr()),
-            _ => self.lent().map(|lent| Arc::as_ptr(lent).addr()),
+            _ => self.frozen().map(|frozen| Arc::as_ptr(frozen).addr()),
         }
     }
 
-    fn lend_collection(&mut self) -> Lent {
-        let lent = match self.swap_word(Word::Object(Object::Set(Set::default()))) {
-            Word::Lent(lent) => lent,
+    fn freeze_collection(&mut self) -> Frozen {
+        let frozen = match self.swap_word(Word::Object(Object::Set(Set::default()))) {
+            Word::Frozen(frozen) => frozen,
             Word::Object(object) => Arc::new(ReadOnly(object)),
             _ => unreachable!("the word was that of a collection"),
         };
-        self.swap_word(Word::Lent(Arc::clone(&lent)));
-        lent
+        self.swap_word(Word::Frozen(Arc::clone(&frozen)));
+        frozen
     }
 
     /// Whether a view has the same collection.
-    pub(crate) fn is_lent(&self) -> bool {
-        self.lent().is_some_and(|lent| Arc::strong_count(lent) > 1)
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.frozen().is_some_and(|frozen| Arc::strong_count(frozen) > 1)
     }
 
-    fn lent(&self) -> Option<&Lent> {
+    fn frozen(&self) -> Option<&Frozen> {
         let header = self.header();
         // SAFETY: the word matches the kind.
-        let lent = || unsafe { self.block.add(header.word_offset()).cast::<Lent>().as_ref() };
-        (header.kind() == KIND_LENT).then(lent)
+        let frozen = || unsafe { self.block.add(header.word_offset()).cast::<Frozen>().as_ref() };
+        (header.kind() == KIND_FROZEN).then(frozen)
     }
 
     #[cold]
     fn take_back(&mut self) {
-        if let Word::Lent(lent) = self.swap_word(Word::Object(Object::Set(Set::default()))) {
-            self.swap_word(Word::Object(Arc::unwrap_or_clone(lent).0));
+        if let Word::Frozen(frozen) = self.swap_word(Word::Object(Object::Set(Set::default()))) {
+            self.swap_word(Word::Object(Arc::unwrap_or_clone(frozen).0));
         }
     }
 
@@ -508,7 +508,7 @@ impl Entry {
     /// The value, to be changed in place.
     #[inline]
     pub fn value_mut(&mut self) -> ValueMut<'_> {
-        if self.header().kind() == KIND_LENT {
+        if self.header().kind() == KIND_FROZEN {
             self.take_back();
         }
         let header = self.header();

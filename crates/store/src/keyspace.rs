@@ -231,14 +231,14 @@ impl Keyspace {
 
     /// Empties database `index`, and leaves its memory to the caller.
     pub(crate) fn take_all(&mut self, index: usize) -> Garbage {
-        self.end_loans(|database, _| database == index);
+        self.end_frozen_values(|database, _| database == index);
         self.databases[index].clear()
     }
 
     /// Tells the accounts that these keys have given up their whole values. The arguments are a database and a key.
-    fn end_loans(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
-        self.snapshot_memory.end_loans(&is_meant);
-        self.view_memory.end_loans(&is_meant);
+    fn end_frozen_values(&self, is_meant: impl Fn(usize, &[u8]) -> bool) {
+        self.snapshot_memory.end_frozen_values(&is_meant);
+        self.view_memory.end_frozen_values(&is_meant);
     }
 
     /// Empties all databases.
@@ -258,7 +258,7 @@ impl Keyspace {
     /// Frees an entry. Cheap entries are freed at once, others wait for the shell.
     pub fn discard_entry(&mut self, entry: Entry) {
         if entry.text().is_none() && self.snapshot_memory.bytes() + self.view_memory.bytes() > 0 {
-            self.end_loans(|_, key| key == entry.key());
+            self.end_frozen_values(|_, key| key == entry.key());
         }
         if Self::is_slow_to_free(&entry) {
             self.discard(Garbage::Entry(entry));
@@ -303,8 +303,8 @@ impl Keyspace {
     /// Measures values until the accounts have `wanted_bytes`. Returns whether they are complete. A value that
     /// another thread is freeing cannot be measured.
     pub fn measure_accounts(&mut self, wanted_bytes: u64) -> bool {
-        self.snapshot_memory.review_loans(self);
-        self.view_memory.review_loans(self);
+        self.snapshot_memory.review_frozen_values(self);
+        self.view_memory.review_frozen_values(self);
         let accounts = [&self.snapshot_memory, &self.view_memory, &self.garbage_memory];
         for account in accounts {
             while self.accounted_bytes() < wanted_bytes && account.measure(&mut self.garbage) {}
@@ -316,7 +316,7 @@ impl Keyspace {
     pub fn review_accounts(&mut self) {
         self.garbage_memory.forget_freed();
         for account in [&self.snapshot_memory, &self.view_memory] {
-            account.review_loans(self);
+            account.review_frozen_values(self);
             account.forget_freed();
             let _ = (0..MEASUREMENTS_PER_REVIEW).all(|_| account.measure(&mut self.garbage));
         }

@@ -1,6 +1,6 @@
 //! The login and the TLS settings on a command line.
 
-use crate::exit::{Step, fail};
+use crate::exit::{Outcome, fail};
 use crate::input::ask_password;
 use crate::output::err;
 use crate::repeated::Given;
@@ -59,7 +59,7 @@ If the Sentinels have another login than the servers:
     ///
     /// # Errors
     /// An option is wrong. The message has been printed.
-    pub fn apply(self, url: Option<&str>) -> Step<(Access, Address)> {
+    pub fn apply(self, url: Option<&str>) -> Outcome<(Access, Address)> {
         let url = uri::parse(url.unwrap_or("redis://").as_bytes()).or_else(|error| fail!("{error}"))?;
         let mut tls = TlsOptions { is_on: url.tls, ..TlsOptions::default() };
         let mut login = Login { user: url.user, password: url.password };
@@ -141,7 +141,7 @@ pub fn drop_empty(login: &mut Login) {
 ///
 /// # Errors
 /// The user has ended the input.
-pub fn ask(login: &mut Login) -> Step {
+pub fn ask(login: &mut Login) -> Outcome {
     login.password = Some(ask_password("Please input password: ")?).filter(|text| !text.is_empty());
     Ok(())
 }

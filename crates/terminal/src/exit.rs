@@ -8,7 +8,7 @@ use std::{fmt, io};
 pub struct Exit(pub i32);
 
 /// A step that may end the program.
-pub type Step<T = ()> = Result<T, Exit>;
+pub type Outcome<T = ()> = Result<T, Exit>;
 
 /// Prints to standard error and ends the program with code 1.
 #[macro_export]
@@ -31,11 +31,11 @@ pub fn broken(error: &ClientError) -> String {
 /// Ends the program after an I/O error.
 pub trait OrFail<T> {
     /// Like [`fail`], with the text `what: error`.
-    fn or_fail(self, what: impl fmt::Display) -> Step<T>;
+    fn or_fail(self, what: impl fmt::Display) -> Outcome<T>;
 }
 
 impl<T> OrFail<T> for io::Result<T> {
-    fn or_fail(self, what: impl fmt::Display) -> Step<T> {
+    fn or_fail(self, what: impl fmt::Display) -> Outcome<T> {
         self.or_else(|error| fail!("{what}: {}", io_error_text(&error)))
     }
 }

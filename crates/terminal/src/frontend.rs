@@ -1,7 +1,7 @@
 //! The terminal as the frontend of an operator: colours, questions, Ctrl-C, and progress bars on standard
 //! error.
 
-use crate::exit::{Exit, Step};
+use crate::exit::{Exit, Outcome};
 use crate::input::ask_password;
 use crate::output::{self, err, out};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -23,7 +23,7 @@ const BYTES_WITHOUT_END: &str = "{prefix} {spinner} {bytes}, {bytes_per_sec}{msg
 ///
 /// # Errors
 /// Its error has been printed.
-pub fn attend<T>(manner: Manner, body: impl FnOnce(&Operator) -> Result<T, Error>) -> Step<T> {
+pub fn attend<T>(manner: Manner, body: impl FnOnce(&Operator) -> Result<T, Error>) -> Outcome<T> {
     let operator = Operator::new(Arc::new(Terminal::default()), manner);
     body(&operator).inspect_err(|error| error.report(&operator)).map_err(|_| Exit(1))
 }

@@ -1,6 +1,6 @@
 //! Reads passwords and plain lines from standard input.
 
-use crate::exit::{Exit, Step};
+use crate::exit::{Exit, Outcome};
 use crate::output;
 use rustyline::completion::Completer;
 use rustyline::highlight::{CmdKind, Highlighter};
@@ -22,7 +22,7 @@ struct Stars;
 ///
 /// # Errors
 /// The user has ended the input.
-pub fn ask_password(prompt: &str) -> Step<Vec<u8>> {
+pub fn ask_password(prompt: &str) -> Outcome<Vec<u8>> {
     if !output::is_input_terminal() {
         return Ok(password_in(&read_plain_line().unwrap_or_default()));
     }

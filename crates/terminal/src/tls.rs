@@ -1,6 +1,6 @@
 //! The options for TLS of the client and the benchmark.
 
-use crate::exit::{Step, fail};
+use crate::exit::{Outcome, fail};
 use crate::repeated::Given;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl TlsOptions {
     }
 
     /// Encrypts all connections of this program, if TLS is wanted.
-    pub fn apply(&self) -> Step {
+    pub fn apply(&self) -> Outcome {
         if !self.is_on {
             return Ok(());
         }

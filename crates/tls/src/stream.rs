@@ -73,7 +73,7 @@ impl Sink<'_> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum Advance {
     /// There may be more to do with the same input.
     Again,
     /// The rest of the input is incomplete.
@@ -258,7 +258,7 @@ impl<S: Read + Write> TlsStream<S> {
             let (discarded, step) = self.session.advance(&mut input[used..end], &mut sink, &mut self.unsent);
             used += discarded;
             match step {
-                Ok(Step::Again) => {}
+                Ok(Advance::Again) => {}
                 Ok(step) => break Ok(step),
                 Err(error) => break Err(error),
             }
@@ -273,7 +273,7 @@ impl<S: Read + Write> TlsStream<S> {
             self.establish();
         }
         match result {
-            Ok(step) => self.has_ended |= step == Step::Ended,
+            Ok(step) => self.has_ended |= step == Advance::Ended,
             Err(error) => self.fail(error),
         }
         Ok(filled)
@@ -431,7 +431,7 @@ impl Session {
         input: &mut [u8],
         sink: &mut Sink<'_>,
         unsent: &mut Vec<u8>,
-    ) -> (usize, Result<Step, Error>) {
+    ) -> (usize, Result<Advance, Error>) {
         match self {
             Self::Server(session) => handle(session.process_tls_records(input), sink, unsent),
             Self::Client(session) => handle(session.process_tls_records(input), sink, unsent),
@@ -469,7 +469,7 @@ fn handle<Data>(
     status: UnbufferedStatus<'_, '_, Data>,
     sink: &mut Sink<'_>,
     unsent: &mut Vec<u8>,
-) -> (usize, Result<Step, Error>) {
+) -> (usize, Result<Advance, Error>) {
     let UnbufferedStatus { discard, state } = status;
     (discard, state.and_then(|state| step(state, sink, unsent)))
 }
@@ -478,13 +478,13 @@ fn step<Data>(
     state: ConnectionState<'_, '_, Data>,
     sink: &mut Sink<'_>,
     unsent: &mut Vec<u8>,
-) -> Result<Step, Error> {
+) -> Result<Advance, Error> {
     Ok(match state {
         ConnectionState::ReadTraffic(mut traffic) => {
             while let Some(record) = traffic.next_record() {
                 sink.take(record?.payload);
             }
-            Step::Again
+            Advance::Again
         }
         ConnectionState::EncodeTlsData(mut data) => {
             let from = unsent.len();
@@ -493,15 +493,15 @@ fn step<Data>(
                 let encoded = data.encode(&mut unsent[from..]);
                 debug_assert!(encoded.is_ok());
             }
-            Step::Again
+            Advance::Again
         }
         ConnectionState::TransmitTlsData(data) => {
             data.done();
-            Step::Again
+            Advance::Again
         }
-        ConnectionState::BlockedHandshake | ConnectionState::WriteTraffic(_) => Step::NeedsInput,
+        ConnectionState::BlockedHandshake | ConnectionState::WriteTraffic(_) => Advance::NeedsInput,
         // Early data is never enabled.
-        _ => Step::Ended,
+        _ => Advance::Ended,
     })
 }
 
@@ -531,7 +531,7 @@ fn write<Data>(
             }
         }
         state => match step(state, nothing, unsent)? {
-            Step::Again => Ok(false),
+            Advance::Again => Ok(false),
             _ => Err(Error::HandshakeNotComplete),
         },
     }

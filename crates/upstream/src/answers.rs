@@ -166,8 +166,8 @@ impl Upstream {
         let is_refused = reply[0] == b'-' && expected.task != Task::Ignored;
         if expected.to.is_some() {
             self.pass_on(core, now, index, expected, reply);
-        } else if expected.task == Task::Trial {
-            self.take_trial(core, now, index, reply);
+        } else if expected.task == Task::Probe {
+            self.take_probe(core, now, index, reply);
         } else if expected.task == Task::StreamEnd {
             let reader = self.links[index].requests().back().and_then(|last| last.to);
             if let Some(wait) = reader.and_then(|to| self.clients[to.client.0 as usize].wait.as_mut()) {
@@ -301,8 +301,8 @@ impl Upstream {
             self.server_failed(now, server, reason);
         }
         let error = error(&self.error_text(server, reason));
-        while self.links[index].has_trials() {
-            self.take_trial(core, now, index, b"");
+        while self.links[index].has_probes() {
+            self.take_probe(core, now, index, b"");
         }
         let copies = self.links[index].take_copies();
         let expected = self.reset(core, index);

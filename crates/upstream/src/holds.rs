@@ -61,8 +61,8 @@ impl Holds {
         self.queues.get(client.0 as usize).map_or(&[], |queue| &queue.requests)
     }
 
-    pub fn awaits_trial(&self, client: Handle) -> bool {
-        self.of(client).iter().rev().any(|held| held.expected.task == Task::Trial)
+    pub fn awaits_probe(&self, client: Handle) -> bool {
+        self.of(client).iter().rev().any(|held| held.expected.task == Task::Probe)
     }
 
     pub fn clients(&self) -> &[Handle] {
@@ -106,8 +106,8 @@ impl Holds {
         taken
     }
 
-    /// Makes a request that has waited for its trial a usual one.
-    pub fn end_trial(&mut self, to: Recipient) -> Option<&Held> {
+    /// Makes a request that has waited for its probe a usual one.
+    pub fn end_probe(&mut self, to: Recipient) -> Option<&Held> {
         let held = self.queue(to.client).requests.iter_mut().find(|held| held.expected.to == Some(to))?;
         held.expected.task = Task::Usual;
         Some(held)

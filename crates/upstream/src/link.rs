@@ -66,8 +66,8 @@ pub(crate) struct Link {
     /// The time at which the proxy has learned that the server is no longer a primary.
     pub replaced_at: Option<Monotonic>,
     batch: Batch,
-    /// The held requests to which the trials in `expected` belong.
-    trials: VecDeque<Recipient>,
+    /// The held requests to which the probes in `expected` belong.
+    probes: VecDeque<Recipient>,
     scanner: ReplyScanner,
     /// The begin of an incomplete reply.
     partial: Vec<u8>,
@@ -278,17 +278,17 @@ impl Link {
         expected.iter().map(copy).collect()
     }
 
-    pub fn has_trials(&self) -> bool {
-        !self.trials.is_empty()
+    pub fn has_probes(&self) -> bool {
+        !self.probes.is_empty()
     }
 
-    pub fn begin_trial(&mut self, to: Recipient) {
-        self.trials.push_back(to);
+    pub fn begin_probe(&mut self, to: Recipient) {
+        self.probes.push_back(to);
     }
 
-    /// Returns the held request of the oldest trial.
-    pub fn end_trial(&mut self) -> Option<Recipient> {
-        self.trials.pop_front()
+    /// Returns the held request of the oldest probe.
+    pub fn end_probe(&mut self) -> Option<Recipient> {
+        self.probes.pop_front()
     }
 }
 

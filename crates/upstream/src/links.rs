@@ -40,8 +40,8 @@ pub enum Task {
     Ignored,
     ReplicaCheck,
     Version,
-    /// The trial of `scripts.rs`, or a held request that waits for its result.
-    Trial,
+    /// The probe of `scripts.rs`, or a held request that waits for its result.
+    Probe,
     /// A question of `stream_ends.rs`.
     StreamEnd,
     /// A question of the owner on the connection of WATCH.

@@ -56,7 +56,7 @@ impl Upstream {
             let mut open = self.links[link].requests().iter().rev().filter_map(|expected| expected.to);
             !checked.insert(link) || open.all(|to| to.client != client)
         };
-        !self.holds.awaits_trial(client) && (!state.has_sent() || self.holds.of(client).iter().all(is_free))
+        !self.holds.awaits_probe(client) && (!state.has_sent() || self.holds.of(client).iter().all(is_free))
     }
 
     /// A server has run a request whose client may have held ones. Returns true if the request is held now, and its reply is void.

@@ -92,21 +92,21 @@ impl Upstream {
         let is_doubtful =
             if redirection == Redirection::Later { scripts::may_write } else { scripts::is_script };
         // Later requests take the same way, so that they stay behind the script.
-        let needs_trial = expected.command.is_some_and(is_doubtful)
-            || (self.links[index].has_trials() && self.holds.awaits_trial(to.client));
-        if !needs_trial || expected.task != Task::Usual {
+        let needs_probe = expected.command.is_some_and(is_doubtful)
+            || (self.links[index].has_probes() && self.holds.awaits_probe(to.client));
+        if !needs_probe || expected.task != Task::Usual {
             return self.follow(core, now, index, expected, (redirection, reply), (home, is_read, request));
         }
-        let expected = Expected { task: Task::Trial, ..*expected };
+        let expected = Expected { task: Task::Probe, ..*expected };
         let held = home.map(|home| Held::new(expected, (home, is_read), request.to_vec(), shown(reply)));
         if held.is_some_and(|held| self.hold(core, now, held)) {
-            self.links[index].begin_trial(to);
+            self.links[index].begin_probe(to);
             self.send_question(
                 core,
                 now,
                 index,
-                Task::Trial,
-                &scripts::trial(expected.command, request),
+                Task::Probe,
+                &scripts::probe(expected.command, request),
                 expected.is_asking,
             );
         } else {
@@ -115,10 +115,10 @@ impl Upstream {
         true
     }
 
-    /// Takes the reply to the oldest trial on a connection. The reply is empty if the connection has failed.
-    pub(crate) fn take_trial(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) {
-        let Some(to) = self.links[index].end_trial() else { return };
-        let Some(held) = self.holds.end_trial(to) else { return };
+    /// Takes the reply to the oldest probe on a connection. The reply is empty if the connection has failed.
+    pub(crate) fn take_probe(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) {
+        let Some(to) = self.links[index].end_probe() else { return };
+        let Some(held) = self.holds.end_probe(to) else { return };
         let redirection = Redirection::read(reply);
         if redirection.is_none() && !held.expected.command.is_some_and(scripts::is_script) {
             return;
@@ -270,7 +270,7 @@ impl Upstream {
             held.keys = keys_of(core, &held.request);
         }
         self.wait_for_replies(to.client);
-        if held.named.is_none() && held.expected.task != Task::Trial {
+        if held.named.is_none() && held.expected.task != Task::Probe {
             let waited = now.monotonic.ms_since(held.expected.since);
             let pause_ms = (waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end());
             self.holds.set_retry_at(to.client, now.monotonic.plus_ms(pause_ms));

@@ -1,14 +1,14 @@
 //! Tells the refusals of a server from the errors of a script, which can write and then return any text.
 //!
-//! If the text could be a refusal, the same server gets a trial: an empty script with the same keys. The client's script is sent again
-//! only if the server refuses the trial too.
+//! If the text could be a refusal, the same server gets a probe: an empty script with the same keys. The client's script is sent again
+//! only if the server refuses the probe too.
 
 use crate::retries::ACCEPTED;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, RequestReader, keys};
 
 /// The first line declares that the script writes, so a replica refuses it.
-const TRIAL: &[u8] = b"#!lua\nreturn 1";
+const PROBE: &[u8] = b"#!lua\nreturn 1";
 
 /// Parts of the texts with which servers refuse a script.
 const REFUSALS: [&str; 7] = [
@@ -41,15 +41,15 @@ pub(super) fn is_own_error(command: &Command, slot: Option<usize>, reply: &[u8])
     }
 }
 
-/// The trial for an encoded request.
-pub(super) fn trial(command: Option<&Command>, request: &[u8]) -> Vec<u8> {
+/// The probe for an encoded request.
+pub(super) fn probe(command: Option<&Command>, request: &[u8]) -> Vec<u8> {
     let mut reader = RequestReader::new();
     reader.feed(request);
     let mut found: Vec<Vec<u8>> = Vec::new();
     if let (Some(command), Ok(Some(request))) = (command, reader.next(&ACCEPTED)) {
         keys::for_each(command, &request, |key| found.push(key.to_vec()));
     }
-    let start = vec![b"EVAL".to_vec(), TRIAL.to_vec(), found.len().to_string().into_bytes()];
+    let start = vec![b"EVAL".to_vec(), PROBE.to_vec(), found.len().to_string().into_bytes()];
     let mut bytes = Vec::new();
     encode_request(&[start, found].concat(), &mut bytes);
     bytes

@@ -234,7 +234,7 @@ impl Cluster {
     }
 
     /// Waits until the whole cluster is healthy. All nodes must run, serve all slots and agree about the owners. Each replica
-    /// must have a link to its primary. With a durable level, all members must be in step.
+    /// must have a link to its primary. With a durable level, all members must be caught up.
     ///
     /// # Errors
     /// Returns the last problem if the time limit is over.
@@ -293,7 +293,7 @@ impl Cluster {
     }
 }
 
-/// Checks that a primary keeps the promise of its level, with this number of members in step.
+/// Checks that a primary keeps the promise of its level, with this number of members caught up.
 fn check_members(primary: usize, members: usize) -> Outcome<()> {
     let info = ask(primary, &["INFO", "replication"]).unwrap_or_default();
     let has = |name, value: usize| field(&info, name) == Some(value.to_string());

@@ -91,7 +91,7 @@ struct Node {
 enum Role {
     Replica,
     /// The members have elected this replica, and have saved this state.
-    Deputy(Safe),
+    ProvisionalPrimary(Safe),
     Provisional,
     Primary,
 }
@@ -109,7 +109,7 @@ enum OwnSlot {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// The members elect this node. A replica becomes their deputy.
+    /// The members elect this node. A replica becomes their provisional primary.
     Elect(usize),
     Announce(usize),
     /// A replica wins the votes of all shards but one.
@@ -274,7 +274,7 @@ impl State {
         if own.role == Role::Replica {
             let safe = SafeSlots::from(shard.safe);
             shard.safe = safe.with_new_epoch(own.current_epoch, (node % SHARDS) as u64, SHARDS as u64).into();
-            own.role = Role::Deputy(shard.safe);
+            own.role = Role::ProvisionalPrimary(shard.safe);
             own.last_ratification = own.last_ratification.max(shard.safe.reserved_epoch);
         } else if matches!(own.own_slot, OwnSlot::Confirmed | OwnSlot::Leaving) {
             own.own_slot = OwnSlot::Unconfirmed;
@@ -283,10 +283,10 @@ impl State {
         Some(())
     }
 
-    /// The deputy may have lost its lead long ago.
+    /// The provisional primary may have lost its lead long ago.
     fn announce(&mut self, node: usize) -> Option<()> {
-        let Role::Deputy(safe) = self.nodes[node].role else { return None };
-        let claimed = SafeSlots::from(safe).for_deputy(&slot_if(self.is_of_own_shard(node)));
+        let Role::ProvisionalPrimary(safe) = self.nodes[node].role else { return None };
+        let claimed = SafeSlots::from(safe).for_provisional_primary(&slot_if(self.is_of_own_shard(node)));
         let role = if Rule::AskAllShards.applies() { Role::Provisional } else { Role::Primary };
         self.promote(node, role, safe.reserved_epoch, !claimed.is_empty());
         Some(())
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn each_rule_for_deputies_is_necessary() {
+    fn each_rule_for_provisional_primaries_is_necessary() {
         use Rule::{AskAllShards, OnlySafeSlots, ReleaseFirst, RenewClaims, ReserveEpoch};
         for rule in [ReleaseFirst, OnlySafeSlots, ReserveEpoch, AskAllShards, RenewClaims] {
             let fault = |budget| Cluster { budget, waived: Some(rule) }.check().err();

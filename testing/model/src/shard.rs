@@ -5,7 +5,7 @@
 
 use shoal_replication::ReplicationId;
 use shoal_replication::quorum::{
-    Candidate, Epoch, Facts, Lead, Leader, MemberId, Notice, Others, Report, Rule, Seat, Verdict, Wishes,
+    Candidate, Epoch, Facts, Lead, Leader, MemberId, Notice, Others, Report, Rule, Verdict, Voter, Wishes,
 };
 use shoal_state_machine::Monotonic;
 use stateright::{Checker, Model, Property};
@@ -44,7 +44,7 @@ pub struct State {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node {
-    seat: Seat,
+    voter: Voter,
     /// The numbers of the writes. The length is the offset.
     log: Vec<u8>,
     role: Role,
@@ -90,7 +90,7 @@ impl Model for Shard {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let nodes = (1..=self.nodes as MemberId).map(|id| Node::new(Seat::new(id))).collect();
+        let nodes = (1..=self.nodes as MemberId).map(|id| Node::new(Voter::new(id))).collect();
         let mut state = State {
             nodes,
             budget: self.budget,
@@ -101,7 +101,7 @@ impl Model for Shard {
         let first = &mut state.nodes[0];
         let facts = first.facts();
         first.role =
-            Leader::found(1, "0", &mut first.seat, facts, &mut |_| true).map_or(Role::Replica, Role::Leader);
+            Leader::found(1, "0", &mut first.voter, facts, &mut |_| true).map_or(Role::Replica, Role::Leader);
         for replica in (1..self.members).cycle().take(8 * self.members) {
             state.follow(replica, 0, true);
         }
@@ -141,7 +141,7 @@ impl Model for Shard {
         state
             .nodes
             .iter()
-            .all(|node| node.seat.saved().promised.number <= 2 + u64::from(self.budget.promotions))
+            .all(|node| node.voter.saved().promised.number <= 2 + u64::from(self.budget.promotions))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -153,7 +153,7 @@ impl State {
     /// No two confirmed logs differ, and each later leader has the confirmed writes.
     fn is_safe(&self) -> bool {
         let is_later = |node: &&Node| {
-            matches!(node.role, Role::Leader(_)) && node.seat.saved().promised > self.confirmed_in
+            matches!(node.role, Role::Leader(_)) && node.voter.saved().promised > self.confirmed_in
         };
         !self.is_broken
             && self.nodes.iter().filter(is_later).all(|leader| leader.log.starts_with(&self.confirmed))
@@ -174,12 +174,12 @@ impl State {
             Action::Follow { replica, primary, copies } => self.follow(replica, primary, copies),
             Action::Lose { node, keeps_state } => {
                 self.budget.losses -= 1;
-                let seat = &self.nodes[node].seat;
-                let seat = match keeps_state {
-                    true => Seat::restore(seat.saved().clone(), Facts::default()),
-                    false => Seat::new(seat.id() + 100),
+                let voter = &self.nodes[node].voter;
+                let voter = match keeps_state {
+                    true => Voter::restore(voter.saved().clone(), Facts::default()),
+                    false => Voter::new(voter.id() + 100),
                 };
-                self.nodes[node] = Node::new(seat);
+                self.nodes[node] = Node::new(voter);
             }
         }
     }
@@ -188,8 +188,8 @@ impl State {
         let (notice, stream) = (self.nodes[primary].notice(), self.nodes[primary].log.clone());
         let node = &mut self.nodes[replica];
         (node.role, node.reports) = (Role::Replica, Vec::new());
-        node.seat.hear(&notice, &mut |_| true);
-        let ack = notice.lead().filter(|lead| node.seat.may_follow(lead)).and_then(|lead| {
+        node.voter.hear(&notice, &mut |_| true);
+        let ack = notice.lead().filter(|lead| node.voter.may_follow(lead)).and_then(|lead| {
             if copies {
                 let length = if stream.starts_with(&node.log) {
                     stream.len().min(node.log.len() + 1)
@@ -199,10 +199,10 @@ impl State {
                 node.log = stream[..length].to_vec();
             }
             let facts = stream.starts_with(&node.log).then(|| node.facts())?;
-            node.seat.follow(lead, facts, &mut |_| true);
-            node.seat.acknowledge(lead, facts)
+            node.voter.follow(lead, facts, &mut |_| true);
+            node.voter.acknowledge(lead, facts)
         });
-        let report = Report { name: replica.to_string(), ack, ..node.seat.report(node.facts()) };
+        let report = Report { name: replica.to_string(), ack, ..node.voter.report(node.facts()) };
         let reports = &mut self.nodes[primary].reports;
         reports.retain(|other| other.name != report.name);
         reports.push(report);
@@ -213,26 +213,26 @@ impl State {
     /// Lets a primary act on its reports.
     fn decide(&mut self, index: usize) {
         let (facts, name) = (self.nodes[index].facts(), index.to_string());
-        let Node { seat, log, role, reports } = &mut self.nodes[index];
+        let Node { voter, log, role, reports } = &mut self.nodes[index];
         let others = Others { reports, forgotten: &[] };
         match role {
-            Role::Leader(_) if Leader::is_outvoted(seat, reports) => {
+            Role::Leader(_) if Leader::is_outvoted(voter, reports) => {
                 *role = Role::Candidate(Candidate::default());
             }
             Role::Leader(leader) => {
                 let wishes = Wishes { name, is_settled: true, ..Wishes::default() };
-                leader.revise(seat, wishes, facts, others, &mut |_| true);
-                leader.observe(seat, facts, reports);
+                leader.revise(voter, wishes, facts, others, &mut |_| true);
+                leader.observe(voter, facts, reports);
                 let confirmed = &log[..log.len().min(leader.confirmed().unwrap_or(0) as usize)];
                 self.is_broken |=
                     !confirmed.starts_with(&self.confirmed) && !self.confirmed.starts_with(confirmed);
                 if confirmed.len() > self.confirmed.len() {
-                    (self.confirmed, self.confirmed_in) = (confirmed.to_vec(), seat.saved().promised);
+                    (self.confirmed, self.confirmed_in) = (confirmed.to_vec(), voter.saved().promised);
                 }
             }
-            Role::Candidate(candidate) => match candidate.count(seat, &name, facts, others, &mut |_| true) {
+            Role::Candidate(candidate) => match candidate.count(voter, &name, facts, others, &mut |_| true) {
                 Verdict::Won(victory) => {
-                    if let Some(leader) = Leader::begin(&victory, seat, facts, &mut |_| true) {
+                    if let Some(leader) = Leader::begin(&victory, voter, facts, &mut |_| true) {
                         *role = Role::Leader(leader);
                         self.decide(index);
                     }
@@ -246,8 +246,9 @@ impl State {
 
     /// Copies the data of a voter, unless that one has moved on.
     fn fetch(&mut self, index: usize, id: MemberId, position: shoal_replication::quorum::Position) {
-        let has_it =
-            |node: &&Node| node.seat.id() == id && node.seat.report(node.facts()).position == Some(position);
+        let has_it = |node: &&Node| {
+            node.voter.id() == id && node.voter.report(node.facts()).position == Some(position)
+        };
         if let Some(log) = self.nodes.iter().find(has_it).map(|voter| voter.log.clone())
             && let Node { role: Role::Candidate(candidate), log: own, .. } = &mut self.nodes[index]
         {
@@ -259,8 +260,8 @@ impl State {
 }
 
 impl Node {
-    fn new(seat: Seat) -> Self {
-        Self { seat, log: Vec::new(), role: Role::Replica, reports: Vec::new() }
+    fn new(voter: Voter) -> Self {
+        Self { voter, log: Vec::new(), role: Role::Replica, reports: Vec::new() }
     }
 
     fn facts(&self) -> Facts {
@@ -268,7 +269,7 @@ impl Node {
     }
 
     fn notice(&self) -> Notice {
-        match (&self.role, self.seat.members()) {
+        match (&self.role, self.voter.members()) {
             (Role::Leader(_), Some(members)) => Notice::Leading(Box::new(Lead {
                 members: members.clone(),
                 target: self.log.len() as u64,

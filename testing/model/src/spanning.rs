@@ -6,7 +6,7 @@
 
 use shoal_spanning::{
     Answer, Attempt, Call, Changes, Claim, Connection, Failure, Ledger, Message, Participant, Peer, Progress,
-    Recovery, Refusal, Rule, Slots, SpanId, Step, Target, Verb,
+    Recovery, Refusal, Rule, SlotCommand, Slots, SpanId, Target, Verb,
 };
 use shoal_state_machine::Monotonic;
 use stateright::{Checker, Model, Property};
@@ -454,7 +454,7 @@ impl State {
         Ok(Answer::Done)
     }
 
-    fn read(&mut self, id: SpanId, step: &Step) {
+    fn read(&mut self, id: SpanId, step: &SlotCommand) {
         self.found.insert((id.number as usize, step.database as u16), self.values[step.database].clone());
     }
 
@@ -556,7 +556,11 @@ impl Access {
     /// The database of the step carries the slot.
     fn call(self) -> Call {
         let name = if self.is_write() { WRITE } else { b"READ" };
-        Call { slot: self.slot(), may_write: self.is_write(), step: Step::new(self.slot().into(), [name]) }
+        Call {
+            slot: self.slot(),
+            may_write: self.is_write(),
+            step: SlotCommand::new(self.slot().into(), [name]),
+        }
     }
 }
 

@@ -642,7 +642,7 @@ impl World {
         Ok(())
     }
 
-    fn has_replicas_in_step(&self, node: usize, slots: &SlotRanges) -> bool {
+    fn has_replicas_caught_up(&self, node: usize, slots: &SlotRanges) -> bool {
         let Some(model) = self.model(node) else { return false };
         self.followers_of(node).into_iter().all(|replica| {
             let keys = self.keys_of(replica);
@@ -677,8 +677,8 @@ impl World {
             job.machine.tick(now, &mut outputs);
             let slots = job.slots.clone();
             self.carry_out_import(node, name, outputs)?;
-            if self.has_replicas_in_step(node, &slots) {
-                self.import_input(node, name, ImportInput::ReplicasInStep)?;
+            if self.has_replicas_caught_up(node, &slots) {
+                self.import_input(node, name, ImportInput::ReplicasCaughtUp)?;
             }
         }
         self.record_safe_writes(node);

@@ -39,7 +39,7 @@ pub(crate) struct NodeModel {
     report_at: Option<u64>,
     link_up: bool,
     /// Whether the link has been up since the node follows this primary.
-    has_been_in_step: bool,
+    has_caught_up: bool,
     link_changed_us: u64,
     last_status: Option<(NodeStatus, u64)>,
 }
@@ -66,7 +66,7 @@ impl NodeModel {
             paused_until_us: 0,
             report_at: None,
             link_up: false,
-            has_been_in_step: false,
+            has_caught_up: false,
             link_changed_us: now_us,
             last_status: None,
         }
@@ -137,7 +137,7 @@ impl NodeModel {
         match order {
             NodeOrder::Follow { primary, host, .. } => {
                 self.primary_host = host;
-                self.has_been_in_step &= self.following == Some(primary);
+                self.has_caught_up &= self.following == Some(primary);
                 self.following = Some(primary);
                 self.hidden = SlotSet::empty();
                 self.set_link(now_us, false);
@@ -194,7 +194,7 @@ impl NodeModel {
         }
         self.set_link(now_us, primary.is_some());
         if let Some((offset, keys)) = primary {
-            self.has_been_in_step = true;
+            self.has_caught_up = true;
             self.offset = offset;
             self.keys = keys;
             let marks = self.keys.marks.iter().map(|(&name, slots)| (name, slots.clone()));
@@ -222,8 +222,8 @@ impl NodeModel {
             } else {
                 PrimaryLink::Down { since_ms: (now_us - self.link_changed_us) / 1000 }
             },
-            has_been_in_step: self.has_been_in_step,
-            is_without_data: self.offset == 0 && !self.has_been_in_step,
+            has_caught_up: self.has_caught_up,
+            is_without_data: self.offset == 0 && !self.has_caught_up,
             has_keys_of_shard: self.has_keys_of_shard(),
         };
         let is_reached = self.report_at.is_some_and(|reach| self.offset >= reach);

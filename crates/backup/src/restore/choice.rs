@@ -99,10 +99,10 @@ fn warn_of_mistakes(catalog: &Catalog, periods: &[Period], time_ms: u64, wish: W
 }
 
 fn warn_of_other_source(catalog: &Catalog, periods: &[Period], time_ms: u64) -> Option<String> {
-    let (_, newest) = periods::lines_at(catalog, time_ms).pop()?;
+    let (_, newest) = periods::timelines_at(catalog, time_ms).pop()?;
     let others = source::only(catalog, |id| id != newest.source);
     let other_ms = periods::newest_ms(&others)?;
-    let (_, other) = periods::lines_at(&others, other_ms).pop()?;
+    let (_, other) = periods::timelines_at(&others, other_ms).pop()?;
     Some(format!(
         "The newest state is from {}. The backup also has another cluster or server, which was at {}. To get that one, use {}.",
         newest.address,
@@ -148,7 +148,7 @@ fn occurrences(spans: &[Span], clock_ms: u64) -> Vec<u64> {
     with_it.map(|span| span.steady_ms.0 + (clock_ms - span.clock_ms.0)).collect()
 }
 
-/// The lines of healthy shards end at slightly different times.
+/// The timelines of healthy shards end at slightly different times.
 fn newest_of_most(catalog: &Catalog, (first_ms, last_ms): Period) -> u64 {
     let times = (first_ms.max(last_ms.saturating_sub(HANDOVER_MS))..=last_ms).step_by(STEP_MS as usize);
     times.max_by_key(|time_ms| periods::slots_at_time(catalog, *time_ms).len()).unwrap_or(last_ms)
@@ -157,8 +157,8 @@ fn newest_of_most(catalog: &Catalog, (first_ms, last_ms): Period) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Label, Line};
-    use crate::periods::tests::{catalog, line};
+    use crate::catalog::{Label, Timeline};
+    use crate::periods::tests::{catalog, timeline};
 
     fn at(time_ms: u64) -> Wish {
         Wish { time_ms: Some(time_ms), ..Wish::default() }
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_time_outside_the_periods_gets_the_nearest_ones() {
-        let catalog = &catalog([line(&[(900, "0-16383")], 2100), line(&[(4900, "0-16383")], 5100)]);
+        let catalog = &catalog([timeline(&[(900, "0-16383")], 2100), timeline(&[(4900, "0-16383")], 5100)]);
         assert_eq!(
             [Wish::default(), at(2999), at(1000)].map(|wish| chosen(catalog, wish)),
             [Ok(5000), Ok(2000), Ok(1000)]
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn a_repeated_time_needs_its_occurrence_and_the_newest_is_the_last_stored() {
         let labels = vec![Label { since_ms: 8000, shift_ms: -5000 }];
-        let catalog = &Catalog { labels, ..catalog([line(&[(900, "0-16383")], 10_100)]) };
+        let catalog = &Catalog { labels, ..catalog([timeline(&[(900, "0-16383")], 10_100)]) };
         assert_eq!(
             [Wish::default(), at(2000), at(7000)].map(|wish| chosen(catalog, wish)),
             [Ok(10_000), Ok(2000), Ok(7000)]
@@ -197,9 +197,9 @@ mod tests {
 
     #[test]
     fn the_state_after_a_loss_is_never_chosen_silently() {
-        let with = |first_ms, keys| Line {
+        let with = |first_ms, keys| Timeline {
             keys: Some((keys, keys)),
-            ..line(&[(first_ms, "0-16383")], first_ms + 1100)
+            ..timeline(&[(first_ms, "0-16383")], first_ms + 1100)
         };
         let catalog = &catalog([with(1000, 50), with(9000, 0)]);
         assert!(
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn a_failed_shard_needs_the_option() {
         let shards = [("0-9", 2100), ("10-19", 20_100), ("20-16383", 20_400)];
-        let catalog = &catalog(shards.map(|(slots, last_ms)| line(&[(900, slots)], last_ms)));
+        let catalog = &catalog(shards.map(|(slots, last_ms)| timeline(&[(900, slots)], last_ms)));
         assert!(chosen(catalog, at(9000)).unwrap_err().contains("--partial"));
         assert!(choose(catalog, Wish::default()).unwrap().warnings[0].contains("--partial"));
         assert_eq!(chosen(catalog, Wish { is_partial: true, ..Wish::default() }), Ok(20_000));
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn the_newest_state_warns_of_the_flushes_of_a_day() {
         let flushes = vec![crate::catalog::Flush { time_ms: 2000, command: "FLUSHALL".into() }];
-        let catalog = &catalog([Line { flushes, ..line(&[(900, "0-16383")], LOSS_MS) }]);
+        let catalog = &catalog([Timeline { flushes, ..timeline(&[(900, "0-16383")], LOSS_MS) }]);
         assert_eq!(
             [Wish::default(), at(LOSS_MS / 2)].map(|wish| choose(catalog, wish).unwrap().warnings.len()),
             [1, 0]

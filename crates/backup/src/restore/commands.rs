@@ -1,6 +1,6 @@
 //! Reads the commands of a local stream.
 
-use super::download::LocalLine;
+use super::download::LocalTimeline;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_protocol::request::Limits;
 use shoal_protocol::{Command, OwnedRequest, Request, RequestReader};
@@ -12,12 +12,13 @@ const LIMITS: Limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usiz
 
 /// Passes each command up to the offset `end` to `take`, with the offset after it.
 pub(super) fn for_each(
-    line: &LocalLine,
+    timeline: &LocalTimeline,
     end: u64,
     mut take: impl FnMut(u64, Request<'_>) -> Outcome,
 ) -> Outcome {
-    let mut file = File::open(&line.stream).map_err(Error::of_spool)?.take(end.saturating_sub(line.origin));
-    let (mut reader, mut piece, mut offset) = (RequestReader::new(), vec![0; PIECE_BYTES], line.origin);
+    let mut file =
+        File::open(&timeline.stream).map_err(Error::of_spool)?.take(end.saturating_sub(timeline.origin));
+    let (mut reader, mut piece, mut offset) = (RequestReader::new(), vec![0; PIECE_BYTES], timeline.origin);
     let invalid = |offset| {
         ErrorKind::Damaged.error(format!("The stored stream has no valid command at the offset {offset}."))
     };
@@ -29,7 +30,7 @@ pub(super) fn for_each(
         }
         while let Some(request) = reader.next(&LIMITS).map_err(|_| invalid(offset))? {
             offset += request.encoded_bytes() as u64;
-            match line
+            match timeline
                 .renamed
                 .iter()
                 .find(|renamed| renamed.new_name.eq_ignore_ascii_case(request.argument(0)))

@@ -1,6 +1,6 @@
-//! Chooses the offset at which each line ends, and the line that gives each slot.
+//! Chooses the offset at which each timeline ends, and the timeline from which each slot is restored.
 //!
-//! The lines first end at the wanted time. Their clocks can differ, so a line then advances until it has the causes of all that
+//! The timelines first end at the wanted time. Their clocks can differ, so a timeline then advances until it has the causes of all that
 //! the others have.
 
 use crate::Outcome;
@@ -18,11 +18,11 @@ pub(super) struct Event {
     /// The offset after its transaction.
     pub offset: u64,
     pub time_ms: u64,
-    pub happening: Happening,
+    pub event: CutEvent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Happening {
+pub(super) enum CutEvent {
     Prepared(SpanId),
     Decided(SpanId),
     Ended(SpanId),
@@ -32,7 +32,7 @@ pub(super) enum Happening {
     Left(u64),
 }
 
-/// The facts of one line.
+/// The facts of one timeline.
 pub(super) struct History<'a> {
     pub points: &'a [Point],
     pub events: Vec<Event>,
@@ -40,18 +40,18 @@ pub(super) struct History<'a> {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cut {
-    /// The end of each line.
+    /// The end of each timeline.
     pub offsets: Vec<u64>,
-    /// The slots that each line gives. No other line has its own ones.
+    /// The slots that each timeline gives. No other timeline has its own ones.
     pub holdings: Vec<Holding>,
     /// The spans whose prepared branches must be applied.
     pub committed: BTreeSet<SpanId>,
 }
 
-/// The index of a line, and an offset in it.
+/// The index of a timeline, and an offset in it.
 type Place = (usize, u64);
 
-impl Happening {
+impl CutEvent {
     pub fn of(record: &Record) -> Self {
         match record {
             Record::Prepared { id, .. } => Self::Prepared(*id),
@@ -62,42 +62,44 @@ impl Happening {
 }
 
 /// # Errors
-/// No line has one of the slots, other than those that are `unserved`.
-pub(super) fn choose(lines: &[History<'_>], time_ms: u64, unserved: &Slots) -> Outcome<Cut> {
-    let end_of = |line: &History<'_>| {
-        line.points
+/// No timeline has one of the slots, other than those that are `unserved`.
+pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &Slots) -> Outcome<Cut> {
+    let end_of = |timeline: &History<'_>| {
+        timeline
+            .points
             .iter()
             .find(|point| point.time_ms >= time_ms)
-            .or(line.points.last())
+            .or(timeline.points.last())
             .map_or(0, |point| point.offset)
     };
-    let mut offsets: Vec<u64> = lines.iter().map(end_of).collect();
-    let needs = needs(lines);
-    // Each round advances a line, so the loop ends.
+    let mut offsets: Vec<u64> = timelines.iter().map(end_of).collect();
+    let needs = needs(timelines);
+    // Each round advances a timeline, so the loop ends.
     loop {
         let mut has_advanced = false;
-        for &((line, offset), (other, needed)) in &needs {
-            if offsets[line] >= offset && offsets[other] < needed {
+        for &((timeline, offset), (other, needed)) in &needs {
+            if offsets[timeline] >= offset && offsets[other] < needed {
                 (offsets[other], has_advanced) = (needed, true);
             }
         }
         if !has_advanced {
-            let Some((line, offset)) = next_handover(lines, &offsets) else { break };
-            offsets[line] = offset;
+            let Some((timeline, offset)) = next_handover(timelines, &offsets) else { break };
+            offsets[timeline] = offset;
         }
     }
-    let own = owners(lines, &offsets);
+    let own = owners(timelines, &offsets);
     let missing = minus(&minus(&Slots::all(), &union(&own)), unserved);
     if !missing.is_empty() {
         fail!(Refused: "The backup lacks the slots {missing} at this time. Choose another time.");
     }
-    let holding = |(index, own): (usize, Slots)| Holding { own, ..lines[index].holding_at(offsets[index]) };
-    let included = lines
+    let holding =
+        |(index, own): (usize, Slots)| Holding { own, ..timelines[index].holding_at(offsets[index]) };
+    let included = timelines
         .iter()
         .zip(&offsets)
-        .flat_map(|(line, end)| line.events.iter().filter(|event| event.offset <= *end));
-    let committed = included
-        .filter_map(|event| if let Happening::Decided(id) = event.happening { Some(id) } else { None });
+        .flat_map(|(timeline, end)| timeline.events.iter().filter(|event| event.offset <= *end));
+    let committed =
+        included.filter_map(|event| if let CutEvent::Decided(id) = event.event { Some(id) } else { None });
     Ok(Cut {
         holdings: own.into_iter().enumerate().map(holding).collect(),
         committed: committed.collect(),
@@ -106,45 +108,45 @@ pub(super) fn choose(lines: &[History<'_>], time_ms: u64, unserved: &Slots) -> O
 }
 
 /// Each place with a place that must be included with it.
-fn needs(lines: &[History<'_>]) -> Vec<(Place, Place)> {
+fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
     let events = || {
-        lines
+        timelines
             .iter()
             .enumerate()
-            .flat_map(|(line, history)| history.events.iter().map(move |event| (line, event)))
+            .flat_map(|(timeline, history)| history.events.iter().map(move |event| (timeline, event)))
     };
-    let mut causes: BTreeMap<Happening, Vec<(usize, &Event)>> = BTreeMap::new();
-    events().for_each(|(line, event)| causes.entry(event.happening).or_default().push((line, event)));
+    let mut causes: BTreeMap<CutEvent, Vec<(usize, &Event)>> = BTreeMap::new();
+    events().for_each(|(timeline, event)| causes.entry(event.event).or_default().push((timeline, event)));
     let mut needs = Vec::new();
-    for (line, event) in events() {
-        let others = |cause| causes.get(&cause).into_iter().flatten().filter(|(other, _)| *other != line);
+    for (timeline, event) in events() {
+        let others = |cause| causes.get(&cause).into_iter().flatten().filter(|(other, _)| *other != timeline);
         let mut need =
-            |(other, cause): &(usize, &Event)| needs.push(((line, event.offset), (*other, cause.offset)));
-        match event.happening {
-            Happening::Decided(id) => others(Happening::Prepared(id)).for_each(need),
-            Happening::Ended(id) => others(Happening::Decided(id)).for_each(need),
-            Happening::Left(key) => {
+            |(other, cause): &(usize, &Event)| needs.push(((timeline, event.offset), (*other, cause.offset)));
+        match event.event {
+            CutEvent::Decided(id) => others(CutEvent::Prepared(id)).for_each(need),
+            CutEvent::Ended(id) => others(CutEvent::Decided(id)).for_each(need),
+            CutEvent::Left(key) => {
                 let distance_ms = |(_, cause): &&(usize, &Event)| cause.time_ms.abs_diff(event.time_ms);
-                let nearest = others(Happening::Arrived(key)).min_by_key(distance_ms);
+                let nearest = others(CutEvent::Arrived(key)).min_by_key(distance_ms);
                 nearest.filter(|cause| distance_ms(cause) <= MOVE_MS).into_iter().for_each(&mut need);
             }
-            Happening::Prepared(_) | Happening::Arrived(_) => {}
+            CutEvent::Prepared(_) | CutEvent::Arrived(_) => {}
         }
     }
     needs
 }
 
-/// The earliest change of slots that ends a handover: a line gets a slot that none has, or gives up one that another line has
+/// The earliest change of slots that ends a handover: a timeline gets a slot that none has, or gives up one that another timeline has
 /// got. The new owner has all that the old one did, so the old one must reach that place.
-fn next_handover(lines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
-    let own = owners(lines, offsets);
+fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
+    let own = owners(timelines, offsets);
     let missing = minus(&Slots::all(), &union(&own));
-    let ends = lines.iter().enumerate().filter_map(|(index, line)| {
-        let given = minus(&line.holding_at(offsets[index]).own, &own[index]);
+    let ends = timelines.iter().enumerate().filter_map(|(index, timeline)| {
+        let given = minus(&timeline.holding_at(offsets[index]).own, &own[index]);
         let is_end = |holding: &Holding| {
             holding.own.intersects(&missing) || given.iter().any(|slot| !holding.own.contains(slot))
         };
-        let point = line
+        let point = timeline
             .points
             .iter()
             .find(|point| point.offset > offsets[index] && point.holding.as_ref().is_some_and(is_end))?;
@@ -153,17 +155,18 @@ fn next_handover(lines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
     ends.min().map(|(_, place)| place)
 }
 
-/// The slots of each line. If several claim a slot, the one that has got it last has it.
-fn owners(lines: &[History<'_>], offsets: &[u64]) -> Vec<Slots> {
+/// The slots of each timeline. If several claim a slot, the one that has got it last has it.
+fn owners(timelines: &[History<'_>], offsets: &[u64]) -> Vec<Slots> {
     let claims: Vec<Slots> =
-        lines.iter().zip(offsets).map(|(line, offset)| line.holding_at(*offset).own).collect();
+        timelines.iter().zip(offsets).map(|(timeline, offset)| timeline.holding_at(*offset).own).collect();
     let own = |(index, claim): (usize, &Slots)| {
         let rivals: Vec<usize> =
-            (0..lines.len()).filter(|&other| other != index && claims[other].intersects(claim)).collect();
+            (0..timelines.len()).filter(|&other| other != index && claims[other].intersects(claim)).collect();
         if rivals.is_empty() {
             return claim.clone();
         }
-        let rank = |line: usize, slot| (lines[line].owned_since_ms(slot, offsets[line]), line);
+        let rank =
+            |timeline: usize, slot| (timelines[timeline].owned_since_ms(slot, offsets[timeline]), timeline);
         claim
             .iter()
             .filter(|&slot| {
@@ -203,12 +206,12 @@ impl History<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::Happening::*;
+    use super::CutEvent::*;
     use super::*;
 
     const ID: SpanId = SpanId { process: 1, number: 1 };
 
-    /// A point for each 100 ms, whose offset is its time. The line gets the slots at their times.
+    /// A point for each 100 ms, whose offset is its time. The timeline gets the slots at their times.
     fn points(owned: &[(u64, &str)]) -> Vec<Point> {
         let holding = |time_ms| {
             owned.iter().find(|own| own.0 == time_ms).and_then(|own| Holding::parse([own.1, "", ""]))
@@ -219,12 +222,14 @@ mod tests {
             .collect()
     }
 
-    fn cut(owned: [&[(u64, &str)]; 2], events: [&[(u64, Happening)]; 2]) -> Outcome<Cut> {
+    fn cut(owned: [&[(u64, &str)]; 2], events: [&[(u64, CutEvent)]; 2]) -> Outcome<Cut> {
         let points = owned.map(points);
-        let event = |&(offset, happening): &(u64, Happening)| Event { offset, time_ms: offset, happening };
-        let lines = [0, 1]
-            .map(|line| History { points: &points[line], events: events[line].iter().map(event).collect() });
-        choose(&lines, 500, &Slots::default())
+        let event = |&(offset, event): &(u64, CutEvent)| Event { offset, time_ms: offset, event };
+        let timelines = [0, 1].map(|timeline| History {
+            points: &points[timeline],
+            events: events[timeline].iter().map(event).collect(),
+        });
+        choose(&timelines, 500, &Slots::default())
     }
 
     #[test]
@@ -245,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moving_slot_comes_from_one_line() {
+    fn a_moving_slot_comes_from_one_timeline() {
         for (lost, gained, offsets, of_target) in [
             (600, 600, [500, 500], ""),
             (400, 700, [500, 700], "0"),

@@ -1,6 +1,6 @@
 //! Gets the snapshots and streams that a time needs into local files, and checks them.
 
-use crate::catalog::{Catalog, Chunk, Line, LineId, Point, union};
+use crate::catalog::{Catalog, Chunk, Point, Timeline, TimelineId, union};
 use crate::error::fail;
 use crate::periods::HANDOVER_MS;
 use crate::{Error, Outcome, Target, archive, batches, bridges, labels, time};
@@ -13,9 +13,9 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// A line in local files.
+/// A timeline in local files.
 #[derive(Default)]
-pub(super) struct LocalLine {
+pub(super) struct LocalTimeline {
     pub snapshot: PathBuf,
     /// The bytes after the offset `origin`.
     pub stream: PathBuf,
@@ -23,7 +23,7 @@ pub(super) struct LocalLine {
     /// The points near the wanted time, and all that have slots. Their times do not decrease.
     pub points: Vec<Point>,
     pub renamed: Vec<RenamedCommand>,
-    /// The replication ID that the next chunk must have, because it continues the stream of an earlier line.
+    /// The replication ID that the next chunk must have, because it continues the stream of an earlier timeline.
     history: Option<String>,
     /// See [`crate::catalog::Chunk::follow`].
     ends: (u64, u64),
@@ -32,24 +32,27 @@ pub(super) struct LocalLine {
     pause_ms: Option<u64>,
 }
 
-/// Returns the lines in their order.
-pub(super) fn lines(
+/// Returns the timelines in their order.
+pub(super) fn timelines(
     operator: &Operator,
     target: &Target,
     catalog: &Catalog,
-    lines: &[(LineId, &Line)],
+    timelines: &[(TimelineId, &Timeline)],
     time_ms: u64,
     scratch: &Path,
-) -> Outcome<Vec<LocalLine>> {
-    let total =
-        lines.iter().filter_map(|(_, line)| line.snapshot.as_ref()).map(|snapshot| snapshot.bytes).sum();
+) -> Outcome<Vec<LocalTimeline>> {
+    let total = timelines
+        .iter()
+        .filter_map(|(_, timeline)| timeline.snapshot.as_ref())
+        .map(|snapshot| snapshot.bytes)
+        .sum();
     let progress = Progress::alone("Reading", Unit::Bytes, Some(total), operator);
     let mut local = Vec::new();
-    for &(id, line) in lines {
+    for &(id, timeline) in timelines {
         let stream = scratch.join(format!("{id}.stream"));
         File::create(&stream).map_err(Error::of_spool)?;
-        // The line, and its predecessors up to one with a whole snapshot.
-        let mut chain = vec![(id, line)];
+        // The timeline, and its predecessors up to one with a whole snapshot.
+        let mut chain = vec![(id, timeline)];
         let (snapshot, origin) = loop {
             let (base_id, base) = chain[chain.len() - 1];
             let fetched = fetch_snapshot(target, base, scratch.join(format!("{id}.snapshot")), &progress);
@@ -61,20 +64,25 @@ pub(super) fn lines(
                 (fetched, _) => break (fetched?, base.origin),
             }
         };
-        let mut fetched = LocalLine { snapshot, stream, origin, ..LocalLine::default() };
+        let mut fetched = LocalTimeline { snapshot, stream, origin, ..LocalTimeline::default() };
         for pair in chain.windows(2).rev() {
             fetched.fetch_predecessor(target, pair[1], pair[0].1.origin)?;
         }
-        local.push(LocalLine { ends: (line.origin, line.origin), ..fetched });
+        local.push(LocalTimeline { ends: (timeline.origin, timeline.origin), ..fetched });
     }
     drop(progress);
-    fetch_streams(operator, target, lines, time_ms, &mut local)?;
+    fetch_streams(operator, target, timelines, time_ms, &mut local)?;
     Ok(local)
 }
 
 /// Returns the file, which in a directory is the stored one.
-fn fetch_snapshot(target: &Target, line: &Line, path: PathBuf, progress: &Progress) -> Outcome<PathBuf> {
-    let Some(snapshot) = &line.snapshot else { fail!(Missing: "A line lacks its snapshot.") };
+fn fetch_snapshot(
+    target: &Target,
+    timeline: &Timeline,
+    path: PathBuf,
+    progress: &Progress,
+) -> Outcome<PathBuf> {
+    let Some(snapshot) = &timeline.snapshot else { fail!(Missing: "A timeline lacks its snapshot.") };
     let stored = target.path().map(|root| root.join(&snapshot.name));
     let mut copy = stored.is_none().then(|| File::create(&path)).transpose().map_err(Error::of_spool)?;
     archive::read_snapshot(target, snapshot, |piece| {
@@ -87,21 +95,24 @@ fn fetch_snapshot(target: &Target, line: &Line, path: PathBuf, progress: &Progre
 fn fetch_streams(
     operator: &Operator,
     target: &Target,
-    lines: &[(LineId, &Line)],
+    timelines: &[(TimelineId, &Timeline)],
     time_ms: u64,
-    local: &mut [LocalLine],
+    local: &mut [LocalTimeline],
 ) -> Outcome {
     let progress = Progress::alone("Reading changes", Unit::Bytes, None, operator);
-    let reaches = |local: &LocalLine, line: &Line| local.last_ms >= time_ms.saturating_add(line.margin_ms);
+    let reaches = |local: &LocalTimeline, timeline: &Timeline| {
+        local.last_ms >= time_ms.saturating_add(timeline.margin_ms)
+    };
     let mut flow = ControlFlow::Continue(());
-    for numbers in union(lines.iter().flat_map(|(_, line)| line.batches())) {
+    for numbers in union(timelines.iter().flat_map(|(_, timeline)| timeline.batches())) {
         batches::for_each(target, numbers, |number, found| {
             let added = found.and_then(|found| {
                 let (batch, data) = found.decode()?;
                 progress.advance(data.len() as u64);
                 for (chunk, bytes) in batch.with_data(&data).map_err(|fault| found.damage(fault))? {
-                    let Some(index) =
-                        lines.iter().position(|(id, line)| *id == chunk.line && line.needs(number))
+                    let Some(index) = timelines
+                        .iter()
+                        .position(|(id, timeline)| *id == chunk.timeline && timeline.needs(number))
                     else {
                         continue;
                     };
@@ -110,13 +121,15 @@ fn fetch_streams(
                 }
                 Ok(())
             });
-            let mut pairs = local.iter().zip(lines).map(|(local, (_, line))| (local, *line));
+            let mut pairs = local.iter().zip(timelines).map(|(local, (_, timeline))| (local, *timeline));
             let is_done = match added {
                 // The look ahead matters only if a slot is on its way, and the cut then reports it.
-                Err(fault) if fault.is_loss() && pairs.all(|(local, line)| reaches(local, line)) => true,
+                Err(fault) if fault.is_loss() && pairs.all(|(local, timeline)| reaches(local, timeline)) => {
+                    true
+                }
                 Err(fault) => return Err(fault),
-                Ok(()) => pairs.all(|(local, line)| {
-                    number >= line.last_batch || local.is_past(time_ms) && local.pause_ms.is_none()
+                Ok(()) => pairs.all(|(local, timeline)| {
+                    number >= timeline.last_batch || local.is_past(time_ms) && local.pause_ms.is_none()
                 }),
             };
             flow = if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
@@ -126,18 +139,23 @@ fn fetch_streams(
             break;
         }
     }
-    match local.iter().zip(lines).find(|(local, (_, line))| !reaches(local, line)) {
+    match local.iter().zip(timelines).find(|(local, (_, timeline))| !reaches(local, timeline)) {
         Some((_, (id, _))) => fail!(Missing: "{target} lacks changes that follow snapshot {id}."),
         None => Ok(()),
     }
 }
 
-impl LocalLine {
-    /// Gets the stream of an earlier line up to the offset `end`, at which the next one begins.
-    fn fetch_predecessor(&mut self, target: &Target, (id, line): (LineId, &Line), end: u64) -> Outcome {
+impl LocalTimeline {
+    /// Gets the stream of an earlier timeline up to the offset `end`, at which the next one begins.
+    fn fetch_predecessor(
+        &mut self,
+        target: &Target,
+        (id, timeline): (TimelineId, &Timeline),
+        end: u64,
+    ) -> Outcome {
         let mut history = None;
-        self.ends = (line.origin, line.origin);
-        for numbers in line.batches() {
+        self.ends = (timeline.origin, timeline.origin);
+        for numbers in timeline.batches() {
             batches::for_each(target, numbers, |_, found| {
                 if self.ends.0 >= end && history.is_some() {
                     return Ok(ControlFlow::Break(()));
@@ -145,7 +163,7 @@ impl LocalLine {
                 let found = found?;
                 let (batch, data) = found.decode()?;
                 for (chunk, bytes) in batch.with_data(&data).map_err(|fault| found.damage(fault))? {
-                    if chunk.line == id {
+                    if chunk.timeline == id {
                         self.follow(chunk).map_err(|fault| found.damage(fault))?;
                         self.write(chunk.start, bytes)?;
                         history =
@@ -230,8 +248,8 @@ mod tests {
             [1000, 2000, 900_000, 903_000, 5000, 6000].map(|time_ms| Point { time_ms, ..Point::default() });
         let file = tempfile::NamedTempFile::new().unwrap();
         let is_accepted = |time_ms| {
-            let mut line = LocalLine { stream: file.path().to_owned(), ..LocalLine::default() };
-            line.add(0, b"", &points, time_ms).is_ok()
+            let mut timeline = LocalTimeline { stream: file.path().to_owned(), ..LocalTimeline::default() };
+            timeline.add(0, b"", &points, time_ms).is_ok()
         };
         assert_eq!([2000, 3000, 5500, 902_900, 904_000].map(is_accepted), [true, false, false, false, true]);
     }

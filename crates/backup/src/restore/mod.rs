@@ -1,7 +1,7 @@
 //! `shoal restore`. It makes local files of the wanted time first, so a damaged backup changes nothing.
 //!
 //! ```text
-//!  choice ─▶ download ─▶ survey ─▶ cut ─▶ replay ─▶ stage: one RDB file for each shard ─▶ the plan ─▶ RESTORE, by the manager
+//!  choice ─▶ download ─▶ first pass ─▶ cut ─▶ replay ─▶ stage: one RDB file for each shard ─▶ the plan ─▶ RESTORE, by the manager
 //! ```
 
 pub(crate) mod choice;
@@ -9,10 +9,10 @@ mod commands;
 mod copy;
 mod cut;
 mod download;
+mod first_pass;
 mod replay;
 mod settings;
 pub(crate) mod stage;
-mod survey;
 
 pub use choice::Wish;
 pub use shoal_config::RenamedCommand;
@@ -45,7 +45,7 @@ pub struct RestoreOptions {
     /// The database that the address names.
     pub database_of_address: Option<u64>,
     pub existing: Existing,
-    /// The `rename-command` lines of the saved servers.
+    /// The `rename-command` timelines of the saved servers.
     pub renamed: Vec<RenamedCommand>,
     /// Also restores the shared directives and the users.
     pub has_settings: bool,
@@ -253,8 +253,8 @@ impl Content {
 pub(crate) fn open_at(target: &Target, wish: Wish) -> Outcome<(Catalog, choice::Choice)> {
     let Archive { mut catalog, faults, .. } = Archive::open_existing(target)?;
     // The user may have replaced a damaged snapshot with a copy.
-    let lines_to_read = catalog.harmed.iter().map(|harmed| harmed.id).collect();
-    Audit { lines_to_read, ..Audit::of_harmed(&catalog) }.revive(target, &mut catalog)?;
+    let timelines_to_read = catalog.harmed.iter().map(|harmed| harmed.id).collect();
+    Audit { timelines_to_read, ..Audit::of_harmed(&catalog) }.revive(target, &mut catalog)?;
     bridges::build(&mut catalog);
     let mut whole = catalog.clone();
     let lost = bridges::audit(target, &mut whole)?;

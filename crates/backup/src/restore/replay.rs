@@ -1,9 +1,9 @@
-//! Runs the stream of a line with the handlers of the server. Only the keys that it uses are in memory.
+//! Runs the stream of a timeline with the handlers of the server. Only the keys that it uses are in memory.
 
 use super::commands::{self, command_of};
 use super::copy::{self, Head, Output};
-use super::download::LocalLine;
-use super::survey::UsedKeys;
+use super::download::LocalTimeline;
+use super::first_pass::UsedKeys;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::function_payload;
 use shoal_formats::rdb::{FormatNeed, VERSION, VERSION_OF_REDIS_7_0};
@@ -66,7 +66,7 @@ impl Replay {
     /// Loads the used keys of the snapshot.
     pub fn new(
         operator: &Operator,
-        line: &LocalLine,
+        timeline: &LocalTimeline,
         head: Head,
         used: &UsedKeys,
         time_ms: u64,
@@ -91,7 +91,7 @@ impl Replay {
             };
             let mut outputs = [Output::to_sink(head.version, load)];
             let is_used = |database, key: &[u8]| database < used.databases as u64 && used.contains(key);
-            copy::keys(operator, &line.snapshot, &mut outputs, |database, key| {
+            copy::keys(operator, &timeline.snapshot, &mut outputs, |database, key| {
                 is_used(database, key).then_some((0, database))
             })?;
             outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
@@ -119,8 +119,8 @@ impl Replay {
     }
 
     /// Runs the stream up to this offset, and then the branches that are committed but not applied there.
-    pub fn run(&mut self, line: &LocalLine, end: u64, committed: &BTreeSet<SpanId>) -> Outcome {
-        commands::for_each(line, end, |_, request| {
+    pub fn run(&mut self, timeline: &LocalTimeline, end: u64, committed: &BTreeSet<SpanId>) -> Outcome {
+        commands::for_each(timeline, end, |_, request| {
             self.take(request).map_err(|error| error.reworded(|reason| failure(&request, reason)))
         })?;
         for record in

@@ -45,7 +45,7 @@ pub(super) fn restore(servers: &Servers, settings: &Settings) -> Outcome {
     }
     let own = client.text(&["ACL", "WHOAMI"])?;
     let mut users: Vec<Vec<&str>> =
-        settings.users.iter().map(|line| line.split(' ').skip(1).collect()).collect();
+        settings.users.iter().map(|timeline| timeline.split(' ').skip(1).collect()).collect();
     users.sort_by_key(|words| words.first() == Some(&own.as_str()));
     for (name, rules) in users.iter().filter_map(|words| words.split_first()) {
         client.run(&[&["ACL", "SETUSER", name, "reset"], rules].concat())?;

@@ -1,10 +1,10 @@
-//! Turns the lines of one time into ordinary RDB files. Each key is in one of them.
+//! Turns the timelines of one time into ordinary RDB files. Each key is in one of them.
 
 use super::copy::{self, Output};
 use super::cut::{self, Cut, History};
-use super::download::{self, LocalLine};
+use super::download::{self, LocalTimeline};
+use super::first_pass::{self, UsedKeys};
 use super::replay::Replay;
-use super::survey::{self, UsedKeys};
 use crate::catalog::Catalog;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
@@ -67,13 +67,13 @@ pub(crate) fn at(
     selection: Selection<'_>,
     scratch: &Path,
 ) -> Outcome<Vec<Staged>> {
-    let lines = periods::lines_at(catalog, time_ms);
-    let mut local = download::lines(operator, target, catalog, &lines, time_ms, scratch)?;
-    local.iter_mut().for_each(|line| line.renamed = selection.renamed.to_vec());
+    let timelines = periods::timelines_at(catalog, time_ms);
+    let mut local = download::timelines(operator, target, catalog, &timelines, time_ms, scratch)?;
+    local.iter_mut().for_each(|timeline| timeline.renamed = selection.renamed.to_vec());
     let (mut histories, mut used) = (Vec::new(), Vec::new());
-    for line in &local {
-        let (events, keys) = survey::run(line, time_ms)?;
-        histories.push(History { points: &line.points, events });
+    for timeline in &local {
+        let (events, keys) = first_pass::run(timeline, time_ms)?;
+        histories.push(History { points: &timeline.points, events });
         used.push(keys);
     }
     let unserved = if selection.is_partial { Slots::all() } else { catalog.unserved_at(time_ms) };
@@ -83,11 +83,15 @@ pub(crate) fn at(
     let mut libraries = Vec::new();
     let mut strays = BTreeSet::new();
     let (mut staged, mut arrivals) = (Vec::new(), Vec::new());
-    for (index, ((id, line), used)) in lines.iter().zip(used).enumerate() {
+    for (index, ((id, timeline), used)) in timelines.iter().zip(used).enumerate() {
         let path = scratch.join(format!("{id}.rdb"));
-        let shard = Shard { line: &local[index], used, cut: &cut, index, clock_ms, selection };
+        let shard = Shard { timeline: &local[index], used, cut: &cut, index, clock_ms, selection };
         arrivals.push(shard.write(operator, &path, &mut libraries, &mut strays)?);
-        staged.push(Staged { address: line.address.clone(), path, slots: cut.holdings[index].own.clone() });
+        staged.push(Staged {
+            address: timeline.address.clone(),
+            path,
+            slots: cut.holdings[index].own.clone(),
+        });
     }
     add_arrivals(operator, &staged, &arrivals)?;
     warn_of_strays(operator, &staged, strays)?;
@@ -152,7 +156,7 @@ pub(super) fn select(operator: &Operator, snapshot: &Path, path: &Path, selectio
 }
 
 struct Shard<'a> {
-    line: &'a LocalLine,
+    timeline: &'a LocalTimeline,
     used: UsedKeys,
     cut: &'a Cut,
     index: usize,
@@ -170,12 +174,12 @@ impl Shard<'_> {
         known: &mut Vec<Vec<u8>>,
         strays: &mut BTreeSet<Vec<u8>>,
     ) -> Outcome<Option<PathBuf>> {
-        let Self { line, used, cut, .. } = self;
+        let Self { timeline, used, cut, .. } = self;
         let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
-        let head = copy::head(&line.snapshot)?;
+        let head = copy::head(&timeline.snapshot)?;
         let version = head.version;
-        let mut replay = Replay::new(operator, line, head, used, self.clock_ms)?;
-        replay.run(line, cut.offsets[self.index], &cut.committed)?;
+        let mut replay = Replay::new(operator, timeline, head, used, self.clock_ms)?;
+        replay.run(timeline, cut.offsets[self.index], &cut.committed)?;
         replay.save(&changed)?;
         let holding = &cut.holdings[self.index];
         let mut libraries = replay.libraries();
@@ -192,14 +196,14 @@ impl Shard<'_> {
             Some((output?, database))
         };
         copy::keys(operator, &changed, &mut outputs, &mut route)?;
-        copy::keys(operator, &line.snapshot, &mut outputs, |database, key| {
+        copy::keys(operator, &timeline.snapshot, &mut outputs, |database, key| {
             let is_replayed = database < used.databases as u64 && used.contains(key);
             route(replay.rest.place(database, key).filter(|_| !is_replayed)?, key)
         })?;
         let [own, others] = outputs;
         own.finish()?;
-        let fetched = Some(&line.snapshot).filter(|snapshot| snapshot.parent() == path.parent());
-        for done in [&changed, &line.stream].into_iter().chain(fetched) {
+        let fetched = Some(&timeline.snapshot).filter(|snapshot| snapshot.parent() == path.parent());
+        for done in [&changed, &timeline.stream].into_iter().chain(fetched) {
             std::fs::remove_file(done).map_err(Error::of_spool)?;
         }
         Ok((others.finish()? > 0).then_some(arrived))

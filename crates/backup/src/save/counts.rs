@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 const WINDOW_MS: u64 = 60_000;
 /// Smaller numbers of keys vary too much.
 const KEYS_MIN: u64 = 100;
-/// The maximum number of falls that a line lists. The newest stay.
+/// The maximum number of falls that a timeline lists. The newest stay.
 const FALLS_MAX: usize = 100;
 
 /// A deletion can pause for this long.

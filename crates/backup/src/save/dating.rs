@@ -8,7 +8,7 @@ use crate::Outcome;
 use crate::catalog::Point;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
-use shoal_formats::mark::{Mark, STEP_MS};
+use shoal_formats::mark::{STEP_MS, StreamTimestamp};
 use shoal_protocol::Command;
 use shoal_spanning::Slots;
 use std::collections::VecDeque;
@@ -113,7 +113,7 @@ impl Dating {
     pub fn feed(&mut self, mut bytes: &[u8], now_ms: u64) -> Outcome {
         let end = self.offset.saturating_add(bytes.len() as u64);
         while let Some(found) = self.scanner.next(&mut bytes)? {
-            let mark = found.mark.and_then(Mark::parse).filter(|_| self.lag.is_none());
+            let mark = found.mark.and_then(StreamTimestamp::parse).filter(|_| self.lag.is_none());
             match found.name {
                 b"MULTI" => self.is_in_transaction = true,
                 b"EXEC" => self.is_in_transaction = false,
@@ -134,7 +134,7 @@ impl Dating {
                 continue;
             }
             self.boundary = end - bytes.len() as u64;
-            if let Some(Mark { time_ms, confirmed, is_first, slots, .. }) = mark {
+            if let Some(StreamTimestamp { time_ms, confirmed, is_first, slots, .. }) = mark {
                 self.holding = slots.and_then(Holding::parse).or(self.holding.take());
                 self.confirmed = confirmed.unwrap_or(self.boundary);
                 if let Some(point) = self.next_point(time_ms, is_first) {
@@ -202,7 +202,7 @@ impl Dating {
         self.unconfirmed.partition_point(|point| point.offset <= self.confirmed)
     }
 
-    /// With `is_first`, the changes since the last point have no times. The first point of a line needs slots.
+    /// With `is_first`, the changes since the last point have no times. The first point of a timeline needs slots.
     fn next_point(&mut self, time_ms: u64, is_first: bool) -> Option<Point> {
         self.has_begun |= self.holding.is_some();
         let point = Point {

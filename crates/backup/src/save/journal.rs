@@ -7,7 +7,9 @@ use super::retention;
 use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
 use crate::audit::{Audit, Findings, Returned};
-use crate::catalog::{Batch, Catalog, Chunk, Dated, Harmed, Line, LineId, Point, Settings, Snapshot, union};
+use crate::catalog::{
+    Batch, Catalog, Chunk, Dated, Harmed, Point, Settings, Snapshot, Timeline, TimelineId, union,
+};
 use crate::source::{self, Fingerprint};
 use crate::{Error, Outcome, labels, object, periods};
 use shoal_spanning::Slots;
@@ -28,13 +30,13 @@ const PACK_MS: u64 = 60_000;
 const PACK_BATCHES: (u64, u64) = (60, 1200);
 /// The least and the greatest time between two audits. The second is also the pause after a failed merge.
 const AUDIT_MS: (u64, u64) = (1000, 20_000);
-/// A line that was read this recently counts as whole when others are deleted. The shards drop their lines in turn.
+/// A timeline that was read this recently counts as whole when others are deleted. The shards drop their timelines in turn.
 const READ_VALID_MS: u64 = 3_600_000;
 /// A longer time without a point is a gap. The clocks may have stepped while no writer was running.
 const SILENCE_MAX_MS: u64 = 600_000;
 /// The maximum number of versions of the settings. The first one and the newest ones stay.
 const SETTINGS_MAX: usize = 256;
-/// The maximum number of times that a line continues. A new snapshot follows then.
+/// The maximum number of times that a timeline continues. A new snapshot follows then.
 const SKIPS_MAX: usize = 1000;
 
 #[derive(Clone, Copy, Debug)]
@@ -70,10 +72,10 @@ struct Stored {
 
 /// The running audit.
 struct Auditing {
-    /// The lines that are dropped if it finds no harm.
-    obsolete: BTreeSet<LineId>,
+    /// The timelines that are dropped if it finds no harm.
+    obsolete: BTreeSet<TimelineId>,
     next_catalog: u64,
-    read_lines: BTreeSet<LineId>,
+    read_timelines: BTreeSet<TimelineId>,
 }
 
 pub(super) struct Journal {
@@ -89,11 +91,11 @@ pub(super) struct Journal {
     is_changed: bool,
     /// The next catalog begins the removal of the parts that it does not need.
     must_clean: bool,
-    /// The lines that have a reader.
-    live: BTreeMap<LineId, Counts>,
-    /// The offset of the last byte that each reader has passed on. A line ends at its last point.
-    read_offsets: BTreeMap<LineId, u64>,
-    chunks: BTreeMap<LineId, (Chunk, Vec<u8>)>,
+    /// The timelines that have a reader.
+    live: BTreeMap<TimelineId, Counts>,
+    /// The offset of the last byte that each reader has passed on. A timeline ends at its last point.
+    read_offsets: BTreeMap<TimelineId, u64>,
+    chunks: BTreeMap<TimelineId, (Chunk, Vec<u8>)>,
     sealed_ms: u64,
     changed_ms: u64,
     jobs: Vec<Job>,
@@ -101,10 +103,10 @@ pub(super) struct Journal {
     stored: Stored,
     auditing: Option<Auditing>,
     audit_due_ms: u64,
-    /// The lines of earlier processes that no audit has read. A reader must not continue a damaged one.
-    inherited: BTreeSet<LineId>,
-    /// The times at which audits have read lines.
-    read_ms: BTreeMap<LineId, u64>,
+    /// The timelines of earlier processes that no audit has read. A reader must not continue a damaged one.
+    inherited: BTreeSet<TimelineId>,
+    /// The times at which audits have read timelines.
+    read_ms: BTreeMap<TimelineId, u64>,
     /// A batch that a merge could not read. The next audit takes it.
     damaged: Option<u64>,
     next_unmerged: u64,
@@ -117,21 +119,24 @@ impl Journal {
     pub fn first_audit(catalog: &Catalog, keep_ms: Option<u64>) -> Audit {
         let deletes =
             keep_ms.is_some_and(|keep_ms| !retention::obsolete(catalog, keep_ms, |_| false).is_empty());
-        let lines_to_read = if deletes { retention::vital(catalog) } else { BTreeSet::new() };
-        Audit { lines_to_read, ..Audit::of(catalog) }
+        let timelines_to_read = if deletes { retention::vital(catalog) } else { BTreeSet::new() };
+        Audit { timelines_to_read, ..Audit::of(catalog) }
     }
 
     /// `now_ms` is the result of [`labels::begin`]. `findings` are those of [`Journal::first_audit`].
     pub fn new(archive: Archive, findings: &Findings, rules: Rules, now_ms: u64) -> (Self, Vec<Error>) {
         let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
-        catalog.lines.retain(|_, line| line.snapshot.is_some() && line.times_ms.is_some());
+        catalog.timelines.retain(|_, timeline| timeline.snapshot.is_some() && timeline.times_ms.is_some());
         let (unread, last_ms) = (catalog.next_batch..next_batch, catalog.last_ms().unwrap_or(0));
-        let is_recent = |line: &Line| line.times_ms.is_some_and(|times| last_ms - times.1 <= SILENCE_MAX_MS);
-        for (&id, line) in catalog.lines.iter().filter(|(_, line)| !unread.is_empty() && is_recent(line)) {
-            let (line, batch, unread) = (line.clone(), Some(unread.start), unread.clone());
+        let is_recent =
+            |timeline: &Timeline| timeline.times_ms.is_some_and(|times| last_ms - times.1 <= SILENCE_MAX_MS);
+        for (&id, timeline) in
+            catalog.timelines.iter().filter(|(_, timeline)| !unread.is_empty() && is_recent(timeline))
+        {
+            let (timeline, batch, unread) = (timeline.clone(), Some(unread.start), unread.clone());
             catalog.harmed.push(Harmed {
                 id,
-                line,
+                timeline,
                 since_ms: now_ms,
                 batch,
                 unread,
@@ -142,8 +147,8 @@ impl Journal {
         faults.extend(findings.apply(&mut catalog, now_ms));
         if is_damaged {
             // The streams must not continue behind a damaged part.
-            let harmed = catalog.harmed.iter_mut().map(|harmed| &mut harmed.line);
-            catalog.lines.values_mut().chain(harmed).for_each(|line| line.replication_id.clear());
+            let harmed = catalog.harmed.iter_mut().map(|harmed| &mut harmed.timeline);
+            catalog.timelines.values_mut().chain(harmed).for_each(|timeline| timeline.replication_id.clear());
         }
         (catalog.next_batch, catalog.is_followed, catalog.writer) = (next_batch, rules.follows, rules.writer);
         let mut journal = Self {
@@ -151,7 +156,7 @@ impl Journal {
             now_ms,
             began_ms: Some(now_ms),
             stored: Stored { next_batch, next_catalog, newest_ms: periods::newest_ms(&catalog) },
-            inherited: catalog.lines.keys().copied().collect(),
+            inherited: catalog.timelines.keys().copied().collect(),
             read_ms: BTreeMap::new(),
             catalog,
             next_catalog,
@@ -174,7 +179,7 @@ impl Journal {
         // A full target needs the room first.
         if findings.harms.is_empty() {
             journal.forget_old_harms();
-            journal.drop_lines(&journal.obsolete());
+            journal.drop_timelines(&journal.obsolete());
         }
         (journal, faults)
     }
@@ -192,9 +197,9 @@ impl Journal {
         periods::newest_ms(&self.catalog)
     }
 
-    /// The sum of the offsets of the readers whose lines have not reached this time.
+    /// The sum of the offsets of the readers whose timelines have not reached this time.
     pub fn offsets_before(&self, time_ms: u64) -> u64 {
-        let last_ms = |id: &LineId| Some(self.catalog.lines.get(id)?.times_ms?.1);
+        let last_ms = |id: &TimelineId| Some(self.catalog.timelines.get(id)?.times_ms?.1);
         let late =
             self.read_offsets.iter().filter(|(id, _)| last_ms(id).is_some_and(|last_ms| last_ms < time_ms));
         late.fold(0, |sum, (_, offset)| sum.wrapping_add(*offset))
@@ -209,43 +214,46 @@ impl Journal {
         std::mem::take(&mut self.jobs)
     }
 
-    /// The catalog must name a line before a batch does.
-    pub fn add_line(&mut self, line: Line) -> Outcome<LineId> {
+    /// The catalog must name a timeline before a batch does.
+    pub fn add_timeline(&mut self, timeline: Timeline) -> Outcome<TimelineId> {
         self.seal()?;
-        let (id, batch) = (self.catalog.next_line, self.catalog.next_batch);
-        self.catalog.next_line += 1;
-        let earlier =
-            line.replaces.filter(|id| self.live.contains_key(id)).and_then(|id| self.catalog.lines.get(&id));
-        let is_renewal = earlier.is_some_and(|earlier| earlier.replication_id == line.replication_id);
+        let (id, batch) = (self.catalog.next_timeline, self.catalog.next_batch);
+        self.catalog.next_timeline += 1;
+        let earlier = timeline
+            .replaces
+            .filter(|id| self.live.contains_key(id))
+            .and_then(|id| self.catalog.timelines.get(&id));
+        let is_renewal = earlier.is_some_and(|earlier| earlier.replication_id == timeline.replication_id);
         let source = self.catalog.source;
         self.catalog
-            .lines
-            .insert(id, Line { source, first_batch: batch, last_batch: batch, is_renewal, ..line });
+            .timelines
+            .insert(id, Timeline { source, first_batch: batch, last_batch: batch, is_renewal, ..timeline });
         self.live.insert(id, Counts::default());
         self.write_catalog()?;
         Ok(id)
     }
 
-    /// The line that a primary with these replication IDs can continue.
-    pub fn line_to_continue(&self, ids: &[String]) -> Option<(LineId, &Line)> {
-        self.catalog.line_to_continue(ids).filter(|(_, line)| line.skipped.len() < SKIPS_MAX)
+    /// The timeline that a primary with these replication IDs can continue.
+    pub fn timeline_to_continue(&self, ids: &[String]) -> Option<(TimelineId, &Timeline)> {
+        self.catalog.timeline_to_continue(ids).filter(|(_, timeline)| timeline.skipped.len() < SKIPS_MAX)
     }
 
-    /// A reader continues the line after this offset. Returns false if the line does not end there any more.
-    pub fn continue_line(&mut self, id: LineId, offset: u64) -> Outcome<bool> {
+    /// A reader continues the timeline after this offset. Returns false if the timeline does not end there any more.
+    pub fn continue_timeline(&mut self, id: TimelineId, offset: u64) -> Outcome<bool> {
         self.seal()?;
-        let Some(line) = self.catalog.lines.get_mut(&id).filter(|line| line.end == offset) else {
+        let Some(timeline) = self.catalog.timelines.get_mut(&id).filter(|timeline| timeline.end == offset)
+        else {
             return Ok(false);
         };
-        let unused = line.last_batch.saturating_add(1)..self.catalog.next_batch;
+        let unused = timeline.last_batch.saturating_add(1)..self.catalog.next_batch;
         if !unused.is_empty() {
-            line.skipped.pop_if(|skipped| skipped.start == unused.start);
-            line.skipped.push(unused);
+            timeline.skipped.pop_if(|skipped| skipped.start == unused.start);
+            timeline.skipped.push(unused);
         }
-        // The stream proves the source of lines that have no fingerprint.
-        let earlier = line.source;
-        for line in self.catalog.lines.values_mut().filter(|line| line.source == earlier) {
-            line.source = self.catalog.source;
+        // The stream proves the source of timelines that have no fingerprint.
+        let earlier = timeline.source;
+        for timeline in self.catalog.timelines.values_mut().filter(|timeline| timeline.source == earlier) {
+            timeline.source = self.catalog.source;
         }
         if self.inherited.contains(&id) {
             self.audit_due_ms = self.audit_due_ms.min(self.now_ms + AUDIT_MS.0);
@@ -255,22 +263,22 @@ impl Journal {
         Ok(true)
     }
 
-    /// The reader of a line has ended.
-    pub fn end_line(&mut self, id: LineId) {
+    /// The reader of a timeline has ended.
+    pub fn end_timeline(&mut self, id: TimelineId) {
         self.live.remove(&id);
         self.read_offsets.remove(&id);
     }
 
-    /// Drops a line that can never be used.
-    pub fn drop_line(&mut self, id: LineId) {
-        self.catalog.lines.remove(&id);
+    /// Drops a timeline that can never be used.
+    pub fn drop_timeline(&mut self, id: TimelineId) {
+        self.catalog.timelines.remove(&id);
         self.chunks.remove(&id);
         self.is_changed = true;
     }
 
-    pub fn set_snapshot(&mut self, id: LineId, snapshot: Snapshot, margin_ms: u64) {
-        if let Some(line) = self.catalog.lines.get_mut(&id) {
-            (line.snapshot, line.margin_ms) = (Some(snapshot), margin_ms);
+    pub fn set_snapshot(&mut self, id: TimelineId, snapshot: Snapshot, margin_ms: u64) {
+        if let Some(timeline) = self.catalog.timelines.get_mut(&id) {
+            (timeline.snapshot, timeline.margin_ms) = (Some(snapshot), margin_ms);
         }
         (self.is_changed, self.must_clean) = (true, true);
     }
@@ -292,8 +300,11 @@ impl Journal {
             settings.filter(|&settings| self.catalog.settings_at(u64::MAX) != Some(settings))
         {
             // The clocks of the primaries may be behind this one.
-            let since_ms =
-                if self.catalog.settings.is_empty() && self.catalog.lines.is_empty() { 0 } else { time_ms };
+            let since_ms = if self.catalog.settings.is_empty() && self.catalog.timelines.is_empty() {
+                0
+            } else {
+                time_ms
+            };
             if self.catalog.settings.len() >= SETTINGS_MAX {
                 // The times of the dropped versions must not get the first one.
                 self.catalog.settings.remove(2);
@@ -318,47 +329,54 @@ impl Journal {
         step_ms
     }
 
-    /// The primary of a line had this many keys at this time.
-    pub fn see_keys(&mut self, id: LineId, time_ms: u64, keys: u64) {
-        if let Some((line, counts)) = self.catalog.lines.get_mut(&id).zip(self.live.get_mut(&id)) {
-            // A line that catches up needs its old number, to tell whether keys have come with new slots.
+    /// The primary of a timeline had this many keys at this time.
+    pub fn see_keys(&mut self, id: TimelineId, time_ms: u64, keys: u64) {
+        if let Some((timeline, counts)) = self.catalog.timelines.get_mut(&id).zip(self.live.get_mut(&id)) {
+            // A timeline that catches up needs its old number, to tell whether keys have come with new slots.
             let is_behind =
-                line.times_ms.is_some_and(|(_, last_ms)| last_ms + periods::HANDOVER_MS < time_ms);
-            if !is_behind || line.keys.is_none() {
-                line.see_keys(keys);
+                timeline.times_ms.is_some_and(|(_, last_ms)| last_ms + periods::HANDOVER_MS < time_ms);
+            if !is_behind || timeline.keys.is_none() {
+                timeline.see_keys(keys);
             }
-            self.is_changed |= counts.add(time_ms, keys, &mut line.falls);
+            self.is_changed |= counts.add(time_ms, keys, &mut timeline.falls);
         }
     }
 
     pub fn add_stream(
         &mut self,
-        line: LineId,
+        timeline: TimelineId,
         replication_id: &str,
         start: u64,
         bytes: &[u8],
         mut points: Vec<Point>,
     ) -> Outcome {
-        self.read_offsets.insert(line, start + bytes.len() as u64);
+        self.read_offsets.insert(timeline, start + bytes.len() as u64);
         let follows = |(chunk, _): &(Chunk, Vec<u8>)| {
             chunk.start + chunk.bytes == start && chunk.replication_id == replication_id
         };
-        if !self.chunks.get(&line).is_none_or(follows) {
+        if !self.chunks.get(&timeline).is_none_or(follows) {
             self.seal()?;
         }
-        let mut last_ms = self.catalog.lines.get(&line).and_then(|line| Some(line.times_ms?.1));
+        let mut last_ms =
+            self.catalog.timelines.get(&timeline).and_then(|timeline| Some(timeline.times_ms?.1));
         for point in &mut points {
             point.time_ms = point.time_ms.max(last_ms.unwrap_or(0));
             point.ends_undated |= last_ms
                 .replace(point.time_ms)
                 .is_some_and(|last_ms| point.time_ms - last_ms > SILENCE_MAX_MS);
         }
-        let added =
-            Chunk { line, replication_id: replication_id.to_owned(), start, bytes: 0, points, keys: None };
+        let added = Chunk {
+            timeline,
+            replication_id: replication_id.to_owned(),
+            start,
+            bytes: 0,
+            points,
+            keys: None,
+        };
         self.catalog.apply(self.catalog.next_batch, &added);
         let (chunk, data) = self
             .chunks
-            .entry(line)
+            .entry(timeline)
             .or_insert_with(|| (Chunk { points: Vec::new(), ..added.clone() }, Vec::new()));
         chunk.points.extend(added.points);
         chunk.bytes += bytes.len() as u64;
@@ -392,8 +410,8 @@ impl Journal {
         needed.map(|needed| self.jobs.push(Job::Upkeep(Upkeep::Clean(needed)))).is_some()
     }
 
-    /// Returns the lines that have lost a part, and the faults. The readers of these lines must end.
-    pub fn see_upkept(&mut self, upkept: Upkept) -> Outcome<(Vec<LineId>, Vec<Error>)> {
+    /// Returns the timelines that have lost a part, and the faults. The readers of these timelines must end.
+    pub fn see_upkept(&mut self, upkept: Upkept) -> Outcome<(Vec<TimelineId>, Vec<Error>)> {
         match upkept {
             Upkept::Cleaned(_) => {}
             Upkept::Merged(Err(_), _) => self.merge_due_ms = Some(self.now_ms + AUDIT_MS.1),
@@ -449,7 +467,7 @@ impl Journal {
         Ok(())
     }
 
-    fn obsolete(&self) -> BTreeSet<LineId> {
+    fn obsolete(&self) -> BTreeSet<TimelineId> {
         let obsolete =
             |keep_ms| retention::obsolete(&self.catalog, keep_ms, |id| self.live.contains_key(&id));
         self.rules.keep_ms.map(obsolete).unwrap_or_default()
@@ -461,33 +479,34 @@ impl Journal {
         }
     }
 
-    fn drop_lines(&mut self, ids: &BTreeSet<LineId>) {
+    fn drop_timelines(&mut self, ids: &BTreeSet<TimelineId>) {
         if !ids.is_empty() {
-            self.catalog.drop_lines(ids);
+            self.catalog.drop_timelines(ids);
             (self.is_changed, self.must_clean) = (true, true);
         }
     }
 
-    /// No line is dropped before an audit has found all that stays. Other audits look only at the lines that have a reader.
-    fn begin_audit(&mut self, obsolete: BTreeSet<LineId>) {
+    /// No timeline is dropped before an audit has found all that stays. Other audits look only at the timelines that have a reader.
+    fn begin_audit(&mut self, obsolete: BTreeSet<TimelineId>) {
         if self.auditing.is_some() {
             return;
         }
         let mut audit =
             Audit { batches: 0..self.stored.next_batch, damaged: self.damaged, ..Audit::of(&self.catalog) };
         if obsolete.is_empty() && self.damaged.is_none() {
-            let live = self.live.keys().filter_map(|id| self.catalog.lines.get(id));
-            audit.batches.start = live.map(|line| line.first_batch).min().unwrap_or(audit.batches.end);
+            let live = self.live.keys().filter_map(|id| self.catalog.timelines.get(id));
+            audit.batches.start =
+                live.map(|timeline| timeline.first_batch).min().unwrap_or(audit.batches.end);
         }
-        audit.lines_to_read = self.lines_to_read(!obsolete.is_empty());
-        let read_lines = audit.lines_to_read.clone();
-        self.auditing = Some(Auditing { obsolete, next_catalog: self.stored.next_catalog, read_lines });
+        audit.timelines_to_read = self.timelines_to_read(!obsolete.is_empty());
+        let read_timelines = audit.timelines_to_read.clone();
+        self.auditing = Some(Auditing { obsolete, next_catalog: self.stored.next_catalog, read_timelines });
         self.audit_due_ms = self.now_ms
             + self.rules.keep_ms.map_or(u64::MAX, |keep_ms| keep_ms / 4).clamp(AUDIT_MS.0, AUDIT_MS.1);
         self.jobs.push(Job::Upkeep(Upkeep::Audit(audit)));
     }
 
-    fn lines_to_read(&mut self, deletes: bool) -> BTreeSet<LineId> {
+    fn timelines_to_read(&mut self, deletes: bool) -> BTreeSet<TimelineId> {
         let valid_ms = self.rules.keep_ms.map_or(0, |keep_ms| keep_ms / 4).min(READ_VALID_MS);
         self.read_ms.retain(|_, read_ms| self.now_ms < *read_ms + valid_ms);
         let vital = if deletes { retention::vital(&self.catalog) } else { BTreeSet::new() };
@@ -499,28 +518,32 @@ impl Journal {
         &mut self,
         auditing: &Auditing,
         findings: &Findings,
-    ) -> Outcome<(Vec<LineId>, Vec<Error>)> {
+    ) -> Outcome<(Vec<TimelineId>, Vec<Error>)> {
         if !findings.harms.is_empty() {
-            // The earlier form of a harmed line needs its open chunk.
+            // The earlier form of a harmed timeline needs its open chunk.
             self.seal()?;
         }
         let faults = findings.apply(&mut self.catalog, self.now_ms);
         for Returned { harmed, lost_batch } in &findings.returned {
-            // A reader continues the present form of its line.
-            let is_behind =
-                self.catalog.lines.get(&harmed.id).is_none_or(|line| line.times_ms < harmed.line.times_ms);
+            // A reader continues the present form of its timeline.
+            let is_behind = self
+                .catalog
+                .timelines
+                .get(&harmed.id)
+                .is_none_or(|timeline| timeline.times_ms < harmed.timeline.times_ms);
             self.is_changed |= !(is_behind && self.live.contains_key(&harmed.id))
                 && self.catalog.revive(harmed, *lost_batch);
         }
         self.next_unmerged = self.next_unmerged.max(findings.next_unmerged);
-        let harmed: Vec<LineId> = findings.harms.iter().map(|harm| harm.line).collect();
+        let harmed: Vec<TimelineId> = findings.harms.iter().map(|harm| harm.timeline).collect();
         self.is_changed |= findings.next_catalog < auditing.next_catalog || !harmed.is_empty();
-        self.damaged.take_if(|number| self.catalog.lines.values().all(|line| !line.needs(*number)));
-        self.inherited.retain(|id| !auditing.read_lines.contains(id));
-        self.read_ms.extend(auditing.read_lines.iter().map(|id| (*id, self.now_ms)));
+        self.damaged
+            .take_if(|number| self.catalog.timelines.values().all(|timeline| !timeline.needs(*number)));
+        self.inherited.retain(|id| !auditing.read_timelines.contains(id));
+        self.read_ms.extend(auditing.read_timelines.iter().map(|id| (*id, self.now_ms)));
         if harmed.is_empty() {
             self.forget_old_harms();
-            self.drop_lines(&(&self.obsolete() & &auditing.obsolete));
+            self.drop_timelines(&(&self.obsolete() & &auditing.obsolete));
         } else {
             self.stored.newest_ms = self.stored.newest_ms.min(self.newest_ms());
             self.unstored.iter_mut().for_each(|unstored| unstored.newest_ms = None);
@@ -551,7 +574,8 @@ impl Journal {
         let (mut chunks, data): (Vec<Chunk>, Vec<Vec<u8>>) =
             std::mem::take(&mut self.chunks).into_values().unzip();
         for chunk in &mut chunks {
-            chunk.keys = self.catalog.lines.get(&chunk.line).and_then(|line| Some(line.keys?.1));
+            chunk.keys =
+                self.catalog.timelines.get(&chunk.timeline).and_then(|timeline| Some(timeline.keys?.1));
         }
         let number = self.catalog.next_batch;
         self.catalog.next_batch += 1;
@@ -569,16 +593,16 @@ impl Journal {
         let must_clean = std::mem::take(&mut self.must_clean)
             || number % CATALOGS_PER_CLEANING == CATALOGS_PER_CLEANING - 1;
         let needed = must_clean.then(|| {
-            // The next chunk of a line with a reader makes it need all batches up to that one.
-            let live = self.live.keys().filter_map(|id| Some(catalog.lines.get(id)?.last_batch));
+            // The next chunk of a timeline with a reader makes it need all batches up to that one.
+            let live = self.live.keys().filter_map(|id| Some(catalog.timelines.get(id)?.last_batch));
             let first_open = live.min().unwrap_or(u64::MAX).min(catalog.next_batch);
             let unread = catalog.harmed.iter().map(|harmed| harmed.unread.clone());
-            let kept = catalog.kept_lines().flat_map(|(_, line)| line.batches()).chain(unread);
+            let kept = catalog.kept_timelines().flat_map(|(_, timeline)| timeline.batches()).chain(unread);
             Needed {
                 catalog: number,
                 batches: union(kept.chain(std::iter::once(first_open..u64::MAX))),
-                lines: catalog.kept_lines().map(|(id, _)| id).collect(),
-                next_line: catalog.next_line,
+                timelines: catalog.kept_timelines().map(|(id, _)| id).collect(),
+                next_timeline: catalog.next_timeline,
             }
         });
         let bytes = object::encode(number, catalog, &[])?;

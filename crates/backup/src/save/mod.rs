@@ -30,9 +30,9 @@ mod uploads;
 pub use crate::servers::Servers;
 
 use crate::archive::{Archive, SNAPSHOTS};
-use crate::catalog::{Catalog, LineId};
+use crate::catalog::{Catalog, TimelineId};
 use crate::error::fail;
-use crate::servers::{Survey, Surveyor};
+use crate::servers::{SourceView, Surveyor};
 use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, source, time};
 use history::History;
 use journal::{Journal, Rules};
@@ -52,7 +52,7 @@ use uploads::{News, Uploads};
 
 const SURVEY_TIME: Duration = Duration::from_millis(250);
 const TICK_TIME: Duration = Duration::from_millis(50);
-/// The time between two looks at the age of the lines.
+/// The time between two looks at the age of the timelines.
 const REVIEW_TIME: Duration = Duration::from_secs(1);
 /// A single backup fails after a fault has lasted this long.
 const FAULT_LIMIT: Duration = Duration::from_secs(30);
@@ -135,8 +135,8 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     choose_source(options, &target, &mut archive.catalog, &survey);
     let findings =
         Journal::first_audit(&archive.catalog, options.keep.map(time::duration_ms)).run(&target)?;
-    let (clock, first_line) =
-        (begin_clock(options, &survey, &mut archive.catalog), archive.catalog.next_line);
+    let (clock, first_timeline) =
+        (begin_clock(options, &survey, &mut archive.catalog), archive.catalog.next_timeline);
     let rules = Rules {
         follows: options.follows,
         batch_ms: time::duration_ms(options.batch_time),
@@ -161,11 +161,11 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         clock,
         journal,
         uploads: Uploads::start(&target, &tenure.gate, history)?,
-        streams: Streams::new(options, &target, first_line, clock),
+        streams: Streams::new(options, &target, first_timeline, clock),
         surveys,
         notices: Notices::new(options.operator.clone()),
         can_write: false,
-        unchecked_lines: Vec::new(),
+        unchecked_timelines: Vec::new(),
         oldest_ms,
     };
     recorder.see_survey(Ok(survey))?;
@@ -182,7 +182,7 @@ pub(crate) fn fuzz(bytes: &[u8]) {
 }
 
 /// A replica without its primary gives no stream.
-fn refuse_lone_replica(options: &SaveOptions, survey: &Survey) -> Outcome {
+fn refuse_lone_replica(options: &SaveOptions, survey: &SourceView) -> Outcome {
     let Servers { address, access, .. } = &options.servers;
     let Some(primary) = survey.primaries.first().filter(|_| survey.is_cut_off && !options.follows) else {
         return Ok(());
@@ -198,7 +198,7 @@ fn refuse_lone_replica(options: &SaveOptions, survey: &Survey) -> Outcome {
 fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) -> Outcome {
     let catalog = &archive.catalog;
     // A new catalog would begin the removal of all that the lost ones name.
-    if catalog.next_line == 0 && (archive.next_batch > 0 || !SNAPSHOTS.list(target, 0)?.is_empty()) {
+    if catalog.next_timeline == 0 && (archive.next_batch > 0 || !SNAPSHOTS.list(target, 0)?.is_empty()) {
         fail!(Damaged: "{target} has parts of a backup, but no readable catalog. Choose another target.");
     }
     let is_recent = catalog.last_ms().is_some_and(|last_ms| last_ms.abs_diff(time::now_ms()) < RUNNING_MS);
@@ -209,12 +209,12 @@ fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) 
     Ok(())
 }
 
-fn choose_source(options: &SaveOptions, target: &Target, catalog: &mut Catalog, survey: &Survey) {
+fn choose_source(options: &SaveOptions, target: &Target, catalog: &mut Catalog, survey: &SourceView) {
     let fingerprint = survey.fingerprint.clone().unless_copy(catalog);
-    source::choose(catalog, &fingerprint, |line| {
-        survey.primaries.iter().any(|primary| primary.address.to_string() == line.address)
+    source::choose(catalog, &fingerprint, |timeline| {
+        survey.primaries.iter().any(|primary| primary.address.to_string() == timeline.address)
     });
-    if let Some(other) = catalog.lines.values().rfind(|line| line.source != catalog.source) {
+    if let Some(other) = catalog.timelines.values().rfind(|timeline| timeline.source != catalog.source) {
         options.operator.warn(&format!(
             "{target} has backups of other servers, such as {}. --keep leaves them. Give each cluster its own target.",
             other.address
@@ -222,7 +222,7 @@ fn choose_source(options: &SaveOptions, target: &Target, catalog: &mut Catalog, 
     }
 }
 
-fn begin_clock(options: &SaveOptions, survey: &Survey, catalog: &mut Catalog) -> SteadyClock {
+fn begin_clock(options: &SaveOptions, survey: &SourceView, catalog: &mut Catalog) -> SteadyClock {
     let leads_ms = survey.primaries.iter().take(CLOCKS_MAX).filter_map(|primary| {
         let client =
             &mut options.servers.access.connect(&primary.address, Timeouts::all(CLOCK_LIMIT)).ok()?;
@@ -246,12 +246,12 @@ struct Recorder<'a> {
     journal: Journal,
     uploads: Uploads,
     streams: Streams,
-    surveys: Receiver<Outcome<Survey>>,
+    surveys: Receiver<Outcome<SourceView>>,
     notices: Notices,
     /// The target has taken an object, or is getting room. Before that, an error is probably one of its address or its rights.
     can_write: bool,
-    /// The new lines that were not compared with the earlier ones yet.
-    unchecked_lines: Vec<LineId>,
+    /// The new timelines that were not compared with the earlier ones yet.
+    unchecked_timelines: Vec<TimelineId>,
     /// The oldest time that could be restored before the last cleaning.
     oldest_ms: Option<u64>,
 }
@@ -259,7 +259,7 @@ struct Recorder<'a> {
 impl Recorder<'_> {
     /// Returns the error with which a follower ends, after it has stored its last batches.
     fn record(&mut self) -> Outcome<Option<Error>> {
-        let first_line = self.journal.catalog().next_line;
+        let first_timeline = self.journal.catalog().next_timeline;
         let (mut reviewed_at, mut progress_at) = (Instant::now(), Instant::now());
         let mut unannounced_since_ms = self.options.follows.then(|| self.journal.now_ms());
         let mut stop: Option<Stop> = None;
@@ -282,7 +282,7 @@ impl Recorder<'_> {
                     return Ok(end.err());
                 }
             } else if !self.options.follows {
-                if self.has_own_moment(first_line) {
+                if self.has_own_moment(first_timeline) {
                     return Ok(None);
                 }
                 let is_busy =
@@ -346,7 +346,7 @@ impl Recorder<'_> {
         }
         self.take_news()?;
         self.check_clocks();
-        self.check_new_lines();
+        self.check_new_timelines();
         self.tick()?;
         let (status, newest_ms) = (self.status, self.journal.stored_ms());
         let uptime_ms =
@@ -367,7 +367,7 @@ impl Recorder<'_> {
         self.journal.take_jobs().into_iter().try_for_each(|job| self.uploads.add(job))
     }
 
-    fn see_survey(&mut self, survey: Outcome<Survey>) -> Outcome {
+    fn see_survey(&mut self, survey: Outcome<SourceView>) -> Outcome {
         self.notices.set("survey", survey.as_ref().err());
         let pause = self
             .uploads
@@ -413,9 +413,9 @@ impl Recorder<'_> {
                             .print(&format!("{} The target takes writes again.", time::show(time::now_ms())));
                     }
                 }
-                News::Snapshot(line, snapshot) => {
-                    self.streams.snapshot_stored(line, snapshot, &mut self.journal);
-                    self.unchecked_lines.push(line);
+                News::Snapshot(timeline, snapshot) => {
+                    self.streams.snapshot_stored(timeline, snapshot, &mut self.journal);
+                    self.unchecked_timelines.push(timeline);
                 }
                 News::Upkept(upkept) => {
                     let (subject, fault) = upkept.fault();
@@ -430,7 +430,7 @@ impl Recorder<'_> {
                             "{now} The target has lost snapshots or changes. {fault} Reading the primaries again."
                         ));
                     }
-                    self.streams.end_lines(&harmed, &mut self.journal);
+                    self.streams.end_timelines(&harmed, &mut self.journal);
                 }
                 News::Failed(error) => {
                     self.can_write |= error.kind == ErrorKind::Full && self.journal.make_room();
@@ -489,14 +489,16 @@ impl Recorder<'_> {
         }
     }
 
-    /// Tells when a new line lacks the keys of the one before it.
-    fn check_new_lines(&mut self) {
+    /// Tells when a new timeline lacks the keys of the one before it.
+    fn check_new_timelines(&mut self) {
         let catalog = self.journal.catalog();
-        let is_ready = |id: &mut LineId| catalog.lines.get(id).is_none_or(|line| line.usable_ms().is_some());
-        for id in self.unchecked_lines.extract_if(.., is_ready) {
+        let is_ready = |id: &mut TimelineId| {
+            catalog.timelines.get(id).is_none_or(|timeline| timeline.usable_ms().is_some())
+        };
+        for id in self.unchecked_timelines.extract_if(.., is_ready) {
             for loss in losses::of(catalog, &periods::of(catalog))
                 .iter()
-                .filter(|loss| loss.lines.is_some_and(|[_, line]| line == id))
+                .filter(|loss| loss.timelines.is_some_and(|[_, timeline]| timeline == id))
             {
                 let (now, before) = (time::show(time::now_ms()), labels::show(catalog, loss.times_ms.0));
                 self.options.operator.warn(&format!(
@@ -507,10 +509,10 @@ impl Recorder<'_> {
         }
     }
 
-    /// Whether the lines of this process restore a time.
-    fn has_own_moment(&self, first_line: u64) -> bool {
+    /// Whether the timelines of this process restore a time.
+    fn has_own_moment(&self, first_timeline: u64) -> bool {
         let mut own = self.journal.catalog().clone();
-        own.lines.retain(|id, _| *id >= first_line);
+        own.timelines.retain(|id, _| *id >= first_timeline);
         !self.streams.has_snapshots(&self.journal) && periods::newest_ms(&own).is_some()
     }
 }

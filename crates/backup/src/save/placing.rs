@@ -38,7 +38,7 @@ pub(super) struct Placing {
     lead_ms: i64,
     /// The lead of a clock that agrees with most others.
     usual_lead_ms: i64,
-    /// The lead that the line has.
+    /// The lead that the timeline has.
     stated_lead_ms: i64,
     /// The steady time of the last point.
     last_ms: u64,
@@ -52,7 +52,7 @@ pub(super) struct Placing {
 }
 
 impl Placing {
-    /// `probe` is from before the stream was requested. `earlier` has the last time and the lead of a line that continues.
+    /// `probe` is from before the stream was requested. `earlier` has the last time and the lead of a timeline that continues.
     pub fn new(probe: Probe, usual_lead_ms: i64, earlier: Option<(u64, i64)>) -> Self {
         let (last_ms, lead_ms) = earlier.unwrap_or((probe.at_ms, probe.lead_near(usual_lead_ms)));
         Self {
@@ -179,7 +179,7 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    /// A line has ended at 1000. These marks follow, and a probe at 9000 is before the last one. `~` is an undated time.
+    /// A timeline has ended at 1000. These marks follow, and a probe at 9000 is before the last one. `~` is an undated time.
     fn placed(marks_ms: &[u64], clock_ms: u64) -> String {
         let probe = Probe::new((9000, 9000), clock_ms, marks_ms.len() as u64 - 1);
         let mut placing = Placing::new(probe, 0, Some((1000, 0)));

@@ -3,7 +3,7 @@
 use super::dating::{Beginning, Dating};
 use super::placing::Placing;
 use super::prober::{Reading, SteadyClock};
-use crate::catalog::{LineId, Point};
+use crate::catalog::{Point, TimelineId};
 use crate::error::fail;
 use crate::servers::replication_ids;
 use crate::{Error, ErrorKind, Outcome, Target};
@@ -50,7 +50,7 @@ pub(super) enum Report {
     },
     Probed(Reading),
     Continued {
-        line: LineId,
+        timeline: TimelineId,
         offset: u64,
         replication_id: String,
     },
@@ -75,7 +75,7 @@ pub(super) enum Report {
 }
 
 pub(super) struct Continuation {
-    pub line: LineId,
+    pub timeline: TimelineId,
     pub replication_id: String,
     pub offset: u64,
     /// The time and the lead of the last point.
@@ -83,7 +83,7 @@ pub(super) struct Continuation {
 }
 
 /// The slots that the cluster names for a primary. Its reader ends when the recorder drops them.
-pub(super) type Leash = Mutex<Option<Slots>>;
+pub(super) type AssignedSlots = Mutex<Option<Slots>>;
 
 #[derive(Clone)]
 pub(super) struct Reader {
@@ -98,7 +98,7 @@ pub(super) struct Reader {
     pub clock: SteadyClock,
     /// The lead of a clock that agrees with most others.
     pub usual_lead_ms: i64,
-    pub leash: Weak<Leash>,
+    pub assigned_slots: Weak<AssignedSlots>,
     pub reports: SyncSender<(ReaderId, Report)>,
 }
 
@@ -180,7 +180,7 @@ impl Reader {
         Ok(client.call(&["REPLCONF", "backup", &self.lease_s.to_string()])?.as_error().is_none())
     }
 
-    /// Returns the offset before the stream, and the last point of the line that it continues.
+    /// Returns the offset before the stream, and the last point of the timeline that it continues.
     fn synchronise(
         &self,
         client: &mut Client,
@@ -196,9 +196,9 @@ impl Reader {
         }
         let reply = String::from_utf8_lossy(&snapshot::read_line(client)?).into_owned();
         match (reply.split(' ').collect::<Vec<_>>().as_slice(), wish) {
-            (["+CONTINUE", id @ ..], Some(Continuation { line, replication_id, offset, last })) => {
+            (["+CONTINUE", id @ ..], Some(Continuation { timeline, replication_id, offset, last })) => {
                 let replication_id = id.first().map_or(replication_id, |id| (*id).to_owned());
-                self.report(Report::Continued { line, offset, replication_id })?;
+                self.report(Report::Continued { timeline, offset, replication_id })?;
                 Ok((offset, Some(last)))
             }
             (["+FULLRESYNC", id, offset], _) => {
@@ -296,8 +296,8 @@ impl Reader {
 
     /// Fails when the reader must end.
     fn slots(&self) -> Outcome<Option<Slots>> {
-        let leash = self.leash.upgrade().ok_or_else(not_needed)?;
-        Ok(leash.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        let assigned_slots = self.assigned_slots.upgrade().ok_or_else(not_needed)?;
+        Ok(assigned_slots.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }
 
     fn report(&self, report: Report) -> Outcome {

@@ -1,6 +1,6 @@
-//! Decides which lines `--keep` removes. It reads no clock: ages count back from the newest time that can be restored.
+//! Decides which timelines `--keep` removes. It reads no clock: ages count back from the newest time that can be restored.
 
-use crate::catalog::{Catalog, LineId};
+use crate::catalog::{Catalog, TimelineId};
 use crate::periods::{self, Period};
 use crate::{losses, source};
 use std::collections::BTreeSet;
@@ -8,39 +8,39 @@ use std::collections::BTreeSet;
 /// A gap counts for at most this part of the kept time. So neither an outage nor a wrong clock at a start removes all before it.
 const GAP_DIVISOR: u64 = 4;
 
-/// The lines that only serve times before the last `keep_ms`. The last state before a loss of keys stays until the keys are back.
-/// The lines of other sources always stay.
+/// The timelines that only serve times before the last `keep_ms`. The last state before a loss of keys stays until the keys are back.
+/// The timelines of other sources always stay.
 pub(crate) fn obsolete(
     catalog: &Catalog,
     keep_ms: u64,
-    is_in_use: impl Fn(LineId) -> bool,
-) -> BTreeSet<LineId> {
+    is_in_use: impl Fn(TimelineId) -> bool,
+) -> BTreeSet<TimelineId> {
     let own = of_present_source(catalog);
     let Some(oldest_ms) = oldest_ms(&periods::of(&own), keep_ms) else { return BTreeSet::new() };
     let mut pinned = around_open_losses(catalog, &periods::of(catalog));
     pinned.extend(around_open_losses(&own, &periods::of(&own)));
     if !catalog.harmed.is_empty() {
-        // The last state before a loss needs all its lines if a missing one returns.
+        // The last state before a loss needs all its timelines if a missing one returns.
         let mut whole = catalog.clone();
         catalog.harmed.iter().for_each(|harmed| _ = whole.revive(harmed, None));
         pinned.extend(around_open_losses(&whole, &periods::of(&whole)));
     }
-    let old = own.lines.iter().filter(|(_, line)| {
-        let last_ms = line.usable_ms().map(|(_, last_ms)| last_ms);
-        line.snapshot.is_some() && last_ms.is_none_or(|last_ms| last_ms < oldest_ms)
+    let old = own.timelines.iter().filter(|(_, timeline)| {
+        let last_ms = timeline.usable_ms().map(|(_, last_ms)| last_ms);
+        timeline.snapshot.is_some() && last_ms.is_none_or(|last_ms| last_ms < oldest_ms)
     });
     old.map(|(id, _)| *id).filter(|id| !pinned.contains(id) && !is_in_use(*id)).collect()
 }
 
-/// The lines that must be readable before others are deleted: those of the newest state, and of the last one before a loss.
-pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<LineId> {
+/// The timelines that must be readable before others are deleted: those of the newest state, and of the last one before a loss.
+pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<TimelineId> {
     let catalog = &of_present_source(catalog);
     let periods = periods::of(catalog);
-    let newest = periods.last().map(|newest| periods::lines_at(catalog, newest.1)).unwrap_or_default();
+    let newest = periods.last().map(|newest| periods::timelines_at(catalog, newest.1)).unwrap_or_default();
     newest.into_iter().map(|(id, _)| id).chain(around_open_losses(catalog, &periods)).collect()
 }
 
-/// Gives up the lines that have lacked a part for `keep_ms`. Returns whether there was one.
+/// Gives up the timelines that have lacked a part for `keep_ms`. Returns whether there was one.
 pub(crate) fn forget_old_harms(catalog: &mut Catalog, keep_ms: u64) -> bool {
     let count = catalog.harmed.len();
     if count > 0
@@ -55,15 +55,15 @@ fn of_present_source(catalog: &Catalog) -> Catalog {
     source::only(catalog, |id| id == catalog.source)
 }
 
-fn around_open_losses(catalog: &Catalog, periods: &[Period]) -> BTreeSet<LineId> {
+fn around_open_losses(catalog: &Catalog, periods: &[Period]) -> BTreeSet<TimelineId> {
     let mut pinned = BTreeSet::new();
     for loss in losses::of(catalog, periods).iter().filter(|loss| loss.is_open) {
-        // The two lines around the loss are its only record.
+        // The two timelines around the loss are its only record.
         pinned.extend(
-            periods::lines_at(catalog, loss.times_ms.0)
+            periods::timelines_at(catalog, loss.times_ms.0)
                 .into_iter()
                 .map(|(id, _)| id)
-                .chain(loss.lines.into_iter().flatten()),
+                .chain(loss.timelines.into_iter().flatten()),
         );
     }
     pinned
@@ -89,18 +89,18 @@ fn oldest_ms(periods: &[Period], keep_ms: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Harmed, Line};
-    use crate::periods::tests::{catalog, line};
+    use crate::catalog::{Harmed, Timeline};
+    use crate::periods::tests::{catalog, timeline};
 
     const DAY: u64 = 86_400_000;
 
     /// Single backups on these days, with these numbers of keys.
-    fn removed(backups: &[(u64, u64)], keep_ms: u64) -> Vec<LineId> {
-        let line = |&(day, keys): &(u64, u64)| Line {
+    fn removed(backups: &[(u64, u64)], keep_ms: u64) -> Vec<TimelineId> {
+        let timeline = |&(day, keys): &(u64, u64)| Timeline {
             keys: Some((keys, keys)),
-            ..line(&[(day * DAY, "0-16383")], day * DAY + 200)
+            ..timeline(&[(day * DAY, "0-16383")], day * DAY + 200)
         };
-        Vec::from_iter(obsolete(&catalog(backups.iter().map(line)), keep_ms, |_| false))
+        Vec::from_iter(obsolete(&catalog(backups.iter().map(timeline)), keep_ms, |_| false))
     }
 
     #[test]
@@ -119,16 +119,17 @@ mod tests {
     }
 
     #[test]
-    fn a_harmed_line_stays_for_the_kept_time_after_its_harm() {
+    fn a_harmed_timeline_stays_for_the_kept_time_after_its_harm() {
         let harmed = Harmed {
             id: 9,
-            line: line(&[(1000, "0-16383")], 2000),
+            timeline: timeline(&[(1000, "0-16383")], 2000),
             since_ms: 8 * DAY,
             batch: None,
             unread: 0..0,
             has_damaged_snapshot: false,
         };
-        let mut catalog = Catalog { harmed: vec![harmed], ..catalog([line(&[(DAY, "0-16383")], 10 * DAY)]) };
+        let mut catalog =
+            Catalog { harmed: vec![harmed], ..catalog([timeline(&[(DAY, "0-16383")], 10 * DAY)]) };
         assert_eq!([3 * DAY, DAY].map(|keep_ms| forget_old_harms(&mut catalog, keep_ms)), [false, true]);
     }
 }

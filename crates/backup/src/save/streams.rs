@@ -2,11 +2,11 @@
 
 use super::journal::Journal;
 use super::prober::{Reading, SteadyClock};
-use super::reader::{Continuation, Leash, Reader, ReaderId, Report};
+use super::reader::{AssignedSlots, Continuation, Reader, ReaderId, Report};
 use super::uploads::Uploads;
 use super::{Notices, SaveOptions};
 use crate::archive::snapshot_name;
-use crate::catalog::{Line, LineId, Snapshot, UnknownCommand};
+use crate::catalog::{Snapshot, Timeline, TimelineId, UnknownCommand};
 use crate::periods::HANDOVER_MS;
 use crate::servers::{Primary, Servers};
 use crate::{ErrorKind, Outcome, Target, labels, size_text, time};
@@ -28,7 +28,7 @@ const BLOCKED_AGE: Duration = Duration::from_secs(900);
 /// The leases of the marks. A follower gets the time for a restart.
 const FOLLOWING_LEASE_S: u64 = 3600;
 const ONCE_LEASE_S: u64 = 5;
-/// The maximum error of a lead that counts for the margin of a line. The readers correct greater ones.
+/// The maximum error of a lead that counts for the margin of a timeline. The readers correct greater ones.
 const LEAD_ERROR_MAX_MS: i64 = 500;
 /// The usual bound for the time between the arrivals of one move in two streams without marks.
 const ARRIVALS_APART_MS: u64 = 500;
@@ -36,12 +36,12 @@ const ARRIVALS_APART_MS: u64 = 500;
 struct Stream {
     address: Address,
     node_id: Option<String>,
-    leash: Arc<Leash>,
-    /// The line that a new snapshot would replace.
-    earlier: Option<LineId>,
-    /// It takes a snapshot in any case, beside the reader of the earlier line.
+    assigned_slots: Arc<AssignedSlots>,
+    /// The timeline that a new snapshot would replace.
+    earlier: Option<TimelineId>,
+    /// It takes a snapshot in any case, beside the reader of the earlier timeline.
     is_renewal: bool,
-    line: Option<LineId>,
+    timeline: Option<TimelineId>,
     replication_id: String,
 }
 
@@ -63,14 +63,19 @@ pub(super) struct Streams {
     lead_errors_ms: BTreeMap<String, i64>,
     /// A primary writes no marks.
     has_unmarked: bool,
-    /// The lines whose snapshot is on its way to the target.
-    uploading: BTreeSet<LineId>,
-    /// The first line of this process.
-    first_line: LineId,
+    /// The timelines whose snapshot is on its way to the target.
+    uploading: BTreeSet<TimelineId>,
+    /// The first timeline of this process.
+    first_timeline: TimelineId,
 }
 
 impl Streams {
-    pub fn new(options: &SaveOptions, target: &Arc<Target>, first_line: LineId, clock: SteadyClock) -> Self {
+    pub fn new(
+        options: &SaveOptions,
+        target: &Arc<Target>,
+        first_timeline: TimelineId,
+        clock: SteadyClock,
+    ) -> Self {
         let (sender, reports) = mpsc::sync_channel(REPORTS_MAX);
         Self {
             servers: options.servers.clone(),
@@ -87,13 +92,13 @@ impl Streams {
             lead_errors_ms: BTreeMap::new(),
             has_unmarked: false,
             uploading: BTreeSet::new(),
-            first_line,
+            first_timeline,
         }
     }
 
-    /// The number of readers that have their line.
+    /// The number of readers that have their timeline.
     pub fn count(&self) -> usize {
-        self.streams.values().filter(|stream| stream.line.is_some()).count()
+        self.streams.values().filter(|stream| stream.timeline.is_some()).count()
     }
 
     pub fn clock_leads_ms(&self) -> &BTreeMap<String, i64> {
@@ -102,12 +107,14 @@ impl Streams {
 
     /// Whether a snapshot is arriving, or is on its way to the target.
     pub fn has_snapshots(&self, journal: &Journal) -> bool {
-        journal.catalog().lines.values().any(|line| line.snapshot.is_none())
+        journal.catalog().timelines.values().any(|timeline| timeline.snapshot.is_none())
     }
 
     /// Whether a reader without a fault waits for its snapshot to begin. The primary may be writing another one.
     pub fn is_waiting(&self, notices: &Notices) -> bool {
-        self.streams.values().any(|stream| stream.line.is_none() && !notices.has(&stream.address.to_string()))
+        self.streams
+            .values()
+            .any(|stream| stream.timeline.is_none() && !notices.has(&stream.address.to_string()))
     }
 
     /// Ends the readers of other servers, and starts the missing ones.
@@ -123,7 +130,11 @@ impl Streams {
         for primary in primaries {
             let mut has_reader = false;
             for stream in self.streams.values().filter(|stream| stream.address == primary.address) {
-                stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&primary.slots);
+                stream
+                    .assigned_slots
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .clone_from(&primary.slots);
                 has_reader = true;
             }
             if !has_reader && self.may_start(&primary.address) {
@@ -135,18 +146,18 @@ impl Streams {
 
     /// Begins a new snapshot of one shard if its last one is older than `age`. Ends the readers that a new one has replaced.
     pub fn renew(&mut self, age: Duration, journal: &mut Journal) -> Outcome {
-        let lines = &journal.catalog().lines;
-        let line_of = |stream: &Stream| lines.get(&stream.line?);
-        let is_done = |new: &&Line| {
-            let old = new.replaces.and_then(|old| lines.get(&old)?.usable_ms());
+        let timelines = &journal.catalog().timelines;
+        let timeline_of = |stream: &Stream| timelines.get(&stream.timeline?);
+        let is_done = |new: &&Timeline| {
+            let old = new.replaces.and_then(|old| timelines.get(&old)?.usable_ms());
             new.usable_ms().zip(old).is_some_and(|(new, old)| old.1 >= new.0 + HANDOVER_MS / 2)
         };
         let replaced: Vec<_> =
-            self.streams.values().filter_map(line_of).filter(is_done).map(|new| new.replaces).collect();
-        let due_ms = |line: &Line| {
-            let first_ms = line.usable_ms()?.0;
+            self.streams.values().filter_map(timeline_of).filter(is_done).map(|new| new.replaces).collect();
+        let due_ms = |timeline: &Timeline| {
+            let first_ms = timeline.usable_ms()?.0;
             // A server that writes such commands all the time would gain nothing.
-            let is_blocked = line.unknown.as_ref().is_some_and(|unknown| unknown.time_ms > first_ms);
+            let is_blocked = timeline.unknown.as_ref().is_some_and(|unknown| unknown.time_ms > first_ms);
             Some(first_ms.saturating_add(time::duration_ms(if is_blocked {
                 age.min(BLOCKED_AGE)
             } else {
@@ -157,23 +168,23 @@ impl Streams {
             self.streams.values().filter(|other| other.address == stream.address).count() == 1
         };
         let is_busy = self.has_snapshots(journal)
-            || self.streams.values().any(|stream| stream.is_renewal && stream.line.is_none());
+            || self.streams.values().any(|stream| stream.is_renewal && stream.timeline.is_none());
         let candidates = self
             .streams
             .values()
             .filter(|stream| !is_busy && is_alone(stream) && self.may_start(&stream.address));
         let due = candidates
-            .filter_map(|stream| Some((due_ms(line_of(stream)?)?, stream)))
+            .filter_map(|stream| Some((due_ms(timeline_of(stream)?)?, stream)))
             .filter(|(due_ms, _)| *due_ms < journal.now_ms());
         if let Some((_, stream)) = due.min_by_key(|(due_ms, _)| *due_ms) {
-            let slots = stream.leash.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let slots = stream.assigned_slots.lock().unwrap_or_else(PoisonError::into_inner).clone();
             self.start(
                 Primary { address: stream.address.clone(), slots, node_id: stream.node_id.clone() },
-                stream.line,
+                stream.timeline,
                 journal,
             )?;
         }
-        self.end_where(journal, |_, stream| stream.line.is_some() && replaced.contains(&stream.line));
+        self.end_where(journal, |_, stream| stream.timeline.is_some() && replaced.contains(&stream.timeline));
         Ok(())
     }
 
@@ -181,22 +192,22 @@ impl Streams {
         self.end_where(journal, |_, _| true);
     }
 
-    pub fn end_lines(&mut self, lines: &[LineId], journal: &mut Journal) {
+    pub fn end_timelines(&mut self, timelines: &[TimelineId], journal: &mut Journal) {
         self.end_where(journal, |_, stream| {
             stream
-                .line
+                .timeline
                 .or(stream.earlier.filter(|_| !stream.is_renewal))
-                .is_some_and(|line| lines.contains(&line))
+                .is_some_and(|timeline| timelines.contains(&timeline))
         });
     }
 
-    pub fn snapshot_stored(&mut self, id: LineId, snapshot: Snapshot, journal: &mut Journal) {
+    pub fn snapshot_stored(&mut self, id: TimelineId, snapshot: Snapshot, journal: &mut Journal) {
         self.uploading.remove(&id);
-        if let Some(line) = journal.catalog().lines.get(&id) {
+        if let Some(timeline) = journal.catalog().timelines.get(&id) {
             self.operator.print(&format!(
                 "{} Stored a snapshot of {}: {}.",
                 time::show(time::now_ms()),
-                line.address,
+                timeline.address,
                 size_text(snapshot.bytes)
             ));
         }
@@ -229,13 +240,15 @@ impl Streams {
                 // After a restart, the address has a server with other data.
                 let keys = reading.keys.filter(|_| reading.replication_id == stream.replication_id);
                 stream
-                    .line
+                    .timeline
                     .zip(keys)
                     .into_iter()
-                    .for_each(|(line, keys)| journal.see_keys(line, reading.probe.at_ms, keys));
+                    .for_each(|(timeline, keys)| journal.see_keys(timeline, reading.probe.at_ms, keys));
             }
-            Report::Continued { line, offset, replication_id } if journal.continue_line(line, offset)? => {
-                (stream.line, stream.replication_id) = (Some(line), replication_id);
+            Report::Continued { timeline, offset, replication_id }
+                if journal.continue_timeline(timeline, offset)? =>
+            {
+                (stream.timeline, stream.replication_id) = (Some(timeline), replication_id);
                 notices.end(&address);
                 self.operator.print(&format!(
                     "{} Continuing with the changes of {address}.",
@@ -246,30 +259,41 @@ impl Streams {
             Report::Began { replication_id, origin, keys } => {
                 stream.replication_id.clone_from(&replication_id);
                 let (replaces, keys) = (stream.earlier, Some((keys, keys)));
-                let line =
-                    Line { address, replaces, origin, end: origin, replication_id, keys, ..Line::default() };
-                stream.line = Some(journal.add_line(line)?);
+                let timeline = Timeline {
+                    address,
+                    replaces,
+                    origin,
+                    end: origin,
+                    replication_id,
+                    keys,
+                    ..Timeline::default()
+                };
+                stream.timeline = Some(journal.add_timeline(timeline)?);
             }
             Report::Snapshot { file, bytes, checksum } => {
-                let Some(line) = stream.line else { return Ok(()) };
+                let Some(timeline) = stream.timeline else { return Ok(()) };
                 notices.end(&address);
-                self.uploading.insert(line);
-                let name = snapshot_name(line, labels::clock_ms(journal.catalog(), journal.now_ms()));
-                uploads.add_snapshot(line, Snapshot { name, bytes, checksum }, file);
+                self.uploading.insert(timeline);
+                let name = snapshot_name(timeline, labels::clock_ms(journal.catalog(), journal.now_ms()));
+                uploads.add_snapshot(timeline, Snapshot { name, bytes, checksum }, file);
             }
             Report::Stream { start, bytes, points, has_changes } => {
-                let Some(line) = stream.line else { return Ok(()) };
+                let Some(timeline) = stream.timeline else { return Ok(()) };
                 if has_changes {
                     journal.see_change();
                 }
-                let is_new = journal.catalog().lines.get(&line).is_some_and(|line| line.times_ms.is_none());
+                let is_new = journal
+                    .catalog()
+                    .timelines
+                    .get(&timeline)
+                    .is_some_and(|timeline| timeline.times_ms.is_none());
                 if is_new && !points.is_empty() {
                     self.retries.remove(&address);
                 }
                 if let Some(name) = points.iter().find_map(|point| point.unknown.as_ref()) {
                     notices.remark("unknown", &UnknownCommand::warning(&address, name));
                 }
-                journal.add_stream(line, &stream.replication_id, start, &bytes, points)?;
+                journal.add_stream(timeline, &stream.replication_id, start, &bytes, points)?;
             }
             Report::Ended(error) => {
                 let error = error
@@ -277,7 +301,8 @@ impl Streams {
                 let is_final =
                     matches!(error.kind, ErrorKind::Access | ErrorKind::Refused | ErrorKind::Local);
                 if is_final
-                    && (!self.follows || journal.catalog().next_line == self.first_line && self.count() == 0)
+                    && (!self.follows
+                        || journal.catalog().next_timeline == self.first_timeline && self.count() == 0)
                 {
                     return Err(error);
                 }
@@ -292,9 +317,9 @@ impl Streams {
         self.retries.get(&address.to_string()).is_none_or(|(at, _)| *at <= Instant::now())
     }
 
-    fn start(&mut self, primary: Primary, renewed: Option<LineId>, journal: &Journal) -> Outcome {
+    fn start(&mut self, primary: Primary, renewed: Option<TimelineId>, journal: &Journal) -> Outcome {
         let Primary { address, slots, node_id } = primary;
-        let leash = Arc::new(Mutex::new(slots));
+        let assigned_slots = Arc::new(Mutex::new(slots));
         self.next_id += 1;
         let reader = Reader {
             id: self.next_id,
@@ -305,54 +330,61 @@ impl Streams {
             lease_s: if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S },
             clock: self.clock,
             usual_lead_ms: labels::shift_ms(journal.catalog(), u64::MAX),
-            leash: Arc::downgrade(&leash),
+            assigned_slots: Arc::downgrade(&assigned_slots),
             reports: self.sender.clone(),
         };
         let is_renewal = renewed.is_some();
         let stream = Stream {
             address,
             node_id,
-            leash,
+            assigned_slots,
             earlier: renewed,
             is_renewal,
-            line: None,
+            timeline: None,
             replication_id: String::new(),
         };
         self.streams.insert(self.next_id, stream);
         super::spawn("reader", move || reader.run())
     }
 
-    /// Finds the line that a primary with these IDs can continue, and takes it from the reader of the previous primary.
+    /// Finds the timeline that a primary with these IDs can continue, and takes it from the reader of the previous primary.
     fn claim(&mut self, id: ReaderId, ids: &[String], journal: &mut Journal) -> Option<Continuation> {
         let stream = self.streams.get_mut(&id).filter(|stream| !stream.is_renewal)?;
         let address = stream.address.to_string();
         let catalog = journal.catalog();
-        let same = journal.line_to_continue(ids);
-        let of_address =
-            || catalog.lines.iter().rfind(|(_, line)| line.address == address && line.times_ms.is_some());
+        let same = journal.timeline_to_continue(ids);
+        let of_address = || {
+            catalog
+                .timelines
+                .iter()
+                .rfind(|(_, timeline)| timeline.address == address && timeline.times_ms.is_some())
+        };
         stream.earlier = same.map(|(id, _)| id).or_else(|| of_address().map(|(id, _)| *id));
-        let (line, found) = same.filter(|(line, _)| self.follows || *line >= self.first_line)?;
+        let (timeline, found) =
+            same.filter(|(timeline, _)| self.follows || *timeline >= self.first_timeline)?;
         let continuation = Continuation {
-            line,
+            timeline,
             replication_id: found.replication_id.clone(),
             offset: found.end,
             last: (found.times_ms?.1, found.lead_ms),
         };
-        self.end_where(journal, |other, stream| other != id && stream.line.or(stream.earlier) == Some(line));
+        self.end_where(journal, |other, stream| {
+            other != id && stream.timeline.or(stream.earlier) == Some(timeline)
+        });
         Some(continuation)
     }
 
     fn end_where(&mut self, journal: &mut Journal, is_meant: impl Fn(ReaderId, &Stream) -> bool) {
         for (_, stream) in self.streams.extract_if(.., |id, stream| is_meant(*id, stream)) {
-            stream.line.into_iter().for_each(|id| journal.end_line(id));
-            let is_useless = |id: &LineId| {
-                let line = journal.catalog().lines.get(id);
-                line.is_some_and(|line| {
-                    line.times_ms.is_none() || line.snapshot.is_none() && !self.uploading.contains(id)
+            stream.timeline.into_iter().for_each(|id| journal.end_timeline(id));
+            let is_useless = |id: &TimelineId| {
+                let timeline = journal.catalog().timelines.get(id);
+                timeline.is_some_and(|timeline| {
+                    timeline.times_ms.is_none() || timeline.snapshot.is_none() && !self.uploading.contains(id)
                 })
             };
-            let useless = stream.line.filter(is_useless);
-            useless.into_iter().for_each(|id| journal.drop_line(id));
+            let useless = stream.timeline.filter(is_useless);
+            useless.into_iter().for_each(|id| journal.drop_timeline(id));
             let (at, pause) =
                 self.retries.entry(stream.address.to_string()).or_insert((Instant::now(), RETRY_TIME));
             *pause = if useless.is_some() { (*pause * 2).min(RETRY_TIME_MAX) } else { RETRY_TIME };

@@ -3,7 +3,7 @@
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::audit::{Audit, Findings};
 use crate::batches::{self, Merged};
-use crate::catalog::LineId;
+use crate::catalog::TimelineId;
 use crate::{Error, Outcome, Target};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,9 +21,9 @@ pub(super) enum Upkeep {
 pub(super) struct Needed {
     pub catalog: u64,
     pub batches: Vec<Range<u64>>,
-    pub lines: BTreeSet<LineId>,
-    /// Lines from this one on are newer than the catalog.
-    pub next_line: LineId,
+    pub timelines: BTreeSet<TimelineId>,
+    /// Timelines from this one on are newer than the catalog.
+    pub next_timeline: TimelineId,
 }
 
 pub(super) enum Upkept {
@@ -75,7 +75,7 @@ impl Needed {
         };
         let folders: [(_, &dyn Fn(u64) -> bool); 3] = [
             (CATALOGS, &|number| number + CATALOGS_KEPT <= self.catalog),
-            (SNAPSHOTS, &|line| line < self.next_line && !self.lines.contains(&line)),
+            (SNAPSHOTS, &|timeline| timeline < self.next_timeline && !self.timelines.contains(&timeline)),
             (BATCHES, &|number| !is_needed(&(number..number + 1)) || is_merged(number)),
         ];
         for (folder, is_old) in folders {

@@ -6,7 +6,7 @@ use super::journal::Job;
 use super::tenure::Gate;
 use super::upkeep::{Upkeep, Upkept};
 use crate::archive::CATALOGS;
-use crate::catalog::{LineId, Snapshot};
+use crate::catalog::{Snapshot, TimelineId};
 use crate::{Error, ErrorKind, Outcome, Target};
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -24,7 +24,7 @@ const RETRY_TIME: Duration = Duration::from_secs(1);
 pub(super) enum News {
     /// The next batch or catalog is stored.
     Stored,
-    Snapshot(LineId, Snapshot),
+    Snapshot(TimelineId, Snapshot),
     Upkept(Upkept),
     /// The thread tries again.
     Failed(Error),
@@ -40,7 +40,7 @@ enum Content {
 }
 
 enum SlowWork {
-    Snapshot(LineId, Snapshot, File),
+    Snapshot(TimelineId, Snapshot, File),
     Upkeep(Upkeep),
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Uploads {
     spool_bytes: u64,
     has_full_disk: bool,
     waiting: usize,
-    /// The number of open tasks of the slow thread. Each has a line or a catalog, or is the one audit or merge.
+    /// The number of open tasks of the slow thread. Each has a timeline or a catalog, or is the one audit or merge.
     slow_tasks: usize,
     queue: Sender<(String, Content)>,
     slow_queue: Sender<SlowWork>,
@@ -108,9 +108,9 @@ impl Uploads {
         Ok(())
     }
 
-    pub fn add_snapshot(&mut self, line: LineId, snapshot: Snapshot, file: File) {
+    pub fn add_snapshot(&mut self, timeline: TimelineId, snapshot: Snapshot, file: File) {
         self.slow_tasks += 1;
-        _ = self.slow_queue.send(SlowWork::Snapshot(line, snapshot, file));
+        _ = self.slow_queue.send(SlowWork::Snapshot(timeline, snapshot, file));
     }
 
     pub fn next_news(&mut self) -> Option<News> {
@@ -178,11 +178,11 @@ impl Worker {
     fn do_slow_work(&self, queue: &Receiver<SlowWork>) -> Option<()> {
         for work in queue {
             match work {
-                SlowWork::Snapshot(line, snapshot, file) => {
+                SlowWork::Snapshot(timeline, snapshot, file) => {
                     self.insist(|| {
                         self.gate.check().and_then(|()| self.target.write_file(&snapshot.name, &file))
                     })?;
-                    self.tell(News::Snapshot(line, snapshot))?;
+                    self.tell(News::Snapshot(timeline, snapshot))?;
                 }
                 // It is not repeated here. A key without the right to delete must not stop the snapshots.
                 SlowWork::Upkeep(upkeep) => {

@@ -5,12 +5,12 @@ use super::server::{ServerConfiguration, open};
 use shoal_client::{Address, ClientError};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_protocol::slot::tag_of_slot;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{err, out};
 use std::sync::RwLock;
 
 /// A primary that owns slots, or one of its replicas.
-pub(super) struct Member {
+pub(super) struct LoadedNode {
     pub address: Address,
     pub configuration: Option<ServerConfiguration>,
     /// The slots of the primary. They change when the cluster changes.
@@ -20,7 +20,7 @@ pub(super) struct Member {
     owner: String,
 }
 
-impl Member {
+impl LoadedNode {
     /// The hash tag of one of its slots, chosen by `random`.
     pub(super) fn tag(&self, random: &mut fastrand::Rng) -> [u8; 3] {
         let slots = self.slots.read().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -30,7 +30,7 @@ impl Member {
 }
 
 /// Asks a node for the members of the cluster, and prints them.
-pub(super) fn discover(options: &Options) -> Step<Vec<Member>> {
+pub(super) fn discover(options: &Options) -> Outcome<Vec<LoadedNode>> {
     let mut members = Vec::new();
     let nodes = known_nodes(&options.server.address(), options)?;
     for node in &nodes {
@@ -51,7 +51,7 @@ pub(super) fn discover(options: &Options) -> Step<Vec<Member>> {
             err!("WARNING: {} node {address} has no slots, skipping...", role(&node.id, owner));
             continue;
         };
-        members.push(Member {
+        members.push(LoadedNode {
             address,
             configuration: None,
             slots: RwLock::new(primary.slots.clone()),
@@ -87,7 +87,7 @@ fn role(id: &str, owner: &str) -> &'static str {
 }
 
 /// Loads the owners of the slots again, after a node has redirected a client.
-pub(super) fn refresh(members: &[Member], options: &Options) -> Step {
+pub(super) fn refresh(members: &[LoadedNode], options: &Options) -> Outcome {
     err!("WARNING: Cluster slots configuration changed, fetching new one...");
     let Some(first) = members.first() else { return Ok(()) };
     let nodes = known_nodes(&first.address, options)?;
@@ -100,7 +100,7 @@ pub(super) fn refresh(members: &[Member], options: &Options) -> Step {
     Ok(())
 }
 
-fn known_nodes(address: &Address, options: &Options) -> Step<Vec<Node>> {
+fn known_nodes(address: &Address, options: &Options) -> Outcome<Vec<Node>> {
     let Some(mut connection) = open(address, options)? else {
         fail!("Failed to fetch cluster configuration from {address}");
     };

@@ -3,14 +3,14 @@
 use super::Benchmark;
 use super::server::open;
 use shoal_protocol::value::encode_request;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 
 /// The names for `-t`.
 pub(super) const NAMES: [&str; 2] = ["function_load", "fcall"];
 
 impl Benchmark {
     /// Runs those tests that are chosen.
-    pub(super) fn run_function_tests(&self) -> Step {
+    pub(super) fn run_function_tests(&self) -> Outcome {
         let options = &self.options;
         let is_chosen =
             |name| options.tests.as_ref().is_some_and(|names| names.iter().any(|other| other == name));
@@ -38,7 +38,7 @@ impl Benchmark {
         Ok(())
     }
 
-    fn run_words(&self, title: &str, words: &[String]) -> Step {
+    fn run_words(&self, title: &str, words: &[String]) -> Outcome {
         let mut request = Vec::new();
         encode_request(words, &mut request);
         self.run_test(title, (&request, 1), self.options.data_length)

@@ -7,7 +7,7 @@
 //! ```
 //! Sockets are registered once, for both directions and edge-triggered. So a batch costs one poll, one read and one write.
 
-use super::cluster::Member;
+use super::cluster::LoadedNode;
 use super::follower::Follower;
 use super::histogram::Histogram;
 use super::pace::{Pace, Pause};
@@ -66,7 +66,7 @@ pub(super) struct Shared<'a> {
     /// The addresses to connect to. In cluster mode there is one for each member, otherwise only one.
     pub targets: &'a [Target],
     /// The members, in cluster mode.
-    pub members: &'a [Member],
+    pub members: &'a [LoadedNode],
     pub requests: u64,
     /// The time after which no client sends any more.
     pub duration: Option<Duration>,

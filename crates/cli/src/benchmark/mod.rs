@@ -17,17 +17,17 @@ mod sequence;
 mod server;
 
 use crate::text::{lossy, read_standard_input};
-use cluster::Member;
+use cluster::LoadedNode;
 use follower::Follower;
 use histogram::Histogram;
 use load::{LoadError, Shared, Target, Worker};
 use options::{Options, Output, Readers};
 use pace::Pause;
-use report::Outcome;
+use report::Measured;
 use request::{SUITE, Template, check_tests};
 use server::ServerConfiguration;
 use shoal_client::Address;
-use shoal_terminal::exit::{OrFail, Step, fail};
+use shoal_terminal::exit::{OrFail, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Barrier, Mutex, OnceLock, mpsc};
@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the benchmark of a command line, without the program's name.
-pub(crate) fn run(arguments: &[Vec<u8>]) -> Step {
+pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome {
     let (mut options, command) = options::parse(arguments)?;
     if let Some(names) = options.tests.as_deref().filter(|_| command.is_empty()) {
         check_tests(names)?;
@@ -83,7 +83,7 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step {
 
 struct Benchmark {
     options: Options,
-    members: Vec<Member>,
+    members: Vec<LoadedNode>,
     configuration: Option<ServerConfiguration>,
 }
 
@@ -94,7 +94,7 @@ impl Benchmark {
         std::iter::repeat_with(|| random.alphanumeric() as u8).take(self.options.data_length).collect()
     }
 
-    fn run_suite(&self) -> Step {
+    fn run_suite(&self) -> Outcome {
         let (options, data) = (&self.options, self.data());
         loop {
             for test in SUITE.iter().filter(|test| test.is_selected(options.tests.as_deref())) {
@@ -111,7 +111,7 @@ impl Benchmark {
         }
     }
 
-    fn run_command(&self, words: &[Vec<u8>]) -> Step {
+    fn run_command(&self, words: &[Vec<u8>]) -> Outcome {
         let title = words.iter().map(|word| lossy(word)).collect::<Vec<_>>().join(" ");
         let last = self.options.standard_input.then(read_standard_input).transpose()?;
         let (request, count) = sequence::encode(words, &self.data(), last)?;
@@ -154,7 +154,7 @@ impl Benchmark {
         }
     }
 
-    fn targets(&self) -> Step<Vec<Target>> {
+    fn targets(&self) -> Outcome<Vec<Target>> {
         let resolve = |address| {
             Target::resolve(address).or_fail(format_args!("Could not connect to Redis at {address}"))
         };
@@ -162,7 +162,7 @@ impl Benchmark {
     }
 
     /// Measures a request, which consists of `count` commands.
-    fn run_test(&self, title: &str, (request, count): (&[u8], u32), data_length: usize) -> Step {
+    fn run_test(&self, title: &str, (request, count): (&[u8], u32), data_length: usize) -> Outcome {
         let options = &self.options;
         let (template, targets) = (self.template(request), self.targets()?);
         // Only one thread at a time loads the slots again. The other threads wait and use its result.
@@ -202,7 +202,7 @@ impl Benchmark {
         let (histogram, elapsed) =
             drive(&shared, options, &mut progress).or_else(|error| fail!("{}", error.text))?;
         let requests = shared.finished.load(Ordering::Relaxed);
-        let outcome = Outcome { title, requests, elapsed, histogram, data_length };
+        let outcome = Measured { title, requests, elapsed, histogram, data_length };
         outcome.print(options, &self.members, self.configuration.as_ref(), progress.printed);
         Ok(())
     }

@@ -4,7 +4,7 @@ use crate::connection::{ConnectionOptions, Setting};
 use crate::options::seconds;
 use crate::text::{lossy, option_integer, option_number};
 use crate::version;
-use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::{err, out};
 use shoal_terminal::repeated::Given;
 use shoal_terminal::tls::TlsOptions;
@@ -116,7 +116,7 @@ enum Action {
     Flag(fn(&mut Options)),
     Text(fn(&mut Options, &[u8])),
     Connection(Setting),
-    Value(fn(&mut Options, &[u8]) -> Step),
+    Value(fn(&mut Options, &[u8]) -> Outcome),
     Integer(fn(&mut Options, i64)),
     Number(fn(&mut Options, f64)),
     Help,
@@ -293,7 +293,7 @@ const ROWS: &[Row] = &[
 ];
 
 /// Reads the command line, without the program's name. Returns the options and the command that follows them.
-pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
+pub(super) fn parse(arguments: &[Vec<u8>]) -> Outcome<(Options, Vec<Vec<u8>>)> {
     let mut options = Options::default();
     let mut index = 0;
     let mut given = Given::default();
@@ -348,7 +348,7 @@ pub(super) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
 }
 
 /// Refuses options that contradict each other. `words` are the options as they were given.
-fn check(options: &Options, words: &[Vec<u8>], command: &[Vec<u8>]) -> Step {
+fn check(options: &Options, words: &[Vec<u8>], command: &[Vec<u8>]) -> Outcome {
     if options.requests == 0 && !options.idle {
         fail!("Option -n needs at least one request.");
     }
@@ -398,7 +398,7 @@ fn help_text() -> String {
     text
 }
 
-fn set_key_count(options: &mut Options, value: &[u8]) -> Step {
+fn set_key_count(options: &mut Options, value: &[u8]) -> Outcome {
     // A word with a minus that is not a number is an option. The number is missing then.
     if value.strip_prefix(b"-").is_some_and(|rest| !rest.first().is_some_and(u8::is_ascii_digit)) {
         return Err(Exit(1));
@@ -411,7 +411,7 @@ fn set_key_count(options: &mut Options, value: &[u8]) -> Step {
 mod tests {
     use super::*;
 
-    fn parsed(line: &str) -> Step<(Options, Vec<Vec<u8>>)> {
+    fn parsed(line: &str) -> Outcome<(Options, Vec<Vec<u8>>)> {
         parse(&crate::text::words(line))
     }
 

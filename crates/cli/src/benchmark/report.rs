@@ -1,6 +1,6 @@
 //! Results as text.
 
-use super::cluster::Member;
+use super::cluster::LoadedNode;
 use super::histogram::Histogram;
 use super::options::{Options, Output};
 use super::server::ServerConfiguration;
@@ -13,7 +13,7 @@ pub(super) const CSV_HEADING: &str = "\"test\",\"rps\",\"avg_latency_ms\",\"min_
                                       \"p95_latency_ms\",\"p99_latency_ms\",\"max_latency_ms\"\n";
 
 /// The result of one test.
-pub(super) struct Outcome<'a> {
+pub(super) struct Measured<'a> {
     pub title: &'a str,
     pub requests: u64,
     pub elapsed: Duration,
@@ -21,7 +21,7 @@ pub(super) struct Outcome<'a> {
     pub data_length: usize,
 }
 
-impl Outcome<'_> {
+impl Measured<'_> {
     fn requests_per_second(&self) -> f64 {
         self.requests as f64 / self.elapsed.as_secs_f64().max(1e-6)
     }
@@ -31,7 +31,7 @@ impl Outcome<'_> {
     pub(super) fn print(
         &self,
         options: &Options,
-        members: &[Member],
+        members: &[LoadedNode],
         configuration: Option<&ServerConfiguration>,
         last_progress: usize,
     ) {
@@ -86,7 +86,7 @@ impl Outcome<'_> {
     fn print_setting(
         &self,
         options: &Options,
-        members: &[Member],
+        members: &[LoadedNode],
         configuration: Option<&ServerConfiguration>,
     ) {
         out!("====== {} ======\n", self.title);

@@ -2,7 +2,7 @@
 //! request.
 
 use shoal_protocol::value::encode_request;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::err;
 
 /// A random number with the same length replaces this text.
@@ -90,7 +90,7 @@ fn test_names() -> Vec<&'static str> {
 }
 
 /// Warns of names in `-t` that belong to no test. It is an error if no test is left.
-pub(super) fn check_tests(chosen: &[String]) -> Step {
+pub(super) fn check_tests(chosen: &[String]) -> Outcome {
     let known = test_names();
     if !chosen.iter().any(|name| known.contains(&name.as_str())) {
         fail!("Unknown test '{}'. The tests are: {}", chosen.join(","), known.join(", "));

@@ -2,7 +2,7 @@
 
 use crate::text::lossy;
 use shoal_protocol::value::encode_request;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 
 /// The value of `-d` replaces this text.
 const DATA_PLACEHOLDER: &[u8] = b"__data__";
@@ -13,7 +13,7 @@ const COMMANDS_MAX: u32 = 100_000;
 ///
 /// # Errors
 /// The words have no command, or too many. The error has been printed.
-pub(super) fn encode(words: &[Vec<u8>], data: &[u8], mut last: Option<Vec<u8>>) -> Step<(Vec<u8>, u32)> {
+pub(super) fn encode(words: &[Vec<u8>], data: &[u8], mut last: Option<Vec<u8>>) -> Outcome<(Vec<u8>, u32)> {
     let (mut requests, mut count) = (Vec::new(), 0_u32);
     let mut commands = words.split(|word| word == b";").filter(|words| !words.is_empty()).peekable();
     while let Some(words) = commands.next() {

@@ -3,7 +3,7 @@
 use super::options::Options;
 use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text};
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Exit, Step};
+use shoal_terminal::exit::{Exit, Outcome};
 use shoal_terminal::output::err;
 
 /// The persistence settings of the server, for the report. They affect the speed of writes.
@@ -18,9 +18,9 @@ impl ServerConfiguration {
     ///
     /// # Errors
     /// The server requires a password.
-    pub(super) fn fetch(address: &Address, options: &Options) -> Step<Option<Self>> {
+    pub(super) fn fetch(address: &Address, options: &Options) -> Outcome<Option<Self>> {
         let Some(mut connection) = open(address, options)? else { return Ok(None) };
-        let mut setting = |name: &str| -> Step<Option<String>> {
+        let mut setting = |name: &str| -> Outcome<Option<String>> {
             let Ok(reply) = connection.call(&["CONFIG", "GET", name]) else { return Ok(None) };
             if let Some(error) = reply.as_error().filter(|error| error.starts_with("NOAUTH")) {
                 return Err(complain(address, &error));
@@ -36,7 +36,7 @@ impl ServerConfiguration {
 ///
 /// # Errors
 /// The password is wrong.
-pub(super) fn open(address: &Address, options: &Options) -> Step<Option<Client>> {
+pub(super) fn open(address: &Address, options: &Options) -> Outcome<Option<Client>> {
     let mut connection = match Client::connect(address, Timeouts::NONE) {
         Ok(connection) => connection,
         Err(error) => {

@@ -6,7 +6,7 @@ use shoal_backup::for_manager;
 use shoal_manager::{
     Context, create, drain, fix, goal, import, inspect, membership, plan, rebalance, reshard,
 };
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 
 /// How many arguments a command takes.
 #[derive(Clone, Copy)]
@@ -29,7 +29,7 @@ struct Row {
 #[derive(Clone, Copy)]
 pub(super) enum Body {
     /// A function that returns the exit code.
-    Manager(fn(Line<'_>, &Context) -> shoal_manager::Step<i32>),
+    Manager(fn(Line<'_>, &Context) -> shoal_manager::Outcome<i32>),
     Call,
     Help,
 }
@@ -220,7 +220,7 @@ const COMMANDS: &[Row] = &[
 const HELP_COLUMN: usize = 17;
 
 /// Finds a command, and checks the number of its arguments.
-pub(super) fn find(name: &[u8], arguments: &[Vec<u8>]) -> Step<Body> {
+pub(super) fn find(name: &[u8], arguments: &[Vec<u8>]) -> Outcome<Body> {
     let Some(row) = COMMANDS.iter().find(|row| row.name.as_bytes() == name) else {
         fail!("Unknown --cluster subcommand");
     };
@@ -272,7 +272,7 @@ pub(crate) fn help_text(command: &[u8], arguments: &[Vec<u8>]) -> String {
 }
 
 /// The first argument names the command.
-fn show_plan(line: Line<'_>, context: &Context) -> shoal_manager::Step<i32> {
+fn show_plan(line: Line<'_>, context: &Context) -> shoal_manager::Outcome<i32> {
     let line = Line { name: &lossy(line.word(0)?), arguments: &line.arguments[1..], ..line };
     match line.name {
         "create" => plan::of_create(&line.create(), context),

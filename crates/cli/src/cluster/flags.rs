@@ -15,7 +15,7 @@ use shoal_manager::plan::Subject;
 use shoal_manager::rebalance::Rebalance;
 use shoal_manager::reshard::Reshard;
 use shoal_manager::restore::Restore;
-use shoal_manager::{ArrivalRules, Entry, KeyMoves, Login, Step, TimeLimits};
+use shoal_manager::{ArrivalRules, Entry, KeyMoves, Login, Outcome, TimeLimits};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
@@ -62,7 +62,7 @@ pub(super) struct Line<'a> {
 
 impl Line<'_> {
     /// The node in the first word, or in the first two.
-    pub fn any_node(self) -> Step<Entry> {
+    pub fn any_node(self) -> Outcome<Entry> {
         match self.arguments {
             [host, port, ..] => Entry::new(&lossy(host), leading_integer(port)),
             _ => self.entry(),
@@ -70,11 +70,11 @@ impl Line<'_> {
     }
 
     /// The node in the first word.
-    pub fn entry(self) -> Step<Entry> {
+    pub fn entry(self) -> Outcome<Entry> {
         Entry::parse(&self.text(0)?)
     }
 
-    pub fn word(&self, index: usize) -> Step<&[u8]> {
+    pub fn word(&self, index: usize) -> Outcome<&[u8]> {
         let missing = || format!("[ERR] Wrong number of arguments for plan {}", self.name).into();
         self.arguments.get(index).map(Vec::as_slice).ok_or_else(missing)
     }
@@ -87,11 +87,11 @@ impl Line<'_> {
         }
     }
 
-    pub fn check(self) -> Step<Check> {
+    pub fn check(self) -> Outcome<Check> {
         Ok(Check { entry: self.any_node()?, searches_multiple_owners: self.flags.search_multiple_owners })
     }
 
-    pub fn fix(self) -> Step<Fix> {
+    pub fn fix(self) -> Outcome<Fix> {
         Ok(Fix {
             entry: self.any_node()?,
             searches_multiple_owners: self.flags.search_multiple_owners,
@@ -101,12 +101,12 @@ impl Line<'_> {
         })
     }
 
-    pub fn reshard(self) -> Step<Reshard> {
+    pub fn reshard(self) -> Outcome<Reshard> {
         let Flags { from, to, slots, keys, .. } = self.flags.clone();
         Ok(Reshard { entry: self.any_node()?, from, to, slots, keys })
     }
 
-    pub fn rebalance(self) -> Step<Rebalance> {
+    pub fn rebalance(self) -> Outcome<Rebalance> {
         let Flags { weights, threshold, use_empty_primaries, by, no_failover, simulate, keys, .. } =
             self.flags.clone();
         let usual = Rebalance::new(self.any_node()?);
@@ -122,7 +122,7 @@ impl Line<'_> {
         })
     }
 
-    pub fn add_node(self) -> Step<AddNode> {
+    pub fn add_node(self) -> Outcome<AddNode> {
         let Flags { as_replica, primary_id, if_needed, .. } = self.flags.clone();
         Ok(AddNode {
             entry: Entry::parse(&self.text(1)?)?,
@@ -133,43 +133,43 @@ impl Line<'_> {
         })
     }
 
-    pub fn del_node(self) -> Step<DelNode> {
+    pub fn del_node(self) -> Outcome<DelNode> {
         Ok(DelNode { entry: self.entry()?, node: self.text(1)?, if_needed: self.flags.if_needed })
     }
 
-    pub fn replicate(self) -> Step<Replicate> {
+    pub fn replicate(self) -> Outcome<Replicate> {
         Ok(Replicate { entry: self.entry()?, replica: self.text(1)?, primary: self.text(2)? })
     }
 
-    pub fn drain(self) -> Step<Drain> {
+    pub fn drain(self) -> Outcome<Drain> {
         let Flags { delete, simulate, keys, .. } = self.flags.clone();
         Ok(Drain { entry: self.entry()?, node: self.text(1)?, delete, simulate, keys })
     }
 
-    pub fn goal(self) -> Step<Goal> {
+    pub fn goal(self) -> Outcome<Goal> {
         Ok(Goal { entry: self.entry()?, change: self.flags.goal.clone(), waits: self.flags.wait })
     }
 
-    pub fn call(self) -> Step<Call> {
+    pub fn call(self) -> Outcome<Call> {
         let Flags { only_primaries, only_replicas, .. } = *self.flags;
         Ok(Call { entry: self.entry()?, words: self.arguments[1..].to_vec(), only_primaries, only_replicas })
     }
 
-    pub fn import(self) -> Step<Import> {
+    pub fn import(self) -> Outcome<Import> {
         let Flags { from, from_login: login, from_ask_password: asks_for_password, .. } = self.flags.clone();
         Ok(Import { entry: self.entry()?, from, login, asks_for_password, rules: self.arrival_rules() })
     }
 
-    pub fn backup(self) -> Step<Backup> {
+    pub fn backup(self) -> Outcome<Backup> {
         Ok(Backup { entry: self.entry()?, directory: self.path(1)? })
     }
 
-    pub fn restore(self) -> Step<Restore> {
+    pub fn restore(self) -> Outcome<Restore> {
         Ok(Restore { entry: self.entry()?, directory: self.path(1)?, rules: self.arrival_rules() })
     }
 
     /// This command as the subject of a plan.
-    pub fn subject(self) -> Step<Subject> {
+    pub fn subject(self) -> Outcome<Subject> {
         Ok(match self.name {
             "reshard" => Subject::Reshard(self.reshard()?),
             "rebalance" => Subject::Rebalance(self.rebalance()?),
@@ -184,11 +184,11 @@ impl Line<'_> {
         })
     }
 
-    fn text(self, index: usize) -> Step<String> {
+    fn text(self, index: usize) -> Outcome<String> {
         Ok(lossy(self.word(index)?).into_owned())
     }
 
-    fn path(self, index: usize) -> Step<PathBuf> {
+    fn path(self, index: usize) -> Outcome<PathBuf> {
         Ok(OsStr::from_bytes(self.word(index)?).into())
     }
 

@@ -10,12 +10,12 @@ use serde_json::{Value as Json, json};
 use shoal_manager::operator::{Manner, Transcript};
 use shoal_manager::{Access, Context, Operator};
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::Step;
+use shoal_terminal::exit::Outcome;
 use shoal_terminal::frontend;
 use shoal_terminal::output::{self, out};
 
 /// Carries out the command of the options. Returns the exit code.
-pub(crate) fn run(options: &Options) -> Step<i32> {
+pub(crate) fn run(options: &Options) -> Outcome<i32> {
     let name = options.cluster_command.clone().unwrap_or_default();
     let mut arguments = options.cluster_arguments.clone();
     insert_standard_input(&options.standard_input, &mut arguments)?;
@@ -63,7 +63,7 @@ fn call(
     context: &Context,
     options: &Options,
     object: &mut Vec<u8>,
-) -> shoal_manager::Step<i32> {
+) -> shoal_manager::Outcome<i32> {
     let mut pairs = Vec::new();
     let have_run = shoal_manager::call::run(&line.call()?, context, |address, reply| match reply {
         _ if options.format.is_json() => {

@@ -6,7 +6,7 @@
 use crate::options::{self, Options};
 use crate::text::lossy;
 use shoal_manager::operator::ManagerStyle;
-use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::out;
 
 /// A command with its arguments for the help text. `count` has the minimum and maximum number of arguments. An option with a
@@ -71,7 +71,7 @@ const COMMANDS: &[Command] = &[
 const HELP_COLUMN: usize = 18;
 
 /// Carries out a command line without the program's name. Returns the exit code.
-pub(crate) fn run(arguments: &[Vec<u8>]) -> Step<i32> {
+pub(crate) fn run(arguments: &[Vec<u8>]) -> Outcome<i32> {
     let Some((name, rest)) = arguments.split_first() else {
         out!("{}", help_text(COMMANDS));
         return Ok(1);
@@ -96,7 +96,7 @@ pub(crate) fn run(arguments: &[Vec<u8>]) -> Step<i32> {
 }
 
 /// Translates the arguments to the options of `redis-cli --cluster`.
-fn parse(command: &Command, rest: &[Vec<u8>]) -> Step<Options> {
+fn parse(command: &Command, rest: &[Vec<u8>]) -> Outcome<Options> {
     let (mut login, mut chosen) = (vec![b"--no-auth-warning".to_vec()], Vec::new());
     let mut index = 0;
     while let Some(word) = rest.get(index).filter(|word| word.starts_with(b"-")) {
@@ -133,7 +133,7 @@ fn parse(command: &Command, rest: &[Vec<u8>]) -> Step<Options> {
 
 impl Command {
     /// Whether an option takes a value. Prints an error if the command does not have the option.
-    fn takes_value(&self, name: &str) -> Step<bool> {
+    fn takes_value(&self, name: &str) -> Outcome<bool> {
         let known = self.options.iter().find_map(|option| {
             let (known, value) = option.split_once(' ').map_or((*option, false), |(known, _)| (known, true));
             (name.strip_prefix("--") == Some(known)).then_some(value)
@@ -163,7 +163,7 @@ fn help_text(commands: &[Command]) -> String {
 mod tests {
     use super::*;
 
-    fn parsed(line: &str) -> Step<Options> {
+    fn parsed(line: &str) -> Outcome<Options> {
         let words = crate::text::words(line);
         let (name, rest) = words.split_first().unwrap();
         let command = COMMANDS.iter().find(|command| command.name.as_bytes() == name).unwrap();

@@ -6,7 +6,7 @@ use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{err, out};
 
 /// The hottest keys so far, the coldest of them first.
@@ -35,7 +35,7 @@ impl Hottest {
 }
 
 /// Scans all keys and prints the hottest ones.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let mut hottest = Hottest { keys: Vec::new(), limit: session.options.hot_keys };
     survey(session, "hot", |session, keys, progress| {
         for (key, counter) in keys.iter().zip(counters_of(session, keys)?) {
@@ -53,7 +53,7 @@ pub(super) fn run(session: &mut Session) -> Step {
     Ok(())
 }
 
-fn counters_of(session: &mut Session, keys: &[Vec<u8>]) -> Step<Vec<i64>> {
+fn counters_of(session: &mut Session, keys: &[Vec<u8>]) -> Outcome<Vec<i64>> {
     let connection = connection(session)?;
     keys.iter().for_each(|key| connection.queue(&[b"OBJECT".as_slice(), b"FREQ".as_slice(), key]));
     let mut counters = Vec::with_capacity(keys.len());

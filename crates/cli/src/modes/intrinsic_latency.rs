@@ -3,7 +3,7 @@
 
 use super::interrupt_flag;
 use crate::options::Options;
-use shoal_terminal::exit::Step;
+use shoal_terminal::exit::Outcome;
 use shoal_terminal::output::{self, out};
 use std::hint::black_box;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const RUN_STEPS: u32 = 1000;
 
 /// Measures for the time in the options.
-pub(super) fn run(options: &Options) -> Step {
+pub(super) fn run(options: &Options) -> Outcome {
     let duration = Duration::from_secs(options.intrinsic_latency_s.max(0).unsigned_abs());
     let interrupted = interrupt_flag();
     let start = Instant::now();

@@ -6,7 +6,7 @@ use super::scan::{Scan, total_size};
 use crate::session::Session;
 use hdrhistogram::Histogram;
 use shoal_protocol::quoting::quote;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{self, out};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ struct Statistics {
     longest_name: u64,
 }
 
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let (interrupted, total) = (interrupt_flag(), total_size(session)?.max(0).unsigned_abs());
     let Ok(sizes) = Histogram::new(SIZE_DIGITS) else { fail!("Unable to create a histogram") };
     let (memory, lengths, top, names) = (usual_types(), usual_types(), BTreeSet::new(), Default::default());
@@ -66,7 +66,7 @@ pub(super) fn run(session: &mut Session) -> Step {
 }
 
 impl Statistics {
-    fn add(&mut self, session: &mut Session, keys: &[Vec<u8>]) -> Step {
+    fn add(&mut self, session: &mut Session, keys: &[Vec<u8>]) -> Outcome {
         let types = types_of(session, keys, &mut self.lengths)?;
         self.memory.extend(self.lengths[self.memory.len()..].iter().cloned());
         let samples = session.options.memory_samples;

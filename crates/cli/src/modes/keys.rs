@@ -6,7 +6,7 @@ use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{err, out};
 
 /// The size that is measured for each key.
@@ -64,7 +64,7 @@ pub(super) fn usual_types() -> Vec<Found> {
 }
 
 /// Scans all keys and prints the figures of each type.
-pub(super) fn run(session: &mut Session, measure: Measure) -> Step {
+pub(super) fn run(session: &mut Session, measure: Measure) -> Outcome {
     let mut found = usual_types();
     let unit = |found: &Found| if measure == Measure::Elements { found.unit } else { "bytes" };
     let mut name_bytes = 0u64;
@@ -107,7 +107,7 @@ pub(super) fn types_of(
     session: &mut Session,
     keys: &[Vec<u8>],
     found: &mut Vec<Found>,
-) -> Step<Vec<Option<usize>>> {
+) -> Outcome<Vec<Option<usize>>> {
     let connection = connection(session)?;
     keys.iter().for_each(|key| connection.queue(&[b"TYPE".as_slice(), key.as_slice()]));
     let mut types = Vec::with_capacity(keys.len());
@@ -142,7 +142,7 @@ pub(super) fn sizes_of(
     types: &[Option<usize>],
     found: &[Found],
     measure: Measure,
-) -> Step<Vec<u64>> {
+) -> Outcome<Vec<u64>> {
     let connection = connection(session)?;
     let mut asked = Vec::with_capacity(keys.len());
     for (key, index) in keys.iter().zip(types) {

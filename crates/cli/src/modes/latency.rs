@@ -3,7 +3,7 @@
 use super::call_reconnecting;
 use crate::format::OutputFormat;
 use crate::session::Session;
-use shoal_terminal::exit::Step;
+use shoal_terminal::exit::Outcome;
 use shoal_terminal::output::{self, out};
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ struct Samples {
 }
 
 /// Measures until interrupted if the output goes to a terminal or `--latency-history` is given. Otherwise prints one result and ends.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let (history, format) = (session.options.latency_history, session.options.format);
     let is_live = format == OutputFormat::Tty && output::is_output_terminal();
     let mut samples = Samples::default();

@@ -3,7 +3,7 @@
 use super::call_reconnecting;
 use super::latency::SAMPLE_INTERVAL;
 use crate::session::Session;
-use shoal_terminal::exit::Step;
+use shoal_terminal::exit::Outcome;
 use shoal_terminal::output::{self, out};
 use std::time::{Duration, Instant};
 
@@ -53,7 +53,7 @@ const BUCKETS: &[(u128, char)] = &[
 ];
 
 /// Measures until interrupted.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let palette = if session.options.monochrome { GREYS } else { COLORS };
     let interval = session.options.interval_or(INTERVAL_DEFAULT);
     let mut counts = [0u64; BUCKETS.len()];

@@ -4,7 +4,7 @@ use super::connection;
 use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ const POWER_LAW_EXPONENT: f64 = 6.2;
 const VALUE_LENGTH: usize = 5;
 
 /// Writes and reads until interrupted.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let keys = session.options.lru_keys.max(1);
     loop {
         let start = Instant::now();

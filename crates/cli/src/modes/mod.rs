@@ -18,7 +18,7 @@ use crate::options::{Mode, Options};
 use crate::session::{Complaints, Session};
 use shoal_client::{Client, ClientError};
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -27,7 +27,7 @@ use std::time::Duration;
 /// Time between two attempts to connect again.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) fn run(mode: Mode, options: Options) -> Step {
+pub(crate) fn run(mode: Mode, options: Options) -> Outcome {
     if mode == Mode::IntrinsicLatency {
         return intrinsic_latency::run(&options);
     }
@@ -38,7 +38,7 @@ pub(crate) fn run(mode: Mode, options: Options) -> Step {
     result
 }
 
-fn run_connected(mode: Mode, session: &mut Session) -> Step {
+fn run_connected(mode: Mode, session: &mut Session) -> Outcome {
     if session.options.cluster_mode {
         session.options.cluster_mode = primaries::is_cluster(session)?;
     }
@@ -71,12 +71,12 @@ fn interrupt_flag() -> Arc<AtomicBool> {
 }
 
 /// The session's connection, for modes that need one all the time.
-fn connection(session: &mut Session) -> Step<&mut Client> {
+fn connection(session: &mut Session) -> Outcome<&mut Client> {
     session.connection.as_mut().ok_or(Exit(1))
 }
 
 /// Sends a command and returns its reply. A broken connection ends the program.
-fn call(session: &mut Session, words: &[&[u8]]) -> Step<Value> {
+fn call(session: &mut Session, words: &[&[u8]]) -> Outcome<Value> {
     let value = connection(session)?
         .call(words)
         .or_else(|error| fail!("{}", shoal_terminal::exit::broken(&error)))?;
@@ -85,7 +85,7 @@ fn call(session: &mut Session, words: &[&[u8]]) -> Step<Value> {
 }
 
 /// Sends a command and returns its reply. Reconnects until this succeeds.
-fn call_reconnecting(session: &mut Session, words: &[&str]) -> Step<Value> {
+fn call_reconnecting(session: &mut Session, words: &[&str]) -> Outcome<Value> {
     let mut attempts = 0;
     loop {
         let result = match session.connection.as_mut() {

@@ -8,7 +8,7 @@ mod cluster;
 use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::value::{Value, encode_request};
-use shoal_terminal::exit::{Exit, OrFail, Step, fail};
+use shoal_terminal::exit::{Exit, OrFail, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const LAST_WORDS_LIMIT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Copies the input and counts the replies. If any reply is an error, the exit code is 1.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     if session.options.cluster_mode {
         return cluster::run(session);
     }
@@ -80,7 +80,7 @@ pub(super) fn run(session: &mut Session) -> Step {
 
 /// Copies standard input and then sends the ECHO. Sets `finished` when all input has been sent. If that fails, the error has
 /// been printed.
-fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) -> Step {
+fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) -> Outcome {
     let mut chunk = vec![0; CHUNK_LENGTH];
     let mut input = std::io::stdin().lock();
     loop {

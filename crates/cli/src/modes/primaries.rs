@@ -3,16 +3,16 @@
 use super::call;
 use crate::session::{Complaints, Session};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 
 /// Whether the connected server belongs to a cluster. Scripts give `-c` to single servers, too.
-pub(super) fn is_cluster(session: &mut Session) -> Step<bool> {
+pub(super) fn is_cluster(session: &mut Session) -> Outcome<bool> {
     let reply = call(session, &[b"CLUSTER", b"NODES"])?;
     Ok(!reply.as_error().is_some_and(|error| error.starts_with("ERR ")))
 }
 
 /// Asks the connected node for the primaries with slots.
-pub(super) fn find(session: &mut Session) -> Step<Vec<Node>> {
+pub(super) fn find(session: &mut Session) -> Outcome<Vec<Node>> {
     let reply = call(session, &[b"CLUSTER", b"NODES"])?;
     if let Some(error) = reply.as_error() {
         fail!("Error: -c needs CLUSTER NODES: {error}");
@@ -32,7 +32,7 @@ pub(super) fn find(session: &mut Session) -> Step<Vec<Node>> {
 }
 
 /// Moves a session to a node. The error has been printed.
-pub(super) fn go_to(session: &mut Session, node: &Node) -> Step {
+pub(super) fn go_to(session: &mut Session, node: &Node) -> Outcome {
     session.options.server.socket = None;
     session.options.server.host.clone_from(&node.host);
     session.options.server.port = node.port;

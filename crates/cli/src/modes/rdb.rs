@@ -7,20 +7,20 @@ use super::{connection, primaries};
 use crate::session::Session;
 use shoal_manager::operator::Manner;
 use shoal_manager::snapshot;
-use shoal_terminal::exit::{Exit, OrFail, Step, fail};
+use shoal_terminal::exit::{Exit, OrFail, Outcome, fail};
 use shoal_terminal::frontend::attend;
 use shoal_terminal::output::{self, err};
 use std::fs::File;
 use std::path::Path;
 
 /// Fetches the file.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let Some(path) = session.options.rdb_file.clone() else { return Err(Exit(1)) };
     if session.options.cluster_mode { fetch_cluster(session, &path) } else { fetch_server(session, &path) }
 }
 
 /// Fetches a snapshot of each primary, and makes one file of them.
-fn fetch_cluster(session: &mut Session, path: &Path) -> Step {
+fn fetch_cluster(session: &mut Session, path: &Path) -> Outcome {
     let to_output = path == Path::new("-");
     let beside = path.parent().filter(|_| !to_output && (path.is_file() || !path.exists()));
     let directory = beside.map_or_else(tempfile::tempdir, tempfile::tempdir_in);
@@ -54,7 +54,7 @@ fn fetch_cluster(session: &mut Session, path: &Path) -> Step {
     Ok(())
 }
 
-fn fetch_server(session: &mut Session, path: &Path) -> Step {
+fn fetch_server(session: &mut Session, path: &Path) -> Outcome {
     configure(session, "capa", "eof")?;
     configure(session, "rdb-only", "1")?;
     if session.options.functions_only && !configure(session, "rdb-filter-only", "functions")? {

@@ -5,7 +5,7 @@ use crate::format::OutputFormat;
 use crate::session::Session;
 use shoal_manager::operator::Manner;
 use shoal_manager::snapshot::{self, Payload};
-use shoal_terminal::exit::Step;
+use shoal_terminal::exit::Outcome;
 use shoal_terminal::frontend::attend;
 use shoal_terminal::output::err;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use std::time::Duration;
 const ONLINE_DELAY: Duration = Duration::from_secs(1);
 
 /// Follows a primary until the connection breaks.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     configure(session, "capa", "eof")?;
     configure(session, "rdb-filter-only", "")?;
     follow(session)
@@ -22,7 +22,7 @@ pub(super) fn run(session: &mut Session) -> Step {
 
 /// Sends an option of this replica with REPLCONF. Returns false if the server refuses it, as old servers may
 /// do.
-pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Step<bool> {
+pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Outcome<bool> {
     err!("sending REPLCONF {name} {value}");
     let reply = call(session, &[b"REPLCONF", name.as_bytes(), value.as_bytes()])?;
     if let Some(error) = reply.as_error() {
@@ -32,7 +32,7 @@ pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Step<
 }
 
 /// Starts replication on the session's connection and prints the commands that come.
-pub(crate) fn follow(session: &mut Session) -> Step {
+pub(crate) fn follow(session: &mut Session) -> Outcome {
     let connection = connection(session)?;
     let payload = attend(Manner::default(), |_| snapshot::start(connection))?;
     match payload {

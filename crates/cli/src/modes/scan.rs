@@ -7,12 +7,12 @@ use crate::text::leading_integer;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::sync::atomic::Ordering;
 
 /// Prints all keys, one per line.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let interrupted = interrupt_flag();
     let mut scan = Scan::default();
     while let Some(keys) = scan.next_keys(session)? {
@@ -49,7 +49,7 @@ pub(super) struct Scan {
 
 impl Scan {
     /// Returns the next keys, possibly none. Returns `None` at the end.
-    pub(super) fn next_keys(&mut self, session: &mut Session) -> Step<Option<Vec<Vec<u8>>>> {
+    pub(super) fn next_keys(&mut self, session: &mut Session) -> Outcome<Option<Vec<Vec<u8>>>> {
         if session.options.cluster_mode && self.next_nodes.is_none() {
             let nodes = primaries::find(session)?;
             if nodes.len() > 1 {
@@ -124,8 +124,8 @@ impl Progress {
 pub(super) fn survey(
     session: &mut Session,
     wanted: &str,
-    mut visit: impl FnMut(&mut Session, &[Vec<u8>], &mut Progress) -> Step,
-) -> Step<u64> {
+    mut visit: impl FnMut(&mut Session, &[Vec<u8>], &mut Progress) -> Outcome,
+) -> Outcome<u64> {
     let interrupted = interrupt_flag();
     let total = total_size(session)?;
     out!(
@@ -153,7 +153,7 @@ pub(super) fn survey(
 }
 
 /// The number of keys, with `-c` those of the whole cluster.
-pub(super) fn total_size(session: &mut Session) -> Step<i64> {
+pub(super) fn total_size(session: &mut Session) -> Outcome<i64> {
     if !session.options.cluster_mode {
         return database_size(session);
     }
@@ -165,7 +165,7 @@ pub(super) fn total_size(session: &mut Session) -> Step<i64> {
     Ok(total)
 }
 
-fn database_size(session: &mut Session) -> Step<i64> {
+fn database_size(session: &mut Session) -> Outcome<i64> {
     let reply = call(session, &[b"DBSIZE"])?;
     match &reply {
         Value::Integer(size) => Ok(*size),

@@ -3,7 +3,7 @@
 use super::call_reconnecting;
 use crate::session::Session;
 use shoal_protocol::info::{database_sizes, info_number};
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{self, out};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
 const HEADING_EVERY: u64 = 20;
 
 /// Prints until interrupted.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let interval = session.options.interval_or(INTERVAL_DEFAULT);
     let (mut lines, mut requests_before) = (0, 0);
     loop {

@@ -13,7 +13,7 @@ use shoal_client::Timeouts;
 use shoal_manager::goal::Leaving;
 use shoal_protocol::quoting::split_arguments;
 use shoal_terminal::access;
-use shoal_terminal::exit::{Exit, Step, fail};
+use shoal_terminal::exit::{Exit, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use shoal_terminal::repeated::Given;
 use std::path::PathBuf;
@@ -173,7 +173,7 @@ impl Options {
         self.modes.iter().min().copied()
     }
 
-    fn check(&self) -> Step {
+    fn check(&self) -> Outcome {
         let others = usize::from(self.eval.is_some()) + usize::from(self.cluster_command.is_some());
         if self.modes.chunk_by(PartialEq::eq).count() + others > 1 {
             // A script must not take a write that was left out for done.
@@ -219,7 +219,7 @@ impl Options {
 ///
 /// # Errors
 /// Help or the version was asked for and printed (code 0), or the command line is wrong (code 1).
-pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
+pub(crate) fn parse(arguments: &[Vec<u8>]) -> Outcome<(Options, Vec<Vec<u8>>)> {
     let mut options = Options::new();
     let mut index = 0;
     let mut given = Given::default();
@@ -260,7 +260,7 @@ pub(crate) fn parse(arguments: &[Vec<u8>]) -> Step<(Options, Vec<Vec<u8>>)> {
 }
 
 /// Refuses a second value for an option that says what to work on. Warns of a second value for other options.
-fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -> Step {
+fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -> Outcome {
     let has_value = matches!(
         row.action,
         Action::Text(_)
@@ -297,7 +297,7 @@ fn check_repetition<'a>(row: &Row, rest: &'a [Vec<u8>], given: &mut Given<'a>) -
 }
 
 /// Carries one option out. Returns how many of the following arguments it took.
-fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Step<usize> {
+fn apply(row: &Row, rest: &[Vec<u8>], options: &mut Options) -> Outcome<usize> {
     let value = || rest.first().ok_or_else(|| unrecognized(row.name().as_bytes()));
     match row.action {
         Action::Flag(apply) => {
@@ -374,7 +374,7 @@ fn help_text() -> String {
 }
 
 /// Inserts standard input into the words of a command, at the position that `-x` or `-X` selects.
-pub(crate) fn insert_standard_input(source: &StandardInput, words: &mut Vec<Vec<u8>>) -> Step {
+pub(crate) fn insert_standard_input(source: &StandardInput, words: &mut Vec<Vec<u8>>) -> Outcome {
     match source {
         StandardInput::Unused => {}
         StandardInput::LastArgument => words.push(read_standard_input()?),
@@ -415,7 +415,7 @@ fn set_json(options: &mut Options, format: OutputFormat) {
     options.format = format;
 }
 
-fn set_quoted_pattern(options: &mut Options, value: &[u8]) -> Step {
+fn set_quoted_pattern(options: &mut Options, value: &[u8]) -> Outcome {
     let Some(pattern) = unquote(value) else {
         fail!("Invalid quoted string specified for --quoted-pattern.");
     };
@@ -423,7 +423,7 @@ fn set_quoted_pattern(options: &mut Options, value: &[u8]) -> Step {
     Ok(())
 }
 
-fn set_rdb(options: &mut Options, value: &[u8], functions_only: bool) -> Step {
+fn set_rdb(options: &mut Options, value: &[u8], functions_only: bool) -> Outcome {
     if options.rdb_file.is_some() && options.functions_only != functions_only {
         fail!("Option --functions-rdb and --rdb are mutually exclusive.");
     }

@@ -5,7 +5,7 @@ use super::{
     set_leaving, set_quoted_pattern, set_rdb, set_show_pushes, set_tag,
 };
 use crate::connection::Setting;
-use shoal_terminal::exit::Step;
+use shoal_terminal::exit::Outcome;
 use shoal_terminal::tls::TlsOptions;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub(crate) enum Action {
     Name(fn(&mut Flags, String)),
     Connection(Setting),
     /// The next argument is a value that can be wrong.
-    Value(fn(&mut Options, &[u8]) -> Step),
+    Value(fn(&mut Options, &[u8]) -> Outcome),
     /// The next argument is a whole number.
     Integer(fn(&mut Options, i64)),
     /// The next argument is a number, perhaps with a fraction.

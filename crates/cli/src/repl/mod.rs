@@ -13,7 +13,7 @@ use rustyline::Editor;
 use rustyline::error::ReadlineError;
 use rustyline::history::MemHistory;
 use shoal_protocol::quoting::split_arguments;
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::input::{BYTE_ORDER_MARK, read_plain_line};
 use shoal_terminal::output::{self, out};
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ enum Next {
 }
 
 /// Runs the prompt until its end. Returns the exit code.
-pub(crate) fn run(mut session: Session) -> Step<i32> {
+pub(crate) fn run(mut session: Session) -> Outcome<i32> {
     session.interactive = true;
     install_interrupt_handler(&session);
     let mut lines = Lines::open()?;
@@ -101,7 +101,7 @@ fn install_interrupt_handler(session: &Session) {
 }
 
 impl Lines {
-    fn open() -> Step<Self> {
+    fn open() -> Outcome<Self> {
         if !output::is_input_terminal() {
             return Ok(Self::Pipe);
         }
@@ -115,7 +115,7 @@ impl Lines {
     }
 
     /// Returns the next line. Returns `None` at the end of the input or after Ctrl-C.
-    fn next(&mut self, prompt: &str) -> Step<Option<Vec<u8>>> {
+    fn next(&mut self, prompt: &str) -> Outcome<Option<Vec<u8>>> {
         match self {
             Self::Pipe => Ok(read_plain_line()),
             Self::Terminal { editor, .. } => match editor.readline(prompt) {
@@ -171,7 +171,7 @@ impl Lines {
     }
 }
 
-fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Step<Next> {
+fn carry_out(line: &[u8], session: &mut Session, lines: &mut Lines) -> Outcome<Next> {
     if line.is_empty() {
         return Ok(Next::Read);
     }

@@ -9,7 +9,7 @@ use crate::text::leading_integer;
 use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::value::Value;
 use shoal_protocol::{Command, CommandId};
-use shoal_terminal::exit::{Step, fail};
+use shoal_terminal::exit::{Outcome, fail};
 
 /// The commands since MULTI. The limit of the server for transactions also bounds them.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ impl Session {
     }
 
     /// Stops a script if a command would not use the database that it wants. At the prompt, the user sees the one in use.
-    pub(super) fn require_wanted_database(&self, words: &[Vec<u8>]) -> Step {
+    pub(super) fn require_wanted_database(&self, words: &[Vec<u8>]) -> Outcome {
         let is_at_prompt = self.interactive && !self.is_piped;
         if !is_at_prompt && self.is_database_refused && may_use_data(words) {
             fail!("Not sent, because database {} is not selected.", self.options.server.database);
@@ -66,7 +66,7 @@ impl Session {
     }
 
     /// Stops a script if the loss of the connection during this command leaves a state that no new connection can get.
-    pub(super) fn require_restorable_state(&self, words: &[Vec<u8>]) -> Step {
+    pub(super) fn require_restorable_state(&self, words: &[Vec<u8>]) -> Outcome {
         match () {
             () if !self.is_piped => Ok(()),
             () if self.transaction.is_some() => fail!("The transaction is lost."),

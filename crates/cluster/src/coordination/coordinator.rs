@@ -1,10 +1,10 @@
 //! The node that asks the planner for the next step, and orders it.
 
-use super::charter::{Change, Charter};
 use super::losses::Losses;
 use super::message::{Event, Message, Order, Report, State, Status, Task};
 use super::record::Record;
-use super::survey::Survey;
+use super::reports::Reports;
+use super::shared_goal::{Change, SharedGoal};
 use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_founded, running_nodes};
 use crate::{LogLevel, NodeId};
 use shoal_planner::steps::{lacks_members, unfit_members};
@@ -29,7 +29,7 @@ const NO_OWNER: &str = "This node has met a cluster, but none of its primaries w
 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
-    survey: Survey,
+    reports: Reports,
     has_news: bool,
     last_step: Option<LastStep>,
     silent_since: Option<Monotonic>,
@@ -52,8 +52,8 @@ type Verdict = (State, String);
 impl Coordinator {
     pub fn record_report(&mut self, from: NodeId, at: Monotonic, report: Report) {
         let is_same = |old: &Report| Report { stamp_ms: report.stamp_ms, ..old.clone() } == report;
-        self.has_news |= !self.survey.report(from).is_some_and(is_same);
-        self.survey.record(from, at, report);
+        self.has_news |= !self.reports.report(from).is_some_and(is_same);
+        self.reports.record(from, at, report);
     }
 
     pub fn tick(&mut self, turn: &mut Turn<'_>, record: &mut Record, losses: &Losses) {
@@ -62,19 +62,20 @@ impl Coordinator {
         if !(std::mem::take(&mut self.has_news) || is_due || is_working) {
             return;
         }
-        self.survey.drop_old(turn.now);
-        let layout = self.survey.layout(turn, losses, record.charter());
-        let goal = goal_of(turn, record.charter());
+        self.reports.drop_old(turn.now);
+        let layout = self.reports.layout(turn, losses, record.shared_goal());
+        let goal = goal_of(turn, record.shared_goal());
         let (state, detail) = self.decide(turn, record, losses, &goal, &layout);
-        let charter = record.charter().cloned();
+        let shared_goal = record.shared_goal().cloned();
         let unfit = (unfit_members(&goal, &layout).into_iter())
             .filter(|(_, unfitness)| !unfitness.is_brief())
             .filter_map(|(node, unfitness)| Some((NodeId::parse(node.id.as_bytes())?, unfitness)))
             .take(UNFIT_MAX)
             .collect();
-        let status = Status { state, detail, lacks_members: lacks_members(&goal, &layout), unfit, charter };
+        let status =
+            Status { state, detail, lacks_members: lacks_members(&goal, &layout), unfit, shared_goal };
         if is_due || self.status.as_ref().is_none_or(|(last, _)| *last != status) {
-            turn.send(self.survey.reports().map(|(id, _)| id).collect(), &Message::Status(status.clone()));
+            turn.send(self.reports.reports().map(|(id, _)| id).collect(), &Message::Status(status.clone()));
             self.status = Some((status, turn.now));
         }
     }
@@ -87,7 +88,7 @@ impl Coordinator {
         goal: &Goal,
         layout: &Layout,
     ) -> Verdict {
-        if turn.view.identity.mark.is_some() && !is_founded(turn.view) {
+        if turn.view.identity.cluster_id.is_some() && !is_founded(turn.view) {
             return (State::Waiting, NO_OWNER.to_owned());
         }
         let next = shoal_planner::next(goal, layout);
@@ -101,7 +102,7 @@ impl Coordinator {
         if let Next::Wait(obstacle @ (Obstacle::Silent(_) | Obstacle::NoMajority)) = &next {
             return (State::Waiting, obstacle.to_string());
         }
-        let may_disagree = (record.charter().is_none() || !is_founded(turn.view))
+        let may_disagree = (record.shared_goal().is_none() || !is_founded(turn.view))
             && !matches!(next, Next::Wait(Obstacle::Busy(_) | Obstacle::NeedsMembers(_)));
         if let Some(reason) = may_disagree.then(|| self.disagreement(turn, &next)).flatten() {
             return (State::Waiting, reason);
@@ -111,14 +112,14 @@ impl Coordinator {
             Next::Wait(Obstacle::Unfit(_, unfitness)) => !unfitness.is_brief(),
             _ => next == Next::Reached,
         };
-        if let Some(charter) = self.next_charter(turn, record.charter(), layout, has_size) {
-            record.learn(turn, Some(&charter));
+        if let Some(shared_goal) = self.next_shared_goal(turn, record.shared_goal(), layout, has_size) {
+            record.learn(turn, Some(&shared_goal));
             return self.working();
         }
-        // All nodes have this charter now, so no other coordinator has another mark.
-        let unmarked = record.charter().filter(|_| has_size && turn.view.identity.mark.is_none());
-        turn.outputs.extend(unmarked.map(|charter| Output::Mark(charter.mark)));
-        let is_paused = record.charter().is_some_and(|charter| charter.is_paused);
+        // All nodes have this shared goal now, so no other coordinator has another cluster ID.
+        let without_id = record.shared_goal().filter(|_| has_size && turn.view.identity.cluster_id.is_none());
+        turn.outputs.extend(without_id.map(|shared_goal| Output::ClusterId(shared_goal.cluster_id)));
+        let is_paused = record.shared_goal().is_some_and(|shared_goal| shared_goal.is_paused);
         match next {
             Next::Step(step, cause) if is_paused => {
                 (State::Paused, format!("Next, {step}, because {cause}."))
@@ -136,10 +137,10 @@ impl Coordinator {
                 (State::Working, obstacle.to_string())
             }
             Next::Wait(obstacle) => (State::Waiting, obstacle.to_string()),
-            Next::Reached if self.survey.reports().any(|(_, report)| report.work.is_down) => {
+            Next::Reached if self.reports.reports().any(|(_, report)| report.work.is_down) => {
                 (State::Working, "Some nodes do not serve yet.".to_owned())
             }
-            Next::Reached => self.reach(turn, record.charter()),
+            Next::Reached => self.reach(turn, record.shared_goal()),
         }
     }
 
@@ -151,9 +152,9 @@ impl Coordinator {
         (State::Working, step.unwrap_or_else(|| "The nodes exchange their reports.".to_owned()))
     }
 
-    fn reach(&mut self, turn: &Turn<'_>, charter: Option<&Charter>) -> Verdict {
+    fn reach(&mut self, turn: &Turn<'_>, shared_goal: Option<&SharedGoal>) -> Verdict {
         self.last_step = None;
-        let size = charter.map_or(turn.settings.line, |charter| charter.size);
+        let size = shared_goal.map_or(turn.settings.line, |shared_goal| shared_goal.size);
         (State::Reached, format!("The cluster has {}.", size.describe()))
     }
 
@@ -161,7 +162,7 @@ impl Coordinator {
     fn awaits_order(&self, now: Monotonic) -> bool {
         self.last_step.as_ref().is_some_and(|last| {
             let is_done = last.number == 0
-                || self.survey.report(last.event.node).is_some_and(|report| report.order == last.number);
+                || self.reports.report(last.event.node).is_some_and(|report| report.order == last.number);
             !is_done && now.ms_since(last.ordered_at) <= ORDER_VALID_MS
         })
     }
@@ -169,7 +170,7 @@ impl Coordinator {
     /// The reason why these nodes can neither found a cluster nor give their cluster its first goal.
     fn disagreement(&self, turn: &Turn<'_>, next: &Next<'_>) -> Option<String> {
         let reports =
-            || running_nodes(turn.view).filter_map(|node| Some((node, self.survey.report(node.id)?)));
+            || running_nodes(turn.view).filter_map(|node| Some((node, self.reports.report(node.id)?)));
         if let Some((node, report)) = reports().find(|(_, report)| report.line != turn.settings.line) {
             let (one, other) = (report.line.describe(), turn.settings.line.describe());
             return Some(format!(
@@ -187,29 +188,29 @@ impl Coordinator {
         Some(format!("{count}{} {}", address_of(node), report.gap))
     }
 
-    /// Returns a change of the charter, which all nodes must know before the next step.
-    fn next_charter(
+    /// Returns a change of the shared goal, which all nodes must know before the next step.
+    fn next_shared_goal(
         &self,
         turn: &mut Turn<'_>,
-        charter: Option<&Charter>,
+        shared_goal: Option<&SharedGoal>,
         layout: &Layout,
         has_size: bool,
-    ) -> Option<Charter> {
+    ) -> Option<SharedGoal> {
         let line = turn.settings.line;
-        let Some(old) = charter else {
-            let mark = turn.view.identity.mark.unwrap_or_else(|| turn.rng.next_u64());
-            return is_founded(turn.view).then(|| Charter::new(mark, line));
+        let Some(old) = shared_goal else {
+            let cluster_id = turn.view.identity.cluster_id.unwrap_or_else(|| turn.rng.next_u64());
+            return is_founded(turn.view).then(|| SharedGoal::new(cluster_id, line));
         };
         if line != old.line
             && !layout.nodes.iter().any(Node::is_lost)
-            && self.survey.reports().all(|(_, report)| report.line == line && report.is_line_new)
+            && self.reports.reports().all(|(_, report)| report.line == line && report.is_line_new)
         {
             let change =
                 Change { shards: Some(line.shards), replicas: Some(line.replicas), ..Change::default() };
-            return Some(Charter { line, ..old.changed(change) });
+            return Some(SharedGoal { line, ..old.changed(change) });
         }
         let balances = !has_size && (old.balances || layout.owners().count() != usize::from(old.size.shards));
-        (balances != old.balances).then(|| Charter {
+        (balances != old.balances).then(|| SharedGoal {
             revision: old.revision.saturating_add(1),
             balances,
             ..old.clone()
@@ -223,7 +224,7 @@ impl Coordinator {
         let repeated = self.last_step.as_ref().filter(|last| last.event == event && last.slots == node.slots);
         if repeated.is_some_and(|last| turn.now.ms_since(last.ordered_at) < last.retry_ms) {
             let trouble =
-                self.survey.report(id).map(|report| &report.trouble).filter(|text| !text.is_empty());
+                self.reports.report(id).map(|report| &report.trouble).filter(|text| !text.is_empty());
             let failure =
                 trouble.map(|trouble| format!("A step has failed, and is repeated soon: {step}. {trouble}"));
             return failure.map_or_else(|| self.working(), |text| (State::Waiting, text));
@@ -232,7 +233,7 @@ impl Coordinator {
         let limit_ms = if is_voluntary { VOLUNTARY_RETRY_MAX_MS } else { RETRY_MAX_MS };
         let retry_ms = repeated.map_or(FIRST_RETRY_MS, |last| (2 * last.retry_ms).min(limit_ms));
         let mut number = 0;
-        match task.zip(self.survey.report(id)) {
+        match task.zip(self.reports.report(id)) {
             Some((task, report)) => {
                 number = turn.rng.next_u64().max(1);
                 let order = Order { number, stamp_ms: report.stamp_ms, primary: report.primary, task };
@@ -242,20 +243,24 @@ impl Coordinator {
             None => return self.working(),
         }
         turn.log(LogLevel::Verbose, format!("Ordering a step: {step}."));
-        turn.send(self.survey.reports().map(|(id, _)| id).collect(), &Message::Event(event.clone()));
+        turn.send(self.reports.reports().map(|(id, _)| id).collect(), &Message::Event(event.clone()));
         self.last_step =
             Some(LastStep { event, slots: node.slots.clone(), number, ordered_at: turn.now, retry_ms });
         self.working()
     }
 }
 
-fn goal_of(turn: &Turn<'_>, charter: Option<&Charter>) -> Goal {
-    let size = charter.map_or(turn.settings.line, |charter| charter.size);
+fn goal_of(turn: &Turn<'_>, shared_goal: Option<&SharedGoal>) -> Goal {
+    let size = shared_goal.map_or(turn.settings.line, |shared_goal| shared_goal.size);
     Goal {
         shards: size.shards.into(),
         replicas: size.replicas.into(),
-        leaving: charter.into_iter().flat_map(|charter| &charter.leaving).map(NodeId::to_string).collect(),
-        balances: charter.is_some_and(|charter| charter.balances),
+        leaving: shared_goal
+            .into_iter()
+            .flat_map(|shared_goal| &shared_goal.leaving)
+            .map(NodeId::to_string)
+            .collect(),
+        balances: shared_goal.is_some_and(|shared_goal| shared_goal.balances),
         uses_all_nodes: false,
         replace_after_ms: turn.settings.replace_after_ms,
         forget_after_ms: turn.settings.forget_after_ms,

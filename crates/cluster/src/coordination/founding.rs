@@ -4,9 +4,9 @@
 //! if it is empty, has never seen an owner of slots, and has met all addresses of `cluster-join`. It saves the pledge
 //! first, and gives no second one until the attempt is over. With all pledges, the founder takes all slots at once.
 
-use super::charter::Size;
 use super::message::{FoundingMessage, Message};
 use super::record::{Pledge, Record};
+use super::shared_goal::Size;
 use super::{Action, Output, REPEAT_MS, Turn, is_founded, running_nodes};
 use crate::view::ViewRole;
 use crate::{LogLevel, NodeId};

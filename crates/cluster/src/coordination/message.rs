@@ -1,7 +1,7 @@
 //! The messages between the nodes and their coordinator.
 
-use super::charter::{Charter, Size};
 use super::fields::{self, Fields};
+use super::shared_goal::{SharedGoal, Size};
 use crate::{NodeId, SlotRanges, SlotSet};
 use shoal_planner::fitness::{Condition, Level, Unfitness};
 use shoal_protocol::slot::SLOT_COUNT;
@@ -14,7 +14,7 @@ pub(super) enum Message {
     Order(Order),
     Event(Event),
     /// An operator has changed the goal.
-    Change(Charter),
+    Change(SharedGoal),
     Founding(FoundingMessage),
 }
 
@@ -45,7 +45,7 @@ pub struct Checkup {
 pub enum Standing {
     #[default]
     Settled,
-    /// The node is not in step, or the members change.
+    /// The node is not caught up, or the members change.
     Changing,
     /// The node is a primary, and lacks its only other member. It has all confirmed writes, but takes no more.
     LacksPartner,
@@ -72,7 +72,7 @@ pub(super) struct Report {
     /// The number of the last order, and the reason if it has failed.
     pub order: u64,
     pub trouble: String,
-    pub charter: Option<Charter>,
+    pub shared_goal: Option<SharedGoal>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ pub(super) struct Status {
     pub lacks_members: bool,
     /// The members that should not lead.
     pub unfit: Vec<(NodeId, Unfitness)>,
-    pub charter: Option<Charter>,
+    pub shared_goal: Option<SharedGoal>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +171,7 @@ impl Message {
                 why: fields.text("why"),
                 is_promotion: fields.value("promotion").unwrap_or(false),
             }),
-            "change" => Self::Change(Charter::read(&fields)?),
+            "change" => Self::Change(SharedGoal::read(&fields)?),
             "ask" => Self::Founding(FoundingMessage::Ask(
                 attempt()?,
                 fields.value("size")?,
@@ -198,7 +198,7 @@ impl fmt::Display for Message {
                     &[("node", node), ("what", what), ("why", why), ("promotion", is_promotion)],
                 )
             }
-            Self::Change(charter) => write!(formatter, "change\n{charter}"),
+            Self::Change(shared_goal) => write!(formatter, "change\n{shared_goal}"),
             Self::Founding(FoundingMessage::Ask(attempt, size, shard)) => {
                 writeln!(formatter, "ask\nattempt {attempt}\nsize {size}\nshard {}", fields::list(shard))
             }
@@ -233,7 +233,7 @@ impl Report {
             gap: fields.text("gap"),
             order: fields.value("order")?,
             trouble: fields.text("trouble"),
-            charter: Charter::read(fields),
+            shared_goal: SharedGoal::read(fields),
         })
     }
 }
@@ -261,7 +261,7 @@ impl fmt::Display for Report {
             ],
         )?;
         self.checkup.iter().try_for_each(|checkup| checkup.fmt(formatter))?;
-        self.charter.iter().try_for_each(|charter| charter.fmt(formatter))
+        self.shared_goal.iter().try_for_each(|shared_goal| shared_goal.fmt(formatter))
     }
 }
 
@@ -335,7 +335,7 @@ impl Status {
             detail: fields.text("detail"),
             lacks_members: fields.value("lacks-members")?,
             unfit: fields.text("unfit").split(' ').filter_map(parse_unfit).collect(),
-            charter: Charter::read(fields),
+            shared_goal: SharedGoal::read(fields),
         })
     }
 }
@@ -349,7 +349,7 @@ impl fmt::Display for Status {
             formatter,
             &[("detail", &self.detail), ("lacks-members", &self.lacks_members), ("unfit", &unfit.join(" "))],
         )?;
-        self.charter.iter().try_for_each(|charter| charter.fmt(formatter))
+        self.shared_goal.iter().try_for_each(|shared_goal| shared_goal.fmt(formatter))
     }
 }
 

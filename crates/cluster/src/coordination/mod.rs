@@ -11,7 +11,6 @@
 //! against its own state, and refuses an old one. Messages can get lost, so all of them are repeated.
 //! `docs/development/coordination.md` has the reasons and the formats.
 
-mod charter;
 mod coordinator;
 mod discovery;
 mod fields;
@@ -19,14 +18,15 @@ mod founding;
 mod losses;
 mod message;
 mod record;
+mod reports;
 mod setbacks;
-mod survey;
+mod shared_goal;
 #[cfg(test)]
 mod tests;
 
-pub use charter::{Change, Charter, LEAVING_MAX, REPLICAS_MAX, Size};
 pub use discovery::Seed;
 pub use message::{Checkup, Event, Standing, State, Work};
+pub use shared_goal::{Change, LEAVING_MAX, REPLICAS_MAX, SharedGoal, Size};
 pub use shoal_planner::fitness::{Condition, Level, SLOW_SYNC_MS, Unfitness, needed_bytes};
 
 use crate::view::{NodeFacts, ViewRole};
@@ -79,7 +79,7 @@ pub enum Output {
         text: String,
     },
     Meet(Contact),
-    Mark(u64),
+    ClusterId(u64),
     /// These members come last in a failover.
     Unfit(Vec<NodeId>),
     /// [`Coordination::record_trouble`] reports a failure.
@@ -148,8 +148,8 @@ impl Coordination {
     }
 
     /// The goal. `None` until the cluster is founded.
-    pub fn charter(&self) -> Option<&Charter> {
-        self.record.charter()
+    pub fn shared_goal(&self) -> Option<&SharedGoal> {
+        self.record.shared_goal()
     }
 
     /// Whether this node has found its role since its start. A spare has it when no shard lacks a member.
@@ -163,7 +163,9 @@ impl Coordination {
             return (State::Waiting, reason.to_owned());
         }
         match self.current_status(now) {
-            Some(status) if status.state == State::Waiting || status.charter.as_ref() == self.charter() => {
+            Some(status)
+                if status.state == State::Waiting || status.shared_goal.as_ref() == self.shared_goal() =>
+            {
                 (status.state, status.detail.clone())
             }
             Some(_) => (State::Working, "The new goal is on its way to all nodes.".to_owned()),
@@ -213,18 +215,19 @@ impl Coordination {
     pub fn change(&mut self, turn: &mut Turn<'_>, change: Change) -> Result<(), String> {
         // The last change may have reached another node a moment ago.
         for (_, _, message) in &self.inbox {
-            if let Message::Change(charter) = message {
-                self.record.learn(turn, Some(charter));
+            if let Message::Change(shared_goal) = message {
+                self.record.learn(turn, Some(shared_goal));
             }
         }
-        let charter = self.charter().ok_or("ERR The cluster is not founded yet. CLUSTER GOAL says why")?;
+        let shared_goal =
+            self.shared_goal().ok_or("ERR The cluster is not founded yet. CLUSTER GOAL says why")?;
         if self.current_status(turn.now).is_none() {
             return Err("TRYAGAIN This node does not reach the coordinator of the cluster".to_owned());
         }
-        let changed = charter.changed(change.clone());
+        let changed = shared_goal.changed(change.clone());
         let generation = changed.generation;
         self.record
-            .save_charter(turn, changed.clone())
+            .save_shared_goal(turn, changed.clone())
             .map_err(|reason| format!("ERR The goal was not saved: {reason}"))?;
         let others = running_nodes(turn.view).map(|node| node.id).filter(|id| *id != turn.me.id);
         turn.send(others.collect(), &Message::Change(changed));
@@ -235,10 +238,10 @@ impl Coordination {
     /// Repeats the last change of this node if a simultaneous change of another node has replaced it.
     fn defend_change(&mut self, turn: &mut Turn<'_>) {
         self.own_change.take_if(|(_, _, at)| turn.now.ms_since(*at) > STATUS_VALID_MS);
-        let Some(charter) = self.record.charter() else { return };
-        let lost = self
-            .own_change
-            .take_if(|(change, generation, _)| charter.generation == *generation && !charter.has(change));
+        let Some(shared_goal) = self.record.shared_goal() else { return };
+        let lost = self.own_change.take_if(|(change, generation, _)| {
+            shared_goal.generation == *generation && !shared_goal.has(change)
+        });
         if let Some(Err(reason)) = lost.map(|(change, ..)| self.change(turn, change)) {
             turn.log(LogLevel::Warning, format!("A change of the goal is lost: {reason}"));
         }
@@ -286,13 +289,13 @@ impl Coordination {
     fn handle(&mut self, turn: &mut Turn<'_>, from: NodeId, at: Monotonic, message: Message, chosen: NodeId) {
         match message {
             Message::Report(report) => {
-                self.record.learn(turn, report.charter.as_ref());
+                self.record.learn(turn, report.shared_goal.as_ref());
                 self.coordinator.iter_mut().for_each(|own| own.record_report(from, at, report.clone()));
             }
             Message::Status(status) if from == chosen => self.record_status(turn, status, at),
             Message::Order(order) if from == chosen => self.obey(turn, order),
             Message::Status(_) | Message::Order(_) => {}
-            Message::Change(charter) => self.record.learn(turn, Some(&charter)),
+            Message::Change(shared_goal) => self.record.learn(turn, Some(&shared_goal)),
             Message::Event(event) => {
                 if event.is_promotion {
                     self.losses.record_promotion(at, event.node);
@@ -311,17 +314,17 @@ impl Coordination {
     }
 
     fn record_status(&mut self, turn: &mut Turn<'_>, status: Status, at: Monotonic) {
-        self.record.learn(turn, status.charter.as_ref());
-        if let Some(charter) = self.record.charter() {
-            if self.first_size.is_none() && charter.size != turn.settings.line {
+        self.record.learn(turn, status.shared_goal.as_ref());
+        if let Some(shared_goal) = self.record.shared_goal() {
+            if self.first_size.is_none() && shared_goal.size != turn.settings.line {
                 let text = format!(
                     "The goal of the cluster is {}. The numbers of this node count when all nodes have restarted \
                      with them. CLUSTER GOAL SET changes the goal at once.",
-                    charter.size.describe()
+                    shared_goal.size.describe()
                 );
                 turn.log(LogLevel::Notice, text);
             }
-            self.first_size.get_or_insert(Some(charter.size)).take_if(|first| *first != charter.size);
+            self.first_size.get_or_insert(Some(shared_goal.size)).take_if(|first| *first != shared_goal.size);
             let has_role = turn.view.role != ViewRole::Primary || !turn.me.slots.is_empty();
             self.is_placed |= has_role || !status.lacks_members;
         }
@@ -366,7 +369,7 @@ impl Coordination {
             gap: if is_founded(turn.view) { String::new() } else { gap().unwrap_or_default() },
             order: self.last_order.0,
             trouble: self.last_order.1.clone(),
-            charter: self.charter().cloned(),
+            shared_goal: self.shared_goal().cloned(),
         };
         let is_known = |(last, receiver, at): &(Report, NodeId, Monotonic)| {
             *last == report && *receiver == coordinator && turn.now.ms_since(*at) < REPEAT_MS

@@ -1,9 +1,9 @@
-//! The state that a node saves: the charter of its cluster, or its pledge to a founder.
+//! The state that a node saves: the shared goal of its cluster, or its pledge to a founder.
 
-use super::charter::Charter;
 use super::fields::{self, Fields};
+use super::shared_goal::SharedGoal;
 use super::{Turn, address_of, is_founded, is_running};
-use crate::digests::forked_mark;
+use crate::digests::forked_cluster_id;
 use crate::view::IdentityFacts;
 use crate::{ClusterView, LogLevel, NodeFlags, NodeId};
 use shoal_state_machine::Monotonic;
@@ -15,11 +15,11 @@ const RETRY_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
 pub(super) struct Record {
-    charter: Option<Charter>,
+    shared_goal: Option<SharedGoal>,
     pledge: Option<Pledge>,
-    /// The file cannot be read. It may have had a charter, so this node founds no cluster.
+    /// The file cannot be read. It may have had a shared goal, so this node founds no cluster.
     is_damaged: bool,
-    /// The time of the next attempt to save a charter that is only in memory.
+    /// The time of the next attempt to save a shared goal that is only in memory.
     retry_at: Option<Monotonic>,
 }
 
@@ -36,60 +36,60 @@ impl Record {
     pub fn parse(bytes: &[u8]) -> Self {
         let fields = Fields::parse(bytes)
             .filter(|fields| fields.kind == KIND && bytes.ends_with(LAST_LINE.as_bytes()));
-        let charter = fields.as_ref().and_then(Charter::read);
+        let shared_goal = fields.as_ref().and_then(SharedGoal::read);
         let pledge = fields.as_ref().and_then(|fields| {
             let shard = fields.nodes("shard")?;
             Some(Pledge { attempt: fields.value("attempt")?, founder: fields.node("founder")?, shard })
         });
-        let is_damaged = charter.is_none() && pledge.is_none() && bytes != text(None, None).as_bytes();
-        Self { charter, pledge, is_damaged, retry_at: None }
+        let is_damaged = shared_goal.is_none() && pledge.is_none() && bytes != text(None, None).as_bytes();
+        Self { shared_goal, pledge, is_damaged, retry_at: None }
     }
 
-    pub fn charter(&self) -> Option<&Charter> {
-        self.charter.as_ref()
+    pub fn shared_goal(&self) -> Option<&SharedGoal> {
+        self.shared_goal.as_ref()
     }
 
     pub fn pledge(&self) -> Option<&Pledge> {
         self.pledge.as_ref()
     }
 
-    /// Keeps the charter through `cluster-fork`, drops that of another cluster, and repeats a failed save.
+    /// Keeps the shared goal through `cluster-fork`, drops that of another cluster, and repeats a failed save.
     pub fn review(&mut self, turn: &mut Turn<'_>) {
-        let IdentityFacts { mark, name, .. } = &turn.view.identity;
-        if let (Some(charter), Some(mark), Some(name)) = (&mut self.charter, *mark, name)
-            && charter.mark != mark
-            && forked_mark(Some(charter.mark), name) == mark
+        let IdentityFacts { cluster_id, name, .. } = &turn.view.identity;
+        if let (Some(shared_goal), Some(cluster_id), Some(name)) = (&mut self.shared_goal, *cluster_id, name)
+            && shared_goal.cluster_id != cluster_id
+            && forked_cluster_id(Some(shared_goal.cluster_id), name) == cluster_id
         {
-            charter.mark = mark;
+            shared_goal.cluster_id = cluster_id;
             self.save_or_retry(turn);
         }
-        self.charter.take_if(|charter| is_foreign(turn.view, charter));
+        self.shared_goal.take_if(|shared_goal| is_foreign(turn.view, shared_goal));
         if self.retry_at.is_some_and(|at| at <= turn.now) {
             self.save_or_retry(turn);
         }
     }
 
-    /// Takes the charter of another node if it is newer. A full disk does not keep this node on an old goal.
-    pub fn learn(&mut self, turn: &mut Turn<'_>, charter: Option<&Charter>) {
-        // A charter without a cluster stays on its node, so that CLUSTER RESET of that node removes it.
-        let charter = charter.filter(|new| is_founded(turn.view) && !is_foreign(turn.view, new));
-        if let Some(charter) = charter.filter(|new| Some(*new) > self.charter()) {
-            *self = Self { charter: Some(charter.clone()), ..Self::default() };
+    /// Takes the shared goal of another node if it is newer. A full disk does not keep this node on an old goal.
+    pub fn learn(&mut self, turn: &mut Turn<'_>, shared_goal: Option<&SharedGoal>) {
+        // A shared goal without a cluster stays on its node, so that CLUSTER RESET of that node removes it.
+        let shared_goal = shared_goal.filter(|new| is_founded(turn.view) && !is_foreign(turn.view, new));
+        if let Some(shared_goal) = shared_goal.filter(|new| Some(*new) > self.shared_goal()) {
+            *self = Self { shared_goal: Some(shared_goal.clone()), ..Self::default() };
             self.save_or_retry(turn);
         }
     }
 
     /// # Errors
     /// The file was not written, and nothing has changed.
-    pub fn save_charter(&mut self, turn: &mut Turn<'_>, charter: Charter) -> Result<(), String> {
-        (turn.disk)(&text(Some(&charter), None))?;
-        self.charter = Some(charter);
+    pub fn save_shared_goal(&mut self, turn: &mut Turn<'_>, shared_goal: SharedGoal) -> Result<(), String> {
+        (turn.disk)(&text(Some(&shared_goal), None))?;
+        self.shared_goal = Some(shared_goal);
         Ok(())
     }
 
     /// Returns false if the file was not written. Then nothing has changed.
     pub fn save_pledge(&mut self, turn: &mut Turn<'_>, pledge: Option<Pledge>) -> bool {
-        if self.pledge != pledge && (turn.disk)(&text(self.charter(), pledge.as_ref())).is_err() {
+        if self.pledge != pledge && (turn.disk)(&text(self.shared_goal(), pledge.as_ref())).is_err() {
             return false;
         }
         self.pledge = pledge;
@@ -103,7 +103,7 @@ impl Record {
 
     /// The reason why this node must not take part in a new founding.
     pub fn obstacle(&self, view: &ClusterView) -> Option<String> {
-        if self.charter.is_some() || self.is_damaged || view.identity.mark.is_some() {
+        if self.shared_goal.is_some() || self.is_damaged || view.identity.cluster_id.is_some() {
             let text = "was a part of a cluster, and waits for its nodes. CLUSTER RESET makes it a new node.";
             return Some(text.to_owned());
         }
@@ -117,7 +117,7 @@ impl Record {
     }
 
     fn save_or_retry(&mut self, turn: &mut Turn<'_>) {
-        let result = (turn.disk)(&text(self.charter(), self.pledge()));
+        let result = (turn.disk)(&text(self.shared_goal(), self.pledge()));
         if let Some(reason) = result.as_ref().err().filter(|_| self.retry_at.is_none()) {
             turn.log(LogLevel::Warning, format!("The goal of the cluster was not saved: {reason}"));
         }
@@ -146,14 +146,14 @@ fn may_have_served(view: &ClusterView, pledge: &Pledge) -> bool {
     find(&pledge.founder).is_some_and(is_running) || 2 * harmless < pledge.shard.len()
 }
 
-fn is_foreign(view: &ClusterView, charter: &Charter) -> bool {
-    view.identity.mark.is_some_and(|mark| mark != charter.mark)
+fn is_foreign(view: &ClusterView, shared_goal: &SharedGoal) -> bool {
+    view.identity.cluster_id.is_some_and(|cluster_id| cluster_id != shared_goal.cluster_id)
 }
 
-fn text(charter: Option<&Charter>, pledge: Option<&Pledge>) -> String {
-    let charter = charter.map(Charter::to_string).unwrap_or_default();
+fn text(shared_goal: Option<&SharedGoal>, pledge: Option<&Pledge>) -> String {
+    let shared_goal = shared_goal.map(SharedGoal::to_string).unwrap_or_default();
     let pledge = pledge.map(|Pledge { attempt, founder, shard }| {
         format!("attempt {attempt}\nfounder {founder}\nshard {}\n", fields::list(shard))
     });
-    format!("{KIND}\n{charter}{}{LAST_LINE}", pledge.unwrap_or_default())
+    format!("{KIND}\n{shared_goal}{}{LAST_LINE}", pledge.unwrap_or_default())
 }

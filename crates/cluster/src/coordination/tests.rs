@@ -1,10 +1,10 @@
 //! The formats. The simulator of healing tests the behaviour of whole clusters.
 
-use super::charter::{Change, Charter, Size};
 use super::message::{
     Checkup, Event, FoundingMessage, Message, Order, Report, Standing, State, Status, Task, Work,
 };
 use super::record::Record;
+use super::shared_goal::{Change, SharedGoal, Size};
 use super::{Condition, Level, Unfitness};
 use crate::NodeId;
 
@@ -14,8 +14,9 @@ fn id(letter: u8) -> NodeId {
     NodeId::parse(&[letter; 40]).unwrap()
 }
 
-fn charter() -> Charter {
-    Charter::new(7, SIZE).changed(Change { leaving: Some([id(b'a'), id(b'b')].into()), ..Change::default() })
+fn shared_goal() -> SharedGoal {
+    SharedGoal::new(7, SIZE)
+        .changed(Change { leaving: Some([id(b'a'), id(b'b')].into()), ..Change::default() })
 }
 
 fn order(task: Task) -> Message {
@@ -59,14 +60,14 @@ fn every_message_survives_a_round_trip() {
         gap: "finds no address for a.".to_owned(),
         order: 4,
         trouble: String::new(),
-        charter: Some(charter()),
+        shared_goal: Some(shared_goal()),
     };
     let status = Status {
         state: State::Paused,
         detail: "A b.".to_owned(),
         lacks_members: true,
         unfit: Unfitness::ALL.map(|reason| (id(b'a'), reason)).into(),
-        charter: None,
+        shared_goal: None,
     };
     for message in [
         Message::Report(report),
@@ -78,7 +79,7 @@ fn every_message_survives_a_round_trip() {
             is_promotion: true,
         }),
         order(Task::Replicate(id(b'a'))),
-        Message::Change(charter()),
+        Message::Change(shared_goal()),
         order(Task::Release),
         order(Task::Promote),
         order(Task::Found),
@@ -104,16 +105,16 @@ fn orders_with_impossible_slots_are_dropped() {
 
 #[test]
 fn the_change_of_an_operator_wins_against_the_notes_of_a_coordinator() {
-    let noted = Charter { revision: 9, balances: true, ..charter() };
-    assert!(charter() < noted);
-    assert!(noted < charter().changed(Change { shards: Some(1), ..Change::default() }));
+    let noted = SharedGoal { revision: 9, balances: true, ..shared_goal() };
+    assert!(shared_goal() < noted);
+    assert!(noted < shared_goal().changed(Change { shards: Some(1), ..Change::default() }));
 }
 
 #[test]
-fn a_file_that_is_cut_off_has_no_charter() {
-    let text = format!("shoal-goal 1\n{}end\n", charter());
-    assert_eq!(Record::parse(text.as_bytes()).charter(), Some(&charter()));
+fn a_file_that_is_cut_off_has_no_shared_goal() {
+    let text = format!("shoal-goal 1\n{}end\n", shared_goal());
+    assert_eq!(Record::parse(text.as_bytes()).shared_goal(), Some(&shared_goal()));
     for length in 0..text.len() {
-        assert_eq!(Record::parse(&text.as_bytes()[..length]).charter(), None, "{length}");
+        assert_eq!(Record::parse(&text.as_bytes()[..length]).shared_goal(), None, "{length}");
     }
 }

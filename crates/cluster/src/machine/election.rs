@@ -9,9 +9,9 @@
 //!
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
 
-use super::deputy::Wish;
 use super::effects::{Action, Check, Effect, Timer};
-use super::relief::Relief;
+use super::provisional_primary::Wish;
+use super::replacement::Replacement;
 use super::state::State;
 use super::vote::Voter;
 use super::{hand_over, links, ranking};
@@ -67,7 +67,7 @@ pub(super) struct Election {
     /// The primary that this node has replaced, until one of the two becomes a replica.
     replaced: Option<NodeKey>,
     voter: Voter,
-    relief: Relief,
+    replacement: Replacement,
 }
 
 /// A manual failover to this replica. [`hand_over`] has the side of the primary.
@@ -144,15 +144,15 @@ impl Election {
             status_at: state.now(),
             replaced: None,
             voter: Voter::new(state, saved),
-            relief: Relief::default(),
+            replacement: Replacement::default(),
         }
     }
 
     /// Does the next step of an election, if there is a reason for one.
     pub fn run(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) -> Vec<Effect> {
         let is_manual = self.manual.is_some_and(|manual| manual.can_start && !manual.is_over(state));
-        let is_forced = is_manual || self.relief.is_agreed(state, status);
-        if !has_reason_for_election(state, is_forced) || state.deputy().is_some() && !is_manual {
+        let is_forced = is_manual || self.replacement.is_agreed(state, status);
+        if !has_reason_for_election(state, is_forced) || state.provisional_primary().is_some() && !is_manual {
             self.phase = Phase::Idle;
             self.quick_retries = 0;
             state.timers().clear(Timer::Election);
@@ -244,7 +244,7 @@ impl Election {
     /// Allows this replica to replace its primary once it has the data of the primary. A status can be older than a change of
     /// the primary. It counts only if the executor has confirmed the view with this change (`is_in_force`).
     pub fn record_status(&mut self, state: &mut State, status: &NodeStatus, is_in_force: bool) {
-        if self.never_synced && status.has_been_in_step && is_in_force {
+        if self.never_synced && status.has_caught_up && is_in_force {
             self.never_synced = false;
             state.changed();
         }
@@ -262,13 +262,13 @@ impl Election {
         self.never_synced |=
             state.my_primary() != Some(primary) && !(state.config().is_durable && is_same_shard);
         (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
-        self.relief = Relief::default();
+        self.replacement = Replacement::default();
     }
 
     /// Records that this node is a primary now.
     pub fn record_promotion(&mut self, replaced: Option<NodeKey>) {
         (self.phase, self.manual, self.never_synced, self.replaced) = (Phase::Idle, None, false, replaced);
-        self.relief = Relief::default();
+        self.replacement = Replacement::default();
     }
 
     /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node has their
@@ -300,16 +300,16 @@ impl Election {
 
     /// Whether voters must accept that the primary has not failed.
     pub fn is_forced(&self) -> bool {
-        self.is_manual() || self.wants_relief()
+        self.is_manual() || self.wants_replacement()
     }
 
-    pub fn wants_relief(&self) -> bool {
-        self.relief.is_wanted()
+    pub fn wants_replacement(&self) -> bool {
+        self.replacement.is_wanted()
     }
 
     pub fn wish(&self, state: &State, status: &NodeStatus) -> Wish {
-        match self.relief.is_wanted() {
-            true if self.relief.is_agreed(state, status) => Wish::OfMajority,
+        match self.replacement.is_wanted() {
+            true if self.replacement.is_agreed(state, status) => Wish::OfMajority,
             true => Wish::Own,
             false => Wish::None,
         }
@@ -320,8 +320,8 @@ impl Election {
         status.is_leader && state.ms_since(self.status_at) < state.config().stuck_after_ms()
     }
 
-    pub fn review_relief(&mut self, state: &mut State, status: &NodeStatus) -> Vec<Effect> {
-        self.relief.review(state, status, self.status_at)
+    pub fn review_replacement(&mut self, state: &mut State, status: &NodeStatus) -> Vec<Effect> {
+        self.replacement.review(state, status, self.status_at)
     }
 
     /// Starts a manual failover. With `force`, the replica does not wait for the primary.
@@ -578,7 +578,7 @@ fn should_wait_for_primary(state: &State, status: &NodeStatus) -> bool {
         PrimaryLink::Up { .. } => true,
         PrimaryLink::Down { since_ms } => since_ms <= failed_ms + CURRENT_WITHIN_MS,
     };
-    let is_current = was_linked && status.has_been_in_step && !status.is_without_data;
+    let is_current = was_linked && status.has_caught_up && !status.is_without_data;
     primary.has_failed_early && !is_current && failed_ms < state.config().node_timeout_ms
 }
 

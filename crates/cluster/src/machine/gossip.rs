@@ -285,12 +285,12 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     node.is_shoal = header.shoal_version > 0;
     node.replica_priority = extensions.replica_priority.unwrap_or(DEFAULT_PRIORITY);
     node.is_durable = Some(extensions.is_durable);
-    node.wants_relief = extensions.wants_relief;
+    node.wants_replacement = extensions.wants_replacement;
     node.is_provisional = extensions.is_provisional;
     // A node that has just started sends no extensions of Shoal yet.
-    let knows_deputies = header.shoal_version >= crate::wire::DEPUTY_VERSION;
-    if !knows_deputies || extensions.shard_id.is_some() {
-        node.keeps_safe_slots = Some(knows_deputies && extensions.is_durable);
+    let knows_provisional_primaries = header.shoal_version >= crate::wire::PROVISIONAL_PRIMARY_VERSION;
+    if !knows_provisional_primaries || extensions.shard_id.is_some() {
+        node.keeps_safe_slots = Some(knows_provisional_primaries && extensions.is_durable);
     }
     let takes_slots = header.shoal_version >= crate::wire::TAKES_SLOTS_VERSION;
     let mut has_changed = node.hostname != extensions.hostname || node.takes_slots != takes_slots;

@@ -2,7 +2,7 @@
 
 use super::effects::{Check, Effect};
 use super::migration::ReplicaMigration;
-use super::restart::{RestartCheck, Step};
+use super::restart::{RestartAction, RestartCheck};
 use super::state::State;
 use crate::messages::{Header, ReplicaCopy};
 use crate::tables::Node;
@@ -160,7 +160,7 @@ impl Health {
         }
     }
 
-    pub fn update_restart_stage(&mut self, state: &mut State) -> Option<Step> {
+    pub fn update_restart_stage(&mut self, state: &mut State) -> Option<RestartAction> {
         let before = self.restart_check.stage();
         let step = self.restart_check.advance(state, &self.status);
         self.restart_check.record_keys(state, &self.status);

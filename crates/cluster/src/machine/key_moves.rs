@@ -137,7 +137,7 @@ pub(super) fn resume(state: &mut State, moves: &[KeyMove]) {
         if side == MoveSide::Taken {
             record_end(state, slot, other, true);
         }
-        // A deputy gets a migrating slot only with its ratification.
+        // A provisional primary gets a migrating slot only with its ratification.
         let is_leftover = state.me().is_provisional
             && side == MoveSide::Migrating
             && state.slots().owner(slot).is_some_and(|owner| state.is_of_my_shard(owner));

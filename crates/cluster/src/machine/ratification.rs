@@ -1,9 +1,9 @@
 //! A vote of all shards on a new config epoch.
 //!
 //! Votes of a majority of the primaries are safe because two majorities share a node. A
-//! [deputy](super::deputy) lacks the knowledge of its predecessor, so it is *provisional*: it gives no votes,
+//! [provisional primary](super::provisional primary) lacks the knowledge of its predecessor, so it is *provisional*: it gives no votes,
 //! and moves no slots. It asks the leader of every other shard instead. Each leader announces all safe slots
-//! of its shard. So after this vote, the deputy knows each slot that another shard has served, and can take
+//! of its shard. So after this vote, the provisional primary knows each slot that another shard has served, and can take
 //! the *leftovers* of its predecessor.
 //!
 //! Lost primaries may also have voted for claims that no node has seen. The new epoch is far above these. All
@@ -133,7 +133,7 @@ impl Ratification {
         }
     }
 
-    /// Lets a deputy finish first. Its request outdates the unconfirmed claims of this node. A new attempt for
+    /// Lets a provisional primary finish first. Its request outdates the unconfirmed claims of this node. A new attempt for
     /// them would defeat it, and these claims need its vote.
     fn give_way(&mut self, state: &State) {
         let last = state.last_ratification();
@@ -220,7 +220,7 @@ pub(super) fn on_request(
 }
 
 /// Must precede the demotion of another node. A predecessor that returns with old files does not know its last slots, and
-/// follows this deputy too early. These slots stay leftovers.
+/// follows this provisional primary too early. These slots stay leftovers.
 pub(super) fn see_demotion(state: &mut State, key: NodeKey) {
     let slots = predecessors(state)
         .find(|(other, _)| *other == key)

@@ -24,7 +24,7 @@ const RECENT_MS: u64 = 600_000;
 
 /// The next step of the primary.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum RestartAction {
     /// Ping these replicas, because their reports are missing.
     Ask(Vec<NodeKey>),
     /// Ask this replica to take over.
@@ -44,7 +44,7 @@ pub(super) struct RestartCheck {
     keepers: Vec<NodeKey>,
     has_logged_wait: bool,
     /// This replica was in step with an earlier primary of its shard, or was that primary.
-    was_in_step: bool,
+    was_caught_up: bool,
     /// This process may have replicas.
     has_served: bool,
     /// A replica has reported keys since the last status. They may come from writes that this status does not show.
@@ -105,9 +105,9 @@ impl RestartCheck {
     ) {
         let is_current = match state.me().is_primary() {
             true => self.stage != RestartStage::Comparing,
-            false => self.was_in_step || status.has_been_in_step,
+            false => self.was_caught_up || status.has_caught_up,
         };
-        self.was_in_step = is_current && state.is_of_my_shard(primary);
+        self.was_caught_up = is_current && state.is_of_my_shard(primary);
         self.keepers.clear();
         self.handed_over_at = handed_over_at;
     }
@@ -134,13 +134,13 @@ impl RestartCheck {
 
     /// The report of this node for its own primary. `None` while the files are being loaded.
     pub fn own_copy(&self, status: &NodeStatus) -> Option<ReplicaCopy> {
-        let is_live = status.has_been_in_step || self.was_in_step;
+        let is_live = status.has_caught_up || self.was_caught_up;
         let is_recent = matches!(status.primary_link, PrimaryLink::Down { since_ms } if since_ms < RECENT_MS);
         self.is_loaded.then_some(match (status.has_keys_of_shard, is_live) {
             _ if matches!(status.primary_link, PrimaryLink::Up { .. }) => ReplicaCopy::Linked,
             (false, _) => ReplicaCopy::Missing,
             (true, false) => ReplicaCopy::Stored,
-            (true, true) if is_recent && status.has_been_in_step => ReplicaCopy::Recent,
+            (true, true) if is_recent && status.has_caught_up => ReplicaCopy::Recent,
             (true, true) => ReplicaCopy::Live,
         })
     }
@@ -148,12 +148,12 @@ impl RestartCheck {
     /// The offset that belongs to this report. An import can extend the stream after a handover, but adds no
     /// writes of clients.
     pub fn offset_of_copy(&self, status: &NodeStatus) -> u64 {
-        let handed_over_at = self.handed_over_at.filter(|_| !status.has_been_in_step);
+        let handed_over_at = self.handed_over_at.filter(|_| !status.has_caught_up);
         status.replication_offset.min(handed_over_at.unwrap_or(u64::MAX))
     }
 
     /// Updates the stage.
-    pub fn advance(&mut self, state: &mut State, status: &NodeStatus) -> Option<Step> {
+    pub fn advance(&mut self, state: &mut State, status: &NodeStatus) -> Option<RestartAction> {
         if state.exclusion().is_some() {
             self.started_at = state.now();
             return None;
@@ -212,7 +212,11 @@ impl RestartCheck {
         {
             silent = self.silent_keepers(state);
         }
-        let step = if silent.is_empty() { best.map(Step::HandOver) } else { Some(Step::Ask(silent)) };
+        let step = if silent.is_empty() {
+            best.map(RestartAction::HandOver)
+        } else {
+            Some(RestartAction::Ask(silent))
+        };
         self.stage = match step {
             Some(_) => RestartStage::Comparing,
             None if is_empty => RestartStage::Empty,

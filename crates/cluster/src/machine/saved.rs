@@ -86,7 +86,7 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         voted_against: Vec::new(),
         never_synced: false,
         had_keys: false,
-        mark: None,
+        cluster_id: None,
         name: None,
         join_digest: None,
         fork_id: None,

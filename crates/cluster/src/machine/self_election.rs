@@ -1,16 +1,16 @@
-//! Connects [`super::deputy`] and [`super::ratification`] to the other parts.
+//! Connects [`super::provisional_primary`] and [`super::ratification`] to the other parts.
 
 use super::effects::{Action, Effect};
-use super::{ClusterMachine, deputy, epochs, ratification, slots};
+use super::{ClusterMachine, epochs, provisional_primary, ratification, slots};
 use crate::messages::{Extensions, Header};
 use crate::view::NodeKey;
 use crate::{LogLevel, SafeSlots};
 use shoal_replication::quorum::Rule;
 
 impl ClusterMachine {
-    pub(super) fn review_deputy(&mut self) {
+    pub(super) fn review_provisional_primary(&mut self) {
         let wish = self.election.wish(&self.state, self.health.status());
-        let effects = self.deputy.review(&mut self.state, self.health.status(), wish);
+        let effects = self.provisional_primary.review(&mut self.state, self.health.status(), wish);
         self.carry_out(effects);
     }
 
@@ -23,7 +23,12 @@ impl ClusterMachine {
         }
     }
 
-    pub(super) fn learn_about_deputies(&mut self, sender: NodeKey, header: &Header, extensions: &Extensions) {
+    pub(super) fn learn_about_provisional_primaries(
+        &mut self,
+        sender: NodeKey,
+        header: &Header,
+        extensions: &Extensions,
+    ) {
         let (state, status) = (&mut self.state, self.health.status());
         state.record_ratification(extensions.last_ratification);
         if let Some(request) = &extensions.ratification {
@@ -31,8 +36,11 @@ impl ClusterMachine {
             let update = ratification::on_request(state, sender, header, request, status, is_leader);
             self.carry_out(update);
         }
-        if extensions.is_provisional && self.state.is_of_my_shard(sender) && self.state.deputy().is_none() {
-            self.review_deputy();
+        if extensions.is_provisional
+            && self.state.is_of_my_shard(sender)
+            && self.state.provisional_primary().is_none()
+        {
+            self.review_provisional_primary();
         }
     }
 
@@ -51,10 +59,10 @@ impl ClusterMachine {
         }
     }
 
-    /// Makes this deputy a provisional primary.
-    pub(super) fn promote_deputy(&mut self, safe: &SafeSlots) {
+    /// Makes this provisional primary a provisional primary.
+    pub(super) fn promote_provisional_primary(&mut self, safe: &SafeSlots) {
         let state = &mut self.state;
-        let Some(claimed) = deputy::slots_to_claim(state, safe) else { return };
+        let Some(claimed) = provisional_primary::slots_to_claim(state, safe) else { return };
         let text = "The members have elected this deputy. It serves the safe slots of its shard. It gives no votes and \
                     moves no slots until every other shard has a leader that ratifies it.";
         state.log(LogLevel::Warning, text);

@@ -153,7 +153,7 @@ pub(super) fn set_as_primary(state: &mut State, key: NodeKey) {
     state.nodes_mut().set_primary(key, None);
     let is_me = key == state.myself();
     if is_me {
-        state.set_deputy(None);
+        state.set_provisional_primary(None);
     }
     state.nodes_mut().set_role(key, NodeFlags::PRIMARY);
     if let Some(node) = state.node_mut(key) {
@@ -176,7 +176,7 @@ pub(super) fn decide_to_follow(state: &mut State, reason: &str, primary: NodeKey
 /// Makes this node a replica of another node in the tables.
 pub(super) fn follow(state: &mut State, primary: NodeKey) {
     let myself = state.myself();
-    state.set_deputy(None);
+    state.set_provisional_primary(None);
     state.me_mut().is_provisional = false;
     state.set_vacated(SlotSet::empty());
     if state.me().is_primary() {

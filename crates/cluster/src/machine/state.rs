@@ -17,7 +17,7 @@ pub(super) struct State {
     nodes: NodeTable,
     slots: SlotTable,
     /// The replica that the executor follows, or is, instead of the primary in the tables.
-    deputy: Option<NodeKey>,
+    provisional_primary: Option<NodeKey>,
     safe_slots: Option<SafeSlotsStatus>,
     /// The slots of replaced primaries of this shard that became replicas while this node was provisional.
     vacated: SlotSet,
@@ -70,7 +70,7 @@ impl State {
             epochs,
             nodes,
             slots,
-            deputy: None,
+            provisional_primary: None,
             safe_slots: None,
             vacated: SlotSet::empty(),
             exclusion: None,
@@ -168,8 +168,8 @@ impl State {
         self.safe_slots.is_none_or(|safe| safe.is_saved && safe.reserved_epoch >= epoch)
     }
 
-    pub fn deputy(&self) -> Option<NodeKey> {
-        self.deputy
+    pub fn provisional_primary(&self) -> Option<NodeKey> {
+        self.provisional_primary
     }
 
     /// The slots without an owner that a replaced primary of this shard has had. See [`super::ratification`].
@@ -184,8 +184,8 @@ impl State {
         self.vacated = slots;
     }
 
-    pub fn set_deputy(&mut self, deputy: Option<NodeKey>) {
-        self.deputy = deputy;
+    pub fn set_provisional_primary(&mut self, provisional_primary: Option<NodeKey>) {
+        self.provisional_primary = provisional_primary;
         self.request(Check::View);
     }
 

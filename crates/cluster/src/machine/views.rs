@@ -98,10 +98,10 @@ impl Views {
     /// cannot miss a change of role or address.
     fn role_order(&mut self, state: &State) -> Option<NodeOrder> {
         let me = state.me();
-        if me.is_primary() || state.deputy() == Some(state.myself()) {
+        if me.is_primary() || state.provisional_primary() == Some(state.myself()) {
             return self.followed.take().map(|_| NodeOrder::BecomePrimary);
         }
-        let primary = state.deputy().or(me.primary).and_then(|key| state.node(key))?;
+        let primary = state.provisional_primary().or(me.primary).and_then(|key| state.node(key))?;
         let host = if state.exclusion().is_some() { HostAddress::unknown() } else { primary.host.clone() };
         let wanted = (primary.id, host.to_shared(), primary.port);
         if self.followed.as_ref() == Some(&wanted) {

@@ -41,7 +41,7 @@ pub enum ImportInput {
     Message(LinkMessage),
     LinkLost,
     /// All replicas of this node have all of its data.
-    ReplicasInStep,
+    ReplicasCaughtUp,
     /// A majority of the primaries knows this epoch.
     EpochAgreed(u64),
     /// The node has claimed the slots and saved the claim. Or the claim failed for this reason.
@@ -191,7 +191,7 @@ impl Import {
                 self.heard_at = now;
                 self.told(now, message, outputs);
             }
-            (_, ImportInput::ReplicasInStep) => self.replicas_in_step(now, outputs),
+            (_, ImportInput::ReplicasCaughtUp) => self.replicas_caught_up(now, outputs),
             (state, ImportInput::EpochAgreed(epoch)) => {
                 if state == ImportState::WaitingForPaused && self.epoch.is_none() {
                     self.epoch = Some(epoch);
@@ -270,7 +270,7 @@ impl Import {
         self.heard_at = self.heard_at.max(at);
     }
 
-    fn replicas_in_step(&mut self, now: Monotonic, outputs: &mut Vec<ImportOutput>) {
+    fn replicas_caught_up(&mut self, now: Monotonic, outputs: &mut Vec<ImportOutput>) {
         match self.state {
             ImportState::CatchingUp { .. } => {
                 self.state = ImportState::WaitingForPaused;

@@ -191,7 +191,7 @@ fn import(messages: &[LinkMessage]) -> (Import, Vec<ImportOutput>) {
         outputs = give(&mut import, 1, ImportInput::Message(*message));
         if *message == LinkMessage::SnapshotEof {
             assert_eq!(std::mem::take(&mut outputs), [ImportOutput::WaitForReplicas]);
-            import.handle(at(1), ImportInput::ReplicasInStep, &mut outputs);
+            import.handle(at(1), ImportInput::ReplicasCaughtUp, &mut outputs);
         }
     }
     (import, outputs)
@@ -205,7 +205,7 @@ fn an_import_passes_through_all_states() {
     let mut take = |input| give(&mut import, 2, input);
     assert_eq!(take(ImportInput::EpochAgreed(8)), [Send(LinkMessage::RequestPause)]);
     assert_eq!(take(ImportInput::Message(LinkMessage::Paused)), [WaitForReplicas]);
-    assert_eq!(take(ImportInput::ReplicasInStep), [Send(LinkMessage::RequestFailover)]);
+    assert_eq!(take(ImportInput::ReplicasCaughtUp), [Send(LinkMessage::RequestFailover)]);
     let granted = LinkMessage::FailoverGranted { epoch_max: 9, above: 7 };
     assert_eq!(take(ImportInput::Message(granted)), [Claim { epoch: 8, epoch_max: 9 }]);
     // The source may already know the claim and close the link. This must not undo the claim.
@@ -255,7 +255,7 @@ fn an_epoch_that_is_too_small_is_not_used_for_a_claim() {
         for input in [
             ImportInput::EpochAgreed(8),
             ImportInput::Message(LinkMessage::Paused),
-            ImportInput::ReplicasInStep,
+            ImportInput::ReplicasCaughtUp,
             ImportInput::Message(granted),
         ] {
             outputs = give(&mut import, 2, input);
@@ -293,7 +293,7 @@ fn a_claim_with_an_old_epoch_is_repeated() {
         (ImportInput::EpochAgreed(8), ImportOutput::Send(LinkMessage::RequestPause)),
         (ImportInput::Message(LinkMessage::Paused), ImportOutput::WaitForReplicas),
         (ImportInput::EpochIsOld { epoch_max: 70 }, ImportOutput::WaitForReplicas),
-        (ImportInput::ReplicasInStep, ImportOutput::Send(LinkMessage::RequestFailover)),
+        (ImportInput::ReplicasCaughtUp, ImportOutput::Send(LinkMessage::RequestFailover)),
         (
             ImportInput::Message(LinkMessage::FailoverGranted { epoch_max: 70, above: 7 }),
             ImportOutput::Claim { epoch: 8, epoch_max: 70 },
@@ -346,7 +346,7 @@ fn waiting_for_slow_replicas_has_a_time_limit() {
         let gave_up = ImportOutput::Send(LinkMessage::GaveUp);
         assert_eq!(outputs, [gave_up, ImportOutput::Close, ImportOutput::CleanUp]);
         assert_eq!(
-            (give(&mut import, 2 + wait_ms, ImportInput::ReplicasInStep), import.status_word()),
+            (give(&mut import, 2 + wait_ms, ImportInput::ReplicasCaughtUp), import.status_word()),
             (vec![], "failed")
         );
     }

@@ -93,7 +93,7 @@ pub struct Node {
     /// Whether the node has `durability`. `None` before its first message.
     pub is_durable: Option<bool>,
     /// The node wants another primary for its durable shard.
-    pub wants_relief: bool,
+    pub wants_replacement: bool,
     /// See [`crate::view::NodeFacts::keeps_safe_slots`].
     pub keeps_safe_slots: Option<bool>,
     /// Only the members of its shard have elected this primary. For another replica: it asks them to.
@@ -145,7 +145,7 @@ impl Node {
             takes_extensions: false,
             is_shoal: false,
             is_durable: None,
-            wants_relief: false,
+            wants_replacement: false,
             keeps_safe_slots: None,
             is_provisional: false,
             process: 0,

@@ -300,7 +300,7 @@ impl SlotTable {
         self.inherit_slots(nodes, &nodes.slots(primary));
     }
 
-    /// Like [`Self::inherit`], for the slots that a deputy claims.
+    /// Like [`Self::inherit`], for the slots that a provisional primary claims.
     pub fn inherit_slots(&mut self, nodes: &mut NodeTable, slots: &SlotSet) {
         self.end_imports(slots);
         self.assign(nodes, slots, Some(nodes.myself()), Cause::Promotion);

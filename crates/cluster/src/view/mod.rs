@@ -104,7 +104,7 @@ pub struct ClusterView {
 #[derive(Clone, Debug, Default)]
 pub struct IdentityFacts {
     /// The number by which the nodes of a cluster with a goal recognise each other.
-    pub mark: Option<u64>,
+    pub cluster_id: Option<u64>,
     pub name: Option<Arc<str>>,
     /// The reason why this node takes no part in its cluster. The view then has no addresses of other nodes.
     pub exclusion: Option<Arc<str>>,

@@ -2,13 +2,13 @@
 
 use super::{
     COORDINATION_MODULE, EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6,
-    EXTENSION_CLIENT_PORT, EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_CLUSTER_NAME,
-    EXTENSION_COPY, EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_FORK_ID, EXTENSION_HOSTNAME,
-    EXTENSION_HUMAN_NAME, EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE, EXTENSION_LAST_RATIFICATION,
-    EXTENSION_MARK, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY, EXTENSION_PROVISIONAL,
-    EXTENSION_RATIFICATION, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER, EXTENSION_ZONE,
-    FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE,
-    SIGNATURE, WireError,
+    EXTENSION_CLIENT_PORT, EXTENSION_CLIENT_PORTS, EXTENSION_CLIENT_TLS_PORT, EXTENSION_CLUSTER_ID,
+    EXTENSION_CLUSTER_NAME, EXTENSION_COPY, EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_FORK_ID,
+    EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE,
+    EXTENSION_LAST_RATIFICATION, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY,
+    EXTENSION_PROVISIONAL, EXTENSION_RATIFICATION, EXTENSION_REPLACEMENT, EXTENSION_SHARD_ID,
+    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
+    HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, RatificationRequest,
@@ -50,8 +50,8 @@ pub fn decode(bytes: &[u8]) -> Result<Option<Message>, WireError> {
     let bus_port = reader.u16()?;
     let flags = NodeFlags(reader.u16()?);
     let [state, message_flags, _, _] = reader.array()?;
-    let marks = Marks { state, message_flags };
-    let extension_count = if marks.has_extensions() { extension_count } else { 0 };
+    let bits = HeaderBits { state, message_flags };
+    let extension_count = if bits.has_extensions() { extension_count } else { 0 };
     let Some(body) = body(&mut reader, kind, count, extension_count)? else { return Ok(None) };
     if !reader.bytes.is_empty() {
         return Err(WireError::Contents);
@@ -75,16 +75,16 @@ pub fn decode(bytes: &[u8]) -> Result<Option<Message>, WireError> {
         shoal_version,
         process: if shoal_version == 0 { 0 } else { process },
     };
-    Ok(Some(Message { header: marks.put_into(header), body }))
+    Ok(Some(Message { header: bits.put_into(header), body }))
 }
 
 /// The bytes at the end of a header.
-pub(super) struct Marks {
+pub(super) struct HeaderBits {
     pub state: u8,
     pub message_flags: u8,
 }
 
-impl Marks {
+impl HeaderBits {
     pub fn has_extensions(&self) -> bool {
         self.message_flags & FLAG_EXTENSIONS != 0
     }
@@ -201,13 +201,13 @@ fn extension_data(
         EXTENSION_CLIENT_TLS_PORT => client.tls_port = data.padded_port()?,
         EXTENSION_CLIENT_PORTS => (client.port, client.tls_port) = (data.u16()?, data.u16()?),
         EXTENSION_PRIORITY => extensions.replica_priority = Some(data.u32()?),
-        EXTENSION_MARK => extensions.mark = Some(data.u64()?),
+        EXTENSION_CLUSTER_ID => extensions.cluster_id = Some(data.u64()?),
         EXTENSION_CLUSTER_NAME => extensions.cluster_name = text(data.bytes)?,
         EXTENSION_JOIN_DIGEST => extensions.join_digest = Some(data.u64()?),
         EXTENSION_FORK_ID => extensions.fork_id = Some(data.u64()?),
         EXTENSION_ORIGINAL => extensions.original = text(data.bytes)?,
         EXTENSION_DURABLE => extensions.is_durable = true,
-        EXTENSION_RELIEF => extensions.wants_relief = true,
+        EXTENSION_REPLACEMENT => extensions.wants_replacement = true,
         EXTENSION_PROVISIONAL => extensions.is_provisional = true,
         EXTENSION_LAST_RATIFICATION => extensions.last_ratification = data.u64()?,
         EXTENSION_RATIFICATION => {

@@ -2,12 +2,12 @@
 
 use super::{
     EXTENSION_CLAIM, EXTENSION_CLIENT_IPV4, EXTENSION_CLIENT_IPV6, EXTENSION_CLIENT_PORTS,
-    EXTENSION_CLUSTER_NAME, EXTENSION_COPY, EXTENSION_DURABLE, EXTENSION_FORGOTTEN, EXTENSION_FORK_ID,
-    EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE,
-    EXTENSION_LAST_RATIFICATION, EXTENSION_MARK, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY,
-    EXTENSION_PROVISIONAL, EXTENSION_RATIFICATION, EXTENSION_RELIEF, EXTENSION_SHARD_ID, EXTENSION_TAKE_OVER,
-    EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH,
-    LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
+    EXTENSION_CLUSTER_ID, EXTENSION_CLUSTER_NAME, EXTENSION_COPY, EXTENSION_DURABLE, EXTENSION_FORGOTTEN,
+    EXTENSION_FORK_ID, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE,
+    EXTENSION_LAST_RATIFICATION, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY,
+    EXTENSION_PROVISIONAL, EXTENSION_RATIFICATION, EXTENSION_REPLACEMENT, EXTENSION_SHARD_ID,
+    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
+    HEADER_LENGTH, HOST_LENGTH, LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
 };
 use crate::messages::{Body, Extensions, Gossip, GossipEntry, Message, Publication};
 
@@ -226,8 +226,8 @@ fn extensions(bytes: &mut Vec<u8>, extensions: &Extensions) -> u16 {
 
 /// Appends the extensions that only Shoal knows.
 fn shoal_extensions(extensions: &Extensions, mut append: impl FnMut(u16, &[&[u8]])) {
-    if let Some(mark) = extensions.mark {
-        append(EXTENSION_MARK, &[&mark.to_be_bytes()]);
+    if let Some(cluster_id) = extensions.cluster_id {
+        append(EXTENSION_CLUSTER_ID, &[&cluster_id.to_be_bytes()]);
     }
     for (kind, text) in
         [(EXTENSION_CLUSTER_NAME, &extensions.cluster_name), (EXTENSION_ORIGINAL, &extensions.original)]
@@ -248,8 +248,8 @@ fn shoal_extensions(extensions: &Extensions, mut append: impl FnMut(u16, &[&[u8]
     if extensions.is_durable {
         append(EXTENSION_DURABLE, &[]);
     }
-    if extensions.wants_relief {
-        append(EXTENSION_RELIEF, &[]);
+    if extensions.wants_replacement {
+        append(EXTENSION_REPLACEMENT, &[]);
     }
     if extensions.is_provisional {
         append(EXTENSION_PROVISIONAL, &[]);

@@ -93,8 +93,8 @@ pub(super) fn decode(bytes: &[u8], last: &Header) -> Result<Option<Message>, Wir
     let [state, message_flags] = reader.array()?;
     let extension_count = reader.u16()?;
     reader.take(2)?;
-    let marks = decode::Marks { state, message_flags };
-    let extension_count = if marks.has_extensions() { extension_count } else { 0 };
+    let bits = decode::HeaderBits { state, message_flags };
+    let extension_count = if bits.has_extensions() { extension_count } else { 0 };
     let Some(body) = decode::body(&mut reader, u16::from(kind), count, extension_count)? else {
         return Ok(None);
     };
@@ -102,6 +102,6 @@ pub(super) fn decode(bytes: &[u8], last: &Header) -> Result<Option<Message>, Wir
         return Err(WireError::Contents);
     }
     let header =
-        marks.put_into(Header { current_epoch, config_epoch, replication_offset, flags, ..last.clone() });
+        bits.put_into(Header { current_epoch, config_epoch, replication_offset, flags, ..last.clone() });
     Ok(Some(Message { header, body }))
 }

@@ -28,7 +28,7 @@ pub const SHOAL_BYTE: usize = 2245;
 /// The value of the byte at [`SHOAL_BYTE`], which is the version of Shoal's own additions to the bus. Since version 2 a node
 /// supports atomic slot migration as a target. Version 3 added light messages, and version 4 added votes on claims of slots.
 /// Since version 5 a replica tells its primary which data it holds. Version 6 added sealed messages.
-/// Version 7 added deputies, and version 8 transactions across shards.
+/// Version 7 added provisional primaries, and version 8 transactions across shards.
 pub const SHOAL_VERSION: u8 = 8;
 /// The first version that takes part in transactions across shards.
 pub const SPANS_VERSION: u8 = 8;
@@ -42,8 +42,8 @@ pub const VOTES_ON_CLAIMS_VERSION: u8 = 4;
 pub const REPORTS_COPY_VERSION: u8 = 5;
 /// The first version that answers sealed messages.
 pub const SEALED_VERSION: u8 = 6;
-/// The first version with [`crate::safe_slots`], deputies and their ratification.
-pub const DEPUTY_VERSION: u8 = 7;
+/// The first version with [`crate::safe_slots`], provisional primaries and their ratification.
+pub const PROVISIONAL_PRIMARY_VERSION: u8 = 7;
 /// The module id of sealed messages.
 const SEALED_MODULE: [u8; 8] = *b"shoalset";
 /// The module id of the messages about the goal.
@@ -80,12 +80,12 @@ const EXTENSION_CLAIM: u16 = 0x5304;
 const EXTENSION_COPY: u16 = 0x5305;
 const EXTENSION_DURABLE: u16 = 0x5306;
 const EXTENSION_PAUSE: u16 = 0x5307;
-const EXTENSION_RELIEF: u16 = 0x5308;
+const EXTENSION_REPLACEMENT: u16 = 0x5308;
 const EXTENSION_PROVISIONAL: u16 = 0x5309;
 const EXTENSION_LAST_RATIFICATION: u16 = 0x530a;
 const EXTENSION_RATIFICATION: u16 = 0x530b;
 const EXTENSION_KEY_MOVE: u16 = 0x5310;
-const EXTENSION_MARK: u16 = 0x5311;
+const EXTENSION_CLUSTER_ID: u16 = 0x5311;
 const EXTENSION_CLUSTER_NAME: u16 = 0x5312;
 const EXTENSION_JOIN_DIGEST: u16 = 0x5313;
 const EXTENSION_ORIGINAL: u16 = 0x5314;

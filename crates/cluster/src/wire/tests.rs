@@ -65,7 +65,7 @@ fn bodies() -> Vec<Body> {
         hostname: Some("host.example".into()),
         human_name: Some("blue".into()),
         zone: Some("west-1".into()),
-        mark: Some(77),
+        cluster_id: Some(77),
         cluster_name: Some("production".into()),
         join_digest: Some(9),
         fork_id: Some(10),
@@ -83,7 +83,7 @@ fn bodies() -> Vec<Body> {
             extensions: Extensions {
                 replica_priority: Some(7),
                 is_durable: true,
-                wants_relief: true,
+                wants_replacement: true,
                 is_provisional: true,
                 last_ratification: 300,
                 ratification: Some(crate::messages::RatificationRequest {

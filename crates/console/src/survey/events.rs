@@ -3,7 +3,7 @@
 //! Shoal cluster nodes report events in CLUSTER EVENTS. For all other servers, the events are the differences between two
 //! topologies. The console adds what it sees itself, such as a node that stops answering.
 
-use super::topology::{Member, Role, Topology};
+use super::topology::{KnownServer, Role, Topology};
 use crate::text::{count, field_text};
 use serde_json::{Value as Json, json};
 use shoal_planner::Standing;
@@ -155,7 +155,7 @@ impl Events {
 /// The level of an event, its text after the address, and its cause.
 type Difference = Option<(Level, String, String)>;
 
-fn standing_change(earlier: &Member, member: &Member, form: Form) -> Difference {
+fn standing_change(earlier: &KnownServer, member: &KnownServer, form: Form) -> Difference {
     let (level, text, cause) = match (member.standing, form) {
         _ if member.standing == earlier.standing => return None,
         (Standing::Trusted, _) => (Level::Well, "is reachable again", "it answered the other nodes"),
@@ -174,7 +174,7 @@ fn standing_change(earlier: &Member, member: &Member, form: Form) -> Difference 
 }
 
 /// Only the first and the last slot are events, because slots that move one by one would fill the list.
-fn slots_change(earlier: &Member, member: &Member) -> Difference {
+fn slots_change(earlier: &KnownServer, member: &KnownServer) -> Difference {
     let (text, cause) = match (earlier.slots.is_empty(), member.slots.is_empty()) {
         (true, false) => ("got its first slots", "a manager gave them to it"),
         (false, true) => ("has no slots any more", "a failover or a manager gave them to other nodes"),
@@ -183,7 +183,7 @@ fn slots_change(earlier: &Member, member: &Member) -> Difference {
     Some((Level::Note, text.to_owned(), cause.to_owned()))
 }
 
-fn role_change(earlier: &Member, member: &Member, old: &Topology, new: &Topology) -> Difference {
+fn role_change(earlier: &KnownServer, member: &KnownServer, old: &Topology, new: &Topology) -> Difference {
     let (text, cause) = match (&earlier.primary, &member.primary) {
         (Some(primary), None) if member.role == Role::Primary => {
             ("became a primary".to_owned(), format!("it took the place of {}", old.address_of(primary)))

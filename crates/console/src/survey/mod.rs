@@ -30,7 +30,7 @@ use shoal_manager::entrance::PoolServer;
 use shoal_planner::facts::{Facts, Link};
 use shoal_protocol::address::split_address;
 use std::collections::{BTreeMap, VecDeque};
-use topology::{Member, Role, Topology};
+use topology::{KnownServer, Role, Topology};
 
 /// The maximum number of members. Each has a thread and a connection.
 const MEMBERS_MAX: usize = 1024;
@@ -269,7 +269,7 @@ impl Survey {
                 None => node.facts().and_then(|facts| facts.link.as_ref()).is_some_and(follows),
             };
             if is_kept && !view.members.iter().any(|other| self.is_alias(&member.address, &other.address)) {
-                view.add(Member::at(&member.address, Role::Replica, Some(&primary)));
+                view.add(KnownServer::at(&member.address, Role::Replica, Some(&primary)));
             }
         }
     }

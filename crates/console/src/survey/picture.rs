@@ -1,7 +1,7 @@
 //! The state of all members at one moment. The page and `shoal status` both show it.
 
 use super::load::Load;
-use super::topology::{Member, Role};
+use super::topology::{KnownServer, Role};
 use super::{Observed, Survey};
 use crate::nodes::Peer;
 use serde_json::{Value as Json, json};
@@ -28,7 +28,7 @@ pub(crate) struct Picture<'a> {
 
 /// A member, and what it says about itself.
 pub(crate) struct Row<'a> {
-    pub member: &'a Member,
+    pub member: &'a KnownServer,
     /// The id of the primary of its shard. For a primary or a Sentinel, this is its own id.
     pub shard: &'a str,
     /// `None` if the member has a problem, or has not been asked yet.
@@ -45,14 +45,15 @@ pub(crate) struct Row<'a> {
 impl<'a> Picture<'a> {
     pub(super) fn new(survey: &'a Survey) -> Self {
         let topology = &survey.topology;
-        let row = |member: &'a Member| {
+        let row = |member: &'a KnownServer| {
             let primary = member.primary.as_deref().and_then(|id| topology.find(id));
             let head = primary.filter(|primary| primary.role == Role::Primary).unwrap_or(member);
             let mut row = Row::new(member, &head.id, survey.nodes.get(&member.address));
             let of_primary = primary.and_then(|primary| survey.nodes.get(&primary.address)?.facts());
             row.lag_bytes = of_primary.and_then(|primary| row.facts?.lag_bytes(&member.address, primary));
             // Shorter addresses come first, so that port 9999 precedes port 10000.
-            let place = |member: &'a Member| (member.role, member.address.len(), &member.address, &member.id);
+            let place =
+                |member: &'a KnownServer| (member.role, member.address.len(), &member.address, &member.id);
             ((head.slots.first().map_or(u16::MAX, |range| range.0), place(head), place(member)), row)
         };
         let mut rows: Vec<_> = topology.members.iter().map(row).collect();
@@ -164,7 +165,7 @@ impl<'a> Picture<'a> {
 }
 
 impl<'a> Row<'a> {
-    fn new(member: &'a Member, shard: &'a str, observed: Option<&'a Observed>) -> Self {
+    fn new(member: &'a KnownServer, shard: &'a str, observed: Option<&'a Observed>) -> Self {
         let facts = observed.and_then(Observed::facts);
         let last = observed.and_then(|observed| observed.last.as_ref());
         let zone = last.map_or(&member.zone, |(reading, _)| &reading.facts.zone);

@@ -2,7 +2,7 @@
 
 use super::events::Logged;
 use super::load::Load;
-use super::topology::{Member, Role, Topology};
+use super::topology::{KnownServer, Role, Topology};
 use super::watch::now_ms;
 use crate::nodes::{TIMEOUT, connect};
 use crate::text::{bytes_of, count, elements};
@@ -129,7 +129,7 @@ impl Probe {
     }
 
     fn read_groups(&mut self, mut reading: Reading) -> Result<Reading, ClientError> {
-        let myself = Member::at(&self.address, Role::Sentinel, None);
+        let myself = KnownServer::at(&self.address, Role::Sentinel, None);
         let mut view = Topology { form: Form::Sentinel, members: vec![myself] };
         let mut epochs = 0_u64;
         for group in elements(&self.client.run(&["SENTINEL", "MASTERS"])?).iter().take(GROUPS_MAX) {

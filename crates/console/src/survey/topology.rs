@@ -17,7 +17,7 @@ pub(crate) enum Role {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Member {
+pub(crate) struct KnownServer {
     /// The id of a cluster node, and the address of any other.
     pub id: String,
     pub address: String,
@@ -36,7 +36,7 @@ pub(crate) struct Member {
 #[derive(Clone, Debug)]
 pub(crate) struct Topology {
     pub form: Form,
-    pub members: Vec<Member>,
+    pub members: Vec<KnownServer>,
 }
 
 impl Role {
@@ -49,7 +49,7 @@ impl Role {
     }
 }
 
-impl Member {
+impl KnownServer {
     /// Creates a member outside a cluster.
     pub fn at(address: &str, role: Role, primary: Option<&str>) -> Self {
         let (id, primary) = (address.to_owned(), primary.map(str::to_owned));
@@ -70,7 +70,7 @@ impl Default for Topology {
 impl Topology {
     /// Converts the reply to CLUSTER NODES from the node at `asked`.
     pub fn of_cluster(asked: &str, nodes: &[Node], zones: &BTreeMap<String, String>) -> Self {
-        let member = |node: &Node| Member {
+        let member = |node: &Node| KnownServer {
             id: node.id.clone(),
             // A node that has met no other does not know its address.
             address: if node.has_flag("myself") && node.host.is_empty() {
@@ -96,8 +96,10 @@ impl Topology {
             None => (asked, facts.followers.iter().map(|follower| follower.address.as_str()).collect()),
         };
         let mut topology =
-            Self { form: Form::Server, members: vec![Member::at(primary, Role::Primary, None)] };
-        replicas.iter().for_each(|replica| topology.add(Member::at(replica, Role::Replica, Some(primary))));
+            Self { form: Form::Server, members: vec![KnownServer::at(primary, Role::Primary, None)] };
+        replicas
+            .iter()
+            .for_each(|replica| topology.add(KnownServer::at(replica, Role::Replica, Some(primary))));
         topology
     }
 
@@ -111,7 +113,7 @@ impl Topology {
         for PoolServer { address, is_replica, .. } in pool {
             let link = facts_of(address).and_then(|facts| facts.link.as_ref());
             let primary = link.map(|link| link.primary.as_str()).or(is_replica.then_some(""));
-            topology.add(Member::at(address, primary.map_or(Role::Primary, |_| Role::Replica), primary));
+            topology.add(KnownServer::at(address, primary.map_or(Role::Primary, |_| Role::Replica), primary));
         }
         topology
     }
@@ -122,11 +124,11 @@ impl Topology {
             let address = format!("{}:{}", field_text(entry, "ip"), field_text(entry, "port"));
             let flags = field_text(entry, "flags");
             let standing = Standing::of(flags.contains("s_down"), flags.contains("o_down"));
-            Member { standing, ..Member::at(&address, role, primary) }
+            KnownServer { standing, ..KnownServer::at(&address, role, primary) }
         };
         let primary = member(group, Role::Primary, None);
         let id = primary.id.clone();
-        self.add(Member {
+        self.add(KnownServer {
             group: Some((field_text(group, "name"), count(group.field("quorum")))),
             ..primary
         });
@@ -135,13 +137,13 @@ impl Topology {
     }
 
     /// Adds a member unless it is known.
-    pub fn add(&mut self, member: Member) {
+    pub fn add(&mut self, member: KnownServer) {
         if self.find(&member.id).is_none() {
             self.members.push(member);
         }
     }
 
-    pub fn find(&self, id: &str) -> Option<&Member> {
+    pub fn find(&self, id: &str) -> Option<&KnownServer> {
         self.members.iter().find(|member| member.id == id)
     }
 

@@ -110,7 +110,7 @@ fn damage_is_found() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Push(Vec<u8>),
     PushFront(Vec<u8>),
     Insert(usize, Vec<u8>),
@@ -118,18 +118,18 @@ enum Step {
     Remove(usize, usize),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     let text = prop_oneof![
         any::<i64>().prop_map(|integer| integer.to_string().into_bytes()),
         (-5000i64..5000).prop_map(|integer| integer.to_string().into_bytes()),
         prop::collection::vec(any::<u8>(), 0..200),
     ];
     (0..6u8, 0..30usize, 0..5usize, text).prop_map(|(kind, index, count, text)| match kind {
-        0 | 1 => Step::Push(text),
-        2 => Step::PushFront(text),
-        3 => Step::Insert(index, text),
-        4 => Step::Replace(index, text),
-        _ => Step::Remove(index, count),
+        0 | 1 => Operation::Push(text),
+        2 => Operation::PushFront(text),
+        3 => Operation::Insert(index, text),
+        4 => Operation::Replace(index, text),
+        _ => Operation::Remove(index, count),
     })
 }
 
@@ -139,26 +139,26 @@ proptest! {
         let (mut listpack, mut model) = (Listpack::new(), Vec::<Vec<u8>>::new());
         for step in steps {
             match step {
-                Step::Push(text) => {
+                Operation::Push(text) => {
                     listpack.push(&text);
                     model.push(text);
                 }
-                Step::PushFront(text) => {
+                Operation::PushFront(text) => {
                     listpack.push_front(&text);
                     model.insert(0, text);
                 }
-                Step::Insert(index, text) => if let Some(at) = listpack.seek(index as i64) {
+                Operation::Insert(index, text) => if let Some(at) = listpack.seek(index as i64) {
                     let after = listpack.insert_after(at, &text);
                     prop_assert_eq!(&listpack.get(after).to_vec(), &text);
                     listpack.insert_before(at, &text);
                     model.insert(index + 1, text.clone());
                     model.insert(index, text);
                 },
-                Step::Replace(index, text) => if let Some(at) = listpack.seek(index as i64) {
+                Operation::Replace(index, text) => if let Some(at) = listpack.seek(index as i64) {
                     listpack.replace(at, &text);
                     model[index] = text;
                 },
-                Step::Remove(index, count) => if let Some(at) = listpack.seek(index as i64) {
+                Operation::Remove(index, count) => if let Some(at) = listpack.seek(index as i64) {
                     let removed = listpack.remove(at, count);
                     prop_assert_eq!(listpack.is_element(at), index + removed < model.len());
                     model.drain(index..index + removed);

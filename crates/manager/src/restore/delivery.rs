@@ -1,8 +1,8 @@
 //! Brings requests to the primaries of their keys. It follows redirections, and connects again after a failure.
 
-use crate::client::{CallError, Cluster, Member};
+use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::node::parse_address;
 use crate::timeouts::Deadline;
 use shoal_client::Address;
@@ -89,7 +89,11 @@ impl Request {
 }
 
 impl<'a> Delivery<'a> {
-    pub fn new(cluster: &'a mut Cluster, context: &'a Context, locate: Option<&'a mut Locate>) -> Step<Self> {
+    pub fn new(
+        cluster: &'a mut Cluster,
+        context: &'a Context,
+        locate: Option<&'a mut Locate>,
+    ) -> Outcome<Self> {
         let (owners, links, answers, again) = Default::default();
         let mut delivery = Self {
             cluster,
@@ -107,18 +111,18 @@ impl<'a> Delivery<'a> {
     }
 
     /// Makes sure that all connections work, and renews the facts. A server may have closed an idle one. No request may wait.
-    pub fn wake(&mut self) -> Step {
+    pub fn wake(&mut self) -> Outcome {
         self.learn();
         self.reload_while_stale()
     }
 
     /// Connects again, to see the present roles of the nodes. No request may wait.
-    pub fn look_again(&mut self) -> Step {
+    pub fn look_again(&mut self) -> Outcome {
         (self.trouble, self.is_stale) = ("No node can be reached.".to_owned(), true);
         self.reload_while_stale()
     }
 
-    fn reload_while_stale(&mut self) -> Step {
+    fn reload_while_stale(&mut self) -> Outcome {
         let deadline = Deadline::of_answer(RETRY_TIME);
         while self.is_stale {
             self.reload();
@@ -159,13 +163,13 @@ impl<'a> Delivery<'a> {
     }
 
     /// The answer comes later, and not in the order of the requests.
-    pub fn send(&mut self, request: Request) -> Step {
+    pub fn send(&mut self, request: Request) -> Outcome {
         self.queue(request)?;
         if self.again.is_empty() { Ok(()) } else { self.finish() }
     }
 
     /// Sends one request, and waits for its answer.
-    pub fn call(&mut self, request: Request) -> Step<Answer> {
+    pub fn call(&mut self, request: Request) -> Outcome<Answer> {
         let Some(answer) = self.call_all([request])?.pop() else {
             fail!(Node: "[ERR] A request has lost its reply.")
         };
@@ -173,7 +177,7 @@ impl<'a> Delivery<'a> {
     }
 
     /// Sends these requests together, and waits for their answers.
-    pub fn call_all(&mut self, requests: impl IntoIterator<Item = Request>) -> Step<Vec<Answer>> {
+    pub fn call_all(&mut self, requests: impl IntoIterator<Item = Request>) -> Outcome<Vec<Answer>> {
         self.finish()?;
         let earlier = self.answers.len();
         requests.into_iter().try_for_each(|request| self.send(request))?;
@@ -182,7 +186,7 @@ impl<'a> Delivery<'a> {
     }
 
     /// Waits until all requests have their answers.
-    pub fn finish(&mut self) -> Step {
+    pub fn finish(&mut self) -> Outcome {
         let mut deadline = None;
         loop {
             (0..self.links.len()).for_each(|at| self.settle(at));
@@ -205,7 +209,7 @@ impl<'a> Delivery<'a> {
         std::mem::take(&mut self.answers)
     }
 
-    fn queue(&mut self, request: Request) -> Step {
+    fn queue(&mut self, request: Request) -> Outcome {
         let slot = key_slot(request.key());
         let Some(at) = request.asked.or(self.owners[usize::from(slot)]) else {
             (self.trouble, self.is_stale) = (format!("The slot {slot} has no working primary."), true);
@@ -262,7 +266,7 @@ impl<'a> Delivery<'a> {
         let text = String::from_utf8_lossy(text);
         let named = |address: &str| {
             let (host, port, _) = parse_address(address)?;
-            let is_named = |member: &Member| {
+            let is_named = |member: &LinkedNode| {
                 member.node.port == port && [&member.node.host, &member.announced_host].contains(&&host)
             };
             self.cluster.members.iter().position(is_named)
@@ -277,7 +281,8 @@ impl<'a> Delivery<'a> {
             ["ASK", _, address] => {
                 // The reply can have a host name, which the members lack.
                 let slot = key_slot(request.key());
-                let imports = |member: &Member| member.node.importing.iter().any(|(other, _)| *other == slot);
+                let imports =
+                    |member: &LinkedNode| member.node.importing.iter().any(|(other, _)| *other == slot);
                 request.asked = named(address).or_else(|| self.cluster.members.iter().position(imports));
                 self.is_stale |= request.asked.is_none();
             }
@@ -359,6 +364,6 @@ impl<'a> Delivery<'a> {
     }
 }
 
-pub(super) fn has_slots(member: &Member) -> bool {
+pub(super) fn has_slots(member: &LinkedNode) -> bool {
     !member.node.slots.is_empty() && !member.node.is_replica()
 }

@@ -1,7 +1,7 @@
 //! Finds and reads the snapshots of a backup.
 
 use crate::backup::{NODES_FILE, SNAPSHOT};
-use crate::error::{Error, ErrorKind, OrFail, Step, fail};
+use crate::error::{Error, ErrorKind, OrFail, Outcome, fail};
 use crate::operator::{Operator, Unit};
 use crate::progress::Progress;
 use serde_json::Value as Json;
@@ -20,8 +20,8 @@ pub(super) fn read_all(
     path: &Path,
     title: &str,
     operator: &Operator,
-    mut take: impl FnMut(RdbEvent<'_>) -> Step,
-) -> Step {
+    mut take: impl FnMut(RdbEvent<'_>) -> Outcome,
+) -> Outcome {
     read_events(path, Some((title, operator)), |event| take(event).map(ControlFlow::Continue))
 }
 
@@ -112,7 +112,7 @@ fn damaged<E: From<Error>>(text: String) -> E {
 ///
 /// # Errors
 /// That file or a snapshot is missing.
-pub fn snapshots_in(directory: &Path) -> Step<Vec<PathBuf>> {
+pub fn snapshots_in(directory: &Path) -> Outcome<Vec<PathBuf>> {
     let file = directory.join(NODES_FILE);
     let text =
         std::fs::read_to_string(&file).or_fail(format_args!("[ERR] Cannot read {}", file.display()))?;

@@ -1,9 +1,9 @@
 //! Restores the function libraries of a backup. Every snapshot contains them, and every primary of the cluster gets them.
 
 use super::Existing;
-use crate::client::{CallError, Cluster, Member};
-use crate::equipment::{Library, libraries};
-use crate::error::{Step, fail};
+use crate::client::{CallError, Cluster, LinkedNode};
+use crate::error::{Outcome, fail};
+use crate::node_settings::{Library, libraries};
 use crate::operator::log;
 use shoal_protocol::quoting::split_arguments;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ pub(crate) fn restore_libraries(
     cluster: &mut Cluster,
     libraries: &BTreeSet<Vec<u8>>,
     existing: Existing,
-) -> Step<usize> {
+) -> Outcome<usize> {
     let mut loaded = 0;
     if libraries.is_empty() {
         return Ok(loaded);
@@ -71,7 +71,7 @@ pub(super) fn refuse_other_libraries(
     cluster: &mut Cluster,
     libraries: &BTreeSet<Vec<u8>>,
     existing: Existing,
-) -> Step {
+) -> Outcome {
     let is_needed = existing != Existing::Keep && !libraries.is_empty();
     for member in cluster.members.iter_mut().filter(|member| is_needed && !member.node.is_replica()) {
         let (present, address) = (libraries_of(member)?.unwrap_or_default(), member.node.address());
@@ -121,7 +121,7 @@ fn function_names(code: &[u8]) -> BTreeSet<String> {
 }
 
 /// The names and code of a node's libraries. `None` if the node does not support functions.
-fn libraries_of(member: &mut Member) -> Step<Option<Vec<Library>>> {
+fn libraries_of(member: &mut LinkedNode) -> Outcome<Option<Vec<Library>>> {
     match libraries(member) {
         Ok(listed) => Ok(Some(listed)),
         Err(CallError::Refused(text)) if text.contains("unknown command") => Ok(None),

@@ -5,7 +5,7 @@ use super::files::read_all;
 use super::parts::{LargeKey, Sent, name_beside};
 use super::room::Evictions;
 use super::{Existing, Restored};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
     Element, EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
@@ -89,7 +89,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
     }
 
     /// Returns after all replies.
-    pub fn read_snapshot(&mut self, path: &Path) -> Step {
+    pub fn read_snapshot(&mut self, path: &Path) -> Outcome {
         let mut opened = None;
         self.database = 0;
         let title = if matches!(self.pass, Pass::Restore(_)) { "Restoring" } else { "Planning" };
@@ -98,7 +98,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
         self.take_answers()
     }
 
-    fn take(&mut self, event: RdbEvent<'_>, opened: &mut Option<Opened>) -> Step {
+    fn take(&mut self, event: RdbEvent<'_>, opened: &mut Option<Opened>) -> Outcome {
         match event {
             RdbEvent::Entry(entry) => {
                 let mut payload = PayloadWriter::new(version_for(entry.value.layout()), false);
@@ -145,7 +145,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
     }
 
     /// `end_ms` is the time at which the last element of the value expires.
-    fn send(&mut self, key: &[u8], notes: EntryNotes, end_ms: u64, payload: Vec<u8>) -> Step {
+    fn send(&mut self, key: &[u8], notes: EntryNotes, end_ms: u64, payload: Vec<u8>) -> Outcome {
         let end_ms = notes.expiry_ms.map_or(end_ms, |expiry_ms| expiry_ms.min(end_ms));
         let link = self.delivery.link_of(key);
         let clock_ms = link.and_then(|link| link.clock_ms).unwrap_or(0).max(self.now_ms);
@@ -212,7 +212,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
         self.take_answers()
     }
 
-    fn take_answers(&mut self) -> Step {
+    fn take_answers(&mut self) -> Outcome {
         for Answer { request, address, reply } in self.delivery.take_answers() {
             match reply {
                 Value::Error(text) if text.starts_with(KEY_EXISTS) => {
@@ -238,7 +238,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
         Ok(())
     }
 
-    fn see_existing(&mut self, address: &str, key: &[u8], is_doubtful: bool, text: &str) -> Step {
+    fn see_existing(&mut self, address: &str, key: &[u8], is_doubtful: bool, text: &str) -> Outcome {
         match self.pass {
             Pass::Restore(Existing::Refuse) if !is_doubtful => {
                 refuse(address, key, &format!("{text}{KEY_EXISTS_ADVICE}"))?;
@@ -250,7 +250,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
     }
 
     /// Checks that a node can read a value. It stores nothing, because the key has expired already.
-    fn try_value(&mut self, key: &[u8], payload: &[u8]) -> Step {
+    fn try_value(&mut self, key: &[u8], payload: &[u8]) -> Outcome {
         // A server looks at the payload only if the name is free. But the user may have a right only to the key itself.
         for (name, is_last) in [(name_beside(key), false), (key.to_vec(), true)] {
             let words = vec![b"RESTORE".into(), name, b"1".into(), payload.into(), b"ABSTTL".into()];
@@ -285,7 +285,7 @@ fn restore_words(key: &[u8], notes: EntryNotes, payload: Vec<u8>, existing: Exis
     words
 }
 
-fn refuse(address: &str, key: &[u8], text: &str) -> Step {
+fn refuse(address: &str, key: &[u8], text: &str) -> Outcome {
     fail!(Node: "[ERR] Node {address} refused the key {}: {text}", String::from_utf8_lossy(key))
 }
 
@@ -297,6 +297,6 @@ pub(super) fn version_for(layout: ValueLayout) -> u16 {
     }
 }
 
-pub(super) fn refuse_module(key: &[u8]) -> Step {
+pub(super) fn refuse_module(key: &[u8]) -> Outcome {
     fail!("[ERR] The key {} belongs to a module; it cannot be restored.", String::from_utf8_lossy(key))
 }

@@ -14,9 +14,9 @@ mod room;
 pub use files::{read_events, snapshots_in};
 pub use functions::library_name;
 
-use crate::client::{Cluster, Member};
+use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use crate::operator::log;
 use crate::{check, databases};
 use delivery::{Delivery, Locate, has_slots};
@@ -94,7 +94,7 @@ impl Destination {
     ///
     /// # Errors
     /// A node cannot be reached, or the cluster has a problem with its slots.
-    pub fn open(address: &Address, context: &Context, existing: Existing, is_partial: bool) -> Step<Self> {
+    pub fn open(address: &Address, context: &Context, existing: Existing, is_partial: bool) -> Outcome<Self> {
         let Address::Tcp { host, port } = address else { fail!("A restore needs host:port.") };
         let mut cluster = Cluster::load_any(&Entry { host: host.clone(), port: *port }, context)?;
         if !is_partial
@@ -125,7 +125,7 @@ impl Destination {
     ///
     /// # Errors
     /// The snapshots cannot be restored whole.
-    pub fn look(&mut self, snapshots: &[PathBuf]) -> Step<Look> {
+    pub fn look(&mut self, snapshots: &[PathBuf]) -> Outcome<Look> {
         let databases = databases_in(snapshots, &self.context)?;
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
@@ -149,12 +149,12 @@ impl Destination {
 
     /// # Errors
     /// A node has failed, has refused a key, or has evicted keys. The other keys stay.
-    pub fn restore(&mut self, snapshots: &[PathBuf]) -> Step<Restored> {
+    pub fn restore(&mut self, snapshots: &[PathBuf]) -> Outcome<Restored> {
         self.send(snapshots, |_| {})
     }
 
     /// A primary that fails can take keys with it that it has confirmed. So all keys are sent again after that.
-    fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Step<Restored> {
+    fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Outcome<Restored> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         let (mut existing, mut first) = (self.existing.0, None);
         let mut evictions = Evictions::new(delivery);
@@ -201,7 +201,7 @@ impl Destination {
 }
 
 /// The command `--cluster restore`. It restores these snapshots into a cluster, and does not look at the directory.
-pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Step<i32> {
+pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
     let databases = databases_in(snapshots, context)?;
@@ -237,7 +237,11 @@ pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Step<
 
 /// The steps that would restore the backup in a directory. There is one for each snapshot and primary, and one for the
 /// function libraries. This reads the snapshots and asks the primaries which keys exist already.
-pub(crate) fn planned(cluster: &mut Cluster, command: &Restore, context: &Context) -> Step<Vec<PlannedStep>> {
+pub(crate) fn planned(
+    cluster: &mut Cluster,
+    command: &Restore,
+    context: &Context,
+) -> Outcome<Vec<PlannedStep>> {
     let snapshots = snapshots_in(&command.directory)?;
     let (delivery, mut libraries) = (&mut Delivery::new(cluster, context, None)?, BTreeSet::new());
     let mut steps = Vec::new();
@@ -265,7 +269,7 @@ pub(crate) fn planned(cluster: &mut Cluster, command: &Restore, context: &Contex
 }
 
 /// The databases that the snapshots use. It refuses a snapshot that cannot be restored whole, before the first key is sent.
-fn databases_in(snapshots: &[PathBuf], context: &Context) -> Step<BTreeSet<u64>> {
+fn databases_in(snapshots: &[PathBuf], context: &Context) -> Outcome<BTreeSet<u64>> {
     let mut databases = BTreeSet::new();
     for path in snapshots {
         files::read_all(path, "Checking", &context.operator, |event| {
@@ -280,7 +284,7 @@ fn databases_in(snapshots: &[PathBuf], context: &Context) -> Step<BTreeSet<u64>>
     Ok(databases)
 }
 
-fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> Step {
+fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> Outcome {
     for &index in indexes {
         if let Some(node) = databases::owner_without(delivery.cluster, index)? {
             let directive =
@@ -294,7 +298,7 @@ fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> St
 }
 
 /// Operators stop the writers with a long pause before a restore. It would hold the restored keys too.
-fn refuse_pause(member: &mut Member, context: &Context) -> Step {
+fn refuse_pause(member: &mut LinkedNode, context: &Context) -> Outcome {
     let left_ms = info_count(&member.text(&["INFO"]).unwrap_or_default(), "paused_timeout_milliseconds");
     if (1..left_ms).contains(&u64::try_from(context.access.limits.reply.as_millis()).unwrap_or(u64::MAX)) {
         let (address, seconds) = (member.node.address(), left_ms / 1000);

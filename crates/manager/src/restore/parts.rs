@@ -3,7 +3,7 @@
 
 use super::delivery::{Answer, Delivery, Request};
 use super::division::{Division, Indivisible, Pipeline};
-use crate::error::{Step, fail};
+use crate::error::{Outcome, fail};
 use shoal_protocol::slot::{key_slot, tag_of_slot};
 use shoal_protocol::value::Value;
 
@@ -32,7 +32,7 @@ pub(super) enum Sent {
 impl LargeKey<'_> {
     /// # Errors
     /// The value cannot be divided.
-    pub fn require_divisible(&self) -> Step {
+    pub fn require_divisible(&self) -> Outcome {
         let check = || {
             let mut division = Division::new(self.payload, b"", self.bytes_max)?;
             while division.next_part()?.is_some() {}
@@ -41,7 +41,7 @@ impl LargeKey<'_> {
         check().or_else(|Indivisible| self.refuse())
     }
 
-    pub fn send(&self, delivery: &mut Delivery<'_>, replaces: bool) -> Step<Sent> {
+    pub fn send(&self, delivery: &mut Delivery<'_>, replaces: bool) -> Outcome<Sent> {
         let (name, mut processes) = (name_beside(self.key), delivery.processes());
         let call = |commands: Pipeline| {
             let requests = commands.into_iter().map(|words| Request::new(self.database, words));
@@ -68,8 +68,8 @@ impl LargeKey<'_> {
         &self,
         name: &[u8],
         mut replaces: bool,
-        mut call: impl FnMut(Pipeline) -> Step<(Value, bool)>,
-    ) -> Step<Sent> {
+        mut call: impl FnMut(Pipeline) -> Outcome<(Value, bool)>,
+    ) -> Outcome<Sent> {
         let command = |words: &[&[u8]]| vec![words.iter().map(|word| word.to_vec()).collect()];
         for _ in 0..ATTEMPTS_MAX {
             call(command(&[b"UNLINK", name]))?;
@@ -110,7 +110,7 @@ impl LargeKey<'_> {
         fail!(Node: "[ERR] The parts of the key {} have not arrived whole.", self.key.escape_ascii())
     }
 
-    fn refuse<T>(&self) -> Step<T> {
+    fn refuse<T>(&self) -> Outcome<T> {
         fail!(
             "[ERR] The key {} has {} bytes, and cannot be sent in parts. Raise proto-max-bulk-len and client-query-buffer-limit \
              at its primary, which accepts {}.",

@@ -1,8 +1,8 @@
 //! Keeps a restore from evicting keys. The keys of the destination may be in no backup.
 
 use super::delivery::{Delivery, has_slots};
-use crate::client::Member;
-use crate::error::{Step, fail};
+use crate::client::LinkedNode;
+use crate::error::{Outcome, fail};
 use shoal_planner::facts::Facts;
 use shoal_planner::plans::step::{Arrival, shown_bytes};
 use shoal_protocol::info::info_count;
@@ -27,7 +27,7 @@ struct Reading {
 }
 
 /// Refuses keys that cannot fit beside those of a primary.
-pub(super) fn require(member: &mut Member, arrival: Arrival) -> Step {
+pub(super) fn require(member: &mut LinkedNode, arrival: Arrival) -> Outcome {
     let facts = Facts::read(&member.text(&["INFO", "memory"])?, "");
     let needed_bytes = arrival.bytes.max(facts.counted_memory_bytes + arrival.new_bytes);
     if facts.memory_max_bytes == 0 || needed_bytes <= facts.memory_max_bytes || arrival.keys == 0 {
@@ -52,7 +52,7 @@ impl Evictions {
     ///
     /// # Errors
     /// A node has evicted keys, or is about to evict some that it had before.
-    pub fn see(&mut self, delivery: &mut Delivery<'_>, bytes: usize) -> Step {
+    pub fn see(&mut self, delivery: &mut Delivery<'_>, bytes: usize) -> Outcome {
         self.unchecked_bytes += bytes;
         if self.unchecked_bytes < CHECK_BYTES {
             return Ok(());
@@ -74,7 +74,7 @@ impl Evictions {
 
     /// # Errors
     /// A node has evicted keys.
-    pub fn check(&mut self, delivery: &mut Delivery<'_>) -> Step {
+    pub fn check(&mut self, delivery: &mut Delivery<'_>) -> Outcome {
         if self.first.is_empty() {
             return Ok(());
         }
@@ -94,7 +94,7 @@ impl Evictions {
 
 /// A node that does not answer is left out. The next key notices its failure.
 fn readings(delivery: &mut Delivery<'_>) -> BTreeMap<String, Reading> {
-    let read = |member: &mut Member| {
+    let read = |member: &mut LinkedNode| {
         let info = member.call(&["INFO"]).ok()?.as_text()?.into_owned();
         let facts =
             Some(Facts::read(&info, "")).filter(|facts| facts.evicts && facts.memory_max_bytes > 0)?;

@@ -220,7 +220,7 @@ impl Base {
             }
         }
         let Self {
-            observers: KeyObservers { watchers, blocking, tracking, sentries },
+            observers: KeyObservers { watchers, blocking, tracking, remote_waiters },
             core,
             dataset,
             rng,
@@ -230,11 +230,11 @@ impl Base {
         } = self;
         let mut own = own;
         let audience = &mut Audience { core, own: reborrow(&mut own), dataset, rng };
-        if !(blocking.is_empty() && watchers.is_empty() && sentries.is_empty()) {
+        if !(blocking.is_empty() && watchers.is_empty() && remote_waiters.is_empty()) {
             for place in &effects.changed_keys {
                 blocking.record(place.0, &place.1);
                 watchers.touch(audience, place);
-                sentries.touch(audience, place);
+                remote_waiters.touch(audience, place);
             }
         }
         effects.changed_databases.iter().for_each(|&database| blocking.record_database(database));

@@ -3,7 +3,7 @@
 //! The first change of each step of the clock gets a mark before it. So a crash cannot leave changes without a time.
 
 use shoal_cluster::{ClusterView, SlotRanges};
-use shoal_formats::mark::{Mark, STEP_MS};
+use shoal_formats::mark::{STEP_MS, StreamTimestamp};
 use shoal_state_machine::{Monotonic, Now};
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl Marks {
     }
 
     /// Takes a mark of the primary, so that this node can continue after a promotion.
-    pub fn follow(&mut self, now: Monotonic, mark: &Mark<'_>) {
+    pub fn follow(&mut self, now: Monotonic, mark: &StreamTimestamp<'_>) {
         self.extend(now, mark.lease_s);
         self.is_unbroken = true;
     }
@@ -97,7 +97,7 @@ impl Marks {
         if is_new {
             self.marked_slots = slots;
         }
-        let mark = Mark {
+        let mark = StreamTimestamp {
             time_ms,
             confirmed: self.confirmed,
             lease_s: self.lease_s,

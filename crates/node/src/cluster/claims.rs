@@ -134,7 +134,7 @@ impl Claims {
     }
 }
 
-/// Lets the members of a deputy save its config epoch.
+/// Lets the members of a provisional primary save its config epoch.
 pub(super) fn reserve_epoch(view: &ClusterView, leading: &mut Leading) {
     let Some(myself) = view.my_facts() else { return };
     let owners = view.nodes.iter().filter(|node| !node.slots.is_empty());

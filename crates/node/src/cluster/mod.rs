@@ -241,8 +241,10 @@ impl ClusterState {
 
     /// Continues after a majority of the members has saved the slots of this leader.
     pub fn see_saved_slots(&mut self, below: &mut Below<'_>, replication: &Replication) {
-        let is_deputy = |leading: &&Leading| !leading.has_passed_slots() && leading.has_saved_slots();
-        let elected = replication.quorum.leading().filter(is_deputy).and_then(Leading::safe_slots);
+        let is_provisional_primary =
+            |leading: &&Leading| !leading.has_passed_slots() && leading.has_saved_slots();
+        let elected =
+            replication.quorum.leading().filter(is_provisional_primary).and_then(Leading::safe_slots);
         self.report_at_once(below, replication);
         if let Some(safe) = elected {
             below.host.cluster_bus().notify(NodeMessage::Elected(Box::new(safe.clone())));
@@ -361,7 +363,7 @@ impl ClusterState {
         redirect_blocked(below, &view);
         self.orders_after_load.extend(orders);
         self.resume_orders(below, persistence, replication);
-        // A deputy is elected before it has slots.
+        // A provisional primary is elected before it has slots.
         let is_new_lead = |leading: &&Leading| view.role == ViewRole::Primary && !leading.has_passed_slots();
         if let Some(leading) = replication.quorum.leading().filter(is_new_lead) {
             let moves = leading.inherited_slots().iter().filter_map(|word| KeyMove::parse(word));

@@ -5,7 +5,7 @@ use crate::host::Host;
 use crate::node::Node;
 use crate::persistence::Aof;
 use crate::prefetch::prefetch_next_keys;
-use crate::replication::{Stop, Upstream};
+use crate::replication::{ReplicaLink, Stop};
 use shoal_protocol::request::Limits;
 use shoal_protocol::{CommandId, Request};
 use shoal_server_core::{Handle, RequestStatus};
@@ -16,7 +16,7 @@ impl Node {
     /// Runs the commands that have arrived, and adds their bytes to this node's own stream. During a pause, the commands wait in
     /// the reader.
     pub(crate) fn apply_stream(&mut self, now: Now, host: &mut dyn Host) {
-        let lent = self.with_upstream(now, host, Upstream::lend_reader);
+        let lent = self.with_replica_link(now, host, ReplicaLink::lend_reader);
         let Some((handle, mut reader)) = lent.flatten() else { return };
         self.requests.interrupt();
         let bulk_bytes = self.config().proto_max_bulk_len_bytes.max(shoal_server_core::LINK_BUFFER_MAX_BYTES);
@@ -50,9 +50,12 @@ impl Node {
                 incomplete = Some(reader.buffered_bytes());
             }
             if asks_for_ack {
-                self.with_upstream(now, host, |upstream, below, aof| {
-                    incomplete.take().into_iter().for_each(|bytes| upstream.applied(below, handle, bytes));
-                    upstream.send_ack(below, aof);
+                self.with_replica_link(now, host, |replica_link, below, aof| {
+                    incomplete
+                        .take()
+                        .into_iter()
+                        .for_each(|bytes| replica_link.applied(below, handle, bytes));
+                    replica_link.send_ack(below, aof);
                 });
             }
         };
@@ -60,21 +63,25 @@ impl Node {
         if reader.buffered_bytes() == 0 && is_between_transactions(&self.base, handle) {
             incomplete = Some(0);
         }
-        self.with_upstream(now, host, |upstream, below, aof| {
-            incomplete.into_iter().for_each(|bytes| upstream.applied(below, handle, bytes));
-            upstream.return_reader(below, aof, (handle, reader), outcome);
+        self.with_replica_link(now, host, |replica_link, below, aof| {
+            incomplete.into_iter().for_each(|bytes| replica_link.applied(below, handle, bytes));
+            replica_link.return_reader(below, aof, (handle, reader), outcome);
         });
         self.settle(now, host);
     }
 
     /// Does nothing on a primary.
-    pub(crate) fn with_upstream<R>(
+    pub(crate) fn with_replica_link<R>(
         &mut self,
         now: Now,
         host: &mut dyn Host,
-        call: impl FnOnce(&mut Upstream, &mut Below<'_>, &Aof) -> R,
+        call: impl FnOnce(&mut ReplicaLink, &mut Below<'_>, &Aof) -> R,
     ) -> Option<R> {
-        Some(call(self.replication.upstream_mut()?, &mut self.base.below(now, host), &self.persistence.aof))
+        Some(call(
+            self.replication.replica_link_mut()?,
+            &mut self.base.below(now, host),
+            &self.persistence.aof,
+        ))
     }
 }
 

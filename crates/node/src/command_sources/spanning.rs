@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::spanning::Surroundings;
 use shoal_protocol::Command;
 use shoal_server_core::{Identity, Session};
-use shoal_spanning::Step;
+use shoal_spanning::SlotCommand;
 use shoal_state_machine::Now;
 
 struct Coordinating<'a> {
@@ -52,7 +52,7 @@ impl Surroundings for Coordinating<'_> {
         Some((self.node.cluster.forwarding.as_mut()?, self.node.base.below(self.now, self.host)))
     }
 
-    fn run_here(&mut self, order: &Order, command: &'static Command, step: &Step) -> Vec<u8> {
+    fn run_here(&mut self, order: &Order, command: &'static Command, step: &SlotCommand) -> Vec<u8> {
         let Self { node, host, now } = self;
         let clients = &mut node.base.core.clients;
         let is_connected = clients.session(order.client).is_some_and(|session| session.id == order.client_id);

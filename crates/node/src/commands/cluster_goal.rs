@@ -36,7 +36,7 @@ fn show(context: &mut NodeContext<'_>) -> Outcome {
     let (state, detail) =
         healing.coordination.state(context.now.monotonic, context.node.base.view().map(|view| &**view));
     let mut leaving =
-        healing.coordination.charter().map(|charter| charter.leaving.clone()).unwrap_or_default();
+        healing.coordination.shared_goal().map(|shared_goal| shared_goal.leaving.clone()).unwrap_or_default();
     leaving
         .retain(|id| context.node.base.view().is_some_and(|view| view.node_by_name(id.as_bytes()).is_some()));
     let mut reply = context.reply();

@@ -7,13 +7,13 @@ use crate::dataset::{Conditions, Workspace};
 use crate::node::Node;
 use crate::spanning::{error_reply, find_command};
 use shoal_cluster::view::ViewRole;
-use shoal_formats::mark::Mark;
+use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Flags;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, errors, keys};
 use shoal_server_core::ClientKind;
 use shoal_spanning::plans::uses_all_keys;
-use shoal_spanning::{Answer, Commit, Message, Record, Refusal, Slots, SpanId, Step, Verb};
+use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, Slots, SpanId, Verb};
 use shoal_state_machine::Now;
 use shoal_store::Access;
 
@@ -35,13 +35,13 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
         return Err(NEEDS_ALL_RIGHTS);
     }
     let Message { id, verb } = Message::parse(&arguments.request()).ok_or(errors::SYNTAX)?;
-    let sentries = &mut context.node.base.observers.sentries;
-    let ends_sentry =
-        sentries.is_awaited(context.handle) || matches!(verb, Verb::Observe { .. } | Verb::Lock(_));
-    if ends_sentry && sentries.remove(context.handle) {
+    let remote_waiters = &mut context.node.base.observers.remote_waiters;
+    let ends_remote_waiter =
+        remote_waiters.is_awaited(context.handle) || matches!(verb, Verb::Observe { .. } | Verb::Lock(_));
+    if ends_remote_waiter && remote_waiters.remove(context.handle) {
         context.session.reply().ok();
     }
-    if verb == Verb::Await && sentries.await_change(context.handle) {
+    if verb == Verb::Await && remote_waiters.await_change(context.handle) {
         return Ok(());
     }
     if verb == Verb::Watched {
@@ -62,7 +62,7 @@ pub(super) fn echo(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     let text = arguments.take()?;
     let base = &mut context.node.base;
     let is_of_stream = context.session.kind == ClientKind::Primary || context.session.is_internal;
-    if let Some(mark) = Mark::parse(text).filter(|_| is_of_stream) {
+    if let Some(mark) = StreamTimestamp::parse(text).filter(|_| is_of_stream) {
         base.changes.stream.marks.follow(context.now.monotonic, &mark);
     }
     match (is_of_stream && base.is_cluster()).then(|| Record::parse(text)).flatten() {
@@ -127,7 +127,7 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
                 && database < base.dataset.keys().database_count()
             {
                 let places = keys.into_iter().map(|key| (database, key)).collect();
-                base.observers.sentries.add(context.handle, places, takes);
+                base.observers.remote_waiters.add(context.handle, places, takes);
             }
         }
         Verb::Alive | Verb::Await | Verb::Watched => {}
@@ -188,7 +188,7 @@ fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
 }
 
 /// Runs a command of RUN. Returns its reply.
-fn run(context: &mut NodeContext<'_>, id: SpanId, step: Step) -> Result<Vec<u8>, ErrorReply> {
+fn run(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Result<Vec<u8>, ErrorReply> {
     let command = check_step(context, id, &step)?;
     let connection = context.handle.0;
     let is_valid = step.database < context.keys().database_count();
@@ -234,7 +234,7 @@ fn run_here(
     now: Now,
     kind: ClientKind,
     command: &'static Command,
-    step: &Step,
+    step: &SlotCommand,
 ) -> Vec<u8> {
     let NodeContext { node, session, handle, host, dispatch, .. } = context;
     let own = (session.kind, session.database, session.is_resp3, session.is_in_exec);
@@ -260,7 +260,7 @@ fn write_record(base: &mut Base, record: &Record) {
 fn check_step(
     context: &mut NodeContext<'_>,
     id: SpanId,
-    step: &Step,
+    step: &SlotCommand,
 ) -> Result<&'static Command, ErrorReply> {
     let node = &mut *context.node;
     let request = step.words.request();

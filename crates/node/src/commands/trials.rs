@@ -4,7 +4,7 @@ use super::pubsub;
 use crate::base::{Base, Trial, Withheld};
 use crate::context::NodeContext;
 use crate::key_observers::publish_events;
-use shoal_protocol::reply::Mark;
+use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Outcome, errors};
 use shoal_upstream::MISSING_SCRIPT;
 
@@ -32,14 +32,14 @@ pub(super) fn miss_script(context: &mut NodeContext<'_>) -> Outcome {
 
 /// Passes on the effects of a script or transaction, or undoes them. Its reply begins at `mark`.
 #[inline]
-pub(super) fn close_transaction(context: &mut NodeContext<'_>, mark: Mark) {
+pub(super) fn close_transaction(context: &mut NodeContext<'_>, mark: OutputPosition) {
     if let Some(trial) = context.node.base.trial.take() {
         end(context, *trial, mark);
     }
     context.node.base.changes.close_transaction();
 }
 
-fn end(context: &mut NodeContext<'_>, trial: Trial, mark: Mark) {
+fn end(context: &mut NodeContext<'_>, trial: Trial, mark: OutputPosition) {
     if let Some(verdict) = trial.verdict {
         trial.undo(&mut context.node.base.dataset);
         context.node.base.changes.discard_collected();

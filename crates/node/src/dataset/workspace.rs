@@ -5,7 +5,7 @@ use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, Command, CommandId, OutputBuffer, Reply, Request, SlotCursor, errors, keys};
 use shoal_spanning::plans::{array_reply, integer, integer_reply};
-use shoal_spanning::{Step, Words};
+use shoal_spanning::{SlotCommand, Words};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::context::Propagation;
 use shoal_store::{Access, Effects, KeyContext, Keyspace, Layout, StoreOptions};
@@ -54,8 +54,8 @@ impl Workspace {
         source: &Keyspace,
         conditions: Conditions<'_>,
         command: &'static Command,
-        step: Step,
-    ) -> (Vec<u8>, Vec<Step>) {
+        step: SlotCommand,
+    ) -> (Vec<u8>, Vec<SlotCommand>) {
         let copies = self.copies.get_or_insert_with(|| Box::new(Copies::new(source)));
         let request = step.words.request();
         let targets =
@@ -67,7 +67,8 @@ impl Workspace {
         let mut effects = Effects::default();
         let reply = run_privately(&mut copies.keys, conditions, &mut effects, command, &step);
         let deletions = std::mem::take(&mut effects.expired_deletions).into_iter();
-        let mut steps: Vec<Step> = deletions.map(|(database, request)| Step::of(database, request)).collect();
+        let mut steps: Vec<SlotCommand> =
+            deletions.map(|(database, request)| SlotCommand::of(database, request)).collect();
         if effects.dirty > 0 {
             match command.id {
                 CommandId::Flushall => copies.is_flushed.fill(true),
@@ -77,7 +78,7 @@ impl Workspace {
             match effects.propagation {
                 Propagation::Verbatim => steps.push(step),
                 Propagation::Instead(requests) => {
-                    steps.extend(requests.into_iter().map(|request| Step::of(step.database, request)));
+                    steps.extend(requests.into_iter().map(|request| SlotCommand::of(step.database, request)));
                 }
             }
         }
@@ -90,7 +91,7 @@ impl Workspace {
         source: &Keyspace,
         conditions: Conditions<'_>,
         command: &'static Command,
-        step: &Step,
+        step: &SlotCommand,
         reply: Vec<u8>,
     ) -> Vec<u8> {
         let Some(copies) = self.copies.as_mut().filter(|_| !reply.starts_with(b"-")) else { return reply };
@@ -118,7 +119,12 @@ impl Workspace {
 
 impl Copies {
     /// Removes the deleted keys from a page of SCAN, and adds the copies of the slots that end with it.
-    fn correct_page(&mut self, conditions: Conditions<'_>, step: &Step, reply: &[u8]) -> Option<Vec<u8>> {
+    fn correct_page(
+        &mut self,
+        conditions: Conditions<'_>,
+        step: &SlotCommand,
+        reply: &[u8],
+    ) -> Option<Vec<u8>> {
         let [cursor, keys] = elements(reply)?.try_into().ok()?;
         let next = SlotCursor::parse(bulk(cursor)?)?;
         let end = if next == SlotCursor::default() { SLOT_COUNT } else { next.slot };
@@ -126,7 +132,7 @@ impl Copies {
         let count = u32::MAX.to_string();
         let options = step.words.iter().skip(2).chain([b"COUNT", count.as_bytes()]);
         let words = Words::new([step.words.get(0), b"0"].into_iter().chain(options));
-        let whole = Step { words, ..*step };
+        let whole = SlotCommand { words, ..*step };
         let own =
             run_privately(&mut self.keys, conditions, &mut Effects::default(), CommandId::Scan.row(), &whole);
         let own: BTreeSet<&[u8]> = elements(elements(&own)?.get(1)?)?.into_iter().collect();
@@ -163,7 +169,7 @@ pub(crate) fn run_privately(
     conditions: Conditions<'_>,
     effects: &mut Effects,
     command: &'static Command,
-    step: &Step,
+    step: &SlotCommand,
 ) -> Vec<u8> {
     let mut output = OutputBuffer::new();
     let mut reply = Reply::new(&mut output, step.is_resp3);

@@ -3,13 +3,13 @@
 
 mod blocking;
 mod keyspace_events;
-mod sentries;
+mod remote_waiters;
 mod tracking;
 mod watch;
 
 pub(crate) use blocking::{Blocking, Waiter};
 pub(crate) use keyspace_events::publish_events;
-pub(crate) use sentries::Sentries;
+pub(crate) use remote_waiters::RemoteWaiters;
 pub(crate) use tracking::{Redirect, Tracking, TrackingOptions};
 pub(crate) use watch::{Watchers, databases_to_be_emptied};
 
@@ -24,7 +24,7 @@ pub(crate) struct KeyObservers {
     pub watchers: Watchers,
     pub blocking: Blocking,
     pub tracking: Tracking,
-    pub sentries: Sentries,
+    pub remote_waiters: RemoteWaiters,
 }
 
 /// The clients and the keys, as observers need them.
@@ -47,15 +47,15 @@ impl KeyObservers {
             watchers: Watchers::default(),
             blocking: Blocking::default(),
             tracking: Tracking::new(hasher),
-            sentries: Sentries::default(),
+            remote_waiters: RemoteWaiters::default(),
         }
     }
 
     /// Whether no client needs the names of changed keys.
     #[inline]
     pub fn is_idle(&self) -> bool {
-        let Self { watchers, blocking, tracking, sentries } = self;
-        watchers.is_empty() && blocking.is_empty() && tracking.is_empty() && sentries.is_empty()
+        let Self { watchers, blocking, tracking, remote_waiters } = self;
+        watchers.is_empty() && blocking.is_empty() && tracking.is_empty() && remote_waiters.is_empty()
     }
 
     /// Removes a client that has disconnected.
@@ -63,6 +63,6 @@ impl KeyObservers {
         self.watchers.forget(handle, session);
         self.tracking.forget(dataset, handle, session.id);
         self.blocking.remove(handle);
-        self.sentries.remove(handle);
+        self.remote_waiters.remove(handle);
     }
 }

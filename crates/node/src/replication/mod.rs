@@ -22,7 +22,7 @@ pub(crate) use failover::FailoverOptions;
 pub(crate) use primary::{Primary, Replica, WithoutKeys};
 pub use quorum::has_confirmed_writes_on_disk;
 pub(crate) use quorum::{Leading, Quorum, record_damage};
-pub(crate) use replica::{LoadKind, Stop, Upstream};
+pub(crate) use replica::{LoadKind, ReplicaLink, Stop};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
 use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
@@ -58,7 +58,7 @@ pub(crate) struct Replication {
     pub waits: Waits,
     pub quorum: Quorum,
     /// The primary that this node follows, or the voter whose data this candidate copies.
-    upstream: Option<Upstream>,
+    replica_link: Option<ReplicaLink>,
     guard: Guard,
     /// The running failover to a replica, if there is one.
     failover: Option<Failover>,
@@ -74,11 +74,11 @@ impl Replication {
             primary: Primary::new(now),
             waits: Waits::default(),
             quorum: Quorum::new(config, guard.process()),
-            upstream: config
+            replica_link: config
                 .replica_of
                 .0
                 .as_ref()
-                .map(|(host, port)| Upstream::new(host, *port, now, permit)),
+                .map(|(host, port)| ReplicaLink::new(host, *port, now, permit)),
             guard,
             failover: None,
             next_cron_at: now,
@@ -92,7 +92,7 @@ impl Replication {
 
     /// Whether this node neither catches up with a primary, nor waits for its place in a durable shard.
     pub fn is_settled(&self, config: &Config) -> bool {
-        self.upstream().is_none_or(|upstream| upstream.is_up()) && self.quorum.is_settled(config)
+        self.replica_link().is_none_or(|replica_link| replica_link.is_up()) && self.quorum.is_settled(config)
     }
 
     /// Reads the saved state of this member, after the data were loaded.
@@ -140,7 +140,7 @@ impl Replication {
     pub fn must_finish_loading(&self, config: &Config) -> bool {
         config.durability != Durability::Async
             && self.load_kind() == LoadKind::Blocking
-            && self.upstream.as_ref().is_some_and(Upstream::has_piece_to_load)
+            && self.replica_link.as_ref().is_some_and(ReplicaLink::has_piece_to_load)
     }
 
     /// The reason why this node cannot serve its stream now. A voter serves it without a link, because its candidate may need it.
@@ -159,21 +159,21 @@ impl Replication {
 
     /// Whether a write needs no step beyond those of the fast path.
     pub fn is_idle(&self, config: &Config) -> bool {
-        self.upstream.is_none() && !wants_good_replicas(config)
+        self.replica_link.is_none() && !wants_good_replicas(config)
     }
 
     #[inline]
-    pub fn upstream(&self) -> Option<&Upstream> {
-        self.upstream.as_ref()
+    pub fn replica_link(&self) -> Option<&ReplicaLink> {
+        self.replica_link.as_ref()
     }
 
-    pub fn upstream_mut(&mut self) -> Option<&mut Upstream> {
-        self.upstream.as_mut()
+    pub fn replica_link_mut(&mut self) -> Option<&mut ReplicaLink> {
+        self.replica_link.as_mut()
     }
 
     /// Whether the link to the primary is up. Always true for a primary.
     fn is_link_up(&self) -> bool {
-        self.followed().is_none_or(Upstream::is_up)
+        self.followed().is_none_or(ReplicaLink::is_up)
     }
 
     /// Whether the data may be old and must not be served.
@@ -184,18 +184,18 @@ impl Replication {
     /// Whether this was a durable primary, and has not reached its successor yet. Its clients may not know that.
     pub fn has_replaced_data(&self) -> bool {
         self.quorum.was_replaced()
-            && self.followed().is_some_and(|upstream| upstream.standing() == Standing::NeverUp)
+            && self.followed().is_some_and(|replica_link| replica_link.standing() == Standing::NeverUp)
     }
 
     /// The effect on clients of the snapshot that is being loaded.
     #[inline]
     pub fn load_kind(&self) -> LoadKind {
-        self.upstream.as_ref().map_or(LoadKind::Hidden, Upstream::load_kind)
+        self.replica_link.as_ref().map_or(LoadKind::Hidden, ReplicaLink::load_kind)
     }
 
     /// Refuses writes on a read-only replica, and on a primary with too few good replicas.
     pub fn check_writable(&self, config: &Config) -> Result<(), ErrorReply> {
-        match self.upstream {
+        match self.replica_link {
             Some(_) if config.replica_read_only => Err(errors::READ_ONLY),
             None if wants_good_replicas(config)
                 && self.primary.good_replicas() < config.min_replicas_to_write as usize =>
@@ -208,19 +208,20 @@ impl Replication {
 
     /// The error that sends a client to the primary, if this is a replica outside a cluster and the client follows such errors.
     pub fn redirection(&self, base: &Base, session: &Session) -> Option<ErrorReply> {
-        let upstream = self.followed().filter(|_| session.choices.follows_redirects && !base.is_cluster())?;
-        Some(redirection_to(upstream.address()))
+        let replica_link =
+            self.followed().filter(|_| session.choices.follows_redirects && !base.is_cluster())?;
+        Some(redirection_to(replica_link.address()))
     }
 
     /// The facts by which a replica recognises this server.
     pub fn introduction(&self, base: &Base) -> Introduction {
-        self.guard.introduction(base, self.upstream.as_ref().map(Upstream::standing))
+        self.guard.introduction(base, self.replica_link.as_ref().map(ReplicaLink::standing))
     }
 
     /// Whether the shell must not read a connection to the primary now. [`Action::Resume`] ends this.
     #[inline]
     pub fn holds_input(&self, handle: Handle) -> bool {
-        self.upstream.as_ref().is_some_and(|upstream| upstream.holds(handle))
+        self.replica_link.as_ref().is_some_and(|replica_link| replica_link.holds(handle))
     }
 
     /// Accepts the connection that [`Action::ConnectPrimary`] asked for. Returns `None` if the node has given up this attempt.
@@ -231,12 +232,12 @@ impl Replication {
         identity: Identity,
     ) -> Option<Handle> {
         let is_failover = self.failover.as_ref().is_some_and(Failover::is_in_progress);
-        self.upstream.as_mut()?.connected(below, &mut self.guard, ticket, identity, is_failover)
+        self.replica_link.as_mut()?.connected(below, &mut self.guard, ticket, identity, is_failover)
     }
 
     /// Handles a failed connection that [`Action::ConnectPrimary`] asked for. `reason` is the error text of the system.
     pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
-        if self.upstream.as_mut().is_some_and(|upstream| upstream.give_up(ticket)) {
+        if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.give_up(ticket)) {
             self.guard.record_unreachable();
             below.warn(&format!("Error condition on socket for SYNC: {reason}"));
         }
@@ -251,8 +252,8 @@ impl Replication {
         bytes: &[u8],
     ) {
         below.stats.replication_input_bytes += bytes.len() as u64;
-        let Some(upstream) = &mut self.upstream else { return };
-        let answer = upstream.input(below, persistence, &mut self.guard, handle, bytes);
+        let Some(replica_link) = &mut self.replica_link else { return };
+        let answer = replica_link.input(below, persistence, &mut self.guard, handle, bytes);
         let is_failover = self.failover.as_ref().is_some_and(Failover::is_in_progress);
         match answer {
             // Paused writes are now answered as on any replica.
@@ -275,14 +276,18 @@ impl Replication {
 
     /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered meanwhile.
     pub fn load_piece(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
-        if let Some(upstream) = self.upstream.as_mut().filter(|_| !below.pauses.is_script_running()) {
-            upstream.load_piece(below, persistence, &mut self.guard);
+        if let Some(replica_link) = self.replica_link.as_mut().filter(|_| !below.pauses.is_script_running()) {
+            replica_link.load_piece(below, persistence, &mut self.guard);
         }
     }
 
     /// Handles the end of a connection, whichever side has closed it.
     pub fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) {
-        if !self.upstream.as_mut().is_some_and(|upstream| upstream.disconnected(below, handle, session)) {
+        if !self
+            .replica_link
+            .as_mut()
+            .is_some_and(|replica_link| replica_link.disconnected(below, handle, session))
+        {
             self.guard.record_client(below.now.monotonic, session);
             self.primary.forget(below, handle, session);
         }
@@ -304,8 +309,8 @@ impl Replication {
             return;
         }
         self.next_cron_at = below.now.monotonic.plus_ms(CRON_INTERVAL_MS);
-        if let Some(upstream) = &mut self.upstream {
-            upstream.each_second(below, &persistence.aof);
+        if let Some(replica_link) = &mut self.replica_link {
+            replica_link.each_second(below, &persistence.aof);
         }
         self.primary.each_second(below, persistence);
     }
@@ -331,12 +336,12 @@ impl Replication {
     pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
         let is_same_node = self.guard.node() == Some(node);
         self.guard.expect_node(node);
-        match self.upstream.as_mut().filter(|_| is_same_node && !self.quorum.is_fetching()) {
+        match self.replica_link.as_mut().filter(|_| is_same_node && !self.quorum.is_fetching()) {
             None => self.set_primary(below, address, port, Reason::Cluster),
-            Some(upstream) if upstream.is_at(address, port) => {}
-            Some(upstream) => {
+            Some(replica_link) if replica_link.is_at(address, port) => {}
+            Some(replica_link) => {
                 let permit = self.quorum.follow(below, &mut self.primary);
-                upstream.move_to(below, address, port, permit);
+                replica_link.move_to(below, address, port, permit);
             }
         }
     }
@@ -351,10 +356,10 @@ impl Replication {
         caller: &[u8],
     ) -> Option<bool> {
         let present = self
-            .upstream
+            .replica_link
             .as_mut()
-            .filter(|upstream| upstream.is_at(address, port) && !self.quorum.is_fetching());
-        let is_retried = present.map(|upstream| upstream.confirm(below, &mut self.guard));
+            .filter(|replica_link| replica_link.is_at(address, port) && !self.quorum.is_fetching());
+        let is_retried = present.map(|replica_link| replica_link.confirm(below, &mut self.guard));
         if is_retried.is_none() {
             self.set_primary(below, address, port, Reason::User);
         }
@@ -366,8 +371,10 @@ impl Replication {
 
     /// Becomes a primary. With `durability`, it serves after its election. Does nothing on a primary.
     pub fn unset_primary(&mut self, below: &mut Below<'_>, reason: Reason) {
-        let Some(mut upstream) = self.upstream.take_if(|_| !self.quorum.is_fetching()) else { return };
-        upstream.drop_link(below);
+        let Some(mut replica_link) = self.replica_link.take_if(|_| !self.quorum.is_fetching()) else {
+            return;
+        };
+        replica_link.drop_link(below);
         if !self.quorum.promote(below) {
             begin_own_stream(below, &mut self.primary);
         }
@@ -379,16 +386,18 @@ impl Replication {
     /// The replication status for the cluster state machine.
     pub fn status(&self, below: &Below<'_>) -> NodeStatus {
         let (now, started_at) = (below.now.monotonic, below.core.started_at.monotonic);
-        let upstream = self.upstream.as_ref();
-        let standing = upstream.map(Upstream::standing);
+        let replica_link = self.replica_link.as_ref();
+        let standing = replica_link.map(ReplicaLink::standing);
         // During a full synchronisation, the node has no usable dataset. With offset 0, it receives no clients and cannot win
         // an election.
-        let is_filling = upstream.is_some_and(Upstream::is_synchronising);
+        let is_filling = replica_link.is_some_and(ReplicaLink::is_synchronising);
         let never_up = PrimaryLink::Down { since_ms: now.ms_since(started_at) };
         NodeStatus {
             replication_offset: if is_filling { 0 } else { below.changes.stream.offset() },
-            primary_link: upstream.and_then(|upstream| upstream.link_status(now)).unwrap_or(never_up),
-            has_been_in_step: standing.is_some_and(|standing| standing != Standing::NeverUp),
+            primary_link: replica_link
+                .and_then(|replica_link| replica_link.link_status(now))
+                .unwrap_or(never_up),
+            has_caught_up: standing.is_some_and(|standing| standing != Standing::NeverUp),
             is_without_data: below.dataset.is_loading()
                 || !below.changes.stream.has_backlog() && below.dataset.keys().is_empty(),
             has_keys_of_shard: self.guard.has_keys_of_shard(below, standing),
@@ -434,8 +443,8 @@ impl Replication {
     /// Appends the lines of INFO's section `Replication`, without its heading.
     pub fn info(&self, below: &Below<'_>, text: &mut String) {
         let _ = write!(text, "role:{}\r\n", if self.is_replica() { "slave" } else { "master" });
-        if let Some(upstream) = self.followed() {
-            upstream.info(below, &self.guard, text);
+        if let Some(replica_link) = self.followed() {
+            replica_link.info(below, &self.guard, text);
         }
         info::replicas_info(below, &self.primary, text);
         info::stream_info(
@@ -463,19 +472,19 @@ impl Replication {
 
     pub fn reply_role(&self, base: &Base, reply: &mut Reply<'_>) {
         match self.followed() {
-            Some(upstream) => upstream.reply_role(base, reply),
+            Some(replica_link) => replica_link.reply_role(base, reply),
             None => info::reply_role(base, &self.primary, reply),
         }
     }
 
-    fn followed(&self) -> Option<&Upstream> {
-        self.upstream.as_ref().filter(|_| !self.quorum.is_fetching())
+    fn followed(&self) -> Option<&ReplicaLink> {
+        self.replica_link.as_ref().filter(|_| !self.quorum.is_fetching())
     }
 
     fn wiring<'a>(&'a mut self, aof: &'a mut Aof) -> (&'a mut Quorum, Wiring<'a>) {
-        let Self { quorum, upstream, primary, guard, failover, .. } = self;
+        let Self { quorum, replica_link, primary, guard, failover, .. } = self;
         let hands_over = failover.as_ref().is_some_and(Failover::is_in_progress);
-        (quorum, Wiring { upstream, primary, guard, aof, hands_over })
+        (quorum, Wiring { replica_link, primary, guard, aof, hands_over })
     }
 
     fn advance_failover(&mut self, below: &mut Below<'_>) {
@@ -490,7 +499,7 @@ impl Replication {
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
         let (was_primary, has_replicas) =
             (!self.is_replica(), self.primary.replicas().readers().next().is_some());
-        self.upstream.take().into_iter().for_each(|mut upstream| upstream.drop_link(below));
+        self.replica_link.take().into_iter().for_each(|mut replica_link| replica_link.drop_link(below));
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {
@@ -515,8 +524,8 @@ impl Replication {
             self.guard.consent(was_primary);
             below.core.config.replica_of.0 = Some((address.to_owned(), port));
         }
-        self.upstream
-            .insert(Upstream::new(address, port, below.now.monotonic, permit))
+        self.replica_link
+            .insert(ReplicaLink::new(address, port, below.now.monotonic, permit))
             .connect(below, "Connecting");
     }
 }

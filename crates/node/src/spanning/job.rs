@@ -1,4 +1,4 @@
-//! The life of an order: its attempts, and the waits between them.
+//! Runs one request across shards until it has a reply. It retries after conflicts, and waits for data if the command blocks.
 //!
 //! ```text
 //!  finding scripts ─▶ due ─▶ running ─┬─▶ the reply

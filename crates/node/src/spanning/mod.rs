@@ -27,7 +27,7 @@ use shoal_cluster::ClusterView;
 use shoal_protocol::{Command, ErrorReply, Request};
 use shoal_server_core::info::Lines;
 use shoal_server_core::{ClientCore, Handle, Identity};
-use shoal_spanning::{Failure, Peer, SpanId, Step};
+use shoal_spanning::{Failure, Peer, SlotCommand, SpanId};
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 use watches::Watches;
@@ -37,7 +37,7 @@ pub(crate) trait Surroundings {
     fn below(&mut self) -> Below<'_>;
     fn forwarding(&mut self) -> Option<(&mut Forwarding, Below<'_>)>;
     /// Runs a command without keys for the client of an order. Returns its reply.
-    fn run_here(&mut self, order: &Order, command: &'static Command, step: &Step) -> Vec<u8>;
+    fn run_here(&mut self, order: &Order, command: &'static Command, step: &SlotCommand) -> Vec<u8>;
 }
 
 /// The parts that all jobs use.

@@ -14,7 +14,7 @@ use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, ErrorReply, keys};
 use shoal_server_core::Session;
 use shoal_spanning::plans::{self, Next, Plan, Scratch, Scratched, Wait, array_reply};
-use shoal_spanning::{Call, Slots, Step, Words};
+use shoal_spanning::{Call, SlotCommand, Slots, Words};
 use shoal_state_machine::Now;
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
@@ -33,9 +33,9 @@ pub(super) enum Want {
 
 enum Item {
     Data(Box<Plan>),
-    Script(&'static Command, Step),
+    Script(&'static Command, SlotCommand),
     /// It runs after the commit.
-    Here(&'static Command, Step),
+    Here(&'static Command, SlotCommand),
     Done(Vec<u8>),
 }
 
@@ -62,7 +62,7 @@ pub(super) struct Client {
 #[derive(Default)]
 pub(super) struct Results {
     /// The PUBLISH commands of scripts, with the place of the script.
-    pub messages: Vec<(usize, Step)>,
+    pub messages: Vec<(usize, SlotCommand)>,
     /// The keys, if the client caches them.
     pub keys: Vec<Vec<u8>>,
     /// The words for the next attempt of a blocking command.
@@ -85,7 +85,10 @@ impl Program {
         for (command, words) in &order.requests {
             let request = words.request();
             below.base.core.check_rights(below.now, &session, command, &request)?;
-            let step = Step { is_resp3: session.is_resp3, ..Step::of(session.database, words.clone()) };
+            let step = SlotCommand {
+                is_resp3: session.is_resp3,
+                ..SlotCommand::of(session.database, words.clone())
+            };
             session.database =
                 selected_by(below.dataset.keys(), command, &request).unwrap_or(session.database);
             items.push(if command.has(Properties::SCRIPT) {
@@ -261,7 +264,7 @@ impl Scratch for EmptyKeys<'_> {
         self.keys = None;
     }
 
-    fn run(&mut self, step: &Step) -> Scratched {
+    fn run(&mut self, step: &SlotCommand) -> Scratched {
         let Base { core, dataset, rng, .. } = self.base;
         let request = step.words.request();
         let Some(command) = find_command(core, &request) else { return Scratched::default() };

@@ -12,7 +12,7 @@ use shoal_protocol::command::Flags;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, errors};
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
 use shoal_spanning::plans::{Next, Plan, integer_reply, uses_all_keys};
-use shoal_spanning::{Slots, Step};
+use shoal_spanning::{SlotCommand, Slots};
 
 /// The maximum number of scripts that run at a time. Further ones wait.
 const RUNNING_MAX: usize = 64;
@@ -85,7 +85,7 @@ impl Script {
         below: &mut Below<'_>,
         interpreters: &mut Interpreters,
         command: &Command,
-        step: &Step,
+        step: &SlotCommand,
         place: usize,
     ) -> Result<Box<Self>, ErrorReply> {
         let version = || below.core.config.reported_redis_version.clone();
@@ -169,7 +169,7 @@ impl Compiler {
         &mut self,
         below: &mut Below<'_>,
         command: &Command,
-        step: &Step,
+        step: &SlotCommand,
     ) -> Result<(Box<Interpreter>, ScriptName, ScriptFlags), ErrorReply> {
         let mut arguments = Arguments::new(step.words.request(), 1);
         let (name, flags) = self.compile(below, command, arguments.take()?)?;
@@ -259,7 +259,7 @@ impl Serving<'_> {
         let keys = RequestKeys::new(command, request);
         check_permission(&mut base.core, now, &self.client.session, &keys, self.state.is_read_only, &line)?;
         let ignores_memory = self.state.ignores_memory;
-        let step = Step { is_resp3, ignores_memory, ..Step::of(self.state.database, request) };
+        let step = SlotCommand { is_resp3, ignores_memory, ..SlotCommand::of(self.state.database, request) };
         if let Some(database) = selected_by(base.dataset.keys(), command, &request) {
             self.state.database = database;
             return Ok(Some(b"+OK\r\n".to_vec()));

@@ -243,7 +243,7 @@ impl<'a> Shard<'a> {
     }
 
     /// The node that would vote for this shard among the primaries.
-    fn deputy(&self, leaves: Leaves<'_>, hands_over: bool) -> Option<&'a Node> {
+    fn representative(&self, leaves: Leaves<'_>, hands_over: bool) -> Option<&'a Node> {
         match self.primary {
             primary if primary.is_lost() => None,
             primary if !leaves(primary) => Some(primary),
@@ -254,9 +254,9 @@ impl<'a> Shard<'a> {
 
 fn harm<'a>(shards: &[Shard<'a>], leaves: Leaves<'_>, hands_over: bool) -> Option<Harm<'a>> {
     shards.iter().find_map(|shard| shard.harm(leaves)).or_else(|| {
-        let deputies: Vec<&Node> =
-            shards.iter().filter_map(|shard| shard.deputy(leaves, hands_over)).collect();
-        let (left, all) = (most_in_contact(&deputies), shards.len());
+        let representatives: Vec<&Node> =
+            shards.iter().filter_map(|shard| shard.representative(leaves, hands_over)).collect();
+        let (left, all) = (most_in_contact(&representatives), shards.len());
         (2 * left <= all && !shards.iter().all(Shard::is_independent))
             .then_some(Harm::Primaries { left, all })
     })

@@ -13,15 +13,15 @@ const MEMBERS_MAX: usize = 9;
 pub enum Weakness<'a> {
     /// The primary says that the promise does not hold, or that a member lags.
     Reported { report: &'a Durability, has_replicas: bool },
-    /// The promise holds, but some running replicas are not in step yet.
-    FewInStep { in_step: usize, expected: usize },
+    /// The promise holds, but some running replicas are not caught up yet.
+    FewCaughtUp { caught_up: usize, expected: usize },
     /// This replica is durable, but its primary is not.
     AsyncPrimary(&'a Node),
     /// This replica is not a member, for this cause.
     Uncounted(&'a Node, String),
     /// This replica has another durable level than its primary.
     OtherLevel(&'a Node),
-    /// A member is not in step. Its name is an ID or an address.
+    /// A member is not caught up. Its name is an ID or an address.
     Lagging { name: &'a str, state: &'a str },
 }
 
@@ -49,8 +49,11 @@ pub(super) fn of_shard<'a>(layout: &'a Layout, primary: &'a Node, facts: &'a Fac
         let level = Level::critical_if(report.refuses_commands());
         found.push(finding(level, Weakness::Reported { report, has_replicas: expected > 1 }));
     }
-    if report.holds && report.members_in_step < expected {
-        found.push(finding(Level::Note, Weakness::FewInStep { in_step: report.members_in_step, expected }));
+    if report.holds && report.members_caught_up < expected {
+        found.push(finding(
+            Level::Note,
+            Weakness::FewCaughtUp { caught_up: report.members_caught_up, expected },
+        ));
     }
     let mut named = Vec::new();
     for replica in replicas {

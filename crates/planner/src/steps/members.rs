@@ -36,7 +36,7 @@ pub(super) fn repair<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
 }
 
 /// Promotes a fit replica of a primary that endangers or slows its shard.
-pub(super) fn relieve<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
+pub(super) fn replace_unfit_primary<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     shards.owners().filter(|shard| !shard.primary.is_lost()).find_map(|shard| {
         let is_due = |unfitness: &Unfitness| {
             matches!(unfitness, Unfitness::Slow | Unfitness::Unreachable)

@@ -52,7 +52,7 @@ impl<'a> Shard<'a> {
         self.is_faulty(node) && is_steady(node) && is_steady(self.primary)
     }
 
-    /// The members whose work can end. A faulty replica may never get in step.
+    /// The members whose work can end. A faulty replica may never catch up.
     pub fn able(&self) -> impl Iterator<Item = &'a Node> + Clone {
         self.running().filter(|node| node.id == self.primary.id || !self.is_faulty(node))
     }

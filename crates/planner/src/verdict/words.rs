@@ -247,7 +247,7 @@ fn promise(primary: &str, weakness: &Weakness<'_>) -> Option<(String, &'static s
             format!("The replica {address} does not count for {primary}, because {cause}"),
             "Give it the durability of its primary, and check its log.",
         ),
-        Weakness::FewInStep { .. } | Weakness::OtherLevel(_) | Weakness::Lagging { .. } => return None,
+        Weakness::FewCaughtUp { .. } | Weakness::OtherLevel(_) | Weakness::Lagging { .. } => return None,
     })
 }
 

@@ -61,7 +61,7 @@ pub struct OutputBuffer {
 
 /// A position in an [`OutputBuffer`]. Callers can remove the bytes after it, or insert a length there later.
 #[derive(Clone, Copy, Debug)]
-pub struct Mark {
+pub struct OutputPosition {
     block: usize,
     offset: usize,
 }
@@ -296,12 +296,12 @@ impl OutputBuffer {
     }
 
     /// The position of the next byte.
-    pub fn mark(&self) -> Mark {
-        Mark { block: self.popped + self.sealed.len(), offset: self.tail.len() }
+    pub fn mark(&self) -> OutputPosition {
+        OutputPosition { block: self.popped + self.sealed.len(), offset: self.tail.len() }
     }
 
     /// The first contiguous bytes written after `mark`, or an empty slice. Bytes after the mark must not have been sent.
-    pub fn written_after(&self, mark: Mark) -> &[u8] {
+    pub fn written_after(&self, mark: OutputPosition) -> &[u8] {
         let blocks = self.sealed.iter().map(Block::bytes).chain(std::iter::once(self.tail.as_slice()));
         let mut after = blocks.skip(mark.block - self.popped.min(mark.block));
         let first = after.next().and_then(|block| block.get(mark.offset..)).unwrap_or_default();
@@ -309,7 +309,7 @@ impl OutputBuffer {
     }
 
     /// Removes all bytes written after `mark`. Bytes after the mark must not have been sent.
-    pub fn truncate(&mut self, mark: Mark) {
+    pub fn truncate(&mut self, mark: OutputPosition) {
         while self.popped + self.sealed.len() > mark.block {
             let Some(block) = self.sealed.pop_back() else { break };
             self.sealed_bytes -= block.bytes().len();
@@ -324,7 +324,7 @@ impl OutputBuffer {
     }
 
     /// Removes and returns all bytes written after `mark`. Bytes after the mark must not have been sent.
-    pub fn split_off(&mut self, mark: Mark) -> Vec<u8> {
+    pub fn split_off(&mut self, mark: OutputPosition) -> Vec<u8> {
         let first = mark.block - self.popped.min(mark.block);
         let mut bytes = Vec::new();
         for block in self.sealed.iter().skip(first) {
@@ -336,7 +336,7 @@ impl OutputBuffer {
         bytes
     }
 
-    pub(super) fn insert(&mut self, mark: Mark, bytes: &[u8]) {
+    pub(super) fn insert(&mut self, mark: OutputPosition, bytes: &[u8]) {
         let index = mark.block - self.popped;
         if index == self.sealed.len() {
             self.tail.splice(mark.offset..mark.offset, bytes.iter().copied());

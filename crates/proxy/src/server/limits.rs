@@ -11,7 +11,7 @@ const READING_MAX_BYTES: u64 = 64 * 1024 * 1024;
 /// A client with less memory is never disconnected for the memory limit.
 const SMALL_CLIENT_BYTES: usize = 64 * 1024;
 /// The time in which all threads can disconnect their largest clients. Afterwards, requests are refused.
-const RELIEF_MS: u64 = 1000;
+const REPLACEMENT_MS: u64 = 1000;
 
 /// Whether a client reads its replies.
 #[derive(Debug, Default)]
@@ -64,7 +64,8 @@ impl Memory {
     #[inline]
     pub fn refuses(&self, now: Monotonic) -> bool {
         self.is_over()
-            && (!self.has_fitted || self.over_since.is_some_and(|since| now.ms_since(since) >= RELIEF_MS))
+            && (!self.has_fitted
+                || self.over_since.is_some_and(|since| now.ms_since(since) >= REPLACEMENT_MS))
     }
 
     /// Whether a client has as many open requests or unread replies as this part of the limits allows.

@@ -1,6 +1,6 @@
 //! The election of a primary. The cluster or the Sentinels have chosen it, and the other members report because they follow it.
 
-use super::{Disk, Epoch, Facts, MemberId, Members, Others, Position, Report, Rule, Seat};
+use super::{Disk, Epoch, Facts, MemberId, Members, Others, Position, Report, Rule, Voter};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Candidate {
@@ -56,30 +56,30 @@ impl Candidate {
     /// Counts the votes. `name` is that of this node.
     pub fn count(
         &mut self,
-        seat: &mut Seat,
+        voter: &mut Voter,
         name: &str,
         facts: Facts,
         others: Others<'_>,
         disk: Disk<'_>,
     ) -> Verdict {
-        let mut own = Report { name: name.to_owned(), ..seat.report(facts) };
+        let mut own = Report { name: name.to_owned(), ..voter.report(facts) };
         let Some(members) = newest_members(&own, others).cloned() else { return Verdict::NoShard };
         let poll = Poll { own: &own, others, members: &members };
         let promised = poll.reports().map(|report| report.promised).fold(own.promised, Epoch::max);
         if self.wanted != Some((members.shard, promised)) {
             // A needless promise would later force the real leader into another election.
-            let is_useful = seat.is_confirmed(facts)
+            let is_useful = voter.is_confirmed(facts)
                 || members.is_majority(|id| id == own.id || others.report(id).is_some());
             let epoch = Epoch { number: promised.number.saturating_add(1), leader: own.id };
             let can_win = is_useful && poll.is_certain(|_| true) || poll.is_exhausted(|_| true);
-            if !can_win || epoch <= promised || !seat.promise(epoch, disk) {
+            if !can_win || epoch <= promised || !voter.promise(epoch, disk) {
                 return Verdict::Wait;
             }
             (self.wanted, own.promised) = (Some((members.shard, epoch)), epoch);
         }
         let verdict = self.judge(&Poll { own: &own, others, members: &members });
         if matches!(verdict, Verdict::Fetch(..)) {
-            seat.forget_confirmed();
+            voter.forget_confirmed();
         }
         verdict
     }

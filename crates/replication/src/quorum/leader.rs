@@ -2,7 +2,8 @@
 
 use super::members::majority_count;
 use super::{
-    Disk, Epoch, Facts, LEASE_MS, MEMBERS_MAX, Member, MemberId, Members, Others, Report, Rule, Seat, Victory,
+    Disk, Epoch, Facts, LEASE_MS, MEMBERS_MAX, Member, MemberId, Members, Others, Report, Rule, Victory,
+    Voter,
 };
 use shoal_state_machine::Monotonic;
 
@@ -35,10 +36,10 @@ pub struct Wishes {
 
 impl Leader {
     /// Begins the epoch of an election. Returns `None` while a grant, the disk or the saved state delays that.
-    pub fn begin(victory: &Victory, seat: &mut Seat, facts: Facts, disk: Disk<'_>) -> Option<Self> {
-        assert_eq!(victory.members.epoch.leader, seat.id(), "a node leads only its own epochs");
-        let confirmed = facts.offset.filter(|_| seat.is_confirmed(facts));
-        seat.accept(&victory.members, victory.resigned, facts, disk).then(|| seat.forget_confirmed())?;
+    pub fn begin(victory: &Victory, voter: &mut Voter, facts: Facts, disk: Disk<'_>) -> Option<Self> {
+        assert_eq!(victory.members.epoch.leader, voter.id(), "a node leads only its own epochs");
+        let confirmed = facts.offset.filter(|_| voter.is_confirmed(facts));
+        voter.accept(&victory.members, victory.resigned, facts, disk).then(|| voter.forget_confirmed())?;
         Some(Self {
             resigned: victory.resigned,
             confirmed,
@@ -49,11 +50,11 @@ impl Leader {
     }
 
     /// Begins a new shard with the data of this node, which is its only member.
-    pub fn found(shard: u64, name: &str, seat: &mut Seat, facts: Facts, disk: Disk<'_>) -> Option<Self> {
-        let (id, name) = (seat.id(), name.to_owned());
-        let epoch = Epoch { number: seat.saved().promised.number.saturating_add(1), leader: id };
+    pub fn found(shard: u64, name: &str, voter: &mut Voter, facts: Facts, disk: Disk<'_>) -> Option<Self> {
+        let (id, name) = (voter.id(), name.to_owned());
+        let epoch = Epoch { number: voter.saved().promised.number.saturating_add(1), leader: id };
         let members = Members { shard, epoch, current: vec![Member { id, name }], ..Members::default() };
-        Self::begin(&Victory { members, resigned: None, is_certain: true }, seat, facts, disk)
+        Self::begin(&Victory { members, resigned: None, is_certain: true }, voter, facts, disk)
     }
 
     pub fn resigned(&self) -> Option<MemberId> {
@@ -70,17 +71,17 @@ impl Leader {
     }
 
     /// The end of the lease that a majority has granted. It also holds if the others forget an absent leader.
-    pub fn majority_lease_until(seat: &Seat, facts: Facts, reports: &[Report]) -> Monotonic {
-        let granted = |id| granted(seat, facts, reports, id);
-        lease_end(seat.members().and_then(|members| members.reached_by_majority(granted)))
+    pub fn majority_lease_until(voter: &Voter, facts: Facts, reports: &[Report]) -> Monotonic {
+        let granted = |id| granted(voter, facts, reports, id);
+        lease_end(voter.members().and_then(|members| members.reached_by_majority(granted)))
     }
 
     /// Whether a node has voted in a later epoch. It acknowledges nothing until the next election.
-    pub fn is_outvoted(seat: &Seat, reports: &[Report]) -> bool {
-        let is_later = |report: &Report| report.promised > seat.saved().promised;
+    pub fn is_outvoted(voter: &Voter, reports: &[Report]) -> bool {
+        let is_later = |report: &Report| report.promised > voter.saved().promised;
         reports
             .iter()
-            .any(|report| report.shard().is_some_and(|shard| seat.is_of_shard(shard)) && is_later(report))
+            .any(|report| report.shard().is_some_and(|shard| voter.is_of_shard(shard)) && is_later(report))
             && Rule::KeepPromise.applies()
     }
 
@@ -90,21 +91,21 @@ impl Leader {
     }
 
     /// Updates the confirmed offset and the lease. Returns false while a majority lacks the open slots.
-    pub fn observe(&mut self, seat: &Seat, facts: Facts, reports: &[Report]) -> bool {
-        let own_ack = seat.own_ack(facts);
-        let Some(members) = seat.members() else { return false };
+    pub fn observe(&mut self, voter: &Voter, facts: Facts, reports: &[Report]) -> bool {
+        let own_ack = voter.own_ack(facts);
+        let Some(members) = voter.members() else { return false };
         let report = |id| reports.iter().find(|report| report.id == id);
-        let ack = |id| if id == seat.id() { own_ack } else { Self::ack_of(members, report(id)?) };
+        let ack = |id| if id == voter.id() { own_ack } else { Self::ack_of(members, report(id)?) };
         // A link can report any number.
         let is_in_stream = |offset: &u64| facts.offset.is_none_or(|end| *offset <= end);
         self.confirmed = self.confirmed.max(members.reached_by_majority(|id| ack(id).filter(is_in_stream)));
         assert!(self.confirmed.as_ref().is_none_or(is_in_stream), "a leader has all that it has confirmed");
-        assert_eq!(members.epoch, seat.saved().promised, "a leader has promised no later epoch");
+        assert_eq!(members.epoch, voter.saved().promised, "a leader has promised no later epoch");
         // A lease of earlier members does not bind the present ones.
-        self.lease_until = lease_end(members.reached_by_blocking(|id| granted(seat, facts, reports, id)));
+        self.lease_until = lease_end(members.reached_by_blocking(|id| granted(voter, facts, reports, id)));
         let version = |id| report(id)?.accepted(members).map(|accepted| accepted.version);
         if self.slots_version > 0
-            && members.is_majority(|id| id == seat.id() || version(id) >= Some(self.slots_version))
+            && members.is_majority(|id| id == voter.id() || version(id) >= Some(self.slots_version))
         {
             self.slots_version = 0;
         }
@@ -114,13 +115,13 @@ impl Leader {
     /// Takes the next step towards the wishes and the living members. Returns true if the members have a new version.
     pub fn revise(
         &mut self,
-        seat: &mut Seat,
+        voter: &mut Voter,
         wishes: Wishes,
         facts: Facts,
         others: Others<'_>,
         disk: Disk<'_>,
     ) -> bool {
-        let own = Report { name: wishes.name, ack: seat.own_ack(facts), ..seat.report(facts) };
+        let own = Report { name: wishes.name, ack: voter.own_ack(facts), ..voter.report(facts) };
         let Some(old) = &own.members else { return false };
         let shard = Shard { members: old, own: &own, others };
         let mut new = Members { open_slots: wishes.open_slots, ..old.clone() };
@@ -147,7 +148,7 @@ impl Leader {
             return false;
         }
         new.version = old.version.saturating_add(1);
-        let is_accepted = seat.accept(&new, self.resigned, facts, disk);
+        let is_accepted = voter.accept(&new, self.resigned, facts, disk);
         if is_accepted {
             self.change = change;
             self.slots_version =
@@ -157,13 +158,13 @@ impl Leader {
     }
 }
 
-/// The last beat that a member has answered with a grant to the leader of `seat`.
-fn granted(seat: &Seat, facts: Facts, reports: &[Report], id: MemberId) -> Option<u64> {
-    if id == seat.id() {
+/// The last beat that a member has answered with a grant to the leader of `voter`.
+fn granted(voter: &Voter, facts: Facts, reports: &[Report], id: MemberId) -> Option<u64> {
+    if id == voter.id() {
         return Some(u64::MAX);
     }
     let report = reports.iter().find(|report| report.id == id)?;
-    report.accepted(seat.members()?).and(report.granted).filter(|beat| *beat <= facts.now.0)
+    report.accepted(voter.members()?).and(report.granted).filter(|beat| *beat <= facts.now.0)
 }
 
 fn lease_end(beat: Option<u64>) -> Monotonic {

@@ -34,7 +34,7 @@ pub struct Report {
     pub hands_over: bool,
     /// The replica has acknowledged this position, and its files have lost it.
     pub owed: Option<Position>,
-    /// The replica has not been in step since its start.
+    /// The replica has not been caught up since its start.
     pub is_restarted: bool,
     /// The reads of the replica wait for [`Lead::confirmed`], so it wants each new value at once.
     pub awaits_confirmations: bool,

@@ -4,7 +4,7 @@
 //! consensus. `docs/development/durability.md` has the reasons.
 //!
 //! ```text
-//!  replica: Seat ── Report ──▶  primary: Seat + Candidate ──▶ Seat + Leader
+//!  replica: Voter ── Report ──▶  primary: Voter + Candidate ──▶ Voter + Leader
 //!                ◀─ Notice ───
 //! ```
 //!
@@ -17,9 +17,9 @@ mod messages;
 mod receipt;
 mod rule;
 mod saved;
-mod seat;
 #[cfg(test)]
 mod tests;
+mod voter;
 mod words;
 
 pub use candidate::{Candidate, Verdict, Victory};
@@ -29,7 +29,7 @@ pub use messages::{Lead, MESSAGE_MAX_BYTES, Notice, Others, Report};
 pub use receipt::Receipt;
 pub use rule::Rule;
 pub use saved::{Data, Saved, Stored};
-pub use seat::{Disk, Facts, Seat};
+pub use voter::{Disk, Facts, Voter};
 
 /// After a heartbeat, a member confirms nothing for another leader for this time.
 pub const GRANT_MS: u64 = 500;

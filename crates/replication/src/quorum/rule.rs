@@ -33,11 +33,11 @@ pub enum Rule {
     ConfirmClaims,
     /// A slot leaves the safe slots of its shard before it is granted.
     ReleaseFirst,
-    /// A deputy claims only the safe slots.
+    /// A provisional primary claims only the safe slots.
     OnlySafeSlots,
-    /// The members save the epoch of a deputy, and later grants demand a greater one.
+    /// The members save the epoch of a provisional primary, and later grants demand a greater one.
     ReserveEpoch,
-    /// A deputy votes, and takes other slots, only after all shards have ratified it.
+    /// A provisional primary votes, and takes other slots, only after all shards have ratified it.
     AskAllShards,
     /// The claim of a slot that is not safe needs a new epoch after a restart or an election.
     RenewClaims,

@@ -25,10 +25,10 @@ fn at(now_ms: u64, offset: u64) -> Facts {
     Facts { now: Monotonic::from_ms(now_ms), offset: Some(offset), synced: Some(offset) }
 }
 
-fn follower(id: MemberId, lead: &Lead) -> Seat {
-    let mut seat = Seat::new(id);
-    seat.follow(lead, at(1000, 100), &mut |_| true);
-    seat
+fn follower(id: MemberId, lead: &Lead) -> Voter {
+    let mut voter = Voter::new(id);
+    voter.follow(lead, at(1000, 100), &mut |_| true);
+    voter
 }
 
 #[test]
@@ -47,25 +47,25 @@ fn a_new_leader_is_accepted_after_the_grant_or_the_resignation_of_the_old_one() 
     for (now_ms, resigned, is_accepted) in
         [(1499, None, false), (1500, None, true), (1001, Some(1), true), (1001, Some(3), false)]
     {
-        let (mut seat, new) = (follower(2, &old), Lead { resigned, ..new.clone() });
-        assert_eq!(seat.grant(&old, Monotonic::from_ms(1000)), Some(old.beat.0));
-        seat.hear(&Notice::Leading(Box::new(new.clone())), &mut |_| true);
-        seat.follow(&new, at(now_ms, 100), &mut |_| true);
-        assert_eq!(seat.acknowledge(&new, at(now_ms, 100)).is_some(), is_accepted, "{now_ms} {resigned:?}");
-        assert_eq!((seat.acknowledge(&old, at(now_ms, 100)), seat.grant(&old, Monotonic(0))), (None, None));
+        let (mut voter, new) = (follower(2, &old), Lead { resigned, ..new.clone() });
+        assert_eq!(voter.grant(&old, Monotonic::from_ms(1000)), Some(old.beat.0));
+        voter.hear(&Notice::Leading(Box::new(new.clone())), &mut |_| true);
+        voter.follow(&new, at(now_ms, 100), &mut |_| true);
+        assert_eq!(voter.acknowledge(&new, at(now_ms, 100)).is_some(), is_accepted, "{now_ms} {resigned:?}");
+        assert_eq!((voter.acknowledge(&old, at(now_ms, 100)), voter.grant(&old, Monotonic(0))), (None, None));
     }
 }
 
 #[test]
 fn a_lease_begins_when_its_heartbeat_is_sent() {
-    let (lead, mut seat) = (lead(members(3)), Seat::new(1));
+    let (lead, mut voter) = (lead(members(3)), Voter::new(1));
     let victory = Victory { members: members(3), resigned: None, is_certain: true };
-    let mut leader = Leader::begin(&victory, &mut seat, at(0, 100), &mut |_| true).unwrap();
-    leader.observe(&seat, at(1300, 150), &[]);
+    let mut leader = Leader::begin(&victory, &mut voter, at(0, 100), &mut |_| true).unwrap();
+    leader.observe(&voter, at(1300, 150), &[]);
     assert_eq!((leader.confirmed(), leader.lease_until()), (None, Monotonic(0)));
     let report =
         Report { ack: Some(120), granted: Some(lead.beat.0), ..follower(2, &lead).report(at(0, 120)) };
-    leader.observe(&seat, at(1300, 150), &[report]);
+    leader.observe(&voter, at(1300, 150), &[report]);
     assert_eq!((leader.confirmed(), leader.lease_until()), (Some(120), lead.beat.plus_ms(LEASE_MS)));
 }
 
@@ -83,31 +83,31 @@ fn a_restarted_member_counts_only_with_proof_of_its_data() {
         (&stopped, at(0, 130), true),
         (&stopped, at(0, 129), false),
     ];
-    for (seat, facts, counts) in cases {
+    for (voter, facts, counts) in cases {
         assert_eq!(
-            Seat::restore(seat.saved().clone(), facts).is_complete_member(),
+            Voter::restore(voter.saved().clone(), facts).is_complete_member(),
             counts,
-            "{seat:?} {facts:?}"
+            "{voter:?} {facts:?}"
         );
     }
 }
 
 #[test]
 fn nothing_is_promised_or_acknowledged_without_the_disk() {
-    let (lead, mut seat) = (lead(members(3)), Seat::new(2));
-    seat.follow(&lead, at(0, 100), &mut |_| false);
-    assert_eq!(seat.acknowledge(&lead, at(0, 100)), None);
-    let mut seat = follower(2, &lead);
-    seat.hear(&Notice::Candidate(Some((7, Epoch { number: 9, leader: 3 }))), &mut |_| false);
-    assert_eq!(seat.report(at(0, 100)).promised, lead.members.epoch);
+    let (lead, mut voter) = (lead(members(3)), Voter::new(2));
+    voter.follow(&lead, at(0, 100), &mut |_| false);
+    assert_eq!(voter.acknowledge(&lead, at(0, 100)), None);
+    let mut voter = follower(2, &lead);
+    voter.hear(&Notice::Candidate(Some((7, Epoch { number: 9, leader: 3 }))), &mut |_| false);
+    assert_eq!(voter.report(at(0, 100)).promised, lead.members.epoch);
 }
 
 #[test]
 fn texts_are_read_as_they_were_written() {
     let lead =
         lead(Members { previous: members(2).current, open_slots: vec!["5>a".to_owned()], ..members(3) });
-    for seat in [Seat::new(5), follower(2, &lead)] {
-        let report = Report { name: "6379".to_owned(), ack: Some(1), ..seat.report(at(0, 100)) };
+    for voter in [Voter::new(5), follower(2, &lead)] {
+        let report = Report { name: "6379".to_owned(), ack: Some(1), ..voter.report(at(0, 100)) };
         let text = report.to_string();
         for newer_words in [" false", " - false false"] {
             let older = text.strip_suffix(newer_words).unwrap();
@@ -116,7 +116,7 @@ fn texts_are_read_as_they_were_written() {
         let report =
             Report { owed: report.position, is_restarted: true, awaits_confirmations: true, ..report };
         assert_eq!(Report::parse(report.to_string().as_bytes()), Some(report));
-        let stored = Stored { saved: seat.saved().clone(), owner: 8, is_presumed: true };
+        let stored = Stored { saved: voter.saved().clone(), owner: 8, is_presumed: true };
         let text = stored.to_string();
         assert_eq!(Stored::parse(format!("\u{feff}{}", text.replace('\n', "\r\n")).as_bytes()), Ok(stored));
         assert!((0..text.len() / 2 - 1).all(|end| Stored::parse(&text.as_bytes()[..end]).is_err()));
@@ -164,17 +164,17 @@ fn no_flipped_bit_changes_the_state_or_the_receipt() {
 fn elect(mut candidate: Candidate, offsets: &[(u64, u64)]) -> Verdict {
     let lead = lead(Members { needs_disk: true, ..members(3) });
     let restart = |(id, &(offset, loaded)): (MemberId, &(u64, u64))| {
-        let mut seat = Seat::restore(follower(id, &lead).saved().clone(), at(0, loaded));
+        let mut voter = Voter::restore(follower(id, &lead).saved().clone(), at(0, loaded));
         let position = Position { epoch: lead.members.epoch, offset };
-        seat.check_receipt(Receipt { id, position, members: 3 }, at(0, loaded));
-        (seat, at(0, loaded))
+        voter.check_receipt(Receipt { id, position, members: 3 }, at(0, loaded));
+        (voter, at(0, loaded))
     };
     let mut voters: Vec<_> = (1..).zip(offsets).map(restart).collect();
     let (mut own, facts) = voters.remove(0);
     let mut round = || {
         let notice = Notice::Candidate(candidate.wanted());
-        voters.iter_mut().for_each(|(seat, _)| seat.hear(&notice, &mut |_| true));
-        let reports: Vec<_> = voters.iter().map(|(seat, facts)| seat.report(*facts)).collect();
+        voters.iter_mut().for_each(|(voter, _)| voter.hear(&notice, &mut |_| true));
+        let reports: Vec<_> = voters.iter().map(|(voter, facts)| voter.report(*facts)).collect();
         candidate
             .count(&mut own, "host:1", facts, Others { reports: &reports, forgotten: &[] }, &mut |_| true)
     };
@@ -201,12 +201,12 @@ fn shortened_files_win_no_election() {
 
 #[test]
 fn acknowledgements_beyond_the_stream_do_not_count() {
-    let mut seat = Seat::new(1);
+    let mut voter = Voter::new(1);
     let victory = Victory { members: members(3), resigned: None, is_certain: true };
-    let mut leader = Leader::begin(&victory, &mut seat, at(0, 100), &mut |_| true).unwrap();
+    let mut leader = Leader::begin(&victory, &mut voter, at(0, 100), &mut |_| true).unwrap();
     let reports =
         [2, 3].map(|id| Report { ack: Some(999), ..follower(id, &lead(members(3))).report(at(0, 100)) });
-    leader.observe(&seat, at(0, 150), &reports);
+    leader.observe(&voter, at(0, 150), &reports);
     assert_eq!(leader.confirmed(), None);
 }
 
@@ -222,15 +222,15 @@ fn a_member_at_the_address_of_another_does_not_replace_it() {
 
 #[test]
 fn a_leaving_member_counts_until_the_others_have_all_data() {
-    let mut seat = Seat::new(1);
+    let mut voter = Voter::new(1);
     let victory = Victory { members: members(3), resigned: None, is_certain: true };
-    let mut leader = Leader::begin(&victory, &mut seat, at(0, 100), &mut |_| true).unwrap();
+    let mut leader = Leader::begin(&victory, &mut voter, at(0, 100), &mut |_| true).unwrap();
     for (ack_of_staying, counts) in [(90, true), (90, true), (100, false)] {
-        let lead = lead(seat.members().unwrap().clone());
+        let lead = lead(voter.members().unwrap().clone());
         let report = |id, ack| Report { ack: Some(ack), ..follower(id, &lead).report(at(0, 100)) };
         let reports = [report(2, ack_of_staying), Report { is_leaving: true, ..report(3, 100) }];
         let others = Others { reports: &reports, forgotten: &[] };
-        leader.revise(&mut seat, Wishes::default(), at(0, 100), others, &mut |_| true);
-        assert_eq!(seat.members().unwrap().contains(3), counts);
+        leader.revise(&mut voter, Wishes::default(), at(0, 100), others, &mut |_| true);
+        assert_eq!(voter.members().unwrap().contains(3), counts);
     }
 }

@@ -15,7 +15,7 @@ const EVENTS_SHOWN: usize = 100;
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum Handled {
     Replied,
     /// Give this request to the machine. [`write_answer`] writes its answer.
     Wait(Request),
@@ -24,7 +24,7 @@ pub enum Step {
 type Result<T> = std::result::Result<T, ErrorReply>;
 
 /// A subcommand: its name, the number of words with SENTINEL (negative for a minimum), and its handler.
-type Row = (&'static str, i32, fn(&mut Call<'_, '_>) -> Result<Step>);
+type Row = (&'static str, i32, fn(&mut Call<'_, '_>) -> Result<Handled>);
 
 const ROWS: &[Row] = &[
     ("CKQUORUM", 3, ckquorum),
@@ -32,7 +32,7 @@ const ROWS: &[Row] = &[
     ("DEBUG", -2, settings::debug),
     ("EVENTS", -2, events),
     ("FAILOVER", -3, failover),
-    ("FLUSHCONFIG", 2, |_| Ok(Step::Wait(Request::Flush))),
+    ("FLUSHCONFIG", 2, |_| Ok(Handled::Wait(Request::Flush))),
     ("GET-MASTER-ADDR-BY-NAME", 3, get_master_address),
     ("GET-PRIMARY-ADDR-BY-NAME", 3, get_master_address),
     ("HELP", 2, help),
@@ -46,9 +46,9 @@ const ROWS: &[Row] = &[
     ("PENDING-SCRIPTS", 2, pending_scripts),
     ("PRIMARIES", 2, masters),
     ("PRIMARY", 3, master),
-    ("REMOVE", 3, |call| Ok(Step::Wait(Request::Remove { group: call.group()?.name.clone() }))),
+    ("REMOVE", 3, |call| Ok(Handled::Wait(Request::Remove { group: call.group()?.name.clone() }))),
     ("REPLICAS", 3, replicas),
-    ("RESET", 3, |call| Ok(Step::Wait(Request::Reset { pattern: call.word(2).to_vec() }))),
+    ("RESET", 3, |call| Ok(Handled::Wait(Request::Reset { pattern: call.word(2).to_vec() }))),
     ("SENTINELS", 3, sentinels),
     ("SET", -5, settings::set),
     ("SIMULATE-FAILURE", -3, settings::simulate_failure),
@@ -83,10 +83,10 @@ impl Call<'_, '_> {
         self.sentinel.groups.get(&self.text(2)?).ok_or(NO_SUCH_MASTER)
     }
 
-    fn write_all(&mut self, list: Vec<Fields>) -> Result<Step> {
+    fn write_all(&mut self, list: Vec<Fields>) -> Result<Handled> {
         self.reply.array(list.len());
         list.iter().for_each(|fields| fields.write(self.reply));
-        Ok(Step::Replied)
+        Ok(Handled::Replied)
     }
 }
 
@@ -99,7 +99,7 @@ pub fn run(
     is_executable: &dyn Fn(&str) -> bool,
     words: &[&[u8]],
     reply: &mut Reply<'_>,
-) -> Result<Step> {
+) -> Result<Handled> {
     let Some(name) = words.get(1) else { return Err(errors::wrong_arity("sentinel")) };
     let row = ROWS.iter().find(|row| row.0.as_bytes().eq_ignore_ascii_case(name));
     let Some((name, arity, handler)) = row else { return Err(errors::unknown_subcommand("sentinel", name)) };
@@ -125,32 +125,32 @@ pub fn write_answer(reply: &mut Reply<'_>, answer: &Result<Answer>) {
     }
 }
 
-fn masters(call: &mut Call<'_, '_>) -> Result<Step> {
+fn masters(call: &mut Call<'_, '_>) -> Result<Handled> {
     let common = &call.sentinel.common;
     let list = call.sentinel.groups.values().map(|group| master_fields(common, group)).collect();
     call.write_all(list)
 }
 
-fn master(call: &mut Call<'_, '_>) -> Result<Step> {
+fn master(call: &mut Call<'_, '_>) -> Result<Handled> {
     let fields = master_fields(&call.sentinel.common, call.group()?);
     fields.write(call.reply);
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
-fn replicas(call: &mut Call<'_, '_>) -> Result<Step> {
+fn replicas(call: &mut Call<'_, '_>) -> Result<Handled> {
     let (common, group) = (&call.sentinel.common, call.group()?);
     let announced = group.replicas.values().filter(|server| server.replica.is_announced);
     let list = announced.map(|server| replica_fields(common, group, server)).collect();
     call.write_all(list)
 }
 
-fn sentinels(call: &mut Call<'_, '_>) -> Result<Step> {
+fn sentinels(call: &mut Call<'_, '_>) -> Result<Handled> {
     let (common, group) = (&call.sentinel.common, call.group()?);
     let list = group.peers.iter().map(|(id, peer)| peer_fields(common, group, id, peer)).collect();
     call.write_all(list)
 }
 
-fn get_master_address(call: &mut Call<'_, '_>) -> Result<Step> {
+fn get_master_address(call: &mut Call<'_, '_>) -> Result<Handled> {
     let address = call.text(2).ok().and_then(|name| call.sentinel.master_address(&name));
     match address {
         Some(Address { host, port }) => {
@@ -160,19 +160,19 @@ fn get_master_address(call: &mut Call<'_, '_>) -> Result<Step> {
         }
         None => call.reply.null_array(),
     }
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
-fn my_id(call: &mut Call<'_, '_>) -> Result<Step> {
+fn my_id(call: &mut Call<'_, '_>) -> Result<Handled> {
     call.reply.bulk(call.sentinel.common.settings.id.as_bytes());
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
-fn is_master_down(call: &mut Call<'_, '_>) -> Result<Step> {
+fn is_master_down(call: &mut Call<'_, '_>) -> Result<Handled> {
     let port: i64 = call.number(3, errors::NOT_AN_INTEGER)?;
     let epoch: i64 = call.number(4, errors::NOT_AN_INTEGER)?;
     let candidate = call.text(5)?;
-    Ok(Step::Wait(Request::IsMasterDown {
+    Ok(Handled::Wait(Request::IsMasterDown {
         address: Address::new(call.text(2)?, u16::try_from(port).unwrap_or(0)),
         epoch: u64::try_from(epoch).unwrap_or(0),
         candidate: (candidate != "*").then_some(candidate),
@@ -180,19 +180,19 @@ fn is_master_down(call: &mut Call<'_, '_>) -> Result<Step> {
 }
 
 /// `FAILOVER name [COORDINATED]`. Valkey needs the option to keep all writes, which Shoal always does.
-fn failover(call: &mut Call<'_, '_>) -> Result<Step> {
+fn failover(call: &mut Call<'_, '_>) -> Result<Handled> {
     match &call.words[3..] {
         [] => {}
         [option] if option.eq_ignore_ascii_case(b"COORDINATED") => {}
         _ => return Err(errors::SYNTAX),
     }
-    Ok(Step::Wait(Request::Failover { group: call.text(2)? }))
+    Ok(Handled::Wait(Request::Failover { group: call.text(2)? }))
 }
 
-fn ckquorum(call: &mut Call<'_, '_>) -> Result<Step> {
+fn ckquorum(call: &mut Call<'_, '_>) -> Result<Handled> {
     let text = quorum_report(&call.sentinel.common, call.group()?)?;
     call.reply.simple(&text);
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
 fn quorum_report(common: &Common, group: &Group) -> Result<String> {
@@ -214,7 +214,7 @@ fn quorum_report(common: &Common, group: &Group) -> Result<String> {
     Err(ErrorReply::from(format!("NOQUORUM {usable} usable Sentinels. {missing}{down}{unsaved}")))
 }
 
-fn monitor(call: &mut Call<'_, '_>) -> Result<Step> {
+fn monitor(call: &mut Call<'_, '_>) -> Result<Handled> {
     let quorum: i64 = call.number(5, ErrorReply::new("ERR Invalid quorum"))?;
     let port: i64 = call.number(4, ErrorReply::new("ERR Invalid port"))?;
     let quorum = u32::try_from(quorum).ok().filter(|quorum| *quorum > 0);
@@ -233,10 +233,10 @@ fn monitor(call: &mut Call<'_, '_>) -> Result<Step> {
             "ERR The name of a master must not be empty, or have commas or line ends",
         ));
     }
-    Ok(Step::Wait(Request::Monitor { group, address: Address::new(host, port), quorum }))
+    Ok(Handled::Wait(Request::Monitor { group, address: Address::new(host, port), quorum }))
 }
 
-fn info_cache(call: &mut Call<'_, '_>) -> Result<Step> {
+fn info_cache(call: &mut Call<'_, '_>) -> Result<Handled> {
     let now = call.sentinel.common.now.monotonic;
     let names: Vec<String> = (2..call.words.len()).filter_map(|index| call.text(index).ok()).collect();
     let groups: Vec<&Group> = names.iter().filter_map(|name| call.sentinel.groups.get(name)).collect();
@@ -253,10 +253,10 @@ fn info_cache(call: &mut Call<'_, '_>) -> Result<Step> {
             }
         }
     }
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
-fn pending_scripts(call: &mut Call<'_, '_>) -> Result<Step> {
+fn pending_scripts(call: &mut Call<'_, '_>) -> Result<Handled> {
     let now = call.sentinel.common.now.monotonic;
     let scripts: Vec<_> = call.sentinel.scripts().cloned().collect();
     call.reply.array(scripts.len());
@@ -280,11 +280,11 @@ fn pending_scripts(call: &mut Call<'_, '_>) -> Result<Step> {
             call.reply.bulk(text.as_bytes());
         }
     }
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
 /// `EVENTS [COUNT n]`: the last events with their causes, the latest one first.
-fn events(call: &mut Call<'_, '_>) -> Result<Step> {
+fn events(call: &mut Call<'_, '_>) -> Result<Handled> {
     let count = match (call.words.len(), call.word(2)) {
         (2, _) => EVENTS_SHOWN,
         (4, word) if word.eq_ignore_ascii_case(b"COUNT") => call.number(3, errors::NOT_AN_INTEGER)?,
@@ -302,10 +302,10 @@ fn events(call: &mut Call<'_, '_>) -> Result<Step> {
             call.reply.bulk(text.as_bytes());
         }
     }
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
-fn help(call: &mut Call<'_, '_>) -> Result<Step> {
+fn help(call: &mut Call<'_, '_>) -> Result<Handled> {
     const LINES: &[&str] = &[
         "CKQUORUM <master-name>",
         "    Check whether the Sentinels can agree on a failover.",
@@ -355,7 +355,7 @@ fn help(call: &mut Call<'_, '_>) -> Result<Step> {
     call.reply.array(LINES.len() + 1);
     call.reply.simple("SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     LINES.iter().for_each(|line| call.reply.simple(line));
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
 impl Sentinel {

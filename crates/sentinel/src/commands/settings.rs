@@ -1,6 +1,6 @@
 //! The subcommands that show and change options.
 
-use super::{Call, Result, Step};
+use super::{Call, Handled, Result};
 use crate::interface::Request;
 use crate::settings::{GroupSettings, Settings, Timing};
 use shoal_config::LogLevel;
@@ -15,7 +15,7 @@ const CONFIG_USAGE: ErrorReply = ErrorReply::new(
 );
 
 /// `SET name option value …`. Either all options change or none.
-pub(super) fn set(call: &mut Call<'_, '_>) -> Result<Step> {
+pub(super) fn set(call: &mut Call<'_, '_>) -> Result<Handled> {
     let mut settings = call.group()?.settings.clone();
     let mut events = Vec::new();
     let mut index = 3;
@@ -38,7 +38,7 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Result<Step> {
         index += 1 + values;
     }
     let group = call.group()?.name.clone();
-    Ok(Step::Wait(Request::Configure { group, settings: Box::new(settings), events }))
+    Ok(Handled::Wait(Request::Configure { group, settings: Box::new(settings), events }))
 }
 
 fn unknown(command: &str, option: &str) -> ErrorReply {
@@ -157,7 +157,7 @@ fn set_text(target: &mut String, text: &str) -> bool {
     true
 }
 
-pub(super) fn config(call: &mut Call<'_, '_>) -> Result<Step> {
+pub(super) fn config(call: &mut Call<'_, '_>) -> Result<Handled> {
     match call.word(2).to_ascii_lowercase().as_slice() {
         b"get" => get_config(call),
         b"set" if call.words.len() >= 5 => set_config(call),
@@ -165,7 +165,7 @@ pub(super) fn config(call: &mut Call<'_, '_>) -> Result<Step> {
     }
 }
 
-fn get_config(call: &mut Call<'_, '_>) -> Result<Step> {
+fn get_config(call: &mut Call<'_, '_>) -> Result<Handled> {
     let mut found: Vec<&Option> = Vec::new();
     for pattern in &call.words[3..] {
         for option in &OPTIONS {
@@ -180,10 +180,10 @@ fn get_config(call: &mut Call<'_, '_>) -> Result<Step> {
         call.reply.bulk(name.as_bytes());
         call.reply.bulk(show(&call.sentinel.common.settings).as_bytes());
     }
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
-fn set_config(call: &mut Call<'_, '_>) -> Result<Step> {
+fn set_config(call: &mut Call<'_, '_>) -> Result<Handled> {
     let mut settings = call.sentinel.common.settings.clone();
     let mut seen: Vec<&str> = Vec::new();
     for index in (3..call.words.len()).step_by(2) {
@@ -205,7 +205,7 @@ fn set_config(call: &mut Call<'_, '_>) -> Result<Step> {
             return error(format!("ERR Invalid value '{value}' to SENTINEL CONFIG SET '{name}'"));
         }
     }
-    Ok(Step::Wait(Request::ConfigureAll { settings: Box::new(settings) }))
+    Ok(Handled::Wait(Request::ConfigureAll { settings: Box::new(settings) }))
 }
 
 /// The intervals in the order of DEBUG.
@@ -227,7 +227,7 @@ fn intervals(timing: &mut Timing) -> [(&'static str, &mut u64); 13] {
     ]
 }
 
-pub(super) fn debug(call: &mut Call<'_, '_>) -> Result<Step> {
+pub(super) fn debug(call: &mut Call<'_, '_>) -> Result<Handled> {
     let mut timing = call.sentinel.common.timing.clone();
     if call.words.len() == 2 {
         let intervals = intervals(&mut timing);
@@ -236,7 +236,7 @@ pub(super) fn debug(call: &mut Call<'_, '_>) -> Result<Step> {
             call.reply.bulk(name.as_bytes());
             call.reply.bulk_integer(value.cast_signed());
         }
-        return Ok(Step::Replied);
+        return Ok(Handled::Replied);
     }
     for index in (2..call.words.len()).step_by(2) {
         let name = call.text(index)?;
@@ -251,10 +251,10 @@ pub(super) fn debug(call: &mut Call<'_, '_>) -> Result<Step> {
     }
     call.sentinel.common.timing = timing;
     call.reply.ok();
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }
 
-pub(super) fn simulate_failure(call: &mut Call<'_, '_>) -> Result<Step> {
+pub(super) fn simulate_failure(call: &mut Call<'_, '_>) -> Result<Handled> {
     let mut failures = crate::common::SimulatedFailures::default();
     for word in &call.words[2..] {
         match word.to_ascii_lowercase().as_slice() {
@@ -264,12 +264,12 @@ pub(super) fn simulate_failure(call: &mut Call<'_, '_>) -> Result<Step> {
                 call.reply.array(2);
                 call.reply.bulk(b"crash-after-election");
                 call.reply.bulk(b"crash-after-promotion");
-                return Ok(Step::Replied);
+                return Ok(Handled::Replied);
             }
             _ => return Err(ErrorReply::new("ERR Unknown failure simulation specified")),
         }
     }
     call.sentinel.common.failures = failures;
     call.reply.ok();
-    Ok(Step::Replied)
+    Ok(Handled::Replied)
 }

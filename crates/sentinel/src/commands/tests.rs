@@ -27,8 +27,8 @@ fn ask(sentinel: &mut Sentinel, line: &str) -> Value {
     let mut output = OutputBuffer::new();
     let mut reply = Reply::new(&mut output, false);
     match run(sentinel, &|path| path == "/bin/true", &words, &mut reply) {
-        Ok(Step::Replied) => {}
-        Ok(Step::Wait(request)) => write_answer(&mut reply, &carry_out(sentinel, request)),
+        Ok(Handled::Replied) => {}
+        Ok(Handled::Wait(request)) => write_answer(&mut reply, &carry_out(sentinel, request)),
         Err(error) => reply.error(&error),
     }
     let mut decoder = Decoder::default();

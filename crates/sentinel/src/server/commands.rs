@@ -1,7 +1,7 @@
 //! The commands of a Sentinel that [`shoal_server_core`] does not have.
 
 use super::{Action, SentinelHost, SentinelServer};
-use crate::commands::{self, Step, write_answer};
+use crate::commands::{self, Handled, write_answer};
 use crate::hello::CHANNEL;
 use crate::interface::Input;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, Request, errors};
@@ -140,7 +140,7 @@ impl SentinelServer {
         let words: Vec<&[u8]> = request.iter().collect();
         let is_executable = |path: &str| host.is_executable(path);
         let step = commands::run(&mut self.sentinel, &is_executable, &words, &mut session.reply())?;
-        let Step::Wait(request) = step else { return Ok(()) };
+        let Handled::Wait(request) = step else { return Ok(()) };
         match self.ask(now, host, (handle, session.id), request) {
             Some(Err(error)) => return Err(error),
             Some(answer) => write_answer(&mut session.reply(), &answer),

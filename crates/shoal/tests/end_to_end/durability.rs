@@ -28,7 +28,7 @@ fn field(server: &Server, name: &str) -> String {
     server.info("replication", &format!("durability_{name}")).unwrap_or_default()
 }
 
-/// Waits until a primary has this number of members, and all are in step.
+/// Waits until a primary has this number of members, and all are caught up.
 fn wait_for_members(primary: &Server, count: usize) {
     wait_for(&format!("{count} members in step"), LATER, || {
         let state = if count == 1 { "alone" } else { "ok" };

@@ -466,9 +466,9 @@ fn assert_ready(place: &Place, level: &str, primaries: usize, members: usize) {
     let infos = (0..primaries * members).map(|index| place.cli(index as u16, "info replication"));
     let infos: Vec<String> = infos.filter(|info| info.contains("role:master")).collect();
     assert_eq!(infos.len(), primaries);
-    let in_step = format!("durability_members_in_step:{members}");
+    let caught_up = format!("durability_members_in_step:{members}");
     for info in infos {
-        for wanted in [&format!("durability:{level}"), "durability_holds:1", &in_step] {
+        for wanted in [&format!("durability:{level}"), "durability_holds:1", &caught_up] {
             assert!(info.lines().any(|line| line == wanted), "{wanted} is not in {info}");
         }
     }

@@ -1,9 +1,9 @@
 //! Commands that need the whole values of their keys. The coordinator fetches them, runs the usual handler on its
 //! [`super::Scratch`], and stores the keys that have changed.
 
-use super::{Course, Plan, Planned, Scratch, Stop, check, integer};
+use super::{Plan, PlanRun, Planned, Scratch, Stop, check, integer};
 use crate::attempt::Call;
-use crate::message::Step;
+use crate::message::SlotCommand;
 use crate::words::parse;
 use shoal_protocol::scanner::bulk;
 use shoal_protocol::{CommandId, keys};
@@ -12,15 +12,15 @@ use std::collections::BTreeSet;
 /// A database and a key.
 type Place = (usize, Vec<u8>);
 
-pub(super) fn run(course: &mut Course<'_, '_>) -> Planned {
-    let plan = course.plan;
+pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
     let mut wanted = named_places(plan);
     let mut known = BTreeSet::new();
-    course.surroundings.scratch.clear();
+    plan_run.surroundings.scratch.clear();
     // Only the patterns of SORT lead to a second round. Each round adds keys, and the patterns name a limited number.
     loop {
-        let fetched = course.ask(|| wanted.iter().flat_map(|place| questions(plan, place)).collect())?;
-        let scratch = &mut *course.surroundings.scratch;
+        let fetched = plan_run.ask(|| wanted.iter().flat_map(|place| questions(plan, place)).collect())?;
+        let scratch = &mut *plan_run.surroundings.scratch;
         for (place, [dump, expiry]) in wanted.iter().zip(fetched.as_chunks().0) {
             check([dump, expiry])?;
             check([&scratch.run(&store(plan, place, dump, expiry).step).reply])?;
@@ -54,7 +54,7 @@ fn snapshot_of_source(plan: &Plan, scratch: &mut dyn Scratch) -> Vec<Call> {
 
 fn questions(plan: &Plan, (database, key): &Place) -> [Call; 2] {
     [b"DUMP".as_slice(), b"PEXPIRETIME"]
-        .map(|name| Call { step: Step::new(*database, [name, key]), ..plan.read(&[name, key]) })
+        .map(|name| Call { step: SlotCommand::new(*database, [name, key]), ..plan.read(&[name, key]) })
 }
 
 /// The call that gives a key the value that it has on the scratch.

@@ -10,7 +10,7 @@ mod streams;
 mod whole;
 
 use crate::attempt::Call;
-use crate::message::Step;
+use crate::message::SlotCommand;
 use crate::slots::Slots;
 use crate::words::{Words, parse};
 use shoal_protocol::command::{Flags, Properties};
@@ -21,7 +21,7 @@ use shoal_protocol::{Command, CommandId, Request, keys};
 pub trait Scratch {
     /// Removes all keys.
     fn clear(&mut self);
-    fn run(&mut self, step: &Step) -> Scratched;
+    fn run(&mut self, step: &SlotCommand) -> Scratched;
 }
 
 /// The result of a command on a [`Scratch`].
@@ -65,7 +65,7 @@ pub struct Wait {
 #[derive(Debug)]
 pub struct Plan {
     command: &'static Command,
-    step: Step,
+    step: SlotCommand,
     /// The indexes of its keys among the words.
     keys: Vec<usize>,
     rounds: Vec<Vec<Vec<u8>>>,
@@ -77,7 +77,7 @@ pub struct Plan {
 }
 
 /// The state of one run of a plan's function.
-struct Course<'a, 's> {
+struct PlanRun<'a, 's> {
     plan: &'a Plan,
     rounds: std::slice::Iter<'a, Vec<Vec<u8>>>,
     surroundings: &'a mut Surroundings<'s>,
@@ -111,7 +111,7 @@ pub fn reads_other_keys(command: &Command, request: &Request<'_>) -> bool {
 
 impl Plan {
     /// Returns `None` if the request uses no data, or if its arguments do not show its keys.
-    pub fn new(command: &'static Command, step: Step) -> Option<Self> {
+    pub fn new(command: &'static Command, step: SlotCommand) -> Option<Self> {
         let mut positions = Vec::new();
         let is_valid = keys::find(command, &step.words.request(), &mut positions);
         let mut keys: Vec<usize> = positions.iter().filter(|_| is_valid).map(|key| key.index).collect();
@@ -145,9 +145,9 @@ impl Plan {
         if let Some(reply) = self.reply.take() {
             return Next::Reply(reply);
         }
-        let mut course = Course { plan: self, rounds: self.rounds.iter(), surroundings, retry: None };
-        let planned = course.follow();
-        self.retry = course.retry;
+        let mut plan_run = PlanRun { plan: self, rounds: self.rounds.iter(), surroundings, retry: None };
+        let planned = plan_run.follow();
+        self.retry = plan_run.retry;
         match planned {
             Ok(reply) => Next::Reply(reply),
             Err(Stop::Next(next)) => next,
@@ -204,8 +204,8 @@ impl Plan {
         let may_write = self.command.flags.contains(Flags::WRITE)
             || self.command.has(Properties::PROPAGATES)
             || self.command.has(Properties::SHARD_CHANNELS);
-        let Step { database, is_resp3, ignores_memory, .. } = self.step;
-        Call { slot, may_write, step: Step { database, is_resp3, ignores_memory, words } }
+        let SlotCommand { database, is_resp3, ignores_memory, .. } = self.step;
+        Call { slot, may_write, step: SlotCommand { database, is_resp3, ignores_memory, words } }
     }
 
     /// The same command with only the words at these indexes.
@@ -215,7 +215,7 @@ impl Plan {
 
     /// A command that reads the key in its second word.
     fn read(&self, words: &[&[u8]]) -> Call {
-        Call { slot: key_slot(words[1]), may_write: false, step: Step::new(self.step.database, words) }
+        Call { slot: key_slot(words[1]), may_write: false, step: SlotCommand::new(self.step.database, words) }
     }
 
     /// A command that changes the key in its second word.
@@ -226,7 +226,7 @@ impl Plan {
     }
 }
 
-impl<'a> Course<'a, '_> {
+impl<'a> PlanRun<'a, '_> {
     fn follow(&mut self) -> Planned {
         use CommandId as Id;
         let plan = self.plan;
@@ -270,7 +270,7 @@ impl<'a> Course<'a, '_> {
     }
 
     /// The reply of a command if no key exists. It shows errors in the arguments.
-    fn without_keys(&mut self, step: &Step) -> Vec<u8> {
+    fn without_keys(&mut self, step: &SlotCommand) -> Vec<u8> {
         self.surroundings.scratch.clear();
         self.surroundings.scratch.run(step).reply
     }

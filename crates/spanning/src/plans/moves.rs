@@ -1,20 +1,20 @@
 //! Commands that take one element, from the first key that has one or for another key. No collection travels.
 
-use super::{Course, Planned, Stop, check, integer, integer_reply};
+use super::{PlanRun, Planned, Stop, check, integer, integer_reply};
 use crate::words::Words;
 use shoal_protocol::CommandId;
 use shoal_protocol::scanner::bulk;
 use shoal_protocol::slot::key_slot;
 
 /// BLPOP, LMPOP, BZPOPMIN and similar commands.
-pub(super) fn pop_first(course: &mut Course<'_, '_>) -> Planned {
+pub(super) fn pop_first(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     use CommandId as Id;
-    let plan = course.plan;
-    let nothing = course.without_keys(&plan.step);
+    let plan = plan_run.plan;
+    let nothing = plan_run.without_keys(&plan.step);
     check([&nothing])?;
     let is_sorted = matches!(plan.command.id, Id::Zmpop | Id::Bzmpop | Id::Bzpopmin | Id::Bzpopmax);
     let measure: &[u8] = if is_sorted { b"ZCARD" } else { b"LLEN" };
-    let lengths = course.ask(|| plan.keys().map(|key| plan.read(&[measure, key])).collect())?;
+    let lengths = plan_run.ask(|| plan.keys().map(|key| plan.read(&[measure, key])).collect())?;
     let has_data = |reply: &[u8]| integer(reply) > 0 || reply.starts_with(b"-") && !plan.ignores(reply);
     let Some((key, _)) = plan.keys().zip(lengths).find(|(_, reply)| has_data(reply)) else {
         return Ok(nothing);
@@ -25,13 +25,13 @@ pub(super) fn pop_first(course: &mut Course<'_, '_>) -> Planned {
     if matches!(plan.command.id, Id::Lmpop | Id::Blmpop | Id::Zmpop | Id::Bzmpop) {
         words[first - 1] = b"1";
     }
-    Ok(course.last(|| vec![plan.variant(key_slot(key), Words::new(words))])?.concat())
+    Ok(plan_run.last(|| vec![plan.variant(key_slot(key), Words::new(words))])?.concat())
 }
 
 /// LMOVE, RPOPLPUSH and their blocking forms.
-pub(super) fn element(course: &mut Course<'_, '_>) -> Planned {
-    let plan = course.plan;
-    let nothing = course.without_keys(&plan.step);
+pub(super) fn element(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
+    let nothing = plan_run.without_keys(&plan.step);
     check([&nothing])?;
     let has_ends = matches!(plan.command.id, CommandId::Lmove | CommandId::Blmove);
     let takes_left = has_ends && plan.word(3).eq_ignore_ascii_case(b"left");
@@ -39,7 +39,8 @@ pub(super) fn element(course: &mut Course<'_, '_>) -> Planned {
     let source = plan.word(1);
     let target = plan.word(2);
     let index: &[u8] = if takes_left { b"0" } else { b"-1" };
-    let found = course.ask(|| vec![plan.read(&[b"LINDEX", source, index]), plan.read(&[b"LLEN", target])])?;
+    let found =
+        plan_run.ask(|| vec![plan.read(&[b"LINDEX", source, index]), plan.read(&[b"LLEN", target])])?;
     check(found.first().filter(|reply| !plan.ignores(reply)))?;
     let Some(element) = found.first().and_then(|reply| bulk(reply)) else { return Ok(nothing) };
     check(found)?;
@@ -49,12 +50,12 @@ pub(super) fn element(course: &mut Course<'_, '_>) -> Planned {
 }
 
 /// SMOVE.
-pub(super) fn member(course: &mut Course<'_, '_>) -> Planned {
-    let plan = course.plan;
+pub(super) fn member(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
     let [source, target, member] = [1, 2, 3].map(|index| plan.word(index));
     let questions: [&[&[u8]]; 3] =
         [&[b"EXISTS", source], &[b"SISMEMBER", source, member], &[b"SCARD", target]];
-    let found = course.ask(|| questions.map(|words| plan.read(words)).into())?;
+    let found = plan_run.ask(|| questions.map(|words| plan.read(words)).into())?;
     let is_true = |index: usize| found.get(index).is_some_and(|reply| integer(reply) > 0);
     if is_true(0) {
         check(found)?;

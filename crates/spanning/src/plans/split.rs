@@ -1,6 +1,6 @@
 //! Commands whose keys do not depend on each other.
 
-use super::{Course, Plan, Planned, Stop, array_reply, check, integer, integer_reply};
+use super::{Plan, PlanRun, Planned, Stop, array_reply, check, integer, integer_reply};
 use crate::attempt::Call;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::key_slot;
@@ -8,9 +8,9 @@ use shoal_protocol::{CommandId, errors};
 use std::collections::BTreeMap;
 
 /// MGET.
-pub(super) fn values(course: &mut Course<'_, '_>) -> Planned {
-    let plan = course.plan;
-    let replies = course.last(|| parts(plan, 1))?;
+pub(super) fn values(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
+    let replies = plan_run.last(|| parts(plan, 1))?;
     check(replies)?;
     let mut values: Vec<&[u8]> = vec![b"$-1\r\n"; plan.keys.len()];
     for (indexes, reply) in by_slot(plan).into_values().zip(replies) {
@@ -22,16 +22,16 @@ pub(super) fn values(course: &mut Course<'_, '_>) -> Planned {
 }
 
 /// DEL, UNLINK, EXISTS and TOUCH.
-pub(super) fn sum(course: &mut Course<'_, '_>) -> Planned {
-    let plan = course.plan;
-    let replies = course.last(|| parts(plan, 1))?;
+pub(super) fn sum(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
+    let replies = plan_run.last(|| parts(plan, 1))?;
     check(replies)?;
     Ok(integer_reply(replies.iter().map(|reply| integer(reply)).sum()))
 }
 
 /// MSET, MSETNX and MSETEX.
-pub(super) fn set(course: &mut Course<'_, '_>) -> Planned {
-    let plan = course.plan;
+pub(super) fn set(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
     let id = plan.command.id;
     if id != CommandId::Msetex && plan.step.words.count().is_multiple_of(2) {
         return Ok([b"-", errors::wrong_arity(plan.command.name).as_bytes(), b"\r\n"].concat());
@@ -40,14 +40,14 @@ pub(super) fn set(course: &mut Course<'_, '_>) -> Planned {
         return Err(Stop::Write(parts(plan, 2), b"+OK\r\n".to_vec()));
     }
     if id == CommandId::Msetex {
-        check([&course.without_keys(&plan.step)])?;
+        check([&plan_run.without_keys(&plan.step)])?;
     }
     let options = plan.step.words.iter().skip(plan.keys.last().map_or(0, |last| last + 2));
     let (conditions, options): (Vec<&[u8]>, Vec<&[u8]>) =
         options.partition(|word| word.eq_ignore_ascii_case(b"nx") || word.eq_ignore_ascii_case(b"xx"));
     if id == CommandId::Msetnx || !conditions.is_empty() {
         let wanted = i64::from(conditions.iter().any(|word| word.eq_ignore_ascii_case(b"xx")));
-        let existing = course.ask(|| plan.keys().map(|key| plan.read(&[b"EXISTS", key])).collect())?;
+        let existing = plan_run.ask(|| plan.keys().map(|key| plan.read(&[b"EXISTS", key])).collect())?;
         if existing.iter().any(|reply| integer(reply) != wanted) {
             return Ok(integer_reply(0));
         }

@@ -1,21 +1,21 @@
 //! XREAD and XREADGROUP. Each stream gets the command for itself.
 
-use super::{Course, Plan, Planned, check, is_null, write_line};
+use super::{Plan, PlanRun, Planned, check, is_null, write_line};
 use crate::attempt::Call;
-use crate::message::Step;
+use crate::message::SlotCommand;
 use crate::words::Words;
 use shoal_protocol::CommandId;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
 
-pub(super) fn read(course: &mut Course<'_, '_>) -> Planned {
-    let plan = course.plan;
+pub(super) fn read(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
     if plan.command.id == CommandId::Xread {
-        fix_ends(course)?;
-    } else if let Some(wrong) = find_wrong_stream(course)? {
-        return Ok(course.last(|| vec![of_stream(plan, wrong)])?.concat());
+        fix_ends(plan_run)?;
+    } else if let Some(wrong) = find_wrong_stream(plan_run)? {
+        return Ok(plan_run.last(|| vec![of_stream(plan, wrong)])?.concat());
     }
-    let replies = course.last(|| plan.keys.iter().map(|&index| of_stream(plan, index)).collect())?;
+    let replies = plan_run.last(|| plan.keys.iter().map(|&index| of_stream(plan, index)).collect())?;
     let replies = replies.iter().filter(|reply| !plan.ignores(reply));
     check(replies.clone())?;
     // Each reply with entries is an array or a map with one stream.
@@ -54,35 +54,35 @@ fn of_stream(plan: &Plan, index: usize) -> Call {
 }
 
 /// Replaces `$` and `+` for the next attempt, so that it finds the entries of the meantime.
-fn fix_ends(course: &mut Course<'_, '_>) -> Result<(), super::Stop> {
-    let plan = course.plan;
+fn fix_ends(plan_run: &mut PlanRun<'_, '_>) -> Result<(), super::Stop> {
+    let plan = plan_run.plan;
     let is_open = |index: &usize| matches!(plan.word(index + plan.keys.len()), b"$" | b"+");
     let open: Vec<usize> = plan.keys.iter().copied().filter(is_open).collect();
     if open.is_empty() || block_index(plan).is_none() {
         return Ok(());
     }
     let question = |&index: &usize| plan.read(&[b"XREVRANGE", plan.word(index), b"+", b"-", b"COUNT", b"1"]);
-    let ends = course.ask(|| open.iter().map(question).collect())?;
+    let ends = plan_run.ask(|| open.iter().map(question).collect())?;
     let mut words: Vec<&[u8]> = plan.step.words.iter().collect();
     for (index, end) in open.iter().zip(ends) {
         let id = elements(end).and_then(|entries| bulk(elements(entries.first()?)?.first()?));
         words[index + plan.keys.len()] = id.unwrap_or(b"0-0");
     }
-    course.retry = Some(Words::new(words));
+    plan_run.retry = Some(Words::new(words));
     Ok(())
 }
 
 /// The first key for which XREADGROUP would fail. The command must then read no other stream.
-fn find_wrong_stream(course: &mut Course<'_, '_>) -> Result<Option<usize>, super::Stop> {
-    let plan = course.plan;
+fn find_wrong_stream(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<usize>, super::Stop> {
+    let plan = plan_run.plan;
     let group = option_index(plan, b"group").map_or(&[][..], |index| plan.word(index));
     let question = |key| plan.read(&[b"XPENDING", key, group, b"-", b"+", b"1"]);
-    let groups = course.ask(|| plan.keys().map(question).collect())?;
+    let groups = plan_run.ask(|| plan.keys().map(question).collect())?;
     let mut is_wrong_id = |id: &[u8]| match id {
         b">" => false,
         b"$" | b"+" => true,
-        id => course
-            .without_keys(&Step::new(0, [b"XREAD".as_slice(), b"STREAMS", b"key", id]))
+        id => plan_run
+            .without_keys(&SlotCommand::new(0, [b"XREAD".as_slice(), b"STREAMS", b"key", id]))
             .starts_with(b"-"),
     };
     let mut streams = plan.keys.iter().zip(groups);

@@ -24,14 +24,14 @@ impl<'a> From<&'a mut Keyspace> for Keys<'a> {
 }
 
 impl Keys<'_> {
-    /// See [`Entry::lend`]. The value stays the same.
-    pub(crate) fn lend(&mut self, database: usize, found: Found) -> Entry {
-        self.0.database_mut(database).lend(found)
+    /// See [`Entry::freeze`]. The value stays the same.
+    pub(crate) fn frozen_twin(&mut self, database: usize, found: Found) -> Entry {
+        self.0.database_mut(database).freeze(found)
     }
 
     /// A frozen view of a key, which counts for [`Keyspace::view_memory`].
     pub(crate) fn freeze(&mut self, database: usize, found: Found) -> Arc<Kept> {
-        let twin = self.lend(database, found);
+        let twin = self.frozen_twin(database, found);
         self.view_memory().find_view(&twin).unwrap_or_else(|| self.view_memory().borrow(database, twin))
     }
 

@@ -106,7 +106,7 @@ fn set_aside(context: &mut KeyContext<'_, '_>, keys: &mut dyn Iterator<Item = &[
         let is_live = |found: &Found| !context.is_expired(context.database().entry(*found).expiry_ms());
         let Some(found) = context.database().find(key).filter(is_live) else { continue };
         views.push(context.keyspace.freeze(context.database_index, found));
-        entries.push(context.keyspace.lend(context.database_index, found));
+        entries.push(context.keyspace.frozen_twin(context.database_index, found));
     }
     let moment = Moment {
         entries,

@@ -55,10 +55,10 @@ impl<'a, 'r> Slice<'a, 'r> {
 }
 
 /// Writes the next slice, with at least one element. Returns true at the end.
-type Step = Box<dyn FnMut(Value<'_>, &mut Slice<'_, '_>) -> bool + Send>;
+type SliceWriter = Box<dyn FnMut(Value<'_>, &mut Slice<'_, '_>) -> bool + Send>;
 
 enum Work {
-    Steps(Step),
+    Steps(SliceWriter),
     Listing(Listing),
     Aside(Box<Aside>),
 }

@@ -31,7 +31,7 @@ pub struct Piece {
 /// The result of a piece. The steps come before the error in `end`.
 #[derive(Debug)]
 pub struct Decoded {
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<CheckedRecord>,
     pub(super) end: Result<Progress, LoadError>,
 }
 
@@ -60,7 +60,7 @@ impl Shape {
 
 /// A checked record of the file.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum CheckedRecord {
     Key(Key),
     /// The name of a key that has expired and is left out.
     Expired(Box<[u8]>),
@@ -121,7 +121,7 @@ impl Decoder {
         &mut self,
         shape: Shape,
         bytes: &[u8],
-        mut take: impl FnMut(Step) -> Result<(), LoadError>,
+        mut take: impl FnMut(CheckedRecord) -> Result<(), LoadError>,
     ) -> Result<Progress, LoadError> {
         let Self { reader, options, database, building, building_key, .. } = self;
         let is_left_out = |notes: EntryNotes| {
@@ -131,12 +131,12 @@ impl Decoder {
         while let Some(event) = reader.next()? {
             take(match event {
                 RdbEvent::Entry(RdbEntry { key, notes, .. }) if is_left_out(notes) => {
-                    Step::Expired(key.into())
+                    CheckedRecord::Expired(key.into())
                 }
                 RdbEvent::Entry(RdbEntry { key, value, notes }) => {
                     step_of(shape, *database, key, notes, whole(value, &options.build))?
                 }
-                RdbEvent::Open(open) if is_left_out(open.notes) => Step::Expired(open.key.into()),
+                RdbEvent::Open(open) if is_left_out(open.notes) => CheckedRecord::Expired(open.key.into()),
                 RdbEvent::Open(open) => {
                     open.key.clone_into(building_key);
                     *building = Some((Builder::new(open.layout, open.count, &options.build), open.notes));
@@ -157,14 +157,14 @@ impl Decoder {
                     let count = shape.databases;
                     let known = usize::try_from(index).ok().filter(|index| *index < count);
                     *database = known.ok_or(LoadError::DatabaseOutOfRange { index, count })?;
-                    Step::Select(*database)
+                    CheckedRecord::Select(*database)
                 }
-                RdbEvent::Begin { version } => Step::Version(version),
-                RdbEvent::Aux { name, value } => Step::Aux(name.into(), value.into()),
-                RdbEvent::Function(code) => Step::Function(code.to_vec()),
-                RdbEvent::ModuleAux { module_id } => Step::Module(module_id),
-                RdbEvent::Resize { keys, .. } => Step::Resize(keys),
-                RdbEvent::End { .. } => Step::End,
+                RdbEvent::Begin { version } => CheckedRecord::Version(version),
+                RdbEvent::Aux { name, value } => CheckedRecord::Aux(name.into(), value.into()),
+                RdbEvent::Function(code) => CheckedRecord::Function(code.to_vec()),
+                RdbEvent::ModuleAux { module_id } => CheckedRecord::Module(module_id),
+                RdbEvent::Resize { keys, .. } => CheckedRecord::Resize(keys),
+                RdbEvent::End { .. } => CheckedRecord::End,
                 RdbEvent::SlotInfo { .. } | RdbEvent::ModuleEntry { .. } => continue,
             })?;
         }
@@ -179,16 +179,16 @@ fn step_of(
     key: &[u8],
     notes: EntryNotes,
     value: Result<NewValue<'_>, BadValue>,
-) -> Result<Step, LoadError> {
+) -> Result<CheckedRecord, LoadError> {
     match value {
-        Ok(value) => Ok(Step::Key(Key {
+        Ok(value) => Ok(CheckedRecord::Key(Key {
             place: HashedKey::new(key, shape.layout, &shape.hasher),
             entry: Entry::new(key, value, notes.expiry_ms),
             idle_s: notes.idle_s,
             frequency: notes.frequency,
         })),
         // Old versions of Redis could write empty collections.
-        Err(BadValue::Empty) => Ok(Step::Empty(key.into())),
+        Err(BadValue::Empty) => Ok(CheckedRecord::Empty(key.into())),
         Err(problem) => Err(bad_value(database, key, problem)),
     }
 }

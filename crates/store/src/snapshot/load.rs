@@ -7,7 +7,9 @@
 //! The decoder of a large file can run on another thread. Keys and errors still arrive in the order of the file.
 
 use super::build::{BadValue, BuildOptions};
-use super::decode::{Decoded, Decoder, DecoderThread, Key, Piece, Progress, Shape, StartDecoder, Step};
+use super::decode::{
+    CheckedRecord, Decoded, Decoder, DecoderThread, Key, Piece, Progress, Shape, StartDecoder,
+};
 use crate::access;
 use crate::keyspace::Keyspace;
 use crate::table::{Item, prefetch};
@@ -326,10 +328,10 @@ impl Loader {
 
 impl Target {
     #[inline]
-    fn apply(&mut self, keyspace: &mut Keyspace, step: Step) -> Result<(), LoadError> {
+    fn apply(&mut self, keyspace: &mut Keyspace, step: CheckedRecord) -> Result<(), LoadError> {
         match step {
-            Step::Key(key) => self.settling.push(key),
-            Step::Select(index) => {
+            CheckedRecord::Key(key) => self.settling.push(key),
+            CheckedRecord::Select(index) => {
                 self.settle(keyspace)?;
                 (self.database, self.announced) = (index, None);
             }
@@ -339,37 +341,42 @@ impl Target {
     }
 
     /// Handles the data of the file besides the keys to insert.
-    fn remark(&mut self, keyspace: &mut Keyspace, step: Step) {
+    fn remark(&mut self, keyspace: &mut Keyspace, step: CheckedRecord) {
         let loaded = &mut self.loaded;
         match step {
-            Step::Expired(key) => loaded.record_expired(self.database, key),
-            Step::Empty(key) => {
+            CheckedRecord::Expired(key) => loaded.record_expired(self.database, key),
+            CheckedRecord::Empty(key) => {
                 loaded.empty += 1;
                 if loaded.empty_keys.len() < EMPTY_KEYS_MAX {
                     loaded.empty_keys.push(key.into());
                 }
             }
-            Step::Version(version) => loaded.version = version,
-            Step::Aux(name, value) if loaded.aux.len() < AUX_MAX => {
+            CheckedRecord::Version(version) => loaded.version = version,
+            CheckedRecord::Aux(name, value) if loaded.aux.len() < AUX_MAX => {
                 loaded.aux.push((name.into(), value.into()));
             }
-            Step::Resize(keys) if self.options.file_bytes == 0 => {
+            CheckedRecord::Resize(keys) if self.options.file_bytes == 0 => {
                 self.announced = Some(keys.min(SPREAD_KEYS_MAX));
             }
-            Step::Resize(keys) => {
+            CheckedRecord::Resize(keys) => {
                 let keys = keys.min(self.options.file_bytes / KEY_BYTES);
                 keyspace.database_mut(self.database).reserve(usize::try_from(keys).unwrap_or(0));
             }
-            Step::End => {
+            CheckedRecord::End => {
                 for index in 0..keyspace.database_count() {
                     keyspace.database_mut(index).release_unused();
                 }
             }
-            Step::Function(code) => loaded.functions.push(code),
-            Step::Module(id) if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&id) => {
+            CheckedRecord::Function(code) => loaded.functions.push(code),
+            CheckedRecord::Module(id)
+                if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&id) =>
+            {
                 loaded.modules.push(id);
             }
-            Step::Key(_) | Step::Select(_) | Step::Aux(..) | Step::Module(_) => {}
+            CheckedRecord::Key(_)
+            | CheckedRecord::Select(_)
+            | CheckedRecord::Aux(..)
+            | CheckedRecord::Module(_) => {}
         }
     }
 

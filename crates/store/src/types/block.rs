@@ -94,14 +94,14 @@ impl Prefix {
     }
 }
 
-pub struct Member {
+pub struct ElementBlock {
     block: NonNull<u8>,
 }
 
 // SAFETY: the block is not bound to a thread.
-unsafe impl Send for Member {}
+unsafe impl Send for ElementBlock {}
 
-impl Member {
+impl ElementBlock {
     /// A copy of these bytes.
     pub fn new(bytes: &[u8]) -> Self {
         let prefix = Lead::prefix_for(bytes.len());
@@ -148,7 +148,7 @@ impl Member {
     }
 }
 
-impl Clone for Member {
+impl Clone for ElementBlock {
     #[inline]
     fn clone(&self) -> Self {
         if self.lead().add_owner() {
@@ -160,7 +160,7 @@ impl Clone for Member {
 }
 
 // SAFETY: the pointer is the heap address of the block. The block does not move while the pointer owns it.
-unsafe impl Item for Member {
+unsafe impl Item for ElementBlock {
     #[inline]
     fn key(&self) -> &[u8] {
         let prefix = self.prefix();
@@ -179,7 +179,7 @@ unsafe impl Item for Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for ElementBlock {
     fn drop(&mut self) {
         let prefix = self.prefix();
         // SAFETY: the member owns its block.
@@ -187,7 +187,7 @@ impl Drop for Member {
     }
 }
 
-impl fmt::Debug for Member {
+impl fmt::Debug for ElementBlock {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         String::from_utf8_lossy(self.key()).fmt(formatter)
     }
@@ -362,12 +362,12 @@ mod tests {
     fn members_keep_their_bytes() {
         for length in LENGTHS {
             let bytes = vec![b'm'; length];
-            let member = Member::new(&bytes);
+            let member = ElementBlock::new(&bytes);
             assert_eq!(member.key(), bytes);
             assert!(member.size_bytes() > length);
         }
-        assert_eq!(Member::new(&[b'x'; 15]).size_bytes(), 16);
-        assert_eq!(Member::new(&[b'x'; 16]).size_bytes(), 24);
+        assert_eq!(ElementBlock::new(&[b'x'; 15]).size_bytes(), 16);
+        assert_eq!(ElementBlock::new(&[b'x'; 16]).size_bytes(), 24);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The way of each command. The command table of Redis decides, because it names the keys.
+//! Chooses the servers that get a command. The command table decides, because it names the keys.
 
 use crate::replies::JoinKind;
 use shoal_protocol::command::{COMMANDS, Flags, KeyFlags};

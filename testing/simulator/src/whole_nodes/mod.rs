@@ -39,7 +39,7 @@
 //! MIGRATE does not wait for replicas either. So a takeover while it runs may lose whole keys.
 //!
 //! With [`Promise::Linearizable`], the nodes are durable, and the rules have no exceptions. A settled shard must then
-//! have all members in step, and confirm a write. Seeds combine all faults after which the promise holds.
+//! have all members caught up, and confirm a write. Seeds combine all faults after which the promise holds.
 
 mod ballast;
 mod bus;

@@ -63,7 +63,7 @@ fn no_transaction_writes_to_the_copy_that_a_replaced_primary_has_migrated() {
 }
 
 #[test]
-fn a_primary_with_an_unconfirmed_slot_lets_deputies_be_ratified() {
+fn a_primary_with_an_unconfirmed_slot_lets_provisional_primaries_be_ratified() {
     Simulation::Spanning.passes(313..314, Options { promise: Promise::Linearizable, ..Options::default() });
 }
 
@@ -73,7 +73,7 @@ fn a_member_with_damaged_files_survives_bgrewriteaof() {
 }
 
 #[test]
-fn a_deputy_gets_the_slot_that_its_predecessor_has_forgotten() {
+fn a_provisional_primary_gets_the_slot_that_its_predecessor_has_forgotten() {
     Simulation::Spanning.passes(382..383, Options { promise: Promise::Linearizable, ..Options::default() });
 }
 

@@ -256,7 +256,7 @@ fn the_history_returns_with_a_volume_that_has_missed_some_batches() {
 }
 
 #[test]
-fn the_earlier_line_serves_a_time_whose_new_snapshot_is_missing() {
+fn the_earlier_timeline_serves_a_time_whose_new_snapshot_is_missing() {
     let mut world = World::new(0);
     world.run_calm(58_000);
     drop(world.store.hide(&SNAPSHOTS.name(2)));

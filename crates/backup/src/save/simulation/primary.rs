@@ -1,7 +1,7 @@
 //! A shard with one key. Its value is the true time of its write, so a restored value tells its own age.
 
 use super::START_MS;
-use shoal_formats::mark::Mark;
+use shoal_formats::mark::StreamTimestamp;
 use shoal_formats::rdb::{EntryNotes, RdbString, RdbValue, RdbWriter, VERSION};
 use shoal_protocol::value::encode_request;
 use shoal_state_machine::Rng;
@@ -63,8 +63,13 @@ impl Primary {
             return;
         }
         let slots = std::mem::take(&mut self.must_name_slots).then_some([self.slots, "", ""]);
-        let mark =
-            Mark { time_ms: self.clock_ms(now_ms), confirmed: None, lease_s: 3600, is_first: false, slots };
+        let mark = StreamTimestamp {
+            time_ms: self.clock_ms(now_ms),
+            confirmed: None,
+            lease_s: 3600,
+            is_first: false,
+            slots,
+        };
         encode_request(&["ECHO", &mark.to_string()], &mut self.stream);
         self.marked_ms = now_ms;
         if writes {

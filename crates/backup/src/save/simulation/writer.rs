@@ -3,7 +3,7 @@
 use super::primary::Primary;
 use super::{ERROR_MS, KEEP_MS};
 use crate::archive::{Archive, snapshot_name};
-use crate::catalog::{Line, LineId, Snapshot};
+use crate::catalog::{Snapshot, Timeline, TimelineId};
 use crate::save::dating::{Beginning, Dating};
 use crate::save::journal::{Job, Journal, Rules};
 use crate::save::lease::{Lease, Process, RENEWAL_MS};
@@ -15,7 +15,7 @@ use shoal_state_machine::Rng;
 use std::collections::VecDeque;
 
 const SNAPSHOT_AGE_MS: u64 = 50_000;
-/// The time for which the old line continues beside a new one.
+/// The time for which the old timeline continues beside a new one.
 const OVERLAP_MS: u64 = 3000;
 const PROBE_MS: u64 = 500;
 /// The number of bytes that a reader gets in one tick, so a backlog takes time.
@@ -42,13 +42,13 @@ struct Running {
 
 struct Reader {
     shard: usize,
-    line: LineId,
+    timeline: TimelineId,
     replication_id: String,
     dating: Dating,
 }
 
 enum SlowWork {
-    Snapshot(LineId, Vec<u8>),
+    Snapshot(TimelineId, Vec<u8>),
     Upkeep(Upkeep),
 }
 
@@ -127,9 +127,9 @@ impl Running {
     fn keep_readers(&mut self, now_ms: u64, primaries: &mut [Primary]) -> Outcome {
         let steady_ms = self.journal.now_ms();
         for (shard, primary) in primaries.iter_mut().enumerate() {
-            let lines = &self.journal.catalog().lines;
+            let timelines = &self.journal.catalog().timelines;
             let own: Vec<&Reader> = self.readers.iter().filter(|reader| reader.shard == shard).collect();
-            let usable_ms = |reader: &Reader| lines.get(&reader.line)?.usable_ms();
+            let usable_ms = |reader: &Reader| timelines.get(&reader.timeline)?.usable_ms();
             match own[..] {
                 _ if now_ms < primary.down_until_ms => self.end_where(|reader| reader.shard == shard),
                 [] => self.connect(shard, primary, now_ms, None)?,
@@ -137,15 +137,15 @@ impl Running {
                     if usable_ms(only)
                         .is_some_and(|(first_ms, _)| first_ms + SNAPSHOT_AGE_MS < steady_ms) =>
                 {
-                    self.connect(shard, primary, now_ms, Some(only.line))?;
+                    self.connect(shard, primary, now_ms, Some(only.timeline))?;
                 }
                 [old, new]
                     if usable_ms(old)
                         .zip(usable_ms(new))
                         .is_some_and(|(old, new)| old.1 > new.0 + OVERLAP_MS) =>
                 {
-                    let line = old.line;
-                    self.end_where(|reader| reader.line == line);
+                    let timeline = old.timeline;
+                    self.end_where(|reader| reader.timeline == timeline);
                 }
                 _ => {}
             }
@@ -160,44 +160,49 @@ impl Running {
         shard: usize,
         primary: &mut Primary,
         now_ms: u64,
-        renewed: Option<LineId>,
+        renewed: Option<TimelineId>,
     ) -> Outcome {
         let (probe, replication_id) = (self.probe(primary, now_ms), primary.id());
         let found = self
             .journal
-            .line_to_continue(std::slice::from_ref(&replication_id))
+            .timeline_to_continue(std::slice::from_ref(&replication_id))
             .filter(|_| renewed.is_none());
-        let (line, offset, earlier) = match found
-            .map(|(id, line)| (id, line.end, line.times_ms.map(|times| (times.1, line.lead_ms))))
-        {
+        let (timeline, offset, earlier) = match found.map(|(id, timeline)| {
+            (id, timeline.end, timeline.times_ms.map(|times| (times.1, timeline.lead_ms)))
+        }) {
             Some(found) => {
-                assert!(self.journal.continue_line(found.0, found.1)?);
+                assert!(self.journal.continue_timeline(found.0, found.1)?);
                 found
             }
             None => {
                 let (address, origin, keys) =
                     (primary.key.to_owned(), probe.offset, Some((primary.keys(), primary.keys())));
-                let mut lines = self.journal.catalog().lines.iter();
-                let replaces = renewed.or(lines
-                    .rfind(|(_, line)| line.address == address && line.times_ms.is_some())
+                let mut timelines = self.journal.catalog().timelines.iter();
+                let replaces = renewed.or(timelines
+                    .rfind(|(_, timeline)| timeline.address == address && timeline.times_ms.is_some())
                     .map(|(id, _)| *id));
-                let line = self.journal.add_line(Line {
+                let timeline = self.journal.add_timeline(Timeline {
                     address,
                     replaces,
                     origin,
                     end: origin,
                     replication_id: primary.id(),
                     keys,
-                    ..Line::default()
+                    ..Timeline::default()
                 })?;
-                self.slow.push_back(SlowWork::Snapshot(line, primary.snapshot()));
-                (line, origin, None)
+                self.slow.push_back(SlowWork::Snapshot(timeline, primary.snapshot()));
+                (timeline, origin, None)
             }
         };
         let beginning =
             Beginning { offset, is_continued: earlier.is_some(), is_cluster: true, is_marked: true };
         let placing = Placing::new(probe, labels::shift_ms(self.journal.catalog(), u64::MAX), earlier);
-        self.readers.push(Reader { shard, line, replication_id, dating: Dating::new(beginning, placing) });
+        self.readers.push(Reader {
+            shard,
+            timeline,
+            replication_id,
+            dating: Dating::new(beginning, placing),
+        });
         Ok(())
     }
 
@@ -216,7 +221,7 @@ impl Running {
                 reader.dating.feed(bytes, probe.at_ms)?;
                 reader.dating.take_activity().then(|| self.journal.see_change());
                 self.journal.add_stream(
-                    reader.line,
+                    reader.timeline,
                     &reader.replication_id,
                     start,
                     bytes,
@@ -225,17 +230,23 @@ impl Running {
             }
             if now_ms.is_multiple_of(PROBE_MS) {
                 reader.dating.see_probe(probe);
-                self.journal.see_keys(reader.line, probe.at_ms, primary.keys());
+                self.journal.see_keys(reader.timeline, probe.at_ms, primary.keys());
             }
         }
         Ok(())
     }
 
     fn end_where(&mut self, is_meant: impl Fn(&Reader) -> bool) {
-        for Reader { line, .. } in self.readers.extract_if(.., |reader| is_meant(reader)) {
-            self.journal.end_line(line);
-            if self.journal.catalog().lines.get(&line).is_some_and(|line| line.times_ms.is_none()) {
-                self.journal.drop_line(line);
+        for Reader { timeline, .. } in self.readers.extract_if(.., |reader| is_meant(reader)) {
+            self.journal.end_timeline(timeline);
+            if self
+                .journal
+                .catalog()
+                .timelines
+                .get(&timeline)
+                .is_some_and(|timeline| timeline.times_ms.is_none())
+            {
+                self.journal.drop_timeline(timeline);
             }
         }
     }
@@ -253,10 +264,10 @@ impl Running {
             self.journal.see_stored();
         }
         match self.slow.pop_front_if(|_| may_write && does_slow_work) {
-            Some(SlowWork::Snapshot(line, bytes)) => {
-                let name = snapshot_name(line, 0);
+            Some(SlowWork::Snapshot(timeline, bytes)) => {
+                let name = snapshot_name(timeline, 0);
                 if target.replace(&name, &bytes).is_err() {
-                    self.slow.push_front(SlowWork::Snapshot(line, bytes));
+                    self.slow.push_front(SlowWork::Snapshot(timeline, bytes));
                     return Ok(());
                 }
                 let snapshot = Snapshot {
@@ -264,11 +275,11 @@ impl Running {
                     bytes: bytes.len() as u64,
                     checksum: xxhash_rust::xxh3::xxh3_64(&bytes),
                 };
-                self.journal.set_snapshot(line, snapshot, STEP_MS);
+                self.journal.set_snapshot(timeline, snapshot, STEP_MS);
             }
             Some(SlowWork::Upkeep(upkeep)) => {
                 let (harmed, _) = self.journal.see_upkept(upkeep.run(target))?;
-                self.end_where(|reader| harmed.contains(&reader.line));
+                self.end_where(|reader| harmed.contains(&reader.timeline));
             }
             None => {}
         }

@@ -16,7 +16,7 @@ use shoal_protocol::request::{Limits, Request, RequestReader};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::value::Value;
 use shoal_protocol::{Command, CommandId, keys};
-use shoal_terminal::exit::{Exit, OrFail, Step, fail};
+use shoal_terminal::exit::{Exit, OrFail, Outcome, fail};
 use shoal_terminal::output::{self, err, out};
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -59,7 +59,7 @@ struct Nodes {
 }
 
 /// Sends all commands of the input. If any reply is an error, the exit code is 1.
-pub(super) fn run(session: &mut Session) -> Step {
+pub(super) fn run(session: &mut Session) -> Outcome {
     let mut nodes = Nodes::find(session)?;
     let mut totals = Totals::default();
     let mut reader = RequestReader::new();
@@ -160,7 +160,7 @@ fn add(
 }
 
 impl Nodes {
-    fn find(session: &mut Session) -> Step<Self> {
+    fn find(session: &mut Session) -> Outcome<Self> {
         let mut all = Vec::new();
         let mut owners = vec![0; usize::from(SLOT_COUNT)];
         for node in primaries::find(session)? {
@@ -172,7 +172,7 @@ impl Nodes {
     }
 
     /// Sends the units, and counts their replies. Repeats those that a node does not take.
-    fn carry_out(&mut self, mut units: Vec<Unit>, session: &mut Session, totals: &mut Totals) -> Step {
+    fn carry_out(&mut self, mut units: Vec<Unit>, session: &mut Session, totals: &mut Totals) -> Outcome {
         let began = Instant::now();
         while !units.is_empty() {
             let is_last = began.elapsed() >= AGREEMENT_LIMIT;
@@ -207,7 +207,7 @@ impl Nodes {
     }
 
     /// Queues a unit for its node. Returns the index of the node.
-    fn send(&mut self, unit: &Unit, session: &Session) -> Step<usize> {
+    fn send(&mut self, unit: &Unit, session: &Session) -> Outcome<usize> {
         if unit.is_for_all {
             self.all.iter_mut().for_each(|(_, connection)| connection.queue(&unit.commands[0]));
             return Ok(0);
@@ -233,13 +233,13 @@ impl Nodes {
     }
 
     /// The replies to a unit.
-    fn receive(&mut self, unit: &Unit, place: usize) -> Step<Vec<Value>> {
+    fn receive(&mut self, unit: &Unit, place: usize) -> Outcome<Vec<Value>> {
         let count = self.all.len();
         let mut next = |place: usize| {
             self.all[place].1.receive().or_else(|error| fail!("Error reading replies from server: {error}"))
         };
         if unit.is_for_all {
-            let replies = (0..count).map(next).collect::<Step<Vec<_>>>()?;
+            let replies = (0..count).map(next).collect::<Outcome<Vec<_>>>()?;
             let first_error = replies.iter().position(Value::is_error).unwrap_or(0);
             return Ok(replies.into_iter().skip(first_error).take(1).collect());
         }
@@ -266,7 +266,7 @@ impl Totals {
     }
 }
 
-fn connect(session: &Session, host: &str, port: i64) -> Step<Client> {
+fn connect(session: &Session, host: &str, port: i64) -> Outcome<Client> {
     let mut options = session.options.clone();
     (options.server.socket, options.server.host, options.server.port) = (None, host.to_owned(), port);
     let mut own = Session::new(options);

@@ -1,10 +1,10 @@
 //! Keeps two clusters apart, although nodes meet the addresses of `cluster-join` without an operator.
 //!
-//! Such an address can lead to a node of another cluster with the same secret. So a cluster with a goal has a random mark,
-//! and an operator can give it a name. All gossip carries both. A node takes the first mark that it learns, and ignores
-//! gossip with another mark or name. Names do not spread, so a mistyped one stays on its node.
+//! Such an address can lead to a node of another cluster with the same secret. So a cluster with a goal has a random ID,
+//! and an operator can give it a name. All gossip carries both. A node takes the first cluster ID that it learns, and ignores
+//! gossip with another cluster ID or name. Names do not spread, so a mistyped one stays on its node.
 
-use crate::digests::forked_mark;
+use crate::digests::forked_cluster_id;
 use crate::machine::state::State;
 use crate::messages::{Extensions, Header};
 use crate::nodes_conf::NodesConf;
@@ -17,7 +17,7 @@ const MEMORY_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Belonging {
-    mark: Option<u64>,
+    cluster_id: Option<u64>,
     name: Option<Arc<str>>,
     /// The name is new, and no peer has accepted this node since. A copy must not save it, or it could not be forked.
     is_name_tentative: bool,
@@ -28,12 +28,13 @@ pub(super) struct Belonging {
 
 impl Belonging {
     pub fn new(saved: Option<&NodesConf>) -> Self {
-        let (mark, name) = saved.map(|saved| (saved.mark, saved.name.clone())).unwrap_or_default();
-        Self { mark, name, ..Self::default() }
+        let (cluster_id, name) =
+            saved.map(|saved| (saved.cluster_id, saved.name.clone())).unwrap_or_default();
+        Self { cluster_id, name, ..Self::default() }
     }
 
-    pub fn mark(&self) -> Option<u64> {
-        self.mark
+    pub fn cluster_id(&self) -> Option<u64> {
+        self.cluster_id
     }
 
     pub fn name(&self) -> Option<&Arc<str>> {
@@ -44,10 +45,10 @@ impl Belonging {
         self.foreigner.as_ref().filter(|(_, at)| state.ms_since(*at) < MEMORY_MS).map(|(text, _)| text)
     }
 
-    /// Takes a mark, unless this node has one.
-    pub fn adopt_mark(&mut self, state: &mut State, mark: u64) {
-        if self.mark.is_none() {
-            self.mark = Some(mark);
+    /// Takes a cluster ID, unless this node has one.
+    pub fn adopt_cluster_id(&mut self, state: &mut State, cluster_id: u64) {
+        if self.cluster_id.is_none() {
+            self.cluster_id = Some(cluster_id);
             state.changed();
         }
     }
@@ -86,7 +87,7 @@ impl Belonging {
 
     /// Makes this node a member of a new cluster, if `cluster-fork` asks for that. Returns whether it has done so.
     ///
-    /// All copies compute the same mark. They keep their roles and slots, and forget the addresses of the originals.
+    /// All copies compute the same cluster ID. They keep their roles and slots, and forget the addresses of the originals.
     pub fn fork(&mut self, state: &mut State) -> bool {
         let config = Arc::clone(state.config());
         let Some(name) = config.name.as_ref().filter(|_| config.forks) else { return false };
@@ -97,11 +98,12 @@ impl Belonging {
             );
             return false;
         }
-        if state.nodes().voters().next().is_none() && self.mark.is_none() {
+        if state.nodes().voters().next().is_none() && self.cluster_id.is_none() {
             self.name = None;
             return false;
         }
-        (self.mark, self.name) = (Some(forked_mark(self.mark, name)), Some(Arc::clone(name)));
+        (self.cluster_id, self.name) =
+            (Some(forked_cluster_id(self.cluster_id, name)), Some(Arc::clone(name)));
         forget_addresses(state);
         let text =
             format!("This node keeps its data, and is a member of the new cluster {name} from now on.");
@@ -117,24 +119,25 @@ impl Belonging {
         header: &Header,
         extensions: &Extensions,
     ) -> bool {
-        // A new cluster has slots before it has a mark, and gets that from a node that it knows.
+        // A new cluster has slots before it has a cluster ID, and gets that from a node that it knows.
         let is_stranger = || state.nodes().find(&header.sender).is_none();
         let is_of_new_cluster =
             || state.config().joins() && state.nodes().voters().next().is_some() && is_stranger();
-        let has_other_mark =
-            extensions.mark.is_some_and(|mark| self.mark.map_or_else(is_of_new_cluster, |own| own != mark));
+        let has_other_cluster_id = extensions.cluster_id.is_some_and(|cluster_id| {
+            self.cluster_id.map_or_else(is_of_new_cluster, |own| own != cluster_id)
+        });
         let has_other_name = match (&self.name, &extensions.cluster_name) {
             (Some(own), Some(other)) => own != other,
             // A named node joins a cluster without a name only if it has the same list.
             (None, Some(_)) => {
-                self.mark.is_some()
-                    && extensions.mark.is_none()
+                self.cluster_id.is_some()
+                    && extensions.cluster_id.is_none()
                     && has_other_list(state, extensions)
                     && is_stranger()
             }
             (_, None) => false,
         };
-        let is_foreign = has_other_mark || has_other_name;
+        let is_foreign = has_other_cluster_id || has_other_name;
         if is_foreign && !peer.is_empty() {
             let name = extensions.cluster_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
             self.foreigner = Some((format!("{peer}:{}{name}", header.port).into(), state.now()));

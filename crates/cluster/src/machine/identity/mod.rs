@@ -102,7 +102,7 @@ impl Identity {
 
     pub fn facts(&self, state: &State) -> IdentityFacts {
         IdentityFacts {
-            mark: self.belonging.mark(),
+            cluster_id: self.belonging.cluster_id(),
             name: self.belonging.name().cloned(),
             exclusion: state.exclusion().cloned(),
             twin: self.twins.last().cloned(),
@@ -116,8 +116,8 @@ impl Identity {
         if let Some((own, old)) = own.zip(self.old_line.as_ref()) {
             (own.host, own.port, own.bus_port) = (old.host.clone(), old.port, old.bus_port);
         }
-        let (mark, name) = (self.belonging.mark(), self.belonging.lasting_name().cloned());
-        NodesConf { mark, name, join_digest: self.join_digest, fork_id: self.fork_id, ..contents }
+        let (cluster_id, name) = (self.belonging.cluster_id(), self.belonging.lasting_name().cloned());
+        NodesConf { cluster_id, name, join_digest: self.join_digest, fork_id: self.fork_id, ..contents }
     }
 
     /// Adds the facts by which a receiver recognises this cluster. Redis 7.0 would log a warning for each of them.
@@ -125,15 +125,16 @@ impl Identity {
         if receiver.is_some_and(|node| !node.is_shoal && node.data_received.is_some()) {
             return;
         }
-        (extensions.mark, extensions.cluster_name) = (self.belonging.mark(), self.belonging.name().cloned());
+        (extensions.cluster_id, extensions.cluster_name) =
+            (self.belonging.cluster_id(), self.belonging.name().cloned());
         extensions.fork_id = self.fork_id;
         let is_of_operator = receiver.is_some_and(|node| node.flags.has(NodeFlags::MEET) && !node.is_sought);
         extensions.join_digest = self.join_digest.filter(|_| !is_of_operator);
     }
 
-    /// Gives the cluster a mark, unless it has one.
-    pub fn adopt_mark(&mut self, state: &mut State, mark: u64) {
-        self.belonging.adopt_mark(state, mark);
+    /// Gives the cluster an ID, unless it has one.
+    pub fn adopt_cluster_id(&mut self, state: &mut State, cluster_id: u64) {
+        self.belonging.adopt_cluster_id(state, cluster_id);
         state.when_safe(Action::BroadcastPong);
     }
 
@@ -200,7 +201,7 @@ impl Identity {
         (!is_welcome).then(|| vec![close])
     }
 
-    /// Takes the mark of the sender's cluster. Returns false if this node refuses to join it.
+    /// Takes the ID of the sender's cluster. Returns false if this node refuses to join it.
     fn learn(
         &mut self,
         state: &mut State,
@@ -212,16 +213,21 @@ impl Identity {
         let is_known = state.nodes().find(&header.sender).is_some_and(|key| key != state.myself());
         self.is_established |= is_known && state.ms_since(self.started_at) >= ESTABLISHED_MS;
         if is_known || *origin == Origin::Handshake {
-            extensions.mark.into_iter().for_each(|mark| self.belonging.adopt_mark(state, mark));
+            extensions
+                .cluster_id
+                .into_iter()
+                .for_each(|cluster_id| self.belonging.adopt_cluster_id(state, cluster_id));
             return true;
         }
-        let Some(mark) = extensions.mark.filter(|_| self.belonging.mark().is_none()) else { return true };
+        let Some(cluster_id) = extensions.cluster_id.filter(|_| self.belonging.cluster_id().is_none()) else {
+            return true;
+        };
         // A cluster calls the addresses of its lost nodes. Such an address may now belong to a new cluster.
         let is_named = self.belonging.name().is_some();
         let is_doubtful =
             belonging::has_other_list(state, extensions) && !(is_named && extensions.cluster_name.is_some());
         if is_meet && !is_doubtful {
-            self.belonging.adopt_mark(state, mark);
+            self.belonging.adopt_cluster_id(state, cluster_id);
         } else if !(is_doubtful && is_named) {
             let from = format!("{}:{}", origin.peer(), header.port);
             state.tell_executor(MachineMessage::Visited { from, has_other_list: is_doubtful });

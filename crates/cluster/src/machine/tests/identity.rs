@@ -3,7 +3,7 @@
 use super::*;
 use crate::Contact;
 
-const MARK: u64 = 7;
+const CLUSTER_ID: u64 = 7;
 
 fn joining(list: &str) -> ClusterConfig {
     ClusterConfig { join_digest: crate::join_digest(list), ..config() }
@@ -11,7 +11,7 @@ fn joining(list: &str) -> ClusterConfig {
 
 /// The file of a node that has taken part with the list `old`.
 fn joined(me: u32) -> NodesConf {
-    NodesConf { mark: Some(MARK), join_digest: crate::join_digest("old"), ..saved(me) }
+    NodesConf { cluster_id: Some(CLUSTER_ID), join_digest: crate::join_digest("old"), ..saved(me) }
 }
 
 fn of_process(node: u32, process: u64) -> Header {
@@ -189,11 +189,14 @@ fn another_name_keeps_a_node_out_unless_it_forks() {
     let forking = ClusterConfig { forks: true, ..staging };
     let [first, second] = [0, 4].map(|me| Bench::start(forking.clone(), Some(&saved(me))));
     let forked = NodesConf::parse(&first.outputs.saved().to_string()).unwrap().unwrap();
-    assert_eq!((forked.mark, forked.name.as_deref()), (second.outputs.saved().mark, Some("staging")));
-    assert_ne!(forked.mark, Some(MARK));
+    assert_eq!(
+        (forked.cluster_id, forked.name.as_deref()),
+        (second.outputs.saved().cluster_id, Some("staging"))
+    );
+    assert_ne!(forked.cluster_id, Some(CLUSTER_ID));
     assert_eq!(*forked.myself().unwrap().slots, slots_of(0));
     let mut restarted = Bench::start(forking, Some(&forked));
-    assert_eq!(restarted.after(3000).view().identity.mark, forked.mark);
+    assert_eq!(restarted.after(3000).view().identity.cluster_id, forked.cluster_id);
     assert_eq!(exclusion(&restarted), None);
     for bench in [first, second, restarted] {
         assert!(!bench.outputs.all.iter().any(|output| matches!(output, Output::Connect { .. })));
@@ -227,8 +230,12 @@ fn an_empty_node_joins_only_a_caller_with_its_list_or_its_name() {
     ] {
         let mut bench = Bench::start(ClusterConfig { name: own_name.map(Arc::from), ..joining("own") }, None);
         let (cluster_name, join_digest) = (name.map(Arc::from), list.and_then(crate::join_digest));
-        let meet =
-            extended(Extensions { mark: Some(MARK), cluster_name, join_digest, ..Extensions::default() });
+        let meet = extended(Extensions {
+            cluster_id: Some(CLUSTER_ID),
+            cluster_name,
+            join_digest,
+            ..Extensions::default()
+        });
         let link = bench.accept(1, "10.0.0.1", "10.0.0.9");
         let outputs = bench.receive_on(link, header(1), Body::Meet(meet));
         let visited = pick!(outputs.told(), MachineMessage::Visited { .. } => ()).len();

@@ -110,16 +110,16 @@ fn an_owner_keeps_its_epoch_when_an_empty_node_has_the_same() {
 }
 
 #[test]
-fn a_node_keeps_its_first_mark_and_ignores_other_clusters() {
-    let marked = |mark| Gossip {
+fn a_node_keeps_its_first_cluster_id_and_ignores_other_clusters() {
+    let marked = |cluster_id| Gossip {
         entries: Vec::new(),
-        extensions: Extensions { mark: Some(mark), ..Extensions::default() },
+        extensions: Extensions { cluster_id: Some(cluster_id), ..Extensions::default() },
     };
     let mut bench = Bench::new(0);
     let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
     bench.receive_on(link, stranger(), Body::Ping(marked(5)));
     assert_eq!(
-        bench.machine.identity.facts(&bench.machine.state).mark,
+        bench.machine.identity.facts(&bench.machine.state).cluster_id,
         None,
         "a stranger's ping gives no mark"
     );
@@ -133,5 +133,8 @@ fn a_node_keeps_its_first_mark_and_ignores_other_clusters() {
     assert_eq!(*foreigner.unwrap(), format!("10.0.0.9:{}", stranger().port));
     let link = bench.accept(101, "10.0.0.9", "10.0.0.0");
     let outputs = bench.receive_on(link, stranger(), Body::Meet(marked(7)));
-    assert_eq!(outputs.gossip().map(|(_, gossip)| gossip.extensions.mark).collect::<Vec<_>>(), [Some(7)]);
+    assert_eq!(
+        outputs.gossip().map(|(_, gossip)| gossip.extensions.cluster_id).collect::<Vec<_>>(),
+        [Some(7)]
+    );
 }

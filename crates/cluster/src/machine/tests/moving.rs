@@ -131,12 +131,12 @@ fn slots_are_taken_from_a_source_that_does_not_claim_them() {
 fn a_replica_without_the_data_of_its_primary_is_not_elected() {
     // The link may have broken before the executor reported that it was up.
     let primary_link = PrimaryLink::Down { since_ms: 10 };
-    let in_step = NodeStatus { primary_link, has_been_in_step: true, ..just_cut_off(50) };
-    for (is_in_step, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+    let caught_up = NodeStatus { primary_link, has_caught_up: true, ..just_cut_off(50) };
+    for (is_caught_up, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut bench = Bench::new(3);
         bench.command(ClusterCommand::Replicate { node: name(1), database_is_empty: true });
-        if is_in_step {
-            bench.tell(NodeMessage::Status(in_step));
+        if is_caught_up {
+            bench.tell(NodeMessage::Status(caught_up));
         }
         if restarts {
             bench.restart();
@@ -144,7 +144,7 @@ fn a_replica_without_the_data_of_its_primary_is_not_elected() {
         }
         bench.fail(1);
         let asks = !bench.after(TIMEOUT_MS * 3).vote_requests().is_empty();
-        assert_eq!(asks, is_in_step, "in step: {is_in_step}, restarted: {restarts}");
+        assert_eq!(asks, is_caught_up, "in step: {is_caught_up}, restarted: {restarts}");
     }
 }
 

@@ -125,7 +125,7 @@ fn a_primary_that_has_lost_all_keys_waits_for_its_replica_or_the_operator() {
 
 #[test]
 fn only_a_current_replica_replaces_a_crashed_primary_at_once() {
-    let current = NodeStatus { has_been_in_step: true, ..just_cut_off(100) };
+    let current = NodeStatus { has_caught_up: true, ..just_cut_off(100) };
     let behind = NodeStatus { primary_link: PrimaryLink::Down { since_ms: 5000 }, ..current };
     let from_files = just_cut_off(100);
     let empty = NodeStatus { is_without_data: true, ..just_cut_off(0) };

@@ -8,7 +8,7 @@
 //! A feed subscribes to each channel or pattern once, whatever the number of subscribers is. The keys of this
 //! node report through a feed too, so no event has two ways.
 
-use super::peers::Members;
+use super::peers::ClusterPeers;
 use crate::base::Below;
 use crate::change_log::encoded;
 use shoal_server_core::{Channel, ClientCore, FEED_NAME, Handle};
@@ -30,7 +30,7 @@ pub(super) type Topic = (Channel, Vec<u8>);
 
 #[derive(Default)]
 pub(super) struct Feeds {
-    members: Members,
+    members: ClusterPeers,
     feeds: Vec<Feed>,
     /// With the times from which clients no longer wait for them.
     topics: BTreeMap<Topic, Monotonic>,

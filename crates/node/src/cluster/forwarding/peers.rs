@@ -65,7 +65,7 @@ impl Peers {
 
 /// A node of the cluster, with or without slots.
 #[derive(Clone)]
-pub(super) struct Member {
+pub(super) struct ClusterPeer {
     pub key: NodeKey,
     /// Its ordinary port.
     pub address: Address,
@@ -77,18 +77,18 @@ pub(super) struct Member {
 
 /// All nodes of the latest view.
 #[derive(Default)]
-pub(super) struct Members {
+pub(super) struct ClusterPeers {
     version: Option<u64>,
-    all: Vec<Member>,
+    all: Vec<ClusterPeer>,
 }
 
-impl Members {
+impl ClusterPeers {
     /// Returns true if the view is new.
     pub fn follow(&mut self, base: &Base) -> bool {
         let Some(view) = base.view().filter(|view| self.version != Some(view.version)) else { return false };
         let member = |node: &NodeFacts| {
             let (host, port) = address_of(view, &base.core.config, node);
-            Member {
+            ClusterPeer {
                 key: node.key,
                 address: Address::Tcp { host, port },
                 is_myself: node.key == view.myself,
@@ -103,7 +103,7 @@ impl Members {
         true
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Member> {
+    pub fn iter(&self) -> impl Iterator<Item = &ClusterPeer> {
         self.all.iter()
     }
 }

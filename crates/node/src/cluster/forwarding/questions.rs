@@ -1,7 +1,7 @@
 //! The commands whose replies describe the whole cluster: what the other nodes are asked, and how their
 //! answers are joined. `surveys.rs` carries the questions.
 
-use super::peers::Member;
+use super::peers::ClusterPeer;
 use crate::change_log::encoded;
 use shoal_config::Config;
 use shoal_protocol::number::parse_i64;
@@ -42,7 +42,7 @@ pub(super) struct Answers {
     own: Vec<u8>,
     is_replica: bool,
     /// `None` if a node has not answered.
-    pub others: Vec<(Member, Option<Vec<u8>>)>,
+    pub others: Vec<(ClusterPeer, Option<Vec<u8>>)>,
 }
 
 impl Answers {
@@ -102,7 +102,7 @@ impl Question {
 
     /// Whether a node is asked. This node answers through its ordinary port only for its patterns, because
     /// PUBSUB NUMPAT does not name them.
-    pub(super) fn concerns(&self, member: &Member) -> bool {
+    pub(super) fn concerns(&self, member: &ClusterPeer) -> bool {
         match self.subject {
             Subject::Patterns => true,
             Subject::Keyspace => member.has_slots && !member.is_myself,

@@ -7,7 +7,7 @@
 //! The questions have their own connection to each node, so they never wait behind data. A node that is late
 //! or has failed gets no further questions, so it delays clients only once.
 
-use super::peers::{Member, Members};
+use super::peers::{ClusterPeer, ClusterPeers};
 use super::questions::{Answers, Question};
 use crate::base::Below;
 use shoal_protocol::scanner::ReplyScanner;
@@ -27,7 +27,7 @@ const RETRY_MS: u64 = 250;
 
 #[derive(Default)]
 pub(super) struct Surveys {
-    members: Members,
+    members: ClusterPeers,
     lines: Vec<Line>,
     /// By their numbers, which have the order of their deadlines. The limits of clients bound the list.
     open: BTreeMap<u64, Survey>,
@@ -51,7 +51,7 @@ struct Survey {
     /// The messages that the client has got with its own reply.
     pushes: Vec<u8>,
     /// The nodes whose answers can still arrive.
-    awaited: Vec<Member>,
+    awaited: Vec<ClusterPeer>,
     deadline: Monotonic,
 }
 
@@ -181,7 +181,7 @@ impl Surveys {
             return;
         }
         let mut former = std::mem::take(&mut self.lines);
-        for Member { address, .. } in self.members.iter() {
+        for ClusterPeer { address, .. } in self.members.iter() {
             self.lines.push(match former.iter().position(|line| line.address == *address) {
                 Some(place) => former.swap_remove(place),
                 None => Line {
@@ -205,7 +205,7 @@ impl Line {
         core: &mut ClientCore,
         upstream: &mut Upstream,
         now: Monotonic,
-        member: &Member,
+        member: &ClusterPeer,
     ) -> Option<LinkId> {
         let waited_ms = self.asked.front().map_or(0, |&(_, since)| now.ms_since(since));
         if let Some(link) = self.link.filter(|_| waited_ms >= SILENT_MS) {

@@ -118,7 +118,7 @@ impl Healing {
 
     /// The size of the goal. Before the cluster is founded, it is that of the directives.
     pub fn size(&self, config: &Config) -> Size {
-        self.coordination.charter().map_or_else(|| line_size(config), |charter| charter.size)
+        self.coordination.shared_goal().map_or_else(|| line_size(config), |shared_goal| shared_goal.size)
     }
 
     /// Returns the step of a departure when this node has ceased to be a member.
@@ -235,7 +235,9 @@ fn carry_out(
         match output {
             Output::Send { to, text } => send(below, to, &text),
             Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
-            Output::Mark(mark) => below.host.cluster_bus().notify(NodeMessage::Mark(mark)),
+            Output::ClusterId(cluster_id) => {
+                below.host.cluster_bus().notify(NodeMessage::ClusterId(cluster_id))
+            }
             Output::Unfit(nodes) => below.host.cluster_bus().notify(NodeMessage::Unfit(nodes)),
             Output::Event(event) => {
                 cluster.events.add(below.now, ("step", event.node, event.what, event.why));
@@ -319,7 +321,7 @@ fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication,
         || view.restart == RestartStage::Comparing
         || cluster.migrations.running_count() > 0
         || cluster.migrations.has_keys_to_drop()
-        || replication.upstream().is_some_and(|upstream| !upstream.is_up())
+        || replication.replica_link().is_some_and(|replica_link| !replica_link.is_up())
 }
 
 fn act(

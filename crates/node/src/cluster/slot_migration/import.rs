@@ -218,7 +218,7 @@ impl ImportJob {
         }
         // The replicas count before their time limit, because this node may have been late itself.
         if self.wanted_offset.is_some_and(has_acknowledged) {
-            self.input(below, drops, ImportInput::ReplicasInStep, &mut None);
+            self.input(below, drops, ImportInput::ReplicasCaughtUp, &mut None);
         }
         let mut outputs = Vec::new();
         self.machine.tick(below.now.monotonic, &mut outputs);

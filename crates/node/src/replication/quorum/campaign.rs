@@ -4,7 +4,7 @@ use super::info::DAMAGED_MAJORITY;
 use super::peers::{Peers, address_of};
 use super::{Own, PATIENCE_MS, Wiring, facts_of, sync_files};
 use crate::base::{Base, Below};
-use crate::replication::replica::{Permit, Upstream};
+use crate::replication::replica::{Permit, ReplicaLink};
 use shoal_config::{Durability, ProtectData};
 use shoal_replication::quorum::{
     Candidate, Leader, MemberId, Members, Others, Position, Report, Verdict, Victory,
@@ -83,10 +83,10 @@ impl Campaign {
 
     /// Whether the election waits for members that do not answer.
     pub fn lacks_voters(&self, own: &Own, peers: &Peers) -> bool {
-        let is_absent = |id| id != own.seat.id() && peers.answering(id).is_none();
+        let is_absent = |id| id != own.voter.id() && peers.answering(id).is_none();
         !self.is_fetching()
             && self.won_at.is_none()
-            && own.seat.members().is_none_or(|members| members.all().any(|member| is_absent(member.id)))
+            && own.voter.members().is_none_or(|members| members.all().any(|member| is_absent(member.id)))
     }
 
     /// Takes the best data of the voters, even if they lack writes. At this time, the node continues without votes.
@@ -106,12 +106,12 @@ impl Campaign {
     ) -> Option<Leader> {
         let facts = facts_of(below, wiring.aof);
         let is_loading =
-            facts.offset.is_none() && wiring.upstream.as_ref().is_some_and(Upstream::is_synchronising);
-        if is_loading || !own.with_disk(below, |seat, disk| seat.check_data(facts, disk)) {
+            facts.offset.is_none() && wiring.replica_link.as_ref().is_some_and(ReplicaLink::is_synchronising);
+        if is_loading || !own.with_disk(below, |voter, disk| voter.check_data(facts, disk)) {
             return None;
         }
         if let Some((_, position)) = self.fetch
-            && wiring.upstream.as_ref().is_some_and(Upstream::is_up)
+            && wiring.replica_link.as_ref().is_some_and(ReplicaLink::is_up)
             && facts.offset >= Some(position.offset)
         {
             self.candidate.record_fetched(position);
@@ -125,7 +125,7 @@ impl Campaign {
         let reports = self.usable_reports(own, peers, wiring, below.now.monotonic);
         let others = Others { reports: &reports, forgotten: &forgotten };
         let verdict =
-            own.with_disk(below, |seat, disk| self.candidate.count(seat, &name, facts, others, disk));
+            own.with_disk(below, |voter, disk| self.candidate.count(voter, &name, facts, others, disk));
         let fetch = if let Verdict::Fetch(id, position) = verdict { Some((id, position)) } else { None };
         if fetch != self.fetch {
             self.end_fetch(below, wiring);
@@ -156,8 +156,8 @@ impl Campaign {
     }
 
     pub fn end_fetch(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
-        if let Some(mut upstream) = self.fetch.take().and_then(|_| wiring.upstream.take()) {
-            upstream.drop_link(below);
+        if let Some(mut replica_link) = self.fetch.take().and_then(|_| wiring.replica_link.take()) {
+            replica_link.drop_link(below);
         }
     }
 
@@ -169,19 +169,20 @@ impl Campaign {
         wiring: &Wiring<'_>,
         now: Monotonic,
     ) -> Vec<Report> {
-        let is_running = wiring.upstream.as_ref().is_some_and(|link| link.is_up() || link.is_synchronising());
+        let is_running =
+            wiring.replica_link.as_ref().is_some_and(|link| link.is_up() || link.is_synchronising());
         let is_overdue = |at| now.ms_since(at) >= FETCH_START_MS;
         if let Some((id, _)) = self.fetch
             && self.source.is_none_or(|(last, at)| if last == id { is_running } else { !is_overdue(at) })
         {
             self.source = Some((id, now));
         }
-        let is_intact = |id| match id == own.seat.id() {
-            true => own.seat.is_complete_member(),
+        let is_intact = |id| match id == own.voter.id() {
+            true => own.voter.is_complete_member(),
             false => peers.answering(id).is_some_and(|report| report.is_complete),
         };
         let is_spare = |voter| {
-            own.seat.members().is_some_and(|members| members.is_majority(|id| id != voter && is_intact(id)))
+            own.voter.members().is_some_and(|members| members.is_majority(|id| id != voter && is_intact(id)))
         };
         let left_out = self.source.filter(|(id, at)| is_overdue(*at) && is_spare(*id)).map(|(id, _)| id);
         peers.reports().iter().filter(|report| Some(report.id) != left_out).cloned().collect()
@@ -189,14 +190,14 @@ impl Campaign {
 
     fn awaits_late_voters(&self, own: &Own, others: Others<'_>, members: &Members, now: Monotonic) -> bool {
         let vote = |id| others.report(id).filter(|report| report.promised == members.epoch);
-        let is_sure = |id| match id == own.seat.id() {
+        let is_sure = |id| match id == own.voter.id() {
             true => !own.is_restarted(),
             false => vote(id).is_some_and(|report| !report.is_restarted),
         };
         !self.is_forced
             && self.won_at.is_some_and(|at| now.ms_since(at) < LATE_VOTERS_MS)
             && !members.is_blocking(is_sure)
-            && members.all().any(|member| member.id != own.seat.id() && vote(member.id).is_none())
+            && members.all().any(|member| member.id != own.voter.id() && vote(member.id).is_none())
     }
 
     fn may_found(&self, below: &Below<'_>, peers: &Peers) -> bool {
@@ -251,8 +252,8 @@ fn begin_fetch(
     wiring.guard.consent(false);
     let permit = Permit::Process { process: report.process, is_trusted: true };
     wiring
-        .upstream
-        .insert(Upstream::new(&host, port, below.now.monotonic, permit))
+        .replica_link
+        .insert(ReplicaLink::new(&host, port, below.now.monotonic, permit))
         .connect(below, "Connecting");
     Some(())
 }
@@ -272,7 +273,7 @@ fn begin_epoch(
         sync_files(below, wiring.aof);
     }
     let facts = facts_of(below, wiring.aof);
-    let leader = own.with_disk(below, |seat, disk| Leader::begin(&victory, seat, facts, disk))?;
+    let leader = own.with_disk(below, |voter, disk| Leader::begin(&victory, voter, facts, disk))?;
     let (epoch, offset) = (victory.members.epoch.number, below.changes.stream.offset());
     below.notice(&format!("The members have elected this node for epoch {epoch}, at offset {offset}."));
     if !victory.is_certain {

@@ -6,7 +6,7 @@ use super::uplink::Uplink;
 use super::{Own, facts_of};
 use crate::base::{Base, Below};
 use crate::persistence::Aof;
-use crate::replication::replica::{Permit, Upstream};
+use crate::replication::replica::{Permit, ReplicaLink};
 use shoal_config::Durability;
 use shoal_replication::quorum::{Facts, Lead, Notice, Report};
 use shoal_state_machine::Monotonic;
@@ -58,7 +58,7 @@ impl Following {
         self.follows_async
     }
 
-    pub fn is_in_step(&self) -> bool {
+    pub fn is_caught_up(&self) -> bool {
         self.ack.is_some()
     }
 
@@ -67,26 +67,27 @@ impl Following {
         &mut self,
         below: &mut Below<'_>,
         own: &mut Own,
-        upstream: &mut Upstream,
+        replica_link: &mut ReplicaLink,
         aof: &Aof,
         hands_over: bool,
     ) {
-        self.link.keep_open(below, upstream.address());
+        self.link.keep_open(below, replica_link.address());
         let facts = facts_of(below, aof);
         let is_leaving = below.core.config.durability == Durability::Async;
-        if facts.offset.is_none() && upstream.is_synchronising()
-            || !own.with_disk(below, |seat, disk| seat.check_data(facts, disk))
+        if facts.offset.is_none() && replica_link.is_synchronising()
+            || !own.with_disk(below, |voter, disk| voter.check_data(facts, disk))
         {
             return;
         }
-        let permit = if is_leaving { Permit::Any } else { self.obey(below, own, upstream) };
-        upstream.set_permit(below, aof, permit);
+        let permit = if is_leaving { Permit::Any } else { self.obey(below, own, replica_link) };
+        replica_link.set_permit(below, aof, permit);
         let heard =
             self.link.heard().and_then(|(notice, at)| Some((notice.lead()?, at))).filter(|_| !is_leaving);
-        let followed = heard.filter(|(lead, _)| upstream.is_up() && below.changes.stream.id() == lead.stream);
+        let followed =
+            heard.filter(|(lead, _)| replica_link.is_up() && below.changes.stream.id() == lead.stream);
         let ack = followed.and_then(|(lead, _)| acknowledge(below, own, lead, facts));
         if self.link.is_report_due() || ack.is_some() != self.ack.is_some() {
-            let granted = heard.and_then(|(lead, at)| own.seat.grant(lead, at));
+            let granted = heard.and_then(|(lead, at)| own.voter.grant(lead, at));
             let (name, process) = (announced_name(below), own.process);
             let report = Report {
                 name,
@@ -97,7 +98,7 @@ impl Following {
                 hands_over,
                 is_restarted: own.is_restarted(),
                 awaits_confirmations: self.reads.safe() != Safe::All,
-                ..own.seat.report(facts)
+                ..own.voter.report(facts)
             };
             self.link.send_report(below, &report);
         } else if let Some(offset) = ack.filter(|_| ack != self.ack) {
@@ -107,20 +108,20 @@ impl Following {
     }
 
     /// Holds or releases the replies of this turn. Call it after [`Following::advance`].
-    pub fn sort_output(&mut self, below: &mut Below<'_>, own: &Own, upstream: &Upstream) {
-        let news = self.news_of_safety(below, own, upstream);
+    pub fn sort_output(&mut self, below: &mut Below<'_>, own: &Own, replica_link: &ReplicaLink) {
+        let news = self.news_of_safety(below, own, replica_link);
         self.reads.advance(below, news);
     }
 
     /// What the primary says about the data. `None` while this replica does not receive its stream.
-    fn news_of_safety(&self, base: &Base, own: &Own, upstream: &Upstream) -> Option<Safe> {
+    fn news_of_safety(&self, base: &Base, own: &Own, replica_link: &ReplicaLink) -> Option<Safe> {
         if !super::is_on(base) {
             return Some(Safe::All);
         }
-        match self.notice().filter(|_| upstream.is_up())? {
+        match self.notice().filter(|_| replica_link.is_up())? {
             Notice::Leading(lead) if base.changes.stream.id() == lead.stream => {
                 let has_acknowledged = self.ack == Some(base.changes.stream.offset());
-                let confirms_itself = has_acknowledged && own.seat.is_majority_with_leader();
+                let confirms_itself = has_acknowledged && own.voter.is_majority_with_leader();
                 Some(lead.confirmed.filter(|_| !confirms_itself).map_or(Safe::All, Safe::Until))
             }
             Notice::Async | Notice::Replica => Some(Safe::All),
@@ -129,33 +130,34 @@ impl Following {
     }
 
     /// Votes, and returns the server whose stream this node may ask for.
-    fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, upstream: &mut Upstream) -> Permit {
+    fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, replica_link: &mut ReplicaLink) -> Permit {
         let (now, notice) = (below.now.monotonic, self.link.heard().map(|(notice, _)| notice));
         self.replica_since = (notice == Some(&Notice::Replica)).then(|| self.replica_since.unwrap_or(now));
-        let is_silent = notice.and_then(Notice::lead).is_some() && upstream.is_silent_for(now, BEAT_MS / 2);
+        let is_silent =
+            notice.and_then(Notice::lead).is_some() && replica_link.is_silent_for(now, BEAT_MS / 2);
         let beats = self.silent_beats.saturating_add(u32::from(self.link.is_report_due()));
         self.silent_beats = if is_silent { beats } else { 0 };
         let Some(notice) = notice else { return Permit::Nothing };
-        own.with_disk(below, |seat, disk| seat.hear(notice, disk));
+        own.with_disk(below, |voter, disk| voter.hear(notice, disk));
         let has_waited = |time: Option<Monotonic>, ms| time.is_some_and(|time| now.ms_since(time) >= ms);
         match notice {
-            Notice::Leading(lead) if own.seat.may_follow(lead) => {
+            Notice::Leading(lead) if own.voter.may_follow(lead) => {
                 self.follows_async = false;
                 let gap_bytes = lead.target.saturating_sub(below.changes.stream.offset());
                 let is_far = gap_bytes > below.core.config.repl_backlog_size_bytes;
                 let is_stalled = gap_bytes > 0
                     && self.silent_beats >= if is_far { STALLED_FAR_BEATS } else { STALLED_BEATS };
-                if upstream.is_up() && (is_stalled || below.changes.stream.id() != lead.stream) {
-                    upstream.reconnect(below);
+                if replica_link.is_up() && (is_stalled || below.changes.stream.id() != lead.stream) {
+                    replica_link.reconnect(below);
                 }
                 Permit::Process {
                     process: lead.process,
-                    is_trusted: own.seat.is_of_shard(lead.members.shard),
+                    is_trusted: own.voter.is_of_shard(lead.members.shard),
                 }
             }
             Notice::Leading(_) | Notice::Candidate(_) => {
                 self.follows_async = false;
-                upstream.drop_link(below);
+                replica_link.drop_link(below);
                 Permit::Nothing
             }
             Notice::Twin if self.link.is_report_due() => {
@@ -164,14 +166,14 @@ impl Following {
             }
             Notice::Twin => Permit::Nothing,
             Notice::Replica
-                if own.seat.is_complete_member() && !has_waited(self.replica_since, PROMOTION_MS) =>
+                if own.voter.is_complete_member() && !has_waited(self.replica_since, PROMOTION_MS) =>
             {
                 Permit::Nothing
             }
             Notice::Async | Notice::Replica => {
-                if upstream.is_up() {
+                if replica_link.is_up() {
                     self.follows_async = *notice == Notice::Async;
-                    if own.seat.members().is_some() {
+                    if own.voter.members().is_some() {
                         own.leave(below, "it follows a server that is a replica, or has 'durability async'");
                     }
                 }
@@ -183,9 +185,9 @@ impl Following {
 
 /// Accepts the state of the leader whose stream arrives, as soon as possible. Returns the acknowledged offset.
 fn acknowledge(below: &mut Below<'_>, own: &mut Own, lead: &Lead, facts: Facts) -> Option<u64> {
-    if own.seat.members().is_some_and(|members| members.shard != lead.members.shard) {
+    if own.voter.members().is_some_and(|members| members.shard != lead.members.shard) {
         own.leave(below, "it follows the primary of another shard");
     }
-    own.with_disk(below, |seat, disk| seat.follow(lead, facts, disk));
-    own.seat.acknowledge(lead, facts).inspect(|offset| own.vouch(below, *offset, facts))
+    own.with_disk(below, |voter, disk| voter.follow(lead, facts, disk));
+    own.voter.acknowledge(lead, facts).inspect(|offset| own.vouch(below, *offset, facts))
 }

@@ -21,7 +21,7 @@ pub(super) struct Need {
 }
 
 #[derive(Debug)]
-struct Mark {
+struct HeldReply {
     handle: Handle,
     /// The ID of the client. Its handle may be in use again.
     client: u64,
@@ -33,14 +33,14 @@ struct Mark {
 
 #[derive(Debug, Default)]
 pub(super) struct HeldReplies {
-    marks: VecDeque<Mark>,
+    marks: VecDeque<HeldReply>,
     bytes: usize,
 }
 
 impl HeldReplies {
     /// The memory of the replies and their marks.
     pub fn size_bytes(&self) -> usize {
-        self.bytes + self.marks.len() * size_of::<Mark>()
+        self.bytes + self.marks.len() * size_of::<HeldReply>()
     }
 
     pub fn oldest(&self) -> Option<Monotonic> {
@@ -56,7 +56,7 @@ impl HeldReplies {
                 Some(need) => {
                     let bytes = session.output.hold_new();
                     self.bytes += bytes;
-                    self.marks.extend((bytes > 0).then_some(Mark {
+                    self.marks.extend((bytes > 0).then_some(HeldReply {
                         handle,
                         client: session.id,
                         bytes,

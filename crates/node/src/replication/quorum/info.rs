@@ -1,7 +1,7 @@
 //! The fields of INFO that say whether the promise of `durability` holds.
 
 use super::following::Following;
-use super::leading::{Leading, is_in_step};
+use super::leading::{Leading, is_caught_up};
 use super::peers::Peers;
 use super::{Own, Quorum, Role};
 use crate::base::{Base, Below};
@@ -29,8 +29,8 @@ pub(super) fn write(below: &Below<'_>, quorum: &Quorum, text: &mut String) {
     let Quorum { role, own, peers, .. } = quorum;
     let own = own.as_ref();
     let level = below.core.config.durability;
-    let members = own.and_then(|own| own.seat.members());
-    let is_member = own.is_some_and(|own| own.seat.is_complete_member());
+    let members = own.and_then(|own| own.voter.members());
+    let is_member = own.is_some_and(|own| own.voter.is_complete_member());
     let (word, reason) = match (role, members) {
         _ if !quorum.has_disk => {
             ("cannot_save", Some("This node cannot write to its disk. The log has the reason."))
@@ -81,11 +81,11 @@ fn write_primary(
     let mut lines = Vec::new();
     if let Some((own, members)) = shard {
         lines.extend(members.current.iter().map(|member| {
-            let is_own = member.id == own.seat.id();
+            let is_own = member.id == own.voter.id();
             let state = match is_own || peers.answering(member.id).is_some() {
                 false => "absent",
                 true if leading.is_none() => "voting",
-                true if is_own || is_in_step(peers, members, member.id) => "in_step",
+                true if is_own || is_caught_up(peers, members, member.id) => "in_step",
                 true => "behind",
             };
             (&member.name, state)
@@ -155,7 +155,7 @@ fn follower_state(following: &Following, is_member: bool) -> State {
                 "The server that this replica follows is a replica, is not Shoal, or has 'durability async'.",
             ),
         ),
-        Some(_) if is_member && following.is_in_step() => OK,
+        Some(_) if is_member && following.is_caught_up() => OK,
         Some(_) => (
             "joining",
             Some(

@@ -105,7 +105,7 @@ impl Leading {
         self.inherited_slots.as_deref().unwrap_or_default()
     }
 
-    /// Whether the cluster has taken the open slots of the last leader. A deputy's has not.
+    /// Whether the cluster has taken the open slots of the last leader. A provisional primary's has not.
     pub fn has_passed_slots(&self) -> bool {
         self.inherited_slots.is_none()
     }
@@ -151,9 +151,9 @@ impl Leading {
         let is_revised = self.revise(below, own, peers, facts);
         let confirmed = self.confirmed();
         let had_saved_slots = self.has_saved_slots();
-        self.has_slots = self.leader.observe(&own.seat, facts, peers.reports()) && self.is_accepted(own);
+        self.has_slots = self.leader.observe(&own.voter, facts, peers.reports()) && self.is_accepted(own);
         self.replies_until = if reads_need_majority(below) {
-            Leader::majority_lease_until(&own.seat, facts, peers.reports())
+            Leader::majority_lease_until(&own.voter, facts, peers.reports())
         } else {
             self.leader.lease_until()
         };
@@ -178,7 +178,7 @@ impl Leading {
                 ));
             }
         }
-        let Some(members) = own.seat.members() else { return };
+        let Some(members) = own.voter.members() else { return };
         let (stream, resigned, process) = (below.changes.stream.id(), self.leader.resigned(), own.process);
         peers.notify(below, facts.now, is_revised, |target| {
             Notice::Leading(Box::new(Lead {
@@ -196,14 +196,14 @@ impl Leading {
         }
         // The output of a script must not appear behind a closed gate.
         if !below.pauses.is_script_running() {
-            let is_in_step = |id| {
-                if id == own.seat.id() {
-                    own.seat.own_ack(facts).is_some()
+            let is_caught_up = |id| {
+                if id == own.voter.id() {
+                    own.voter.own_ack(facts).is_some()
                 } else {
-                    is_in_step(peers, members, id)
+                    is_caught_up(peers, members, id)
                 }
             };
-            self.set_gate(below, members, is_in_step, facts.now);
+            self.set_gate(below, members, is_caught_up, facts.now);
         }
         if below.is_cluster() && !had_saved_slots && self.has_saved_slots() {
             below.raise(Event::SlotsSaved);
@@ -231,7 +231,7 @@ impl Leading {
 
     /// Whether the own file has the safe slots.
     fn is_accepted(&self, own: &Own) -> bool {
-        let saved = own.seat.members().and_then(|members| members.open_slots.last());
+        let saved = own.voter.members().and_then(|members| members.open_slots.last());
         self.safe_slots.as_ref().is_none_or(|(_, word)| saved == Some(word))
     }
 
@@ -278,7 +278,7 @@ impl Leading {
         peers.drop_silent(below, &forgotten);
         let others = Others { reports: peers.reports(), forgotten: &forgotten };
         let is_revised =
-            own.with_disk(below, |seat, disk| self.leader.revise(seat, wishes, facts, others, disk));
+            own.with_disk(below, |voter, disk| self.leader.revise(voter, wishes, facts, others, disk));
         if is_revised && own.describe_members() != before {
             if !self.has_majority && !forgotten.is_empty() {
                 below.warn("This primary continues without a forgotten member. Confirmed writes that only it has are given up.");
@@ -292,10 +292,10 @@ impl Leading {
         &mut self,
         below: &mut Below<'_>,
         members: &Members,
-        is_in_step: impl Fn(MemberId) -> bool + Copy,
+        is_caught_up: impl Fn(MemberId) -> bool + Copy,
         now: Monotonic,
     ) {
-        let had_majority = std::mem::replace(&mut self.has_majority, members.is_majority(is_in_step));
+        let had_majority = std::mem::replace(&mut self.has_majority, members.is_majority(is_caught_up));
         if had_majority && !self.has_majority {
             below.warn(
                 "No majority of the members is in step. Commands on keys are refused until one is back.",
@@ -316,7 +316,7 @@ impl Leading {
             self.stopped_since = None;
             return below.set_gate(None);
         }
-        let is_unrivalled = members.is_blocking(is_in_step) && !reads_need_majority(below);
+        let is_unrivalled = members.is_blocking(is_caught_up) && !reads_need_majority(below);
         let can_read = !is_full && unconfirmed_bytes == Some(0) && self.has_slots && is_unrivalled;
         let patience_ms =
             if self.has_majority { below.core.config.durability_timeout_ms.into() } else { PATIENCE_MS };
@@ -332,6 +332,6 @@ fn reads_need_majority(below: &Below<'_>) -> bool {
 }
 
 /// Whether another member answers, and acknowledges the stream.
-pub(super) fn is_in_step(peers: &Peers, members: &Members, id: MemberId) -> bool {
+pub(super) fn is_caught_up(peers: &Peers, members: &Members, id: MemberId) -> bool {
     peers.answering(id).is_some_and(|report| Leader::ack_of(members, report).is_some())
 }

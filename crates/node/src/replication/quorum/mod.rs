@@ -25,7 +25,7 @@ pub(crate) use leading::Leading;
 pub(crate) use own::record_damage;
 
 use super::primary::Primary;
-use super::replica::{Guard, Permit, Upstream};
+use super::replica::{Guard, Permit, ReplicaLink};
 use crate::base::{Base, Below, Event, Gate, Hold};
 use crate::persistence::Aof;
 use campaign::{Campaign, Founding};
@@ -38,7 +38,7 @@ use reads::Safe;
 use shoal_cluster::coordination::Standing;
 use shoal_cluster::{SafeSlots, SafeSlotsStatus};
 use shoal_config::{Config, Durability};
-use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Seat};
+use shoal_replication::quorum::{Facts, Leader, Members, Notice, Report, Rule, Voter};
 use shoal_server_core::{Handle, Identity, Session};
 use shoal_state_machine::Monotonic;
 
@@ -60,7 +60,7 @@ enum Role {
 
 /// The parts of replication that a member controls.
 pub(super) struct Wiring<'a> {
-    pub upstream: &'a mut Option<Upstream>,
+    pub replica_link: &'a mut Option<ReplicaLink>,
     pub primary: &'a mut Primary,
     pub guard: &'a mut Guard,
     pub aof: &'a mut Aof,
@@ -149,18 +149,18 @@ impl Quorum {
         self.is_candidate() || self.leading().is_some_and(|leading| !leading.has_majority())
     }
 
-    /// Whether this node is a member in step, or leads a majority whose members do not change.
+    /// Whether this node is a member that has caught up, or leads a majority whose members do not change.
     pub(super) fn is_settled(&self, config: &Config) -> bool {
-        let seat = self.own.as_ref().map(|own| &own.seat);
+        let voter = self.own.as_ref().map(|own| &own.voter);
         match &self.role {
             _ if config.durability == Durability::Async => true,
             Role::Follower(following) => {
                 following.follows_async()
-                    || following.is_in_step() && seat.is_some_and(Seat::is_complete_member)
+                    || following.is_caught_up() && voter.is_some_and(Voter::is_complete_member)
             }
             Role::Leader(leading) => {
                 leading.has_majority()
-                    && seat.and_then(Seat::members).is_some_and(|members| members.previous.is_empty())
+                    && voter.and_then(Voter::members).is_some_and(|members| members.previous.is_empty())
             }
             _ => false,
         }
@@ -168,7 +168,7 @@ impl Quorum {
 
     pub fn standing(&self, config: &Config) -> Standing {
         // One of two members confirms no write alone, also while a third one joins.
-        let members = self.own.as_ref().and_then(|own| own.seat.members());
+        let members = self.own.as_ref().and_then(|own| own.voter.members());
         let is_pair =
             members.is_some_and(|members| members.current.len() == 2 || members.previous.len() == 2);
         match (self.lacks_majority(), self.is_candidate() || !is_pair) {
@@ -185,7 +185,7 @@ impl Quorum {
 
     /// Whether this member lacks data that it has acknowledged.
     pub fn is_damaged(&self) -> bool {
-        self.own.as_ref().is_some_and(|own| own.seat.owed().is_some())
+        self.own.as_ref().is_some_and(|own| own.voter.owed().is_some())
     }
 
     /// Whether this node cannot do its part: as a primary without its members, or in any role without its disk.
@@ -205,7 +205,7 @@ impl Quorum {
     /// The number of other members that the primary of this replica has announced.
     pub fn fellow_count(&self) -> usize {
         let members = self.notice().and_then(Notice::lead).into_iter().flat_map(|lead| &lead.members.current);
-        members.filter(|member| self.own.as_ref().is_some_and(|own| own.seat.id() != member.id)).count()
+        members.filter(|member| self.own.as_ref().is_some_and(|own| own.voter.id() != member.id)).count()
     }
 
     pub fn is_candidate(&self) -> bool {
@@ -224,11 +224,11 @@ impl Quorum {
 
     /// 0 without a shard.
     pub(super) fn member_count(&self) -> usize {
-        self.own.as_ref().and_then(|own| own.seat.members()).map_or(0, |members| members.current.len())
+        self.own.as_ref().and_then(|own| own.voter.members()).map_or(0, |members| members.current.len())
     }
 
     pub(super) fn has_member(&self, name: &[u8]) -> bool {
-        let members = self.own.as_ref().and_then(|own| own.seat.members());
+        let members = self.own.as_ref().and_then(|own| own.voter.members());
         members.is_some_and(|members| members.all().any(|member| member.name.as_bytes() == name))
     }
 
@@ -239,7 +239,7 @@ impl Quorum {
 
     /// Describes the safe slots in the file of this member. `None` unless its shard can elect alone.
     pub fn safe_slots_status(&self) -> Option<SafeSlotsStatus> {
-        let safe = SafeSlots::parse(self.own.as_ref()?.seat.members()?.open_slots.last()?)?;
+        let safe = SafeSlots::parse(self.own.as_ref()?.voter.members()?.open_slots.last()?)?;
         let is_saved = self.leading().is_some_and(Leading::has_saved_slots);
         Some(SafeSlotsStatus {
             is_empty: safe.slots.is_empty(),
@@ -273,15 +273,15 @@ impl Quorum {
         if let Some(saved) = saved.filter(|_| is_on(below)) {
             own.restore(below, saved, facts)?;
         }
-        if !own.file.write(below, own.seat.saved()) {
+        if !own.file.write(below, own.voter.saved()) {
             return Err(format!(
                 "'durability' needs a writable directory: {}",
                 own.file.error().unwrap_or_default()
             ));
         }
         let founding = if own.file.receipt().members > 1 { Founding::Never } else { Founding::IfNew };
-        if wiring.upstream.is_some() {
-            let is_safe = own.seat.members().is_none() || own.seat.is_majority_with_leader();
+        if wiring.replica_link.is_some() {
+            let is_safe = own.voter.members().is_none() || own.voter.is_majority_with_leader();
             let safe = if is_safe { Safe::All } else { Safe::Until(0) };
             self.role = Role::Follower(Box::new(Following::new(below, safe)));
             below.set_gate(None);
@@ -353,7 +353,7 @@ impl Quorum {
     pub fn is_member(&self) -> bool {
         self.own
             .as_ref()
-            .is_some_and(|own| own.seat.members().is_some_and(|members| members.contains(own.seat.id())))
+            .is_some_and(|own| own.voter.members().is_some_and(|members| members.contains(own.voter.id())))
     }
 
     /// Declares an absent member of this primary's shard as lost.
@@ -367,10 +367,10 @@ impl Quorum {
             .as_mut()
             .filter(|_| is_primary)
             .ok_or("ERR Only a primary with 'durability' has members")?;
-        let members = own.seat.members().into_iter().flat_map(Members::all);
+        let members = own.voter.members().into_iter().flat_map(Members::all);
         let id = members.clone().find(|member| member.name.as_bytes() == name).map(|member| member.id);
         let id = id.ok_or("ERR No member has this name. INFO replication lists them")?;
-        if id == own.seat.id() || self.peers.answering(id).is_some() {
+        if id == own.voter.id() || self.peers.answering(id).is_some() {
             return Err("ERR This member is running. Stop it first");
         }
         own.forgotten.retain(|other| *other != id && members.clone().any(|member| member.id == *other));
@@ -383,7 +383,7 @@ impl Quorum {
     pub fn stop(&mut self, below: &mut Below<'_>, is_saved: bool) {
         let Some(own) = &mut self.own else { return };
         if let Some(offset) = below.changes.stream.known_offset().filter(|_| is_saved) {
-            own.with_disk(below, |seat, disk| seat.stop(offset, disk));
+            own.with_disk(below, |voter, disk| voter.stop(offset, disk));
         }
         if is_on(below) {
             self.enter(below, Role::Stopped);
@@ -398,8 +398,8 @@ impl Quorum {
             wiring.guard.record_vouched(offset);
         }
         let (link_at, grant_at) = match (&self.role, &self.own) {
-            (Role::Follower(following), Some(own)) => (following.link.due_at(), own.seat.granted_until()),
-            (Role::Candidate(_), Some(own)) => (None, own.seat.granted_until()),
+            (Role::Follower(following), Some(own)) => (following.link.due_at(), own.voter.granted_until()),
+            (Role::Candidate(_), Some(own)) => (None, own.voter.granted_until()),
             (Role::Leader(leading), _) => (leading.due_at(), None),
             _ => (None, None),
         };
@@ -411,11 +411,12 @@ impl Quorum {
     pub(super) fn review_outage(&mut self, now: Monotonic, wiring: &Wiring<'_>, has_disk: bool) {
         let Some(own) = &self.own else { return };
         self.has_disk = has_disk && own.file.error().is_none();
-        let answers = |id| id == own.seat.id() || self.peers.answering(id).is_some();
-        let is_out = match (&self.role, own.seat.members()) {
+        let answers = |id| id == own.voter.id() || self.peers.answering(id).is_some();
+        let is_out = match (&self.role, own.voter.members()) {
             (Role::Follower(following), _) => {
-                let has_stream = |upstream: &Upstream| upstream.is_up() || upstream.is_synchronising();
-                following.notice().is_none() || !wiring.upstream.as_ref().is_some_and(has_stream)
+                let has_stream =
+                    |replica_link: &ReplicaLink| replica_link.is_up() || replica_link.is_synchronising();
+                following.notice().is_none() || !wiring.replica_link.as_ref().is_some_and(has_stream)
             }
             (Role::Candidate(_) | Role::Leader(_), _) if !self.has_disk => true,
             (Role::Leader(leading), Some(members)) => {
@@ -446,16 +447,16 @@ impl Quorum {
         }
         // A sync takes time, and the lease is measured from the moment after it.
         let ran_at = std::mem::replace(&mut below.now, below.host.now()).monotonic;
-        self.own.iter_mut().for_each(|own| own.file.retry(below, own.seat.saved()));
+        self.own.iter_mut().for_each(|own| own.file.retry(below, own.voter.saved()));
         let wanted = self.elect(below, wiring);
-        let notice = match (&mut self.role, &mut self.own, wiring.upstream.as_mut()) {
+        let notice = match (&mut self.role, &mut self.own, wiring.replica_link.as_mut()) {
             (Role::Leader(leading), Some(own), _) => {
                 let facts = facts_of(below, wiring.aof);
                 return leading.advance(below, own, &mut self.peers, facts, ran_at);
             }
-            (Role::Follower(following), Some(own), Some(upstream)) => {
-                following.advance(below, own, upstream, wiring.aof, wiring.hands_over);
-                following.sort_output(below, own, upstream);
+            (Role::Follower(following), Some(own), Some(replica_link)) => {
+                following.advance(below, own, replica_link, wiring.aof, wiring.hands_over);
+                following.sort_output(below, own, replica_link);
                 if is_on(below) { Notice::Replica } else { Notice::Async }
             }
             (Role::Candidate(campaign), ..) => Notice::Candidate(campaign.candidate().wanted()),
@@ -469,10 +470,10 @@ impl Quorum {
     /// Records the report of another node. Returns true if that node hands its role over to this replica.
     pub fn record_report(&mut self, base: &mut Base, caller: (Handle, &mut Session), report: Report) -> bool {
         self.own.iter_mut().for_each(|own| own.forgotten.retain(|id| *id != report.id));
-        let seat = self.own.as_ref().map(|own| &own.seat).filter(|_| is_on(base));
+        let voter = self.own.as_ref().map(|own| &own.voter).filter(|_| is_on(base));
         let is_replica = matches!(self.role, Role::Follower(_));
-        let takes_over = is_replica && report.hands_over && seat.is_some();
-        self.peers.record(base, caller, report, seat.filter(|_| !is_replica).map(Seat::id));
+        let takes_over = is_replica && report.hands_over && voter.is_some();
+        self.peers.record(base, caller, report, voter.filter(|_| !is_replica).map(Voter::id));
         takes_over
     }
 
@@ -517,7 +518,7 @@ impl Quorum {
 
     /// Whether all changes must be on the disk at the end of a turn. A member also serves a leader with `disk`.
     fn must_sync(&self, config: &Config) -> bool {
-        let accepted = self.own.as_ref().and_then(|own| own.seat.members());
+        let accepted = self.own.as_ref().and_then(|own| own.voter.members());
         let mut members =
             accepted.into_iter().chain(self.notice().and_then(Notice::lead).map(|lead| &lead.members));
         config.durability == Durability::Disk || members.any(|members| members.needs_disk)
@@ -564,7 +565,7 @@ impl Quorum {
                 wiring.aof.restart(below);
             }
         }
-        let members = self.own.as_ref().and_then(|own| own.seat.members());
+        let members = self.own.as_ref().and_then(|own| own.voter.members());
         let slots = members.filter(|_| below.is_cluster()).map(|members| members.open_slots.clone());
         let role = leader.map_or(Role::Off, |leader| {
             Role::Leader(Box::new(Leading::new(leader, below.now.monotonic, slots)))
@@ -576,7 +577,7 @@ impl Quorum {
     /// Begins or ends the promise after a change of `durability`.
     pub(super) fn follow_directive(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
         if !is_on(below) {
-            if let Some(own) = self.own.as_mut().filter(|own| own.seat.members().is_some()) {
+            if let Some(own) = self.own.as_mut().filter(|own| own.voter.members().is_some()) {
                 own.leave(below, "it has 'durability async'");
             }
             if matches!(self.role, Role::Candidate(_) | Role::Leader(_)) {
@@ -588,7 +589,7 @@ impl Quorum {
         } else if matches!(self.role, Role::Off) {
             let file = MembersFile::new(&below.core.config);
             let own = self.own.get_or_insert_with(|| Own::new(below, file, self.process));
-            if wiring.upstream.is_some() {
+            if wiring.replica_link.is_some() {
                 return self.enter(below, Role::Follower(Box::new(Following::new(below, Safe::All))));
             }
             match own.found(below, &self.peers.own_name(below), wiring.aof, false) {
@@ -605,7 +606,7 @@ impl Quorum {
         }
         let is_due = self.force_at.is_some() && at <= below.now.monotonic && !self.is_fetching();
         let Some(own) = self.own.as_mut().filter(|_| is_due) else { return };
-        if own.seat.members().is_some() {
+        if own.voter.members().is_some() {
             below.warn(&format!(
                 "Forced promotion: this node continues at offset {} without a majority of the members {}. Confirmed writes \
                  after that offset are given up, and those members may still serve their own clients.",
@@ -625,7 +626,7 @@ impl Quorum {
     }
 
     fn check_lead(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
-        let is_outvoted = |own: &Own| Leader::is_outvoted(&own.seat, self.peers.reports());
+        let is_outvoted = |own: &Own| Leader::is_outvoted(&own.voter, self.peers.reports());
         if self.leading().is_some() && self.own.as_ref().is_some_and(is_outvoted) {
             below.warn("A member has voted in a later epoch. This primary asks for new votes.");
             self.step_back(below, wiring, Founding::Never);
@@ -636,7 +637,7 @@ impl Quorum {
         let name = self.peers.own_name(below);
         let knows_it = |report: &Report| {
             report.members.as_ref().is_some_and(|members| {
-                !own.seat.is_of_shard(members.shard) && members.all().any(|member| member.name == name)
+                !own.voter.is_of_shard(members.shard) && members.all().any(|member| member.name == name)
             })
         };
         if self.peers.reports().iter().any(knows_it) {
@@ -673,9 +674,9 @@ fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool
         level.name()
     ));
     below.core.config.durability = level;
-    if let Some(upstream) = wiring.upstream {
-        upstream.drop_link(below);
-        upstream.set_permit(below, wiring.aof, Permit::Nothing);
+    if let Some(replica_link) = wiring.replica_link {
+        replica_link.drop_link(below);
+        replica_link.set_permit(below, wiring.aof, Permit::Nothing);
     }
 }
 

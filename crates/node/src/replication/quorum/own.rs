@@ -1,4 +1,4 @@
-//! This node as a member, in any role: its seat, and the files that keep it.
+//! This node as a member, in any role: its voter, and the files that keep it.
 
 use super::facts_of;
 use super::file::MembersFile;
@@ -8,12 +8,12 @@ use crate::persistence::Aof;
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{ClusterView, NodeFlags};
 use shoal_replication::quorum::{
-    Disk, Facts, Leader, MemberId, Members, Position, Receipt, Report, Saved, Seat,
+    Disk, Facts, Leader, MemberId, Members, Position, Receipt, Report, Saved, Voter,
 };
 
 #[derive(Debug)]
 pub(super) struct Own {
-    pub seat: Seat,
+    pub voter: Voter,
     pub file: MembersFile,
     pub process: u64,
     /// The members that an operator has declared as lost.
@@ -27,8 +27,8 @@ pub(super) struct Own {
 impl Own {
     /// Creates a node without a shard.
     pub fn new(base: &mut Base, file: MembersFile, process: u64) -> Self {
-        let seat = Seat::new(base.rng.next_u64());
-        Self { seat, file, process, forgotten: Vec::new(), is_restarted: false, relied_on: None }
+        let voter = Voter::new(base.rng.next_u64());
+        Self { voter, file, process, forgotten: Vec::new(), is_restarted: false, relied_on: None }
     }
 
     /// Continues with the state of the last process. `facts` describes the loaded files.
@@ -37,15 +37,15 @@ impl Own {
     /// The files lack confirmed writes, and no other member has them.
     pub fn restore(&mut self, below: &mut Below<'_>, saved: Saved, facts: Facts) -> Result<(), String> {
         let receipt = self.file.receipt();
-        self.seat = Seat::restore(saved, facts);
-        if self.seat.members().is_none() {
+        self.voter = Voter::restore(saved, facts);
+        if self.voter.members().is_none() {
             return Ok(());
         }
-        self.seat.check_receipt(receipt, facts);
+        self.voter.check_receipt(receipt, facts);
         self.is_restarted = true;
         self.relied_on =
-            if receipt.id == self.seat.id() { Some(receipt.position.offset) } else { facts.offset };
-        if let Some(owed) = self.seat.owed() {
+            if receipt.id == self.voter.id() { Some(receipt.position.offset) } else { facts.offset };
+        if let Some(owed) = self.voter.owed() {
             let loss = format!(
                 "The data files have lost confirmed writes: they end at replication offset {}, and had reached {}.",
                 facts.offset.unwrap_or(0),
@@ -59,7 +59,7 @@ impl Own {
                 ));
             }
             below.warn(&format!("{loss} This member counts again when it has copied them from the others."));
-        } else if !self.seat.is_complete_member() {
+        } else if !self.voter.is_complete_member() {
             below.notice(
                 "This member may have lost writes in its restart. It counts again when it has caught up.",
             );
@@ -73,23 +73,23 @@ impl Own {
 
     /// Whether this node is the only member of a shard.
     pub fn is_alone(&self) -> bool {
-        self.seat.members().is_some_and(|members| members.all().count() == 1)
+        self.voter.members().is_some_and(|members| members.all().count() == 1)
     }
 
-    pub fn with_disk<R>(&mut self, below: &mut Below<'_>, act: impl FnOnce(&mut Seat, Disk<'_>) -> R) -> R {
-        act(&mut self.seat, &mut |saved| self.file.write(below, saved))
+    pub fn with_disk<R>(&mut self, below: &mut Below<'_>, act: impl FnOnce(&mut Voter, Disk<'_>) -> R) -> R {
+        act(&mut self.voter, &mut |saved| self.file.write(below, saved))
     }
 
     /// Records an offset that this node acknowledges or confirms. Call it before that news leaves.
     pub fn vouch(&mut self, below: &mut Below<'_>, offset: u64, facts: Facts) {
-        let Some(members) = self.seat.members() else { return };
+        let Some(members) = self.voter.members() else { return };
         self.is_restarted = false;
         self.relied_on = Some(offset);
         if !members.needs_disk {
             self.file.write_receipt(below.host, Receipt::default());
         } else if let Some(synced) = facts.synced {
             let position = Position { epoch: members.epoch, offset: offset.min(synced) };
-            let receipt = Receipt { id: self.seat.id(), position, members: members.current.len() };
+            let receipt = Receipt { id: self.voter.id(), position, members: members.current.len() };
             self.file.write_receipt(below.host, receipt);
         }
     }
@@ -102,7 +102,7 @@ impl Own {
     /// Gives up the membership. The node can join a shard again as a new member.
     pub fn leave(&mut self, below: &mut Below<'_>, reason: &str) {
         let id = below.rng.next_u64();
-        if self.with_disk(below, |seat, disk| seat.leave(id, disk)) {
+        if self.with_disk(below, |voter, disk| voter.leave(id, disk)) {
             self.file.write_receipt(below.host, Receipt::default());
             below.notice(&format!("This node has left the members of its shard, because {reason}."));
         }
@@ -119,25 +119,25 @@ impl Own {
     ) -> Option<Leader> {
         below.base.changes.stream.take_as_own(&mut below.base.rng);
         let shard = below.rng.next_u64();
-        let mut seat = Seat::new(below.rng.next_u64());
+        let mut voter = Voter::new(below.rng.next_u64());
         let facts = facts_of(below, aof);
         self.file.is_presumed = is_presumed;
         let leader =
-            Leader::found(shard, name, &mut seat, facts, &mut |saved| self.file.write(below, saved))?;
-        self.seat = seat;
+            Leader::found(shard, name, &mut voter, facts, &mut |saved| self.file.write(below, saved))?;
+        self.voter = voter;
         below.notice("This node begins a shard as its only member. Replicas with 'durability' join it.");
         Some(leader)
     }
 
     pub fn describe_members(&self) -> String {
-        let members = self.seat.members().into_iter().flat_map(|members| &members.current);
+        let members = self.voter.members().into_iter().flat_map(|members| &members.current);
         members.map(|member| &*member.name).collect::<Vec<_>>().join(", ")
     }
 
     /// The nodes that an operator or the cluster has forgotten, and those that are in another shard of the cluster.
     pub fn forgotten_nodes(&self, base: &Base, peers: &Peers) -> Vec<MemberId> {
         let mut ids = self.forgotten.clone();
-        let Some((view, members)) = base.view().zip(self.seat.members()) else { return ids };
+        let Some((view, members)) = base.view().zip(self.voter.members()) else { return ids };
         let has_left = |name: &str| {
             view.node_by_name(name.as_bytes()).is_none_or(|node| is_in_other_shard(view, members, node))
         };
@@ -158,7 +158,7 @@ impl Own {
             let shard = view.nodes.iter().filter(|node| node.shard_id == myself.shard_id);
             myself.flags.has(NodeFlags::PRIMARY) && myself.slots.is_empty() && shard.count() == 1
         };
-        self.seat.members().is_some()
+        self.voter.members().is_some()
             && base.dataset.keys().is_empty()
             && base.view().is_some_and(|view| view.my_facts().is_some_and(|myself| is_spare(view, myself)))
     }

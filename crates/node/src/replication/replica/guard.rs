@@ -117,9 +117,9 @@ impl Guard {
             && self.has_started_with_keys
             && base.dataset.unsaved_changes() == 0
             && standing == Some(Standing::NeverUp);
-        let is_in_step = standing.is_none_or(|standing| standing == Standing::Up);
+        let is_caught_up = standing.is_none_or(|standing| standing == Standing::Up);
         !keys.is_empty()
-            && (is_in_step
+            && (is_caught_up
                 || primary.is_none_or(|primary| !is_left_over && primary.slots.iter().any(has_keys)))
     }
 

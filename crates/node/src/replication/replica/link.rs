@@ -37,7 +37,7 @@ pub(super) struct Single {
     pub early: Vec<u8>,
 }
 
-impl super::Upstream {
+impl super::ReplicaLink {
     /// The bytes of the stream that have arrived, but are not applied yet.
     pub fn unapplied_bytes(&self) -> u64 {
         if let Link::Up(incoming) = &self.link { incoming.unapplied_bytes() } else { self.kept_bytes() }

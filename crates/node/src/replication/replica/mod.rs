@@ -49,7 +49,7 @@ use stream::Incoming;
 
 /// The primary that this node follows.
 #[derive(Debug)]
-pub(crate) struct Upstream {
+pub(crate) struct ReplicaLink {
     /// The address of the primary.
     host: String,
     port: u16,
@@ -78,7 +78,7 @@ pub(super) enum Answer {
     Objected,
 }
 
-impl Upstream {
+impl ReplicaLink {
     /// Creates the state for a primary without a connection.
     pub(super) fn new(host: &str, port: u16, now: Monotonic, permit: Permit) -> Self {
         Self {
@@ -314,7 +314,7 @@ impl Upstream {
     }
 
     /// Lends the reader of the stream, if it has commands that can run. The caller runs them for this handle, reports them to
-    /// [`Upstream::applied`], and ends with [`Upstream::return_reader`].
+    /// [`ReplicaLink::applied`], and ends with [`ReplicaLink::return_reader`].
     pub fn lend_reader(&mut self, below: &mut Below<'_>, aof: &Aof) -> Option<(Handle, RequestReader)> {
         let Link::Up(incoming) = &mut self.link else { return None };
         let lent = (incoming.handle(), incoming.lend_reader(below.pauses.kind().is_some())?);

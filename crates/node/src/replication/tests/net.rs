@@ -37,7 +37,7 @@ struct Sending {
     sent: usize,
 }
 
-struct Member {
+struct TestServer {
     fixture: Fixture,
     port: u16,
     is_reachable: bool,
@@ -48,7 +48,7 @@ struct Member {
 
 /// Several nodes on the ports from 7000 on, and their connections.
 pub struct Net {
-    members: Vec<Member>,
+    members: Vec<TestServer>,
     wires: Vec<Wire>,
     rng: Rng,
     /// The maximum size of a piece.
@@ -61,7 +61,7 @@ pub struct Net {
 
 impl Net {
     pub fn new(count: usize, directives: &[(&str, &str)], seed: u64) -> Self {
-        let mut members: Vec<Member> = Vec::new();
+        let mut members: Vec<TestServer> = Vec::new();
         for index in 0..count {
             let port = 7000 + index as u16;
             let port_text = port.to_string();
@@ -69,7 +69,7 @@ impl Net {
             all.extend_from_slice(directives);
             let mut fixture = Fixture::with_configuration_and_seed(&all, seed * 100 + index as u64);
             fixture.host.clock = members.first().map_or(fixture.host.clock, |first| first.fixture.host.clock);
-            members.push(Member {
+            members.push(TestServer {
                 fixture,
                 port,
                 is_reachable: true,
@@ -452,7 +452,7 @@ impl Net {
         let Some(wire) = self.wires.get(index) else { return false };
         let (replica, at_replica) = (wire.replica, wire.at_replica);
         let (primary, at_primary) = (wire.primary, wire.at_primary);
-        let is_closed = |member: &Member, handle| match member.fixture.node.base.core.close_of(handle) {
+        let is_closed = |member: &TestServer, handle| match member.fixture.node.base.core.close_of(handle) {
             Close::No => false,
             Close::Now => true,
             Close::AfterReply => !member.fixture.node.has_output(handle),

@@ -81,7 +81,7 @@ enum Action {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct FieldOperation {
     action: Action,
     kind: Kind,
     /// The field's first bit.
@@ -89,7 +89,7 @@ struct Step {
     overflow: Overflow,
 }
 
-impl Step {
+impl FieldOperation {
     /// The range of string bytes that contain the field.
     fn bytes(&self) -> std::ops::Range<usize> {
         let last = self.offset + u64::from(self.kind.bits) - 1;
@@ -153,7 +153,10 @@ enum Written {
     Other,
 }
 
-fn take_steps(context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Result<Vec<Step>, ErrorReply> {
+fn take_steps(
+    context: &KeyContext<'_, '_>,
+    arguments: &mut Arguments<'_>,
+) -> Result<Vec<FieldOperation>, ErrorReply> {
     let mut steps = Vec::new();
     let mut overflow = Overflow::Wrap;
     while let Some(name) = arguments.take_optional() {
@@ -177,7 +180,7 @@ fn take_steps(context: &KeyContext<'_, '_>, arguments: &mut Arguments<'_>) -> Re
         } else {
             Action::Increment(arguments.take_i64()?)
         };
-        steps.push(Step { action, kind, offset, overflow });
+        steps.push(FieldOperation { action, kind, offset, overflow });
     }
     Ok(steps)
 }
@@ -201,12 +204,12 @@ pub(crate) fn bitfield_ro(context: &mut KeyContext<'_, '_>, mut arguments: Argum
 }
 
 /// The string length that the writing steps need. `None` if no step writes.
-fn length_for_writes(steps: &[Step]) -> Option<usize> {
+fn length_for_writes(steps: &[FieldOperation]) -> Option<usize> {
     let writing = steps.iter().filter(|step| !matches!(step.action, Action::Get));
     writing.map(|step| step.bytes().end).max()
 }
 
-fn read_only(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[Step]) -> Outcome {
+fn read_only(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[FieldOperation]) -> Outcome {
     let found = context.find_for_read(key);
     let values: Vec<i64> = match found {
         None => vec![0; steps.len()],
@@ -220,7 +223,12 @@ fn read_only(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[Step]) -> Ou
     Ok(())
 }
 
-fn read_and_write(context: &mut KeyContext<'_, '_>, key: &[u8], steps: &[Step], length: usize) -> Outcome {
+fn read_and_write(
+    context: &mut KeyContext<'_, '_>,
+    key: &[u8],
+    steps: &[FieldOperation],
+    length: usize,
+) -> Outcome {
     let found = context.find_for_write(key);
     let has_grown = string_length(context, found)?.is_none_or(|before| before < length);
     let mut replies = Vec::with_capacity(steps.len());

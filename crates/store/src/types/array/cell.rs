@@ -9,13 +9,13 @@
 //! ```
 //!
 //! Each form returns exactly the bytes from which it was made. The `unsafe` code relies on one rule: a cell with an address
-//! owns the [`Member`] there.
+//! owns the [`ElementBlock`] there.
 
 #![allow(unsafe_code, reason = "a number, a short string or a pointer in one word")]
 
 use crate::mover::Mover;
 use crate::table::Item;
-use crate::types::block::Member;
+use crate::types::block::ElementBlock;
 use shoal_protocol::number::parse_i64;
 use std::fmt;
 use std::mem::ManuallyDrop;
@@ -123,7 +123,7 @@ impl Cell {
 
     fn of_block(text: &[u8]) -> Self {
         // Blocks are aligned to eight bytes, so the tag is zero.
-        Self::of_word(Member::new(text).into_pointer().as_ptr().expose_provenance() as u64)
+        Self::of_word(ElementBlock::new(text).into_pointer().as_ptr().expose_provenance() as u64)
     }
 
     fn of_word(word: u64) -> Self {
@@ -142,11 +142,11 @@ impl Cell {
 
     /// The block, which still belongs to the cell.
     #[inline]
-    fn block(&self) -> Option<ManuallyDrop<Member>> {
+    fn block(&self) -> Option<ManuallyDrop<ElementBlock>> {
         let address = if self.word() & TAG_MASK == BLOCK { self.word() as usize } else { 0 };
         let pointer = NonNull::new(std::ptr::with_exposed_provenance_mut(address))?;
         // SAFETY: the address is from `into_pointer`. Only `drop` frees the block.
-        Some(ManuallyDrop::new(unsafe { Member::from_pointer(pointer) }))
+        Some(ManuallyDrop::new(unsafe { ElementBlock::from_pointer(pointer) }))
     }
 
     /// The content. That of a gap is the empty string.

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 /// Sets or removes `count` elements, `stride` apart.
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Set { first: u64, stride: i64, count: u64, text: String },
     Remove { first: u64, stride: i64, count: u64 },
     RemoveRange(u64, u64),
@@ -18,14 +18,14 @@ fn index() -> impl Strategy<Value = u64> {
         .prop_map(|(near, offset)| near.saturating_add_signed(offset).min(INDEX_END - 1))
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     let stride = || prop::sample::select(vec![1, 1, -1, 2, -3, 13, 1000, -4096, 1 << 31]);
     let count = || prop_oneof![1..4_u64, 1..600_u64];
     prop_oneof![
         3 => (index(), stride(), count(), "[a1.]{0,10}")
-            .prop_map(|(first, stride, count, text)| Step::Set { first, stride, count, text }),
-        1 => (index(), stride(), count()).prop_map(|(first, stride, count)| Step::Remove { first, stride, count }),
-        1 => (index(), index()).prop_map(|(one, other)| Step::RemoveRange(one.min(other), one.max(other) + 1)),
+            .prop_map(|(first, stride, count, text)| Operation::Set { first, stride, count, text }),
+        1 => (index(), stride(), count()).prop_map(|(first, stride, count)| Operation::Remove { first, stride, count }),
+        1 => (index(), index()).prop_map(|(one, other)| Operation::RemoveRange(one.min(other), one.max(other) + 1)),
     ]
 }
 
@@ -46,14 +46,14 @@ proptest! {
         let (mut array, mut model) = (Array::default(), BTreeMap::new());
         for (step, one, other) in steps {
             match step {
-                Step::Set { first, stride, count, text } => for index in indexes(first, stride, count) {
+                Operation::Set { first, stride, count, text } => for index in indexes(first, stride, count) {
                     let text = format!("{text}{}", index % 100);
                     prop_assert_eq!(array.set(index, Cell::new(text.as_bytes())), model.insert(index, text).is_none());
                 },
-                Step::Remove { first, stride, count } => for index in indexes(first, stride, count) {
+                Operation::Remove { first, stride, count } => for index in indexes(first, stride, count) {
                     prop_assert_eq!(array.remove(index..index + 1, &mut Removal::default()), usize::from(model.remove(&index).is_some()));
                 },
-                Step::RemoveRange(start, end) => {
+                Operation::RemoveRange(start, end) => {
                     prop_assert_eq!(array.remove(start..end, &mut Removal::default()), model.extract_if(start..end, |_, _| true).count());
                 }
             }

@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Push(End, Vec<u8>),
     Pop(End),
     Insert(usize, Vec<u8>),
@@ -28,16 +28,16 @@ fn end() -> impl Strategy<Value = End> {
     prop_oneof![Just(End::Head), Just(End::Tail)]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        6 => (end(), text()).prop_map(|(end, text)| Step::Push(end, text)),
-        2 => end().prop_map(Step::Pop),
-        4 => (any::<usize>(), text()).prop_map(|(index, text)| Step::Insert(index, text)),
-        3 => (any::<usize>(), text()).prop_map(|(index, text)| Step::Replace(index, text)),
-        1 => (any::<usize>(), 0usize..9).prop_map(|(index, count)| Step::RemoveRange(index, count)),
+        6 => (end(), text()).prop_map(|(end, text)| Operation::Push(end, text)),
+        2 => end().prop_map(Operation::Pop),
+        4 => (any::<usize>(), text()).prop_map(|(index, text)| Operation::Insert(index, text)),
+        3 => (any::<usize>(), text()).prop_map(|(index, text)| Operation::Replace(index, text)),
+        1 => (any::<usize>(), 0usize..9).prop_map(|(index, count)| Operation::RemoveRange(index, count)),
         1 => (text(), prop_oneof![Just(usize::MAX), 1usize..3], end())
-            .prop_map(|(text, limit, end)| Step::RemoveEqual(text, limit, end)),
-        1 => Just(Step::Shrink),
+            .prop_map(|(text, limit, end)| Operation::RemoveEqual(text, limit, end)),
+        1 => Just(Operation::Shrink),
     ]
 }
 
@@ -55,25 +55,25 @@ fn limits() -> impl Strategy<Value = EncodingLimits> {
         })
 }
 
-fn carry_out(list: &mut List, model: &mut Vec<Vec<u8>>, step: &Step, limits: &EncodingLimits) {
+fn carry_out(list: &mut List, model: &mut Vec<Vec<u8>>, step: &Operation, limits: &EncodingLimits) {
     match step {
-        Step::Push(end, text) => {
+        Operation::Push(end, text) => {
             list.make_room(1, text.len(), limits);
             list.push(*end, NewElement::new(text), limits);
             model.insert(if *end == End::Head { 0 } else { model.len() }, text.clone());
         }
-        Step::Pop(end) => {
+        Operation::Pop(end) => {
             let last = model.len().checked_sub(1);
             let expected = last.map(|last| model.remove(if *end == End::Head { 0 } else { last }));
             assert_eq!(list.pop(*end, |text| text.to_vec()), expected);
         }
-        Step::Insert(index, text) => {
+        Operation::Insert(index, text) => {
             let index = index % (model.len() + 1);
             list.make_room(1, text.len(), limits);
             list.insert(index, NewElement::new(text), limits);
             model.insert(index, text.clone());
         }
-        Step::Replace(index, text) => {
+        Operation::Replace(index, text) => {
             let index = index % (model.len() + 1);
             list.make_room(1, text.len(), limits);
             let is_there = list.replace(index, NewElement::new(text), limits);
@@ -82,12 +82,12 @@ fn carry_out(list: &mut List, model: &mut Vec<Vec<u8>>, step: &Step, limits: &En
                 model[index] = text.clone();
             }
         }
-        Step::RemoveRange(index, count) => {
+        Operation::RemoveRange(index, count) => {
             let index = index % (model.len() + 1);
             list.remove_range(index, *count);
             model.drain(index..(index + count).min(model.len()));
         }
-        Step::RemoveEqual(text, limit, end) => {
+        Operation::RemoveEqual(text, limit, end) => {
             let matches: Vec<_> = (0..model.len()).filter(|index| model[*index] == *text).collect();
             let gone: Vec<_> = match end {
                 End::Head => matches.into_iter().take(*limit).collect(),
@@ -100,7 +100,7 @@ fn carry_out(list: &mut List, model: &mut Vec<Vec<u8>>, step: &Step, limits: &En
                 !gone.contains(&(index - 1))
             });
         }
-        Step::Shrink => list.shrink(limits),
+        Operation::Shrink => list.shrink(limits),
     }
 }
 

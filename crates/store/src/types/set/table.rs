@@ -4,7 +4,7 @@ use crate::hasher::Hasher;
 use crate::mover::Mover;
 use crate::sample;
 use crate::table::Table;
-use crate::types::block::Member;
+use crate::types::block::ElementBlock;
 use crate::types::draft::{self, Drafted};
 use crate::types::scaled;
 use shoal_state_machine::Rng;
@@ -12,7 +12,7 @@ use shoal_state_machine::Rng;
 /// A table of members. Each member has its own block.
 #[derive(Clone, Debug)]
 pub struct Members {
-    table: Table<Member>,
+    table: Table<ElementBlock>,
     hasher: Hasher,
 }
 
@@ -25,7 +25,7 @@ impl Members {
         members: impl ExactSizeIterator<Item = Drafted<'a>>,
         hasher: Hasher,
     ) -> Self {
-        Self { table: draft::table_of(members, hasher, |member, _| Member::new(member)), hasher }
+        Self { table: draft::table_of(members, hasher, |member, _| ElementBlock::new(member)), hasher }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -47,7 +47,7 @@ impl Members {
             return false;
         }
         self.table.unshare(hash, |_, _| ());
-        self.table.insert(&self.hasher, hash, Member::new(member));
+        self.table.insert(&self.hasher, hash, ElementBlock::new(member));
         true
     }
 
@@ -60,27 +60,27 @@ impl Members {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        self.table.iter().map(|item| Member::bytes_in(&item))
+        self.table.iter().map(|item| ElementBlock::bytes_in(&item))
     }
 
     #[inline]
     pub(super) fn visit_from(&self, at: &mut usize, mut visit: impl FnMut(&[u8]) -> bool) -> bool {
-        self.table.visit_from(at, |item| visit(Member::bytes_in(&item)))
+        self.table.visit_from(at, |item| visit(ElementBlock::bytes_in(&item)))
     }
 
     pub(super) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
-        self.table.scan(cursor, count, false, |item| visit(Member::bytes_in(&item)))
+        self.table.scan(cursor, count, false, |item| visit(ElementBlock::bytes_in(&item)))
     }
 
     pub(super) fn random(&self, rng: &mut Rng) -> Option<&[u8]> {
-        self.table.random(false, || rng.next_u64()).map(|item| Member::bytes_in(&item))
+        self.table.random(false, || rng.next_u64()).map(|item| ElementBlock::bytes_in(&item))
     }
 
     pub(super) fn sample(&self, count: usize, rng: &mut Rng, mut visit: impl FnMut(&[u8])) {
-        sample::distinct_items(&self.table, count, rng, |item| visit(Member::bytes_in(&item)));
+        sample::distinct_items(&self.table, count, rng, |item| visit(ElementBlock::bytes_in(&item)));
     }
 
-    pub fn table(&self) -> &Table<Member> {
+    pub fn table(&self) -> &Table<ElementBlock> {
         &self.table
     }
 
@@ -93,11 +93,11 @@ impl Members {
 
     pub(super) fn measure(&self, at: &mut usize) -> (usize, bool) {
         let own_bytes = if *at == 0 { size_of::<Self>() } else { 0 };
-        let (bytes, has_more) = self.table.measure(at, Member::size_bytes);
+        let (bytes, has_more) = self.table.measure(at, ElementBlock::size_bytes);
         (own_bytes + bytes, has_more)
     }
 
     pub(super) fn move_blocks(&mut self, hash: u64, mover: &mut Mover<'_>) -> Option<u64> {
-        self.table.move_segment(hash, mover, Member::move_block)
+        self.table.move_segment(hash, mover, ElementBlock::move_block)
     }
 }

@@ -78,7 +78,7 @@ fn check(set: &SortedSet, model: &Model) {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Insert(u16, f64),
     Remove(u16),
     RemoveRange(usize, usize),
@@ -97,18 +97,18 @@ fn score() -> impl Strategy<Value = f64> {
     ]
 }
 
-fn step(numbers: u16) -> impl Strategy<Value = Step> {
+fn step(numbers: u16) -> impl Strategy<Value = Operation> {
     let bound = || (score(), any::<bool>()).prop_map(|(score, exclusive)| ScoreBound { score, exclusive });
     let number = move || 0..numbers;
     prop_oneof![
-        30 => (number(), score()).prop_map(|(number, score)| Step::Insert(number, score)),
-        12 => number().prop_map(Step::Remove),
-        1 => (0..400usize, 0..40usize).prop_map(|(start, length)| Step::RemoveRange(start, length)),
-        3 => (0..400usize, 0..100usize).prop_map(|(start, length)| Step::Range(start, length)),
-        3 => number().prop_map(Step::Rank),
-        3 => (bound(), bound()).prop_map(|(min, max)| Step::Scores(ScoreRange { min, max })),
+        30 => (number(), score()).prop_map(|(number, score)| Operation::Insert(number, score)),
+        12 => number().prop_map(Operation::Remove),
+        1 => (0..400usize, 0..40usize).prop_map(|(start, length)| Operation::RemoveRange(start, length)),
+        3 => (0..400usize, 0..100usize).prop_map(|(start, length)| Operation::Range(start, length)),
+        3 => number().prop_map(Operation::Rank),
+        3 => (bound(), bound()).prop_map(|(min, max)| Operation::Scores(ScoreRange { min, max })),
         2 => (number(), number(), any::<bool>(), any::<bool>())
-            .prop_map(|(min, max, min_in, max_in)| Step::Lex(min, max, min_in, max_in)),
+            .prop_map(|(min, max, min_in, max_in)| Operation::Lex(min, max, min_in, max_in)),
     ]
 }
 
@@ -121,9 +121,9 @@ fn name(number: u16) -> Vec<u8> {
     }
 }
 
-fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &Step) {
+fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &Operation) {
     match *step {
-        Step::Insert(number, score) => {
+        Operation::Insert(number, score) => {
             let name = name(number);
             let before = model.scores.get(&name).copied();
             assert_eq!(set.insert(&name, score, settings), before);
@@ -131,15 +131,17 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &St
                 model.insert(&name, score);
             }
         }
-        Step::Remove(number) => assert_eq!(set.remove(&name(number), settings), model.remove(&name(number))),
-        Step::RemoveRange(start, length) => {
+        Operation::Remove(number) => {
+            assert_eq!(set.remove(&name(number), settings), model.remove(&name(number)))
+        }
+        Operation::RemoveRange(start, length) => {
             let gone: Vec<_> = model.members().into_iter().skip(start).take(length).collect();
             let before = set.len();
             set.remove_range(start..start + length, settings);
             assert_eq!(before - set.len(), gone.len());
             gone.iter().for_each(|(member, _)| assert!(model.remove(member).is_some()));
         }
-        Step::Range(start, length) => {
+        Operation::Range(start, length) => {
             let expected: Vec<_> = model.members().into_iter().skip(start).take(length).collect();
             assert_eq!(members(set.range(start..start + length)), expected);
             let mut backwards = members(set.range(start..start + length).rev());
@@ -153,13 +155,13 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &St
             both.0.extend(both.1.into_iter().rev());
             assert_eq!(both.0, expected);
         }
-        Step::Rank(number) => {
+        Operation::Rank(number) => {
             let name = name(number);
             assert_eq!(set.score(&name), model.scores.get(&name).copied());
             let rank = model.rank(&name);
             assert_eq!(set.rank(&name), rank.map(|rank| (rank, model.scores[&name])));
         }
-        Step::Scores(range) => {
+        Operation::Scores(range) => {
             let inside = |score: &f64| range.min.is_reached_by(*score) && !range.max.is_passed_by(*score);
             let expected = model.members().iter().filter(|(_, score)| inside(score)).count();
             let found = set.interval(&Interval::Score(range), false, 0);
@@ -168,7 +170,7 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &St
             assert_eq!(found.len(), expected, "{range:?}");
             assert!(set.range(found).all(|(_, score)| inside(&score)));
         }
-        Step::Lex(min, max, min_inside, max_inside) => {
+        Operation::Lex(min, max, min_inside, max_inside) => {
             if model.scores.values().any(|score| *score != 0.0) {
                 return;
             }
@@ -205,8 +207,8 @@ proptest! {
         let (mut set, mut model) = (SortedSet::default(), Model::default());
         for step in &steps {
             match step {
-                Step::Insert(number, _) if same_score => {
-                    run(&mut set, &mut model, settings, &Step::Insert(*number, 0.0));
+                Operation::Insert(number, _) if same_score => {
+                    run(&mut set, &mut model, settings, &Operation::Insert(*number, 0.0));
                 }
                 step => run(&mut set, &mut model, settings, step),
             }
@@ -373,10 +375,10 @@ proptest! {
         let settings = Settings { limits: &limits, hasher: HASHER, keep_size: false };
         let (mut set, mut model) = (SortedSet::default(), Model::default());
         for number in 0..(MANY / 5) as u16 {
-            run(&mut set, &mut model, settings, &Step::Insert(number, f64::from(number % 1000)));
+            run(&mut set, &mut model, settings, &Operation::Insert(number, f64::from(number % 1000)));
         }
         for (start_percent, length_percent) in ranges.into_iter().chain([(0, 100)]) {
-            let step = Step::RemoveRange(set.len() * start_percent / 100, set.len() * length_percent / 100);
+            let step = Operation::RemoveRange(set.len() * start_percent / 100, set.len() * length_percent / 100);
             run(&mut set, &mut model, settings, &step);
             check(&set, &model);
         }

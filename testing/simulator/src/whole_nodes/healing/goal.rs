@@ -68,7 +68,7 @@ impl Shards {
         let views = cluster.views().ok_or("a node is down")?;
         check_views(views.values().map(|view| Some(&**view)))
             .map_err(|text| format!("{text} (numbered by position in {:?})", views.keys()))?;
-        let marks: BTreeSet<Option<u64>> = views.values().map(|view| view.identity.mark).collect();
+        let marks: BTreeSet<Option<u64>> = views.values().map(|view| view.identity.cluster_id).collect();
         if marks.len() > 1 || marks.contains(&None) {
             return Err(format!("the nodes have the marks {marks:?}"));
         }

@@ -21,7 +21,7 @@ const PROMOTION_US: u64 = 6_000_000;
 const FLAPS: usize = 4;
 const SLOW_SYNC_US: u64 = 300_000;
 /// A primary with a slow disk must hand over within this time.
-const RELIEF_US: u64 = 30_000_000;
+const REPLACEMENT_US: u64 = 30_000_000;
 const HOUR_US: i64 = 3_600_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl Scene<'_> {
     fn slow_down(&mut self) -> Result<(), String> {
         let primary = self.fleet.choose(self.cluster, Victims::Leader);
         self.cluster.set_sync_time(primary[0], SLOW_SYNC_US);
-        self.cluster.run_for(RELIEF_US)?;
+        self.cluster.run_for(REPLACEMENT_US)?;
         self.forbid_slots(&primary, PROMOTION_US)?;
         self.cluster.set_sync_time(primary[0], 0);
         Ok(())

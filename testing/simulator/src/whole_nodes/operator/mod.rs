@@ -253,7 +253,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Checks that a durable shard has exactly these members, and that they are in step.
+    /// Checks that a durable shard has exactly these members, and that they are caught up.
     pub fn check_members(&mut self, cluster: &mut Cluster, nodes: &[usize]) -> Result<(), String> {
         let count = nodes.len();
         for &node in nodes {

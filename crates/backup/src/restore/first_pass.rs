@@ -1,9 +1,9 @@
-//! The first pass over a line. It finds the events that tie it to other lines, and the keys that its stream uses.
+//! The first pass over a timeline. It finds the events that tie it to other timelines, and the keys that its stream uses.
 
 use super::commands::{self, command_of};
 use super::copy;
-use super::cut::{Event, Happening};
-use super::download::LocalLine;
+use super::cut::{CutEvent, Event};
+use super::download::LocalTimeline;
 use crate::Outcome;
 use crate::periods::HANDOVER_MS;
 use crate::slots::Holding;
@@ -64,20 +64,20 @@ impl UsedKeys {
 }
 
 /// Returns the events near this time, and the older records that are still open.
-pub(super) fn run(line: &LocalLine, time_ms: u64) -> Outcome<(Vec<Event>, UsedKeys)> {
+pub(super) fn run(timeline: &LocalTimeline, time_ms: u64) -> Outcome<(Vec<Event>, UsedKeys)> {
     let (mut events, mut used, mut old) = (Vec::<Event>::new(), UsedKeys::default(), Ledger::default());
     used.add_database(0);
-    for record in copy::head(&line.snapshot)?.records {
+    for record in copy::head(&timeline.snapshot)?.records {
         used.add_record(&record);
         old.apply(record);
     }
-    let (mut points, no_slots) = (line.points.iter().peekable(), Holding::default());
+    let (mut points, no_slots) = (timeline.points.iter().peekable(), Holding::default());
     let (mut holding, mut now_ms) = (&no_slots, 0);
     // The first event of the open transaction.
     let mut open = None;
     commands::for_each(
-        line,
-        line.points.last().map_or(line.origin, |point| point.offset),
+        timeline,
+        timeline.points.last().map_or(timeline.origin, |point| point.offset),
         |offset, request| {
             while let Some(point) = points.next_if(|point| point.offset < offset) {
                 (holding, now_ms) = (point.holding.as_ref().unwrap_or(holding), point.time_ms);
@@ -85,7 +85,7 @@ pub(super) fn run(line: &LocalLine, time_ms: u64) -> Outcome<(Vec<Event>, UsedKe
             let Some(command) = command_of(&request) else { return Ok(()) };
             used.add(command, &request);
             let is_near = now_ms.saturating_add(HANDOVER_MS) >= time_ms;
-            let mut add = |happening| events.push(Event { offset, time_ms: now_ms, happening });
+            let mut add = |event| events.push(Event { offset, time_ms: now_ms, event });
             match command.id {
                 CommandId::Multi => open = Some(events.len()),
                 CommandId::Exec => {
@@ -95,23 +95,23 @@ pub(super) fn run(line: &LocalLine, time_ms: u64) -> Outcome<(Vec<Event>, UsedKe
                 CommandId::Echo => {
                     let Some(record) = Record::parse(request.argument(1)) else { return Ok(()) };
                     used.add_record(&record);
-                    if is_near { add(Happening::of(&record)) } else { _ = old.apply(record) }
+                    if is_near { add(CutEvent::of(&record)) } else { _ = old.apply(record) }
                 }
                 CommandId::Restore | CommandId::RestoreAsking
                     if is_near && holding.importing.contains(key_slot(request.argument(1))) =>
                 {
-                    add(Happening::Arrived(crc64(request.argument(1))));
+                    add(CutEvent::Arrived(crc64(request.argument(1))));
                 }
                 CommandId::Del | CommandId::Unlink if is_near => {
                     let leaving =
                         request.iter().skip(1).filter(|key| holding.migrating.contains(key_slot(key)));
-                    leaving.for_each(|key| add(Happening::Left(crc64(key))));
+                    leaving.for_each(|key| add(CutEvent::Left(crc64(key))));
                 }
                 _ => {}
             }
             Ok(())
         },
     )?;
-    events.extend(old.iter().map(|record| Event { offset: 0, time_ms: 0, happening: Happening::of(record) }));
+    events.extend(old.iter().map(|record| Event { offset: 0, time_ms: 0, event: CutEvent::of(record) }));
     Ok((events, used))
 }

@@ -1,8 +1,8 @@
 //! The reports that a coordinator has collected, and the layout that follows from them and its view.
 
-use super::charter::Charter;
 use super::losses::Losses;
 use super::message::{Checkup, Report, Standing};
+use super::shared_goal::SharedGoal;
 use super::{Turn, address_of, known_nodes};
 use crate::view::NodeFacts;
 use crate::{ClusterView, NodeFlags, NodeId};
@@ -17,7 +17,7 @@ const REPORT_VALID_MS: u64 = 1500;
 const STAYS_SILENT_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct Reports {
     entries: BTreeMap<NodeId, Entry>,
     /// The last checkups. They outlast their reports, because a slow or full disk also delays those.
     checkups: BTreeMap<NodeId, Checkup>,
@@ -33,7 +33,7 @@ struct Entry {
     busy_since: Option<Monotonic>,
 }
 
-impl Survey {
+impl Reports {
     pub fn record(&mut self, from: NodeId, at: Monotonic, report: Report) {
         let earlier = self.entries.get(&from).and_then(|entry| entry.busy_since);
         let is_busy = report.work.is_busy || report.work.quorum != Standing::Settled;
@@ -57,11 +57,11 @@ impl Survey {
         self.entries.iter().map(|(id, entry)| (*id, &entry.report))
     }
 
-    /// A node is silent unless it agrees with this one about its role, its slots, the founding and the charter.
-    pub fn layout(&mut self, turn: &Turn<'_>, losses: &Losses, charter: Option<&Charter>) -> Layout {
+    /// A node is silent unless it agrees with this one about its role, its slots, the founding and the shared goal.
+    pub fn layout(&mut self, turn: &Turn<'_>, losses: &Losses, shared_goal: Option<&SharedGoal>) -> Layout {
         let is_founded = super::is_founded(turn.view);
         // Until all nodes of an existing cluster take part, nothing may overtake a silent one.
-        let is_adopting = is_founded && charter.is_none();
+        let is_adopting = is_founded && shared_goal.is_none();
         let known: BTreeSet<NodeId> = known_nodes(turn.view).map(|node| node.id).collect();
         self.checkups.retain(|id, _| known.contains(id) && !is_adopting);
         let mut silent_since = BTreeMap::new();
@@ -72,7 +72,7 @@ impl Survey {
                 let report = &entry.report;
                 report.primary == primary
                     && report.slot_count == node.slots.len()
-                    && (!is_founded || report.charter.as_ref() == charter && report.gap.is_empty())
+                    && (!is_founded || report.shared_goal.as_ref() == shared_goal && report.gap.is_empty())
             };
             let entry = self.entries.get(&node.id).filter(agrees).filter(|_| super::is_running(node));
             let mut progress = progress(turn.now, node, entry);

@@ -18,12 +18,12 @@ const REPLICA_WAIT_MS: u64 = 1000;
 const STATUS_AGE_MAX_MS: u64 = 2 * crate::interface::STATUS_INTERVAL_MS;
 
 #[derive(Debug, Default)]
-pub(super) struct Relief {
+pub(super) struct Replacement {
     trouble_since: Option<Monotonic>,
     is_wanted: bool,
 }
 
-impl Relief {
+impl Replacement {
     /// Whether this node wants another primary for its shard.
     pub fn is_wanted(&self) -> bool {
         self.is_wanted
@@ -35,8 +35,8 @@ impl Relief {
             Some(primary) => {
                 let is_fit = status.members > 1 && !status.is_unable;
                 let is_weak =
-                    primary.wants_relief || primary.is_suspected() || has_lost_stream(state, status);
-                let is_urgent = !primary.is_up() && super::deputy::replaces_primaries(state);
+                    primary.wants_replacement || primary.is_suspected() || has_lost_stream(state, status);
+                let is_urgent = !primary.is_up() && super::provisional_primary::replaces_primaries(state);
                 (is_fit && (is_weak || is_urgent), if is_urgent { 0 } else { REPLICA_WAIT_MS })
             }
             None => (status.is_unable, state.config().node_timeout_ms.max(PRIMARY_WAIT_MIN_MS)),
@@ -58,18 +58,18 @@ impl Relief {
     /// Whether this replica may start an election although its primary has not failed.
     pub fn is_agreed(&self, state: &State, status: &NodeStatus) -> bool {
         let Some(primary) = state.my_primary().filter(|_| self.is_wanted) else { return false };
-        let agrees = |node: &Node| node.wants_relief && node.is_up();
+        let agrees = |node: &Node| node.wants_replacement && node.is_up();
         let others = state.nodes().replicas_of(primary).filter(|(_, node)| agrees(node));
         1 + others.count() > status.members / 2
     }
 }
 
 /// Whether the primary has refused this replica for long. A process that starts again and again, for example on
-/// a full disk, answers on the bus, but never lives long enough to ask for relief.
+/// a full disk, answers on the bus, but never lives long enough to ask for a replacement.
 fn has_lost_stream(state: &State, status: &NodeStatus) -> bool {
     let wait_ms = state.config().node_timeout_ms.max(PRIMARY_WAIT_MIN_MS).saturating_mul(2);
     // The offset is 0 during a full synchronisation.
-    status.has_been_in_step
+    status.has_caught_up
         && status.replication_offset > 0
         && matches!(status.primary_link, PrimaryLink::Down { since_ms } if since_ms >= wait_ms)
 }

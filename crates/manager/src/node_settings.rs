@@ -1,7 +1,7 @@
 //! Users, function libraries and directives. Clients need them at each node, but nodes exchange them only with
 //! `cluster-shared-settings`.
 
-use crate::client::{CallError, Member};
+use crate::client::{CallError, LinkedNode};
 use shoal_protocol::info::info_field;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ type Items = BTreeMap<String, Vec<u8>>;
 
 /// The value of `cluster-secret-required`, if the node has a secret. The secret itself does not cross the
 /// network for this.
-pub(crate) fn secret_rule(member: &mut Member) -> Option<String> {
+pub(crate) fn secret_rule(member: &mut LinkedNode) -> Option<String> {
     let info = member.call(&["INFO", "cluster"]).ok()?;
     info_field(&info.as_text()?, "cluster_secret_required").map(str::to_owned)
 }
@@ -37,7 +37,7 @@ pub(crate) fn secret_rule(member: &mut Member) -> Option<String> {
 /// A name and its code.
 pub(crate) type Library = (String, Vec<u8>);
 
-pub(crate) fn libraries(member: &mut Member) -> Result<Vec<Library>, CallError> {
+pub(crate) fn libraries(member: &mut LinkedNode) -> Result<Vec<Library>, CallError> {
     let listed = member.call(&["FUNCTION", "LIST", "WITHCODE"])?;
     let library = |fields: &Value| {
         let name = fields.field("library_name")?.as_text()?.into_owned();
@@ -47,7 +47,7 @@ pub(crate) fn libraries(member: &mut Member) -> Result<Vec<Library>, CallError> 
 }
 
 /// Gives a node the libraries that it lacks, before it gets keys. Its own libraries stay. A failure is only a warning.
-pub(crate) fn give_libraries(wanted: &[Library], target: &mut Member) {
+pub(crate) fn give_libraries(wanted: &[Library], target: &mut LinkedNode) {
     if wanted.is_empty() {
         return;
     }
@@ -67,7 +67,7 @@ pub(crate) fn give_libraries(wanted: &[Library], target: &mut Member) {
 
 /// Names the users and libraries that only some nodes have, and all that differ. A node that refuses a question is left out.
 /// The texts show no values, because these can be secret.
-pub(crate) fn gaps(members: &mut [Member]) -> Vec<String> {
+pub(crate) fn gaps(members: &mut [LinkedNode]) -> Vec<String> {
     let users = of_each(members, users);
     let libraries = of_each(members, |member| {
         Some((!member.node.is_replica()).then(|| libraries(member).ok())??.into_iter().collect())
@@ -87,11 +87,14 @@ pub(crate) fn gaps(members: &mut [Member]) -> Vec<String> {
     .concat()
 }
 
-fn of_each(members: &mut [Member], read: impl Fn(&mut Member) -> Option<Items>) -> Vec<(String, Items)> {
+fn of_each(
+    members: &mut [LinkedNode],
+    read: impl Fn(&mut LinkedNode) -> Option<Items>,
+) -> Vec<(String, Items)> {
     members.iter_mut().filter_map(|member| Some((member.node.address(), read(member)?))).collect()
 }
 
-fn users(member: &mut Member) -> Option<Items> {
+fn users(member: &mut LinkedNode) -> Option<Items> {
     let user = |line: &Value| {
         let line = line.as_text()?;
         let mut words = line.split(' ').skip(1);
@@ -104,7 +107,7 @@ fn users(member: &mut Member) -> Option<Items> {
     Some(member.call(&["ACL", "LIST"]).ok()?.as_elements()?.iter().filter_map(user).collect())
 }
 
-pub(crate) fn pairs(member: &mut Member, question: &[&str]) -> Option<Items> {
+pub(crate) fn pairs(member: &mut LinkedNode, question: &[&str]) -> Option<Items> {
     let pair = |[name, value]: &[Value; 2]| Some((name.as_text()?.into_owned(), value.as_bytes()?.to_vec()));
     Some(member.call(question).ok()?.as_elements()?.as_chunks().0.iter().filter_map(pair).collect())
 }

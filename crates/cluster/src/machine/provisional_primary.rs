@@ -1,11 +1,11 @@
 //! Lets the members of a durable shard replace their primary when most primaries cannot vote.
 //!
 //! ```text
-//!  replicas want relief ─▶ they follow one deputy ─▶ the members elect it ─▶ provisional primary
+//!  replicas want a replacement ─▶ they follow one of them ─▶ the members elect it ─▶ provisional primary
 //! ```
 //!
 //! Until the election, only the executors change their roles. The tables and the messages stay those of
-//! replicas. So an attempt claims nothing, and a failure or a restart leaves no trace. The elected deputy
+//! replicas. So an attempt claims nothing, and a failure or a restart leaves no trace. The elected provisional primary
 //! claims the [safe slots](crate::safe_slots) with the epoch that its members have saved.
 //! [`super::ratification`] follows.
 
@@ -21,20 +21,20 @@ use std::cmp::Reverse;
 
 /// The delay for each replica that comes first. That replica may be unable to stand.
 const RANK_DELAY_MS: u64 = 1000;
-/// An attempt ends after this time without members, or as a leader without safe slots. The deputy then rests
+/// An attempt ends after this time without members, or as a leader without safe slots. The provisional primary then rests
 /// as long.
 const ATTEMPT_MS: u64 = 2000;
 
 /// See the module's comment.
 #[derive(Debug, Default)]
-pub(super) struct Deputy {
+pub(super) struct ProvisionalPrimary {
     /// The time since which this replica could have stood.
     ready_since: Option<Monotonic>,
     /// The last time at which the attempt of this node made progress, or ended.
     progress_at: Option<Monotonic>,
 }
 
-/// The wishes of the replicas for another primary. See [`super::relief`].
+/// The wishes of the replicas for another primary. See [`super::replacement`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wish {
     None,
@@ -42,40 +42,40 @@ pub(super) enum Wish {
     OfMajority,
 }
 
-impl Deputy {
+impl ProvisionalPrimary {
     /// Begins, continues or ends an attempt of this node, or follows that of another replica.
     pub fn review(&mut self, state: &mut State, status: &NodeStatus, wish: Wish) -> Vec<Effect> {
-        if !state.is_self_electing() && state.deputy().is_none() {
+        if !state.is_self_electing() && state.provisional_primary().is_none() {
             return Vec::new();
         }
         if let Some(successor) = successor(state) {
             return Vec::from_iter(decide_to_follow(state, SHARD_IS_EMPTY, successor));
         }
         let Some(primary) = state.my_primary() else { return Vec::new() };
-        let (myself, before) = (state.myself(), state.deputy());
+        let (myself, before) = (state.myself(), state.provisional_primary());
         let is_standing = |(key, node): &(NodeKey, &Node)| match *key == myself {
             true => before == Some(myself),
             false => node.is_provisional && node.is_up() && (before.is_some() || wish != Wish::None),
         };
         let standing = state.nodes().replicas_of(primary).filter(is_standing);
         let first = standing.min_by_key(|(_, node)| node.id).map(|(key, _)| key);
-        let deputy = match first {
+        let provisional_primary = match first {
             Some(key) if key == myself => self.continues(state, status).then_some(myself),
             Some(other) => Some(other),
             None => self.begins(state, status, wish).then_some(myself),
         };
-        if deputy != before {
+        if provisional_primary != before {
             self.ready_since = None;
-            state.set_deputy(deputy);
-            state.log(LogLevel::Warning, describe(state, deputy));
+            state.set_provisional_primary(provisional_primary);
+            state.log(LogLevel::Warning, describe(state, provisional_primary));
         }
         // A message on the other link can overtake the first one.
-        let is_news = [before, deputy].contains(&Some(myself));
+        let is_news = [before, provisional_primary].contains(&Some(myself));
         if is_news { links::to_siblings(state).into_iter().map(Effect::Pong).collect() } else { Vec::new() }
     }
 
     fn begins(&mut self, state: &State, status: &NodeStatus, wish: Wish) -> bool {
-        // A founder may have taken all slots a moment ago. A deputy without slots would leave it without members.
+        // A founder may have taken all slots a moment ago. A provisional primary without slots would leave it without members.
         let is_founded =
             state.nodes().voters().next().is_some() || status.safe_slots.is_some_and(|safe| !safe.is_empty);
         let is_ready = wish == Wish::OfMajority
@@ -109,17 +109,17 @@ impl Deputy {
 /// Whether the members must elect alone, because too few primaries can vote.
 pub(super) fn replaces_primaries(state: &State) -> bool {
     let voters = || state.nodes().voters().map(|(_, node)| node);
-    let can_vote = |node: &&Node| node.is_up() && !node.is_provisional && !node.wants_relief;
+    let can_vote = |node: &&Node| node.is_up() && !node.is_provisional && !node.wants_replacement;
     state.is_self_electing()
         && voters().filter(can_vote).count() < state.nodes().quorum()
         && voters().all(|node| node.keeps_safe_slots != Some(false))
 }
 
-/// Returns the slots that the elected deputy claims. `None` if the attempt is over, or its epoch is too old.
+/// Returns the slots that the elected provisional primary claims. `None` if the attempt is over, or its epoch is too old.
 pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<SlotSet> {
-    let primary = state.my_primary_node().filter(|_| state.deputy() == Some(state.myself()))?;
+    let primary = state.my_primary_node().filter(|_| state.provisional_primary() == Some(state.myself()))?;
     if safe.reserved_epoch <= primary.config_epoch.max(state.me().config_epoch) {
-        state.set_deputy(None);
+        state.set_provisional_primary(None);
         return None;
     }
     // An operator may have given slots to another shard while this one was away.
@@ -127,10 +127,10 @@ pub(super) fn slots_to_claim(state: &mut State, safe: &SafeSlots) -> Option<Slot
         let claim = state.slots().claim(state.nodes(), slot);
         claim.is_some_and(|(owner, epoch)| !state.is_of_my_shard(owner) && epoch > safe.claimed_in)
     };
-    Some(safe.for_deputy(primary.slots()).iter().filter(|&slot| !is_lost(slot)).collect())
+    Some(safe.for_provisional_primary(primary.slots()).iter().filter(|&slot| !is_lost(slot)).collect())
 }
 
-/// Returns a newer primary of this shard that no loss of slots leads to. A deputy can leave slots with the
+/// Returns a newer primary of this shard that no loss of slots leads to. A provisional primary can leave slots with the
 /// old primary, and can have none itself.
 fn successor(state: &State) -> Option<NodeKey> {
     let head = state.node(state.nodes().my_shard()).filter(|_| !state.me().has_slots())?;
@@ -151,12 +151,12 @@ fn rank(state: &State, status: &NodeStatus) -> u64 {
         |node: &Node| (node.is_unfit, Reverse(node.replication_offset), node.replica_priority, node.id) < own;
     let siblings = state.nodes().replicas_of(state.nodes().my_shard()).map(|(_, node)| node);
     siblings
-        .filter(|node| node.wants_relief && node.is_up() && node.may_take_over() && is_before(node))
+        .filter(|node| node.wants_replacement && node.is_up() && node.may_take_over() && is_before(node))
         .count() as u64
 }
 
-fn describe(state: &State, deputy: Option<NodeKey>) -> String {
-    match deputy.and_then(|key| state.node(key)) {
+fn describe(state: &State, provisional_primary: Option<NodeKey>) -> String {
+    match provisional_primary.and_then(|key| state.node(key)) {
         None => "The members have elected no deputy. This replica returns to its primary.".to_owned(),
         Some(node) if node.is_peer() => {
             format!("Most primaries cannot vote. Voting for the deputy {}.", node.id)

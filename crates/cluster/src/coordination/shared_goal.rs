@@ -19,13 +19,13 @@ pub struct Size {
 
 /// The order of the fields is the order of versions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Charter {
+pub struct SharedGoal {
     /// The number of changes by operators.
     pub(super) generation: u64,
     /// The number of later changes by coordinators. So they never undo the change of an operator.
     pub(super) revision: u64,
-    /// The mark that the cluster gets when it first reaches its goal.
-    pub(super) mark: u64,
+    /// The ID that the cluster gets when it first reaches its goal.
+    pub(super) cluster_id: u64,
     pub size: Size,
     /// The last size that all command lines have named.
     pub(super) line: Size,
@@ -74,13 +74,13 @@ impl FromStr for Size {
     }
 }
 
-impl Charter {
-    pub(super) fn new(mark: u64, size: Size) -> Self {
+impl SharedGoal {
+    pub(super) fn new(cluster_id: u64, size: Size) -> Self {
         let leaving = BTreeSet::new();
         Self {
             generation: 1,
             revision: 0,
-            mark,
+            cluster_id,
             size,
             line: size,
             is_paused: false,
@@ -109,12 +109,12 @@ impl Charter {
         changed.size == self.size && changed.is_paused == self.is_paused && changed.leaving == self.leaving
     }
 
-    /// Returns `None` if the fields have no valid charter.
+    /// Returns `None` if the fields have no valid shared goal.
     pub(super) fn read(fields: &Fields<'_>) -> Option<Self> {
         Some(Self {
             generation: fields.value("generation")?,
             revision: fields.value("revision")?,
-            mark: fields.value("mark")?,
+            cluster_id: fields.value("mark")?,
             size: fields.value("size")?,
             line: fields.value("size-of-lines")?,
             is_paused: fields.value("paused")?,
@@ -124,14 +124,14 @@ impl Charter {
     }
 }
 
-impl fmt::Display for Charter {
+impl fmt::Display for SharedGoal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         fields::write(
             formatter,
             &[
                 ("generation", &self.generation),
                 ("revision", &self.revision),
-                ("mark", &self.mark),
+                ("mark", &self.cluster_id),
                 ("size", &self.size),
                 ("size-of-lines", &self.line),
                 ("paused", &self.is_paused),

@@ -17,7 +17,7 @@ pub struct Facts {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Seat {
+pub struct Voter {
     saved: Saved,
     /// The leader that may serve reads without asking this member, and the end of that time.
     grant: Option<(MemberId, Monotonic)>,
@@ -27,8 +27,8 @@ pub struct Seat {
     owed: Option<Position>,
 }
 
-impl Seat {
-    /// Creates the seat of a node without a shard.
+impl Voter {
+    /// Creates the voter of a node without a shard.
     pub fn new(id: MemberId) -> Self {
         Self { saved: Saved { id, ..Saved::default() }, grant: None, shared_offset: None, owed: None }
     }
@@ -45,7 +45,7 @@ impl Seat {
         Self { saved, grant, shared_offset: None, owed: None }
     }
 
-    /// Compares the loaded files with the last receipt. Call it after [`Seat::restore`].
+    /// Compares the loaded files with the last receipt. Call it after [`Voter::restore`].
     pub fn check_receipt(&mut self, receipt: Receipt, facts: Facts) {
         if receipt.id == self.id() && self.report(facts).position < Some(receipt.position) {
             self.saved.data = Data::Lost;
@@ -143,7 +143,7 @@ impl Seat {
     }
 
     /// Accepts the state of a leader if this node can. Call it only while the node receives the stream of that leader.
-    /// A node of another shard must call [`Seat::leave`] first.
+    /// A node of another shard must call [`Voter::leave`] first.
     pub fn follow(&mut self, lead: &Lead, facts: Facts, disk: Disk<'_>) {
         let has_caught_up = facts.offset >= Some(lead.target) || !Rule::CatchUpFirst.applies();
         let is_foreign = self.members().is_some_and(|members| members.shard != lead.members.shard);
