@@ -1,9 +1,11 @@
 //! The states of the link to the primary.
 
+use super::LoadKind;
 use super::dual_channel::DualChannel;
 use super::snapshot_receive::SnapshotReceiver;
 use super::stream::Incoming;
 use crate::base::{Base, Below};
+use crate::persistence::LoadProgress;
 use shoal_replication::{Handshake, HandshakeSettings};
 use shoal_server_core::{ClientKind, Handle, Identity, ReplyMode};
 use shoal_state_machine::Monotonic;
@@ -71,6 +73,32 @@ impl Link {
             Self::Dual(dual) => dual.snapshot_receiver_mut(),
             Self::Loading(receiver) => Some(receiver),
             _ => None,
+        }
+    }
+
+    pub fn is_accepted(&self) -> bool {
+        match self {
+            Self::Handshake { machine, .. } => machine.awaits_data(),
+            Self::Waiting | Self::Connecting { .. } => false,
+            _ => true,
+        }
+    }
+
+    pub fn load_progress(&self) -> Option<LoadProgress> {
+        self.snapshot_receiver().filter(|receiver| receiver.kind() != LoadKind::Hidden).map(|receiver| {
+            LoadProgress {
+                began_unix_s: receiver.began.unix_s(),
+                total_bytes: receiver.total_bytes.unwrap_or(0),
+                loaded_bytes: receiver.loaded_bytes(),
+                saved_memory_bytes: 0,
+            }
+        })
+    }
+
+    pub fn has_piece_to_load(&self) -> bool {
+        match self {
+            Self::Up(incoming) => incoming.has_kept(),
+            _ => self.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
         }
     }
 

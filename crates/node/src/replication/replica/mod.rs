@@ -146,11 +146,7 @@ impl ReplicaLink {
 
     /// Whether the primary sends data, or has accepted the login and prepares them.
     pub fn is_accepted(&self) -> bool {
-        match &self.link {
-            Link::Handshake { machine, .. } => machine.awaits_data(),
-            Link::Waiting | Link::Connecting { .. } => false,
-            _ => true,
-        }
+        self.link.is_accepted()
     }
 
     pub(super) fn load_kind(&self) -> LoadKind {
@@ -159,22 +155,12 @@ impl ReplicaLink {
 
     /// The progress of loading a snapshot, if it affects clients.
     pub fn load_progress(&self) -> Option<LoadProgress> {
-        self.link.snapshot_receiver().filter(|receiver| receiver.kind() != LoadKind::Hidden).map(|receiver| {
-            LoadProgress {
-                began_unix_s: receiver.began.unix_s(),
-                total_bytes: receiver.total_bytes.unwrap_or(0),
-                loaded_bytes: receiver.loaded_bytes(),
-                saved_memory_bytes: 0,
-            }
-        })
+        self.link.load_progress()
     }
 
     /// Whether a snapshot file or a buffered part of the stream waits to be loaded.
     pub fn has_piece_to_load(&self) -> bool {
-        match &self.link {
-            Link::Up(incoming) => incoming.has_kept(),
-            _ => self.link.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
-        }
+        self.link.has_piece_to_load()
     }
 
     /// Whether a pause has delayed the stream.
