@@ -137,6 +137,21 @@ pub struct GoalReport {
     pub detail: String,
 }
 
+impl Link {
+    /// Returns `None` for a primary.
+    fn read(info: &str) -> Option<Self> {
+        let text = |name| info_field(info, name).unwrap_or_default();
+        (text("role") == "slave").then(|| Self {
+            primary: format!("{}:{}", text("master_host"), text("master_port")),
+            is_up: text("master_link_status") == "up",
+            is_copying: info_count(info, "master_sync_in_progress") == 1,
+            copied_bytes: info_count(info, "master_sync_read_bytes"),
+            protects_data: matches!(text("master_sync_refused"), "empty" | "behind"),
+            may_take_over: text("slave_priority") != "0",
+        })
+    }
+}
+
 impl GoalReport {
     fn read(info: &str) -> Option<Self> {
         Some(Self {
@@ -182,14 +197,7 @@ impl Facts {
         let programs = [("Shoal", "shoal_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
         let software =
             programs.iter().find_map(|(name, field)| Some(format!("{name} {}", info_field(info, field)?)));
-        let link = (text("role") == "slave").then(|| Link {
-            primary: format!("{}:{}", text("master_host"), text("master_port")),
-            is_up: text("master_link_status") == "up",
-            is_copying: number("master_sync_in_progress") == 1,
-            copied_bytes: number("master_sync_read_bytes"),
-            protects_data: matches!(text("master_sync_refused"), "empty" | "behind"),
-            may_take_over: text("slave_priority") != "0",
-        });
+        let link = Link::read(info);
         let followers: Vec<Follower> =
             numbered_fields(info, "slave").filter_map(|(_, list)| follower(list)).collect();
         let (form, state) = (Form::of(info), info_field(cluster, "cluster_state"));

@@ -170,7 +170,7 @@ impl Unfitness {
         self <= Self::Unreachable
     }
 
-    /// Whether this is no fault, and ends by itself within seconds.
+    /// Whether this is harmless, and ends by itself within seconds.
     pub fn is_brief(self) -> bool {
         self >= Self::Untried
     }
