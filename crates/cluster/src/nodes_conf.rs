@@ -311,6 +311,48 @@ impl NodesConf {
         }
         Ok(())
     }
+
+    /// Writes the last line of the file.
+    fn write_variables(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "vars currentEpoch {} lastVoteEpoch {}", self.current_epoch, self.last_vote_epoch)?;
+        for (name, slots) in [(GIVEN_SLOTS, &self.stale_keys), (UNCLAIMED_SLOTS, &self.unclaimed)] {
+            if !slots.is_empty() {
+                write!(formatter, " {name} {}", slots.ranges().to_string().replace(' ', ","))?;
+            }
+        }
+        for (index, (primary, replica)) in self.voted_against.iter().enumerate() {
+            let before = if index == 0 { format!(" {VOTED_AGAINST} ") } else { ",".to_owned() };
+            write!(formatter, "{before}{primary}:{replica}")?;
+        }
+        let numbers =
+            [(PROVISIONAL, self.is_provisional.into()), (LAST_RATIFICATION, self.last_ratification)];
+        for (name, value) in numbers.into_iter().filter(|(_, value)| *value != 0) {
+            write!(formatter, " {name} {value}")?;
+        }
+        let with_client = self.nodes.iter().filter_map(|node| Some((node.id, node.client.as_deref()?)));
+        for (index, (id, client)) in with_client.enumerate() {
+            let before = if index == 0 { format!(" {CLIENT_ADDRESSES} ") } else { ";".to_owned() };
+            write!(formatter, "{before}{id}{}", client_fields(client))?;
+        }
+        let with_zone = self.nodes.iter().filter_map(|node| Some((node.id, node.zone.as_deref()?)));
+        for (index, (id, zone)) in with_zone.enumerate() {
+            let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
+            write!(formatter, "{before}{id}={zone}")?;
+        }
+        for (name, value) in
+            [(CLUSTER_ID, self.cluster_id), (JOIN_DIGEST, self.join_digest), (FORK_ID, self.fork_id)]
+        {
+            value.into_iter().try_for_each(|value| write!(formatter, " {name} {value}"))?;
+        }
+        self.name.iter().try_for_each(|name| write!(formatter, " {NAME} {name}"))?;
+        if self.had_keys {
+            write!(formatter, " {HAD_KEYS} 1")?;
+        }
+        if self.never_synced {
+            write!(formatter, " {NEVER_CAUGHT_UP} 1")?;
+        }
+        writeln!(formatter)
+    }
 }
 
 /// Reads a field of an address for clients. Ignores other fields.
@@ -433,44 +475,7 @@ impl fmt::Display for NodesConf {
             });
             writeln!(formatter, "{line}")?;
         }
-        write!(formatter, "vars currentEpoch {} lastVoteEpoch {}", self.current_epoch, self.last_vote_epoch)?;
-        for (name, slots) in [(GIVEN_SLOTS, &self.stale_keys), (UNCLAIMED_SLOTS, &self.unclaimed)] {
-            if !slots.is_empty() {
-                write!(formatter, " {name} {}", slots.ranges().to_string().replace(' ', ","))?;
-            }
-        }
-        for (index, (primary, replica)) in self.voted_against.iter().enumerate() {
-            let before = if index == 0 { format!(" {VOTED_AGAINST} ") } else { ",".to_owned() };
-            write!(formatter, "{before}{primary}:{replica}")?;
-        }
-        let numbers =
-            [(PROVISIONAL, self.is_provisional.into()), (LAST_RATIFICATION, self.last_ratification)];
-        for (name, value) in numbers.into_iter().filter(|(_, value)| *value != 0) {
-            write!(formatter, " {name} {value}")?;
-        }
-        let with_client = self.nodes.iter().filter_map(|node| Some((node.id, node.client.as_deref()?)));
-        for (index, (id, client)) in with_client.enumerate() {
-            let before = if index == 0 { format!(" {CLIENT_ADDRESSES} ") } else { ";".to_owned() };
-            write!(formatter, "{before}{id}{}", client_fields(client))?;
-        }
-        let with_zone = self.nodes.iter().filter_map(|node| Some((node.id, node.zone.as_deref()?)));
-        for (index, (id, zone)) in with_zone.enumerate() {
-            let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
-            write!(formatter, "{before}{id}={zone}")?;
-        }
-        for (name, value) in
-            [(CLUSTER_ID, self.cluster_id), (JOIN_DIGEST, self.join_digest), (FORK_ID, self.fork_id)]
-        {
-            value.into_iter().try_for_each(|value| write!(formatter, " {name} {value}"))?;
-        }
-        self.name.iter().try_for_each(|name| write!(formatter, " {NAME} {name}"))?;
-        if self.had_keys {
-            write!(formatter, " {HAD_KEYS} 1")?;
-        }
-        if self.never_synced {
-            write!(formatter, " {NEVER_CAUGHT_UP} 1")?;
-        }
-        writeln!(formatter)
+        self.write_variables(formatter)
     }
 }
 

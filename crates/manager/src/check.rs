@@ -138,9 +138,9 @@ pub(crate) fn views(members: &mut [LinkedNode]) -> Vec<Option<Vec<Node>>> {
 /// Checks a cluster and prints the results. Returns the findings.
 pub(crate) fn check(cluster: &mut Cluster, search_multiple_owners: bool) -> Outcome<Findings> {
     print_headline(cluster);
-    cluster.members.iter().for_each(|member| {
-        out!(cluster.operator, "{}\n", describe(&member.node, cluster.operator.manner.style))
-    });
+    for member in &cluster.members {
+        out!(cluster.operator, "{}\n", describe(&member.node, cluster.operator.manner.style));
+    }
     check_configuration(cluster, search_multiple_owners)
 }
 

@@ -298,7 +298,7 @@ fn print_plan(members: &[LinkedNode], plan: &CreatePlan, operator: &Operator) {
             log!(operator, Warning, "[WARNING] Some slaves are in the same host as their master\n");
         }
         Affinity::InOneZone => {
-            log!(operator, Warning, "[WARNING] Some nodes of the same shard are in the same zone\n")
+            log!(operator, Warning, "[WARNING] Some nodes of the same shard are in the same zone\n");
         }
         Affinity::WithSibling => {
             log!(operator, Warning, "[WARNING] Some slaves of the same master are in the same host\n");

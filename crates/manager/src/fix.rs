@@ -57,9 +57,9 @@ pub fn run(command: &Fix, context: &Context) -> Outcome<i32> {
     let repair = &Repair { command, context };
     KeyCounts::collect(&mut cluster)?.print(&cluster);
     check::print_headline(&cluster);
-    cluster.members.iter().for_each(|member| {
-        out!(context.operator, "{}\n", describe(&member.node, cluster.operator.manner.style))
-    });
+    for member in &cluster.members {
+        out!(context.operator, "{}\n", describe(&member.node, cluster.operator.manner.style));
+    }
     let views = check::views(&mut cluster.members);
     let mut findings = check::diagnose(&cluster.nodes(), &views);
     let mut is_sound = findings.consistent;

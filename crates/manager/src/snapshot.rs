@@ -36,7 +36,7 @@ pub fn fetch(
     let name = path.display();
     match payload {
         Payload::Length(length) => {
-            operator.warn(&format!("SYNC sent to master, writing {length} bytes to '{name}'"))
+            operator.warn(&format!("SYNC sent to master, writing {length} bytes to '{name}'"));
         }
         Payload::Mark(_) => {
             operator.warn(&format!(

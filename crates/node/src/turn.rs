@@ -322,9 +322,9 @@ impl ClientService for Node {
             NodeLink::Span(_) => {}
             NodeLink::Primary(ticket) => replication.primary_unreachable(below, ticket, &failure.reason),
             NodeLink::SnapshotChannel(ticket) => {
-                replication.replica_link_mut().into_iter().for_each(|replica_link| {
-                    replica_link.channel_unreachable(below, ticket, &failure.reason)
-                });
+                if let Some(link) = replication.replica_link_mut() {
+                    link.channel_unreachable(below, ticket, &failure.reason);
+                }
             }
             NodeLink::Target(ticket) => cluster.migrations.target_unreachable(below, ticket, &failure.reason),
             NodeLink::Member(ticket) => {

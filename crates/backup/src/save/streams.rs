@@ -9,7 +9,7 @@ use crate::archive::snapshot_name;
 use crate::catalog::{Snapshot, Timeline, TimelineId, UnknownCommand};
 use crate::periods::HANDOVER_MS;
 use crate::servers::{Primary, Servers};
-use crate::{ErrorKind, Outcome, Target, labels, size_text, time};
+use crate::{Error, ErrorKind, Outcome, Target, labels, size_text, time};
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
 use shoal_manager::Operator;
@@ -239,21 +239,17 @@ impl Streams {
                 self.clock_leads_ms.extend(reading.exact_lead_ms().map(|lead_ms| (address, lead_ms)));
                 // After a restart, the address has a server with other data.
                 let keys = reading.keys.filter(|_| reading.replication_id == stream.replication_id);
-                stream
-                    .timeline
-                    .zip(keys)
-                    .into_iter()
-                    .for_each(|(timeline, keys)| journal.see_keys(timeline, reading.probe.at_ms, keys));
+                if let Some((timeline, keys)) = stream.timeline.zip(keys) {
+                    journal.see_keys(timeline, reading.probe.at_ms, keys);
+                }
             }
             Report::Continued { timeline, offset, replication_id }
                 if journal.continue_timeline(timeline, offset)? =>
             {
                 (stream.timeline, stream.replication_id) = (Some(timeline), replication_id);
                 notices.end(&address);
-                self.operator.print(&format!(
-                    "{} Continuing with the changes of {address}.",
-                    time::show(time::now_ms())
-                ));
+                let now = time::show(time::now_ms());
+                self.operator.print(&format!("{now} Continuing with the changes of {address}."));
             }
             Report::Continued { .. } => self.end_where(journal, |other, _| other == id),
             Report::Began { replication_id, origin, keys } => {
@@ -282,11 +278,8 @@ impl Streams {
                 if has_changes {
                     journal.see_change();
                 }
-                let is_new = journal
-                    .catalog()
-                    .timelines
-                    .get(&timeline)
-                    .is_some_and(|timeline| timeline.times_ms.is_none());
+                let timelines = &journal.catalog().timelines;
+                let is_new = timelines.get(&timeline).is_some_and(|timeline| timeline.times_ms.is_none());
                 if is_new && !points.is_empty() {
                     self.retries.remove(&address);
                 }
@@ -295,21 +288,29 @@ impl Streams {
                 }
                 journal.add_stream(timeline, &stream.replication_id, start, &bytes, points)?;
             }
-            Report::Ended(error) => {
-                let error = error
-                    .reworded(|reason| format!("Cannot save {address}: {}.", reason.trim_end_matches('.')));
-                let is_final =
-                    matches!(error.kind, ErrorKind::Access | ErrorKind::Refused | ErrorKind::Local);
-                if is_final
-                    && (!self.follows
-                        || journal.catalog().next_timeline == self.first_timeline && self.count() == 0)
-                {
-                    return Err(error);
-                }
-                notices.begin(&address, &error);
-                self.end_where(journal, |other, _| other == id);
-            }
+            Report::Ended(error) => self.see_end(id, &address, error, journal, notices)?,
         }
+        Ok(())
+    }
+
+    /// Handles a reader that has ended. Returns its error if another attempt is of no use.
+    fn see_end(
+        &mut self,
+        id: ReaderId,
+        address: &str,
+        error: Error,
+        journal: &mut Journal,
+        notices: &mut Notices,
+    ) -> Outcome {
+        let error =
+            error.reworded(|reason| format!("Cannot save {address}: {}.", reason.trim_end_matches('.')));
+        let is_final = matches!(error.kind, ErrorKind::Access | ErrorKind::Refused | ErrorKind::Local);
+        let has_never_read = journal.catalog().next_timeline == self.first_timeline && self.count() == 0;
+        if is_final && (!self.follows || has_never_read) {
+            return Err(error);
+        }
+        notices.begin(address, &error);
+        self.end_where(journal, |other, _| other == id);
         Ok(())
     }
 

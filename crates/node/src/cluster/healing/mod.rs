@@ -236,7 +236,7 @@ fn carry_out(
             Output::Send { to, text } => send(below, to, &text),
             Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
             Output::ClusterId(cluster_id) => {
-                below.host.cluster_bus().notify(NodeMessage::ClusterId(cluster_id))
+                below.host.cluster_bus().notify(NodeMessage::ClusterId(cluster_id));
             }
             Output::Unfit(nodes) => below.host.cluster_bus().notify(NodeMessage::Unfit(nodes)),
             Output::Event(event) => {

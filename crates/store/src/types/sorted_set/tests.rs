@@ -132,7 +132,7 @@ fn run(set: &mut SortedSet, model: &mut Model, settings: Settings<'_>, step: &Op
             }
         }
         Operation::Remove(number) => {
-            assert_eq!(set.remove(&name(number), settings), model.remove(&name(number)))
+            assert_eq!(set.remove(&name(number), settings), model.remove(&name(number)));
         }
         Operation::RemoveRange(start, length) => {
             let gone: Vec<_> = model.members().into_iter().skip(start).take(length).collect();
