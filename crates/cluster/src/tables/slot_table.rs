@@ -313,6 +313,12 @@ impl SlotTable {
         );
     }
 
+    /// Records that this replica is about to delete the keys of its shard. If the process ends before the deletion is on disk,
+    /// the node deletes them after the restart.
+    pub fn leave_shard(&mut self, nodes: &NodeTable) {
+        self.mark_stale(nodes, &nodes.slots(nodes.my_shard()).minus(nodes.me().slots()));
+    }
+
     /// Takes all slots from a node that has become a replica.
     pub fn demote(&mut self, nodes: &mut NodeTable, key: NodeKey) {
         self.release(nodes, key, Cause::Demotion);

@@ -71,6 +71,7 @@ impl ClusterMachine {
                 // The other nodes know a replica with the epoch of its primary.
                 if self.state.me().is_replica() {
                     epochs::bump_config_epoch(&mut self.state);
+                    self.state.change_slots(|slots, nodes| slots.leave_shard(nodes));
                 }
                 self.leave_shard();
                 self.state.health_changed();

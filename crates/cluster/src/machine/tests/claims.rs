@@ -269,6 +269,16 @@ fn keys_of_other_nodes_are_deleted_after_an_election() {
     }
 }
 
+#[test]
+fn a_replica_that_has_left_its_shard_deletes_its_keys_after_a_restart() {
+    let mut bench = Bench::new(3);
+    bench.command(ClusterCommand::LeaveShard);
+    bench.restart();
+    let outputs = bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new([0].into_iter().collect()) });
+    assert_eq!(outputs.orders(), [NodeOrder::DropSlots { slots: only(0) }]);
+    assert!(bench.machine.state.slots().importing().is_empty());
+}
+
 /// An overtaken message may claim a slot that has no other owner. That claim does not have the current epoch of the sender.
 #[test]
 fn an_overtaken_claim_has_its_own_epoch() {

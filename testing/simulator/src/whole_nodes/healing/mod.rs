@@ -35,6 +35,8 @@ const REST_US: u64 = 5_000_000;
 /// A step that was ordered before a pause is logged within this time.
 const PAUSE_BEGINS_US: u64 = 1_500_000;
 const HURRY_US: u64 = 100_000;
+/// A fault at the start of an episode can meet a write of the episode before, which no replica has yet.
+const UNREPLICATED_US: u64 = 20_000;
 /// The limit for a cluster that takes step after step.
 const STEPS_MAX: u64 = 500;
 
@@ -128,8 +130,9 @@ impl World {
         if episode.deeds.iter().any(|(_, deed)| deed.is_fault()) {
             let mut slots: Vec<u16> = self.keys().iter().map(|key| key.slot).collect();
             slots.dedup();
+            let begin_us = self.settled_us.saturating_sub(UNREPLICATED_US);
             for slot in slots {
-                self.cluster.clients.history.record_takeover(slot, self.settled_us..=now_us);
+                self.cluster.clients.history.record_takeover(slot, begin_us..=now_us);
             }
         }
         self.settled_us = now_us;
@@ -288,6 +291,11 @@ mod tests {
     #[test]
     fn a_coordinator_that_has_joined_after_a_loss_repairs_a_pair() {
         Simulation::Healing.passes(49..50, Options { promise: Promise::Linearizable, ..Options::default() });
+    }
+
+    #[test]
+    fn a_released_replica_that_crashes_at_once_is_an_empty_spare() {
+        Simulation::Healing.passes(212..213, Options::default());
     }
 
     #[test]
