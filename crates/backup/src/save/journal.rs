@@ -93,7 +93,7 @@ pub(super) struct Journal {
     must_clean: bool,
     /// The timelines that have a reader.
     live: BTreeMap<TimelineId, Counts>,
-    /// The offset of the last byte that each reader has passed on. A timeline ends at its last point.
+    /// The offset of the last data that each reader has passed on. A timeline ends at its last point.
     read_offsets: BTreeMap<TimelineId, u64>,
     chunks: BTreeMap<TimelineId, (Chunk, Vec<u8>)>,
     sealed_ms: u64,
@@ -350,7 +350,6 @@ impl Journal {
         bytes: &[u8],
         mut points: Vec<Point>,
     ) -> Outcome {
-        self.read_offsets.insert(timeline, start + bytes.len() as u64);
         let follows = |(chunk, _): &(Chunk, Vec<u8>)| {
             chunk.start + chunk.bytes == start && chunk.replication_id == replication_id
         };
@@ -391,6 +390,11 @@ impl Journal {
     /// A stream has had more than marks.
     pub fn see_change(&mut self) {
         self.changed_ms = self.now_ms;
+    }
+
+    /// A reader has got more than the heartbeats of its primary, up to this offset.
+    pub fn see_data(&mut self, timeline: TimelineId, offset: u64) {
+        self.read_offsets.insert(timeline, offset);
     }
 
     /// The oldest [`Job::Store`] is done.

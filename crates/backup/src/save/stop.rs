@@ -4,7 +4,7 @@ use super::journal::Journal;
 use crate::{ErrorKind, Outcome};
 use std::time::{Duration, Instant};
 
-/// A stream without bytes for this time has no more. Its primary may have stopped first.
+/// A stream without data for this time has no more. Its primary may have stopped first, or lost its majority.
 const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 /// The time for streams that are behind. Supervisors kill a process some seconds later.
 const READING_LIMIT: Duration = Duration::from_secs(20);

@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 
 /// The number of reports that can wait for the recorder.
 const REPORTS_MAX: usize = 32;
+/// A longer report without a whole change has a part of a large one, or comes from a reader that is behind.
+const HEARTBEATS_MAX_BYTES: usize = 512;
 /// The time between two readers of a primary. It doubles with each snapshot that fails, so that a primary is not kept busy.
 const RETRY_TIME: Duration = Duration::from_millis(200);
 const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
@@ -277,6 +279,9 @@ impl Streams {
                 let Some(timeline) = stream.timeline else { return Ok(()) };
                 if has_changes {
                     journal.see_change();
+                }
+                if has_changes || bytes.len() > HEARTBEATS_MAX_BYTES {
+                    journal.see_data(timeline, start + bytes.len() as u64);
                 }
                 let timelines = &journal.catalog().timelines;
                 let is_new = timelines.get(&timeline).is_some_and(|timeline| timeline.times_ms.is_none());
