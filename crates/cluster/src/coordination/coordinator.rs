@@ -201,8 +201,14 @@ impl Coordinator {
             let cluster_id = turn.view.identity.cluster_id.unwrap_or_else(|| turn.rng.next_u64());
             return is_founded(turn.view).then(|| SharedGoal::new(cluster_id, line));
         };
+        // An absent member may still have the old numbers. One that was replaced has no say.
+        let misses_member = |primary: &Node| {
+            let running = layout.shard(primary).filter(|node| !node.is_lost()).count();
+            primary.is_lost()
+                || running <= usize::from(old.size.replicas) && layout.replicas(primary).any(Node::is_lost)
+        };
         if line != old.line
-            && !layout.nodes.iter().any(Node::is_lost)
+            && !layout.owners().any(misses_member)
             && self.reports.reports().all(|(_, report)| report.line == line && report.is_line_new)
         {
             let change =
