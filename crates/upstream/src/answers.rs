@@ -1,10 +1,10 @@
 //! The replies of servers: each one finds its client. If a connection fails, its requests get an error or another server.
 
 use crate::dialect::FailureText;
-use crate::link::{Link, LinkId};
+use crate::links::link::{Link, LinkId};
 use crate::links::{Expected, Purpose, Task};
+use crate::pool::servers::Data;
 use crate::replies::{Answer, Redirection, error, only_result};
-use crate::servers::Data;
 use crate::upstream::{Event, Upstream};
 use shoal_protocol::CommandId;
 use shoal_server_core::{ClientCore, Handle};

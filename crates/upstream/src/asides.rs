@@ -4,7 +4,7 @@
 //! owner sets its own time limits, and a failure does not count against a server of the pool.
 
 use crate::layout::Address;
-use crate::link::LinkId;
+use crate::links::link::LinkId;
 use crate::links::{LinkKind, Purpose};
 use crate::upstream::{Event, Upstream};
 use shoal_server_core::ClientCore;

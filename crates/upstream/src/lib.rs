@@ -18,14 +18,10 @@ mod asides;
 mod clients;
 mod dialect;
 mod handover;
-mod holds;
 mod key_events;
-mod lanes;
 mod latency;
 pub mod layout;
-mod link;
 mod links;
-mod order;
 mod own_links;
 pub mod placement;
 mod pool;
@@ -35,32 +31,29 @@ pub mod replies;
 mod retries;
 mod rights;
 mod scripts;
-mod servers;
-mod stream_ends;
 #[cfg(test)]
 mod tests;
 mod tunnels;
 mod upstream;
 mod versions;
 mod views;
-mod wait;
 
 pub use answers::{Input, Origin};
+pub use clients::wait::FAILOVER_MS;
 pub use clients::{OPEN_REQUESTS, Shape};
 pub use dialect::{FailureText, LinkDialect, RelayDialect};
 pub use handover::{CROSS_SHARD, Handover, MISSING_SCRIPT};
 pub use key_events::{has_key_events, is_key_event};
 pub use latency::{LatencyMonitor, Steps};
-pub use link::LinkId;
+pub use links::link::LinkId;
 pub use links::{Expected, Task};
 pub use own_links::{Binding, Fault};
 pub use pool::Pool;
+pub use pool::servers::{Role, Server, ServerReport};
 pub use relay::{
     CHORES_MS, Call, DENIED, PauseCause, Relay, RelayContext, Route, Routes, WatchCheck,
     option_with_other_keys,
 };
 pub use retries::HOLD_LIMIT_MS;
-pub use servers::{Role, Server, ServerReport};
 pub use upstream::{Counters, Event, Settings, Upstream};
 pub use views::{NamedShard, View};
-pub use wait::FAILOVER_MS;

@@ -1,7 +1,7 @@
 //! Connections that one client has for itself: for a transaction, a command that waits, subscriptions or client-side caching.
 
 use crate::clients::Messages;
-use crate::link::Link;
+use crate::links::link::Link;
 use crate::links::{Expected, LinkKind, Purpose, Task};
 use crate::replies::{Answer, error};
 use crate::upstream::Upstream;

@@ -4,8 +4,8 @@
 
 use crate::layout::ServersConfig;
 use crate::links::{Expected, Task};
+use crate::pool::servers::Data;
 use crate::replies::elements;
-use crate::servers::Data;
 use crate::upstream::Upstream;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId};

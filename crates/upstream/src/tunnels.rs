@@ -1,7 +1,7 @@
 //! Clients with a connection to the only server of a pool for themselves. MONITOR and the synchronization of
 //! replicas need it, because the server then sends more than one reply for each request.
 
-use crate::link::LinkId;
+use crate::links::link::LinkId;
 use crate::upstream::Upstream;
 use shoal_protocol::value::encode_request;
 use shoal_server_core::{ClientCore, Handle};

@@ -1,7 +1,7 @@
 //! The Redis versions of the servers. Clients choose their commands by the version that a proxy reports.
 
 use crate::links::Task;
-use crate::servers::{Role, Server};
+use crate::pool::servers::{Role, Server};
 use crate::upstream::Upstream;
 use shoal_server_core::ClientCore;
 use shoal_state_machine::{Monotonic, Now};

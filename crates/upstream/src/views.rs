@@ -4,8 +4,8 @@
 
 use crate::layout::{Address, ServerAddress};
 use crate::links::{Expected, LinkKind, Purpose};
+use crate::pool::servers::Role;
 use crate::replies::Redirection;
-use crate::servers::Role;
 use crate::upstream::{Event, Upstream};
 use shoal_server_core::ClientCore;
 use shoal_state_machine::{Monotonic, Now};

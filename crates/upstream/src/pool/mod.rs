@@ -3,10 +3,11 @@
 //! Keys with the same home can be in one request. The home is the server itself in a ring, a group, or the slot of a cluster.
 
 mod ring;
+pub mod servers;
 mod shards;
 
 use crate::layout::{Address, Layout, ServerAddress, ServersConfig};
-use crate::servers::{Data, Role, Server, ServerReport, Servers};
+use crate::pool::servers::{Data, Role, Server, ServerReport, Servers};
 use crate::views::{NamedShard, View};
 use ring::RingPool;
 use shards::{Shard, ShardPool};

@@ -2,7 +2,7 @@
 
 use crate::layout::RingConfig;
 use crate::placement::{Ring, Server, hash_part};
-use crate::servers::Servers;
+use crate::pool::servers::Servers;
 use shoal_state_machine::Rng;
 
 pub struct RingPool {

@@ -2,7 +2,7 @@
 
 use crate::layout::{Layout, ReadPolicy, ShardsConfig, Spread};
 use crate::placement::hash_part;
-use crate::servers::{Data, Role, Servers};
+use crate::pool::servers::{Data, Role, Servers};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
 

@@ -24,7 +24,7 @@ pub use transactions::WatchCheck;
 
 use crate::answers::Origin;
 use crate::dialect::RelayDialect;
-use crate::link::LinkId;
+use crate::links::link::LinkId;
 use crate::upstream::{Event, Upstream};
 use crate::views::View;
 use pauses::Paused;

@@ -8,9 +8,9 @@
 
 use super::subscriber::{Heard, Subscriber, Topic};
 use super::{Call, PauseCause, RelayContext, Route};
+use crate::clients::wait::FAILOVER_MS;
 use crate::replies::error;
 use crate::retries::HOLD_LIMIT_MS;
-use crate::wait::FAILOVER_MS;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{CommandId, errors};
 use shoal_server_core::{Close, Handle, RequestStatus, not_for_subscribers};

@@ -5,7 +5,7 @@ use shoal_protocol::Request;
 use shoal_protocol::value::encode_request;
 
 #[derive(Debug, Default)]
-pub(super) struct StreamEnds {
+pub(crate) struct StreamEnds {
     ends: Vec<End>,
     /// The index of the end that the next answer describes.
     next: usize,

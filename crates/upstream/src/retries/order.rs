@@ -8,9 +8,9 @@
 //!    has only read the key, it is held too.
 //! 4. Held requests of one home leave together only for the same connection. The others follow after their replies.
 
-use crate::holds::Held;
 use crate::layout::Address;
 use crate::links::{Expected, Recipient, Task};
+use crate::retries::holds::Held;
 use crate::retries::{ACCEPTED, UNSETTLED};
 use crate::upstream::Upstream;
 use shoal_protocol::{RequestReader, keys};

@@ -1,8 +1,8 @@
 //! The requests that wait for their next attempt, and the bound of their size. `retries.rs` has the rules.
 
 use crate::links::{Expected, Recipient, Task};
-use crate::order::Named;
 use crate::retries::HOLD_LIMIT_MS;
+use crate::retries::order::Named;
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;

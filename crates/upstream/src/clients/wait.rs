@@ -1,8 +1,8 @@
 //! The time limits of a command that waits for data, such as BLPOP. The command keeps its end when it moves to another server.
 
+use crate::clients::stream_ends::StreamEnds;
 use crate::links::Expected;
 use crate::retries::ACCEPTED;
-use crate::stream_ends::StreamEnds;
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{CommandId, OwnedRequest, Request, RequestReader};
 use shoal_state_machine::Monotonic;
@@ -15,7 +15,7 @@ const SLACK_MS: u64 = 1000;
 const NEWS_MS: u64 = 500;
 
 #[derive(Debug)]
-pub(super) struct Wait {
+pub(crate) struct Wait {
     /// `None` if the command waits for ever.
     timeout: Option<Timeout>,
     /// The first and the last of the present failures.

@@ -2,10 +2,10 @@
 //!
 //! The public fields say whom the connection serves. `links.rs` sets them.
 
-use crate::lanes::Lanes;
+use crate::links::lanes::Lanes;
 use crate::links::{Expected, LinkKind, Purpose, Recipient, Task};
+use crate::pool::servers::ServerReport;
 use crate::replies::Batch;
-use crate::servers::ServerReport;
 use shoal_protocol::OutputBuffer;
 use shoal_protocol::scanner::ReplyScanner;
 use shoal_server_core::{ClientCore, Handle, Session};

@@ -7,13 +7,16 @@
 //!
 //! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
 
-use crate::holds::Held;
+pub mod holds;
+pub mod order;
+
 use crate::links::{Expected, Recipient, Task};
-use crate::order::{Named, keys_of};
+use crate::pool::servers::Data;
 use crate::replicas::needs_primary;
 use crate::replies::{Answer, Redirection};
+use crate::retries::holds::Held;
+use crate::retries::order::{Named, keys_of};
 use crate::scripts;
-use crate::servers::Data;
 use crate::upstream::{PROBE_MS, Upstream};
 use shoal_protocol::command::Flags;
 use shoal_protocol::request::Limits;

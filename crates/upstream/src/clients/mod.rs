@@ -1,10 +1,13 @@
 //! The open requests of each client, and the way of their answers to its output.
 
+pub mod stream_ends;
+pub mod wait;
+
+use crate::clients::wait::Wait;
 use crate::links::{Expected, Recipient};
 use crate::own_links::{Binding, Tracking};
 use crate::replies::{Answer, Join, ReplyQueue};
 use crate::upstream::{Event, Upstream};
-use crate::wait::Wait;
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_server_core::{ClientCore, Close, Handle};
 use shoal_state_machine::Now;

@@ -1,7 +1,10 @@
 //! The choice among the connections to servers, and the requests that go there.
 
-use crate::link::{Link, LinkId};
-use crate::servers::Role;
+pub mod lanes;
+pub mod link;
+
+use crate::links::link::{Link, LinkId};
+use crate::pool::servers::Role;
 use crate::upstream::{Event, Settings, Upstream};
 use shoal_protocol::command::Flags;
 use shoal_protocol::value::encode_request;
