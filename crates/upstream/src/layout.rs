@@ -145,3 +145,21 @@ impl Centres {
         fitting.max_by_key(|(prefix, _)| prefix.len()).map(|&(_, centre)| centre)
     }
 }
+
+/// The present servers.
+#[derive(Debug)]
+pub enum View {
+    /// The first and the last slot of each range, with their shard.
+    Slots(Vec<(u16, u16, NamedShard)>),
+    /// Groups with their places in the configuration. The other groups keep their servers.
+    Groups { groups: Vec<(usize, NamedShard)>, sentinels: Vec<ServerAddress> },
+}
+
+/// A primary with its replicas.
+#[derive(Debug)]
+pub struct NamedShard {
+    /// Ranges of slots with the same name belong to one shard. Groups need none.
+    pub name: String,
+    pub primary: Address,
+    pub replicas: Vec<Address>,
+}

@@ -3,8 +3,7 @@
 //! If the text could be a refusal, the same server gets a probe: an empty script with the same keys. The client's script is sent again
 //! only if the server refuses the probe too.
 
-use crate::retries::ACCEPTED;
-use shoal_protocol::value::encode_request;
+use crate::encoded::{ACCEPTED, encoded_words};
 use shoal_protocol::{Command, CommandId, RequestReader, keys};
 
 /// The first line declares that the script writes, so a replica refuses it.
@@ -50,7 +49,5 @@ pub(super) fn probe(command: Option<&Command>, request: &[u8]) -> Vec<u8> {
         keys::for_each(command, &request, |key| found.push(key.to_vec()));
     }
     let start = vec![b"EVAL".to_vec(), PROBE.to_vec(), found.len().to_string().into_bytes()];
-    let mut bytes = Vec::new();
-    encode_request(&[start, found].concat(), &mut bytes);
-    bytes
+    encoded_words(&[start, found].concat())
 }

@@ -1,171 +1,98 @@
-//! The state of an [`Upstream`], its settings, its timers and the health of its servers.
+//! Passes each input to the parts of an [`Upstream`], in the right order.
 
-use crate::clients::Client;
-use crate::dialect::LinkDialect;
-use crate::handover::Handover;
-use crate::latency::{LatencyMonitor, SlowLines, Steps};
-use crate::layout::{Address, ServersConfig};
-use crate::links::Task;
-use crate::links::lanes::Lanes;
-use crate::links::link::{Link, LinkId};
-use crate::pool::Pool;
-use crate::pool::servers::{Role, ServerReport};
-use crate::replies::error;
-use crate::retries::holds::Holds;
+use crate::clients::{Client, Clients, Shape};
+use crate::event::Event;
+use crate::expected::{Expected, Task};
+use crate::health::{BAD_REPLY, HUNG_UP, TIMED_OUT};
+use crate::latency::Steps;
+use crate::layout::{Address, ServerAddress, View};
+use crate::links::{Link, LinkId, LinkKind, Purpose};
+use crate::pool::{LinkEnd, Pool, Role, Server, ServerReport};
+use crate::replicas::ReplicaChecks;
+use crate::replies::{Answer, Redirection, error, only_result};
+use crate::retries::{self, Exchange, Retries};
+use crate::settings::Settings;
+use crate::slow_requests::SlowRequests;
+use crate::state::{Counters, State};
 use crate::versions::VersionRound;
-use crate::views::Views;
-use shoal_server_core::{ClientCore, Handle};
-use shoal_state_machine::{Monotonic, Now, Rng};
-use std::collections::VecDeque;
-
-/// The time limit for the test of a failed server.
-pub(crate) const PROBE_MS: u32 = 1000;
-
-#[derive(Clone, Debug)]
-pub struct Settings {
-    pub dialect: LinkDialect,
-    pub servers: ServersConfig,
-    /// Whether the servers change. The owner then calls [`Upstream::apply_view`].
-    pub has_views: bool,
-    pub password: Option<String>,
-    /// The database of clients without SELECT.
-    pub database: u32,
-    /// The time limit for a request, or 0.
-    pub limit_ms: u32,
-    pub connections_per_server: u32,
-    pub preconnect: bool,
-    /// The number of failures in a row after which a server is away for `retry_ms`.
-    pub failure_limit: u32,
-    pub retry_ms: u64,
-    pub monitors: Vec<LatencyMonitor>,
-}
-
-/// Work for the owner. The call that causes an event limits their number, because the owner takes them after each input.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
-    Connect {
-        link: LinkId,
-        address: Address,
-    },
-    /// Close a connection, also if it is not open yet.
-    Disconnect(LinkId),
-    /// A connection that only this client used has ended, and the client did not ask for it.
-    LinkLost {
-        client: Handle,
-        link: usize,
-    },
-    /// A server has failed or has changed its role, so a new view is due.
-    ViewInDoubt,
-    /// The connection of [`Upstream::choose_source`] has failed at this time.
-    SourceFailed(Monotonic),
-    /// The owner must run a request itself.
-    Handover(Box<Handover>),
-    /// The reply to the request of [`crate::RelayContext::check_watch`].
-    WatchChecked {
-        client: Handle,
-        reply: Vec<u8>,
-    },
-    /// A reply or a message has arrived on a connection of [`Upstream::open_aside`].
-    Aside {
-        link: LinkId,
-        frame: Vec<u8>,
-    },
-    AsideEnded(LinkId),
-    /// A line for the log.
-    Notice(String),
-}
-
-#[derive(Debug, Default)]
-pub struct Counters {
-    /// Requests that have an error of the proxy as their reply.
-    pub refused: u64,
-    pub ejections: u64,
-    /// In the order of [`Settings::monitors`].
-    pub monitors: Vec<Steps>,
-}
+use crate::views::{self, Views};
+use crate::{handover, health, link_choice, questions, replicas, rights, tunnels, versions};
+use shoal_protocol::{Command, CommandId};
+use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
+use shoal_state_machine::{Monotonic, Now};
+use std::borrow::Cow;
 
 /// See the crate's comment. Servers and connections are named by their indexes.
 pub struct Upstream {
-    pub(crate) settings: Settings,
-    /// The version of the users at the last [`Upstream::end_forbidden_waits`].
-    pub(crate) users_version: u64,
+    state: State,
+    retries: Retries,
+    views: Views,
+    replica_checks: ReplicaChecks,
+    versions: VersionRound,
+    slow_requests: SlowRequests,
     /// See [`Upstream::set_greeting`].
-    pub(crate) greeting: Vec<(Vec<u8>, Task)>,
-    pub(crate) pool: Pool,
-    /// `None` if the servers never change.
-    pub(crate) views: Option<Views>,
-    pub(crate) links: Vec<Link>,
-    pub(crate) lanes: Lanes,
-    /// By the handles of the clients.
-    pub(crate) clients: Vec<Client>,
-    pub(crate) holds: Holds,
-    /// Whether a client with too many unread replies is disconnected.
-    pub(crate) limits_unread: bool,
-    pub(crate) slow_lines: SlowLines,
-    /// `None` if no replica gets reads.
-    pub(crate) replica_check_at: Option<Monotonic>,
-    pub(crate) versions: VersionRound,
-    pub(crate) counters: Counters,
-    pub(crate) events: VecDeque<Event>,
+    greeting: Vec<(Vec<u8>, Task)>,
+    /// The version of the users at the last [`Upstream::end_forbidden_waits`].
+    users_version: u64,
 }
 
+/// Received bytes of a connection, behind the incomplete reply before them.
+#[derive(Debug)]
+pub(crate) struct Input<'a> {
+    link: LinkId,
+    bytes: Cow<'a, [u8]>,
+    /// The end of the replies that were handled.
+    at: usize,
+}
+
+/// The connection of a reply or message that the relay must handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// That of a subscriber.
+    Feed { client: Handle, link: usize },
+    /// That of a client with client-side caching. The message is an invalidation.
+    Tracking(Handle),
+    /// That of [`Upstream::choose_source`].
+    Source,
+}
+
+/// Settings, timers and reports.
 impl Upstream {
     pub fn new(now: Now, settings: Settings, seed: u64) -> Self {
-        let mut upstream = Self {
-            pool: Pool::new(&settings.servers, settings.has_views, Rng::new(seed)),
-            lanes: Lanes::new(settings.dialect.has_lanes),
-            settings,
+        let mut state = State::new(now.monotonic, settings, seed);
+        questions::preconnect(&mut state);
+        Self {
+            replica_checks: ReplicaChecks::new(&state, now.monotonic),
+            state,
+            retries: Retries::default(),
+            views: Views::default(),
+            versions: VersionRound::default(),
+            slow_requests: SlowRequests::default(),
             greeting: Vec::new(),
             users_version: 0,
-            views: None,
-            links: Vec::new(),
-            clients: Vec::new(),
-            holds: Holds::default(),
-            limits_unread: true,
-            slow_lines: SlowLines::default(),
-            replica_check_at: None,
-            versions: VersionRound::default(),
-            counters: Counters::default(),
-            events: VecDeque::new(),
-        };
-        upstream.begin(now);
-        upstream
+        }
     }
 
     /// Replaces the servers. Requests that were sent get their replies. Transactions end, because their keys may move.
     pub fn reconfigure(&mut self, core: &mut ClientCore, now: Now, settings: Settings) {
-        self.end_all_held(core);
-        let channels = self.channel_address();
-        self.links.iter_mut().for_each(|link| link.server = None);
-        let former = self.pool.replace(&settings.servers, settings.has_views);
-        self.settings = settings;
-        self.begin(now);
-        for server in self.pool.servers.iter_mut() {
-            if let Some((_, old)) = former.iter().find(|(_, old)| old.report.name == server.report.name) {
-                (server.health, server.report) = (old.health, old.report.clone());
-            }
-        }
-        self.pool.redistribute();
-        let has_new_channels = channels != self.channel_address();
-        self.end_bound_links(core, has_new_channels);
-        (0..self.links.len()).for_each(|index| self.end_if_retired(core, index));
-    }
-
-    fn begin(&mut self, now: Now) {
-        self.views = self.settings.has_views.then(|| Views::new(now.monotonic));
-        self.counters.monitors = Steps::for_all(&self.settings.monitors);
-        self.replica_check_at = (!self.pool.is_ring()).then_some(now.monotonic);
+        let state = &mut self.state;
+        self.retries.end_all(state, core);
+        let channels = state.pool_mut().channel_address();
+        state.reconfigure(now.monotonic, settings);
+        self.views = Views::default();
+        self.replica_checks = ReplicaChecks::new(state, now.monotonic);
         self.versions = VersionRound::default();
-        if self.settings.preconnect {
-            let servers: Vec<usize> = self.pool.servers.iter().map(|(server, _)| server).collect();
-            servers.into_iter().for_each(|server| _ = self.connect_shared(server));
-        }
+        questions::preconnect(state);
+        let has_new_channels = channels != state.pool_mut().channel_address();
+        link_choice::close_bound(state, core, has_new_channels);
+        state.links().indexes().for_each(|index| state.end_if_done(core, index));
     }
 
-    /// Requests that need `slow_ms` appear in the log. An owner that limits its memory itself needs no limit for unread replies.
+    /// Requests that need `slow_ms` appear in the log. An owner that limits its memory itself needs no limit for
+    /// unread replies.
     pub fn set_limits(&mut self, slow_ms: Option<u64>, limits_unread: bool) {
-        (self.slow_lines.from_us, self.limits_unread) =
-            (slow_ms.map(|ms| ms.saturating_mul(1000)), limits_unread);
+        self.slow_requests.set_limit(slow_ms);
+        self.state.set_limits_unread(limits_unread);
     }
 
     /// Begins each new connection with these encoded requests. All of them must succeed.
@@ -173,167 +100,565 @@ impl Upstream {
         self.greeting = requests;
     }
 
-    #[inline]
-    pub fn take_event(&mut self) -> Option<Event> {
-        self.events.pop_front()
+    /// The next time for [`crate::RelayContext::work`] and [`Upstream::send_due`].
+    pub(crate) fn wake_at(&self) -> Option<Monotonic> {
+        let others = [
+            self.pool().wake_at(),
+            self.retries.wake_at(&self.state),
+            self.replica_checks.wake_at(),
+            self.versions.deadline(),
+        ];
+        self.state.links().iter().filter_map(Link::deadline).chain(others.into_iter().flatten()).min()
     }
 
+    /// Ends requests that are over their time limit, and the connections with them: a late reply could reach
+    /// another request. Then tries failed servers again.
+    pub(crate) fn check_servers(&mut self, core: &mut ClientCore, now: Now) {
+        for index in self.state.links().indexes() {
+            if self.state.link_mut(index).check_deadline(now.monotonic) {
+                if let Some(server) = self.state.link(index).server() {
+                    self.state.server_mut(server).record_end(LinkEnd::TimedOut);
+                }
+                self.fail_open_link(core, now, index, TIMED_OUT);
+            }
+        }
+        health::try_failed_servers(&mut self.state, core, now);
+    }
+
+    /// Sends the questions to servers and the held requests whose time has come.
+    pub fn send_due(&mut self, core: &mut ClientCore, now: Now) {
+        self.replica_checks.work(&mut self.state, core, now);
+        self.versions.work(&mut self.state, core, now);
+        self.retries.work(&mut self.state, core, now);
+    }
+
+    /// Checks the commands that wait for data again, if a user has changed.
+    #[inline]
+    pub fn end_forbidden_waits(&mut self, core: &mut ClientCore, now: Now) {
+        if std::mem::replace(&mut self.users_version, core.users.version()) != core.users.version() {
+            rights::end_forbidden_waits(&mut self.state, &mut self.retries, core, now);
+        }
+    }
+
+    pub fn counters(&self) -> &Counters {
+        self.state.counters()
+    }
+
+    /// Returns [`Counters::refused`], and sets it to 0.
+    pub fn take_refused(&mut self) -> u64 {
+        std::mem::take(&mut self.state.counters_mut().refused)
+    }
+
+    /// The counters of the servers with keys, and their present numbers.
+    pub fn server_reports(&self) -> Vec<ServerReport> {
+        let report = |server: usize| {
+            let mut report = self.pool().report(server);
+            let links = self.state.links().iter().filter(|link| link.server() == Some(server));
+            links.for_each(|link| link.count(&mut report));
+            report
+        };
+        self.pool().servers_that(|server| server.role() != Role::Sentinel).into_iter().map(report).collect()
+    }
+
+    pub fn reset_counters(&mut self) {
+        let monitors = Steps::for_all(&self.state.settings().monitors);
+        *self.state.counters_mut() = Counters { monitors, ..Counters::default() };
+        self.state.pool_mut().reset_counters();
+    }
+
+    #[inline]
+    pub(crate) fn state(&self) -> &State {
+        &self.state
+    }
+
+    #[inline]
+    pub(crate) fn state_mut(&mut self) -> &mut State {
+        &mut self.state
+    }
+
+    /// The parts with which a relay sends requests.
+    #[inline]
+    pub(crate) fn lend(&mut self) -> (&mut State, &mut Retries) {
+        (&mut self.state, &mut self.retries)
+    }
+}
+
+/// Servers.
+impl Upstream {
     #[inline]
     pub fn pool(&self) -> &Pool {
-        &self.pool
-    }
-
-    /// The home of a key, or `None` if no server can have it.
-    #[inline]
-    pub(crate) fn home_of(&mut self, key: &[u8]) -> Option<usize> {
-        self.pool.home_of(key)
-    }
-
-    /// The home for a request without keys.
-    pub(crate) fn any_home(&mut self) -> Option<usize> {
-        self.pool.any_home()
+        self.state.pool()
     }
 
     pub fn primary_of(&mut self, key: &[u8]) -> Option<usize> {
-        let home = self.pool.home_of(key)?;
-        self.pool.server_at(home, false)
-    }
-
-    /// The address of the server that has the channels of the pool.
-    pub(crate) fn channel_address(&mut self) -> Option<Address> {
-        self.primary_of(b"").map(|server| self.pool.servers[server].address.clone())
+        self.state.pool_mut().primary_of(key)
     }
 
     /// The server for requests to this home.
     ///
     /// # Errors
     /// The reply if there is none that works.
-    #[inline]
     pub fn reach(&mut self, home: usize, is_read: bool) -> Result<usize, Vec<u8>> {
-        match self.pool.server_at(home, is_read) {
-            Some(server) if self.pool.is_ring() || !self.pool.servers[server].is_away() => Ok(server),
-            server => Err(self.unreachable(server)),
+        self.state.reach(home, is_read)
+    }
+
+    /// Uses these servers from now on. Returns true if [`Upstream::end_replaced_links`] has work.
+    pub(crate) fn apply_view(&mut self, core: &mut ClientCore, now: Now, view: View) -> bool {
+        if !self.state.settings().has_views {
+            return false;
         }
+        self.retries.hurry(now.monotonic);
+        self.views.apply(&mut self.state, core, now, view)
     }
 
-    fn unreachable(&self, server: Option<usize>) -> Vec<u8> {
-        match (server, self.settings.dialect.away_text) {
-            (Some(_), Some(text)) => error(text),
-            (Some(server), None) => error(&format!(
-                "{}: {} cannot connect to this server",
-                self.pool.servers[server].report.name, self.settings.dialect.owner
-            )),
-            (None, _) => error(self.settings.dialect.no_server_text),
+    /// Ends the connections to former primaries on which a client still waits. Returns true if a later call has
+    /// more work.
+    pub(crate) fn end_replaced_links(&mut self, core: &mut ClientCore, now: Now) -> bool {
+        for index in self.state.links().indexes() {
+            if views::has_outstayed(&mut self.state, now.monotonic, index) {
+                self.fail_open_link(core, now, index, views::REPLACED);
+            }
         }
+        self.state.links().iter().any(|link| link.replaced_at().is_some())
     }
 
-    /// The next time for [`crate::RelayContext::work`] and [`Upstream::send_due`].
-    pub fn wake_at(&self) -> Option<Monotonic> {
-        let others =
-            [self.pool.servers.wake_at(), self.retry_at(), self.replica_check_at, self.versions.deadline];
-        self.links.iter().filter_map(Link::deadline).chain(others.into_iter().flatten()).min()
-    }
-
-    /// Ends the requests that are over their time limit, and tries failed servers again.
-    pub(crate) fn check_servers(&mut self, core: &mut ClientCore, now: Now) {
-        self.check_deadlines(core, now);
-        self.try_failed_servers(core, now);
-    }
-
-    /// Returns true once after keys may have got other servers. The owner then adapts its subscriptions.
+    /// Returns true once after keys may have got other servers. The relay then adapts its subscriptions.
     pub(crate) fn take_change(&mut self, now: Now) -> bool {
-        let has_changed = self.pool.take_change();
-        if has_changed && self.pool.servers().any(|server| server.is_unchecked_replica()) {
-            self.replica_check_at = Some(now.monotonic);
+        let has_changed = self.state.pool_mut().take_change();
+        if has_changed {
+            self.replica_checks.follow_pool(&self.state, now.monotonic);
         }
         has_changed
     }
 
-    /// Sends the questions to replicas and the held requests whose time has come.
-    pub fn send_due(&mut self, core: &mut ClientCore, now: Now) {
-        self.check_replicas(core, now);
-        self.continue_versions(core, now);
-        self.retry_held(core, now);
+    /// Prepares a connection for questions about the present servers. [`crate::RelayContext::link_input`]
+    /// passes the replies on.
+    pub fn choose_source(&mut self, source: &ServerAddress, role: Role) {
+        self.views.choose_source(&mut self.state, source, role);
     }
 
-    pub fn counters(&self) -> &Counters {
-        &self.counters
+    /// Whether the connection of [`Upstream::choose_source`] still exists.
+    pub fn has_source(&self) -> bool {
+        self.views.has_source(&self.state)
     }
 
-    /// Returns [`Counters::refused`], and sets it to 0.
-    pub fn take_refused(&mut self) -> u64 {
-        std::mem::take(&mut self.counters.refused)
+    pub fn source_address(&self) -> Option<&Address> {
+        self.views.source_address(&self.state)
     }
 
-    /// The counters of the servers with keys, and their present numbers.
-    pub fn server_reports(&self) -> Vec<ServerReport> {
-        let servers = self.pool.servers.iter().filter(|(_, server)| server.role != Role::Sentinel);
-        let report = |index: usize| {
-            let mut report = self.pool.report(index);
-            self.links
-                .iter()
-                .filter(|link| link.server == Some(index))
-                .for_each(|link| link.count(&mut report));
-            report
-        };
-        servers.map(|(index, _)| report(index)).collect()
+    pub fn ask_source(&mut self, core: &mut ClientCore, now: Now, request: &[u8], limit_ms: u32) {
+        self.views.ask_source(&mut self.state, core, Expected::unanswered(now, limit_ms), request);
     }
 
-    pub fn reset_counters(&mut self) {
-        self.counters = Counters { monitors: Steps::for_all(&self.settings.monitors), ..Counters::default() };
-        for server in self.pool.servers.iter_mut() {
-            let name = std::mem::take(&mut server.report.name);
-            server.report = ServerReport { name, ..ServerReport::default() };
+    /// Closes the connection to a source that has no view.
+    pub fn drop_source(&mut self, core: &mut ClientCore, now: Now) {
+        self.views.drop_source(&mut self.state, core, now.monotonic);
+    }
+
+    /// Asks the servers for their versions, unless these are recent. Returns whether answers are missing.
+    pub fn renew_versions(&mut self, core: &mut ClientCore, now: Now) -> bool {
+        self.versions.renew(&mut self.state, core, now);
+        self.awaits_versions()
+    }
+
+    pub(crate) fn awaits_versions(&self) -> bool {
+        self.versions.deadline().is_some()
+    }
+
+    /// The lowest version that a server has reported.
+    pub fn lowest_version(&self) -> Option<[u8; 3]> {
+        self.pool().servers().filter_map(Server::version).min()
+    }
+}
+
+/// Clients.
+impl Upstream {
+    #[inline]
+    pub fn clients(&self) -> &Clients {
+        self.state.clients()
+    }
+
+    /// A client that is admitted.
+    pub fn client_mut(&mut self, client: Handle) -> &mut Client {
+        self.state.client_mut(client)
+    }
+
+    /// Forgets a client after its end or RESET. The servers then forget its transaction, and end its waiting.
+    pub(crate) fn forget(&mut self, core: &mut ClientCore, client: Handle) {
+        link_choice::close_all_of(&mut self.state, core, client);
+        self.retries.forget(client);
+        *self.client_mut(client) = Client::default();
+    }
+
+    /// Whether a request of a client is on its way to a server, or waits for its next attempt.
+    pub fn has_requests_out(&self, client: Handle) -> bool {
+        self.retries.has_requests_out(&self.state, client)
+    }
+
+    /// Whether the owner can run a request for this home itself. It would overtake no open request, and no server
+    /// has to track its keys. [`crate::RelayContext::check_order`] must have let it pass.
+    #[inline]
+    pub fn may_bypass(&mut self, client: Handle, home: usize) -> bool {
+        if self.clients().is_tracking(client) {
+            return false;
+        }
+        !self.clients().owes_replies(client)
+            || (self.state.pool_mut().server_at(home, false))
+                .is_some_and(|server| !self.state.client(client).has_used(server))
+    }
+
+    /// Gives the reply to a request its place in the order. The result, or each of its parts, must be sent, delayed
+    /// or answered.
+    pub fn expect(
+        &mut self,
+        core: &ClientCore,
+        now: Now,
+        client: Handle,
+        command: Option<&'static Command>,
+        shape: Shape,
+    ) -> Expected {
+        self.state.expect(core, now, client, command, shape)
+    }
+
+    /// Gives a client the answer to a request or to a part of it.
+    pub fn answer(&mut self, core: &mut ClientCore, expected: &Expected, answer: Answer<'_>) {
+        self.state.answer(core, expected, answer);
+    }
+
+    /// Gives a client the reply to a request that the owner has run, after all earlier replies.
+    pub fn enqueue(&mut self, core: &mut ClientCore, client: Handle, reply: &[u8]) {
+        self.state.enqueue(core, client, reply);
+    }
+
+    /// Follows SELECT or HELLO. The client uses other shared connections from now on, and its own connections change.
+    pub fn follow_session(&mut self, core: &mut ClientCore, now: Now, client: Handle) {
+        link_choice::follow_session(&mut self.state, core, now, client);
+    }
+
+    /// A client sends no more input. Returns true if its last reply will end the connection.
+    pub fn input_ended(&mut self, client: Handle) -> bool {
+        let still_reads = self.clients().can_get_replies(client);
+        if still_reads {
+            self.client_mut(client).end_with_last_reply();
+        }
+        still_reads
+    }
+
+    /// Disconnects a client, and writes the reason to the log.
+    pub fn expel(&mut self, core: &mut ClientCore, client: Handle, reason: &str) {
+        self.state.expel(core, client, reason);
+    }
+}
+
+/// Connections.
+impl Upstream {
+    /// A connection to a server that only this client uses.
+    pub fn take_own_link(&mut self, core: &ClientCore, client: Handle, server: usize) -> usize {
+        link_choice::take(&mut self.state, core, client, server, Purpose::Own)
+    }
+
+    /// Lets other clients use a connection after its last reply.
+    pub fn free_own_link(&mut self, core: &mut ClientCore, index: usize) {
+        link_choice::free(&mut self.state, core, index);
+    }
+
+    /// Begins a connection on which the owner itself talks to any server, also to one outside the pool.
+    ///
+    /// It begins with the usual greeting. Afterwards, each reply or message becomes an [`Event::Aside`], up to
+    /// [`Event::AsideEnded`]. The owner sets its own time limits, and a failure does not count against a server.
+    pub fn open_aside(&mut self, address: Address) -> LinkId {
+        let index = self.state.links_mut().take(None, LinkKind::default(), Purpose::Aside, None);
+        let link = self.state.link_mut(index).begin_attempt(index);
+        self.state.emit(Event::Connect { link, address });
+        link
+    }
+
+    /// Sends encoded requests, as soon as the connection is prepared.
+    pub fn send_aside(&mut self, core: &mut ClientCore, link: LinkId, requests: &[u8]) {
+        if let Some(index) = self.index_of(link) {
+            self.state.send_stream(core, index, |output| output.extend(requests));
         }
     }
 
-    /// Records that a connection to a server has failed.
-    pub(crate) fn server_failed(&mut self, now: Now, server: usize, reason: &str) {
-        let Settings { failure_limit, retry_ms, .. } = self.settings;
-        let limit = self.pool.avoids_failed_servers().then_some(failure_limit);
-        self.doubt_view();
-        if !self.pool.servers.failed(now, server, limit, retry_ms) {
+    pub fn close_aside(&mut self, core: &mut ClientCore, link: LinkId) {
+        if let Some(index) = self.index_of(link) {
+            self.state.drop_link(core, index);
+        }
+    }
+
+    /// The place of a connection, or `None` if it was given up.
+    #[inline]
+    pub fn index_of(&self, link: LinkId) -> Option<usize> {
+        self.state.links().index_of(link)
+    }
+
+    /// Whether a client would notice the end of a connection.
+    pub fn is_busy(&self, link: LinkId) -> bool {
+        self.index_of(link).is_some_and(|index| self.state.link(index).is_busy())
+    }
+
+    /// Whether the owner should read from a connection. The client of a tunnel can have enough to read.
+    pub fn wants_input(&self, core: &ClientCore, link: LinkId) -> bool {
+        tunnels::wants_input(&self.state, core, link)
+    }
+
+    /// A connection is open. The requests that prepare it come first.
+    pub fn open_link(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        id: LinkId,
+        identity: Identity,
+    ) -> Option<Handle> {
+        let index = self.index_of(id)?;
+        let mut session = core.new_session(now, identity);
+        session.kind = ClientKind::Server;
+        session.is_authenticated = true;
+        let own = questions::setup_requests(&self.state, index).map(|request| (request, Task::Usual));
+        let setup: Vec<_> = self.greeting.iter().cloned().chain(own).collect();
+        if let Some(server) = self.state.link(index).server() {
+            self.state.server_mut(server).record_opening(setup.len());
+        }
+        Some(self.state.link_mut(index).open(core, now, session, &setup))
+    }
+
+    /// The other side has closed a connection.
+    pub fn link_ended(&mut self, core: &mut ClientCore, now: Now, handle: Handle) {
+        let Some(index) = self.state.links().iter().position(|link| link.handle() == Some(handle)) else {
             return;
+        };
+        if let Some(server) = self.state.link(index).server() {
+            self.state.server_mut(server).record_end(LinkEnd::ClosedByServer);
+            self.replica_checks.hurry(now.monotonic);
         }
-        self.counters.ejections += 1;
-        if self.pool.is_ring() {
-            self.pool.redistribute();
-            self.notice(server, &format!("is ejected for {retry_ms} ms: {reason}"));
-        } else {
-            self.notice(server, &format!("gets no more requests until it answers: {reason}"));
+        if !self.state.link(index).requests().is_empty() {
+            return self.fail_link(core, now, index, HUNG_UP);
         }
-    }
-
-    /// A failed server has answered.
-    pub(crate) fn server_returned(&mut self, now: Now, server: usize) {
-        if !self.pool.is_ring() {
-            self.readmit(server, "answers again");
-            self.holds.hurry(now.monotonic);
+        // A healthy server can close connections that it finds idle. A new one shows whether it still works.
+        let is_shared = self.state.link(index).purpose() == Purpose::Shared;
+        self.state.reset(core, index);
+        if self.pool().avoids_failed_servers() && is_shared {
+            self.state.connect(index);
         }
     }
 
-    /// Tries the failed servers whose time has come.
-    fn try_failed_servers(&mut self, core: &mut ClientCore, now: Now) {
-        for server in self.pool.servers.take_due(now.monotonic, self.settings.retry_ms) {
-            if self.pool.is_ring() {
-                self.readmit(server, "returns to the pool");
-            } else if self.pool.servers[server].role == Role::Sentinel {
-                self.pool.servers.forgive(server);
-            } else {
-                self.probe(core, now, server, PROBE_MS);
+    /// An attempt to connect has failed.
+    pub fn link_failed(&mut self, core: &mut ClientCore, now: Now, link: LinkId, reason: &str) {
+        if let Some(index) = self.index_of(link) {
+            self.fail_link(core, now, index, reason);
+        }
+    }
+
+    fn fail_open_link(&mut self, core: &mut ClientCore, now: Now, index: usize, reason: &str) {
+        self.state.disconnect(core, index);
+        self.fail_link(core, now, index, reason);
+    }
+
+    /// Records a failure of a closed connection. Its requests get an error, or go to another server.
+    fn fail_link(&mut self, core: &mut ClientCore, now: Now, index: usize, reason: &str) {
+        let server = self.state.link(index).server();
+        let purpose = self.state.link(index).purpose();
+        if let Some(server) = server {
+            health::record_failure(&mut self.state, now, server, reason);
+        }
+        let error = error(&health::error_text(&self.state, server, reason));
+        self.retries.rescue(&mut self.state, core, now, index, &error);
+        if purpose == Purpose::Discovery {
+            self.views.lose_source(&mut self.state, now.monotonic);
+        }
+    }
+}
+
+/// Replies.
+impl Upstream {
+    /// Begins to read new bytes. The caller must call [`Upstream::read`] until it returns `None`.
+    #[inline]
+    pub(crate) fn input<'a>(&mut self, link: LinkId, bytes: &'a [u8]) -> Option<Input<'a>> {
+        let index = self.index_of(link)?;
+        Some(Input { link, bytes: self.state.link_mut(index).begin_input(bytes), at: 0 })
+    }
+
+    /// Passes replies to their clients, up to the next one that the caller must handle.
+    pub(crate) fn read<'a>(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        input: &'a mut Input<'_>,
+    ) -> Option<(Origin, &'a [u8])> {
+        while input.at < input.bytes.len() {
+            // A reply can end the use of its connection.
+            let index = self.index_of(input.link)?;
+            let start = input.at;
+            let rest = &input.bytes[start..];
+            if tunnels::deliver(&self.state, core, index, rest) {
+                return None;
+            }
+            let length = match self.state.link_mut(index).scan(rest) {
+                Ok(Some(length)) => length,
+                Ok(None) => break,
+                Err(()) => {
+                    self.fail_open_link(core, now, index, BAD_REPLY);
+                    return None;
+                }
+            };
+            input.at += length;
+            if let Some(origin) = self.take_reply(core, now, index, &rest[..length]) {
+                return Some((origin, &input.bytes[start..input.at]));
             }
         }
+        let index = self.index_of(input.link)?;
+        // The buffer of a large reply is freed at its end.
+        let partial = match input.at {
+            0 => std::mem::take(&mut input.bytes).into_owned(),
+            at => input.bytes[at..].to_vec(),
+        };
+        self.state.links_mut().end_input(index, partial);
+        self.state.end_if_unneeded(core, index);
+        None
     }
 
-    fn readmit(&mut self, server: usize, text: &str) {
-        self.pool.servers.forgive(server);
-        self.pool.redistribute();
-        self.notice(server, text);
+    /// Handles a reply of a server, unless it is for the owner.
+    #[inline]
+    fn take_reply(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) -> Option<Origin> {
+        let fatal_errors = self.state.settings().dialect.fatal_errors;
+        if reply[0] == b'-' && fatal_errors.iter().any(|start| reply.starts_with(start)) {
+            self.fail_open_link(core, now, index, BAD_REPLY);
+            return None;
+        }
+        let link = self.state.link_mut(index);
+        match (link.purpose(), link.owner()) {
+            (Purpose::Feed, Some(client)) if link.requests().is_empty() => {
+                return Some(Origin::Feed { client, link: index });
+            }
+            (Purpose::Private, Some(client)) if reply[0] == b'>' => return Some(Origin::Tracking(client)),
+            (Purpose::Aside, _) if link.requests().is_empty() => {
+                let link = link.id(index);
+                self.state.emit(Event::Aside { link, frame: reply.to_vec() });
+                return None;
+            }
+            _ => {}
+        }
+        if link.skip(reply) {
+            return None;
+        }
+        // A reply without a request: no later reply would reach its client.
+        let Some(expected) = link.take_request() else {
+            self.fail_open_link(core, now, index, BAD_REPLY);
+            return None;
+        };
+        let cause = if expected.skipped > 0 { link.end_batch(reply) } else { None };
+        self.take_expected(core, now, index, &expected, cause.as_deref().unwrap_or(reply))
     }
 
-    /// Writes a line about a server to the log.
-    pub(crate) fn notice(&mut self, server: usize, text: &str) {
-        self.events
-            .push_back(Event::Notice(format!("server {} {text}", self.pool.servers[server].report.name)));
+    /// Handles the reply to a request, unless it is for the owner.
+    #[inline]
+    fn take_expected(
+        &mut self,
+        core: &mut ClientCore,
+        now: Now,
+        index: usize,
+        expected: &Expected,
+        reply: &[u8],
+    ) -> Option<Origin> {
+        let link = self.state.link_mut(index);
+        let is_setup = link.count_setup();
+        if link.server().is_some_and(|server| health::record_reply(&mut self.state, server, reply.len())) {
+            self.retries.hurry(now.monotonic);
+        }
+        if expected.to.is_some() {
+            self.pass_on(core, now, index, expected, reply);
+        } else {
+            if self.state.settings().dialect.repeats_requests {
+                self.state.link_mut(index).drop_copy(expected);
+            }
+            if self.state.link(index).purpose() == Purpose::Discovery && !is_setup {
+                return Some(Origin::Source);
+            }
+            self.take_own_reply(core, now, index, expected.task, reply);
+        }
+        if is_setup {
+            self.state.link_mut(index).send_waiting(core);
+        }
+        None
+    }
+
+    /// Gives the reply to a request without a client to the part that has asked.
+    fn take_own_reply(&mut self, core: &mut ClientCore, now: Now, index: usize, task: Task, reply: &[u8]) {
+        let state = &mut self.state;
+        let link = state.link(index);
+        match (task, link.server()) {
+            (Task::Probe, _) => self.retries.take_probe(state, core, now, index, reply),
+            (Task::Version, Some(server)) => versions::take_answer(state, server, reply),
+            (Task::ReplicaCheck, Some(server)) => replicas::take_answer(state, server, reply),
+            (Task::StreamEnd, _) => {
+                let reader = link.requests().back().and_then(|last| last.to);
+                if let Some(wait) = reader.and_then(|to| state.client_mut(to.client).wait_mut()) {
+                    wait.streams().take_answer(reply);
+                }
+            }
+            (Task::WatchCheck, _) => {
+                if let Some(client) = link.owner() {
+                    state.emit(Event::WatchChecked { client, reply: reply.to_vec() });
+                }
+            }
+            _ if task == Task::Ignored || reply[0] != b'-' => {}
+            // A server that runs a script must still get SCRIPT KILL.
+            _ if link.purpose() == Purpose::Aside && !reply.starts_with(b"-BUSY ") => {
+                self.fail_open_link(core, now, index, BAD_REPLY);
+            }
+            (_, Some(server)) => {
+                let dialect = state.settings().dialect;
+                let text = String::from_utf8_lossy(&reply[1..]);
+                let text = format!("refuses a request of {}: {}", dialect.owner, text.trim_end());
+                state.notice(server, &text);
+                // Without its password or its database, the connection is useless. The old proxies continue with it.
+                if dialect.needs_setup {
+                    self.fail_open_link(core, now, index, &text);
+                }
+            }
+            (_, None) => {}
+        }
+    }
+
+    /// Gives a client its reply, or sends the request again.
+    #[inline]
+    fn pass_on(&mut self, core: &mut ClientCore, now: Now, index: usize, expected: &Expected, reply: &[u8]) {
+        let Some(to) = &expected.to else { return };
+        let state = &mut self.state;
+        let duration_us = now.monotonic.0.saturating_sub(expected.since.0);
+        if state.settings().dialect.repeats_requests {
+            state.record_return(core, expected);
+            let is_slow = self.slow_requests.is_slow(duration_us);
+            let is_miss = replicas::is_miss(state, index, expected, reply);
+            let is_unusual = reply[0] == b'!' || reply[0] == b'-' && Redirection::read(reply).is_some();
+            if is_unusual || is_miss || is_slow || self.retries.has_held(to.client) {
+                let request = state.link_mut(index).take_copy(expected);
+                let exchange = Exchange { link: index, expected, request: &request, reply };
+                if handover::take_back(state, core, exchange)
+                    || is_miss && retries::read_from_primary(state, core, now, exchange)
+                    || self.retries.redirect(state, core, now, exchange)
+                {
+                    return;
+                }
+                if let Some(server) = state.link(index).server().filter(|_| is_slow)
+                    && let Some(text) = self.slow_requests.record(core, now, to.client, &request, duration_us)
+                {
+                    state.notice(server, &text);
+                }
+            } else {
+                state.link_mut(index).drop_copy(expected);
+            }
+        }
+        if let Some(command) = expected.command {
+            if command.id == CommandId::Exec && expected.recipient(core).is_some() {
+                link_choice::publish_after_exec(state, core, now, to.client, reply);
+            }
+            core.account(command, duration_us);
+        }
+        if let Some(server) = state.link(index).server() {
+            state.record_latency(server, expected.command, duration_us);
+        }
+        let own = (expected.task == Task::Restricted).then(|| only_result(reply));
+        state.answer(core, expected, Answer::Reply(own.as_deref().unwrap_or(reply)));
     }
 }

@@ -90,12 +90,8 @@ impl Discovery {
     /// Chooses the next server that can be asked.
     fn choose_source(&self, upstream: &mut Upstream) {
         let known =
-            upstream.pool().servers().filter(|server| (server.role == Role::Sentinel) != self.is_cluster);
-        let known = known.map(|server| ServerAddress {
-            address: server.address.clone(),
-            password: server.password.clone(),
-        });
-        let mut sources: Vec<ServerAddress> = known.collect();
+            upstream.pool().servers().filter(|server| (server.role() == Role::Sentinel) != self.is_cluster);
+        let mut sources: Vec<_> = known.map(|server| server.address_with_password().clone()).collect();
         for seed in &self.seeds {
             if !sources.iter().any(|source| source.address == seed.address) {
                 sources.push(seed.clone());

@@ -79,9 +79,9 @@ impl Memory {
     ) -> bool {
         let output_bytes = core.clients.session(client).map_or(0, |session| session.output.len());
         let max_bytes = self.max_bytes.map_or(u64::MAX, |max| max / 8).min(READING_MAX_BYTES);
-        upstream.has_enough(client, limit_divisor)
+        upstream.clients().has_enough(client, limit_divisor)
             || (output_bytes * limit_divisor) as u64 > max_bytes && load.is_reading()
-            || self.is_over() && upstream.owes_replies(client)
+            || self.is_over() && upstream.clients().owes_replies(client)
     }
 }
 
@@ -127,7 +127,7 @@ impl ProxyServer {
             let bytes = session.output.len()
                 + session.memory.input_bytes
                 + self.relay.queued_bytes(client)
-                + self.upstream.waiting_bytes(client);
+                + self.upstream.clients().waiting_bytes(client);
             let is_cause = bytes as u64 >= great_bytes || state.is_some_and(|state| !state.load.is_reading());
             (is_cause && bytes >= SMALL_CLIENT_BYTES).then_some((client, bytes))
         });
@@ -141,9 +141,9 @@ impl ProxyServer {
     /// Disconnects silent clients. A client that waits for a reply or a message, or reads one, is not silent.
     pub(super) fn close_idle_clients(&mut self, now: Now) {
         for (client, state) in (0..).map(Handle).zip(&mut self.clients) {
-            let waits = self.upstream.owes_replies(client)
+            let waits = self.upstream.clients().owes_replies(client)
                 || self.relay.is_subscriber(client)
-                || self.upstream.tunnel(client).is_some();
+                || self.upstream.clients().tunnel(client).is_some();
             if (std::mem::replace(&mut state.load.was_active, waits) || waits)
                 && let Some(session) = self.core.clients.session_mut(client)
             {

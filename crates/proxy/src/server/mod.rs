@@ -157,7 +157,7 @@ impl ProxyServer {
         let clients = self.core.clients.iter().filter(|(_, session)| session.kind == ClientKind::Normal);
         let clients: Vec<Handle> = clients.map(|(client, _)| client).collect();
         for client in clients {
-            if self.upstream.can_get_replies(client) {
+            if self.upstream.clients().can_get_replies(client) {
                 self.relay().end_after_replies(client);
             } else {
                 self.core.close(client, Close::AfterReply);
@@ -178,7 +178,7 @@ impl ProxyServer {
             accepted: stats.connections,
             clients: self.core.clients.count() as u64,
             client_errors: stats.protocol_errors,
-            responses: self.report.requests.saturating_sub(self.upstream.open_requests() as u64),
+            responses: self.report.requests.saturating_sub(self.upstream.clients().open_requests() as u64),
             received_bytes: stats.input_bytes,
             sent_bytes: stats.output_bytes,
             commands: commands
@@ -371,7 +371,7 @@ impl ClientService for ProxyServer {
     }
 
     fn has_deferred_request(&self, handle: Handle) -> bool {
-        self.upstream.has_deferred_request(&self.core, handle)
+        self.upstream.clients().has_deferred_request(&self.core, handle)
     }
 
     fn output_sent(&mut self, handle: Handle, count: usize) {

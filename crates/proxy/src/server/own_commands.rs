@@ -33,7 +33,7 @@ impl ProxyServer {
             Some(CommandId::Info) => self.ask_for_info(&call),
             _ if matches!(self.rules, Rules::Listed(_)) => self.run_listed_command(call),
             Some(CommandId::Reset) => {
-                if self.upstream.owes_replies(client) {
+                if self.upstream.clients().owes_replies(client) {
                     return self.relay().pause(client, PauseCause::Replies);
                 }
                 self.relay().forget(client);
@@ -84,7 +84,7 @@ impl ProxyServer {
         let database = parse_i64(database).ok_or(errors::NOT_AN_INTEGER)?;
         let database = i32::try_from(database).map_err(|_| errors::NOT_AN_INT32)?;
         let database = u32::try_from(database).ok().filter(|&database| database < self.config.databases);
-        self.upstream.select(client, database.ok_or(errors::DB_OUT_OF_RANGE)?);
+        self.upstream.client_mut(client).select(database.ok_or(errors::DB_OUT_OF_RANGE)?);
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ impl ProxyServer {
                 if self.select(client, request.argument(1)).is_err() {
                     return self.relay().reply(client, b"-ERR invalid DB index\r\n");
                 }
-                self.upstream.wait_for_replies(client);
+                self.upstream.client_mut(client).wait_for_replies();
                 reply.ok();
             }
             Some(CommandId::Command) => reply.array(0),

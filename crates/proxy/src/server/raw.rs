@@ -70,7 +70,7 @@ impl ProxyServer {
         self.pass_raw(now, client, request, link);
         if ends {
             self.clients[client.0 as usize].raw = None;
-            self.upstream.wait_for_replies(client);
+            self.upstream.client_mut(client).wait_for_replies();
             self.upstream.free_own_link(&mut self.core, link);
         }
         RequestStatus::Done

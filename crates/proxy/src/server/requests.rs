@@ -29,7 +29,7 @@ impl ProxyServer {
         if self.clients[index].raw.is_some() {
             return self.run_raw(now, client, request);
         }
-        if let Some(link) = self.upstream.tunnel(client) {
+        if let Some(link) = self.upstream.clients().tunnel(client) {
             return match self.check_user_in_tunnel(now, client, &request) {
                 Ok(()) => self.relay().pass_through_tunnel(client, link, &request),
                 Err(refusal) => self.relay().refuse(client, &refusal),

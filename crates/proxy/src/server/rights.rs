@@ -114,7 +114,7 @@ impl ProxyServer {
         match self.core.use_configured_users() {
             Ok(changed) => {
                 for client in changed {
-                    if self.relay.is_subscriber(client) || self.upstream.tunnel(client).is_some() {
+                    if self.relay.is_subscriber(client) || self.upstream.clients().tunnel(client).is_some() {
                         self.core.close(client, Close::Now);
                     }
                 }

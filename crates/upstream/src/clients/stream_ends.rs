@@ -1,8 +1,8 @@
 //! The ids `$` and `+` of a blocked XREAD. On the next server they would skip entries, so the proxy asks the first one for their values.
 
+use crate::encoded::encoded_words;
 use crate::replies::{Redirection, bulk, elements};
 use shoal_protocol::Request;
-use shoal_protocol::value::encode_request;
 
 #[derive(Debug, Default)]
 pub(crate) struct StreamEnds {
@@ -49,9 +49,7 @@ impl StreamEnds {
         self.next = 0;
         let question = |end: &mut End| {
             end.state = State::Asked;
-            let mut bytes = Vec::new();
-            encode_request(&[&b"XREVRANGE"[..], &end.key, b"+", b"-", b"COUNT", b"1"], &mut bytes);
-            bytes
+            encoded_words(&[&b"XREVRANGE"[..], &end.key, b"+", b"-", b"COUNT", b"1"])
         };
         self.ends.iter_mut().filter(|end| end.state != State::Known).map(question).collect()
     }

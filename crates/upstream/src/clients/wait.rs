@@ -1,9 +1,8 @@
 //! The time limits of a command that waits for data, such as BLPOP. The command keeps its end when it moves to another server.
 
-use crate::clients::stream_ends::StreamEnds;
-use crate::links::Expected;
-use crate::retries::ACCEPTED;
-use shoal_protocol::value::encode_request;
+use super::stream_ends::StreamEnds;
+use crate::encoded::{ACCEPTED, encoded_words};
+use crate::expected::Expected;
 use shoal_protocol::{CommandId, OwnedRequest, Request, RequestReader};
 use shoal_state_machine::Monotonic;
 
@@ -22,9 +21,9 @@ pub(crate) struct Wait {
     failures: Option<(Monotonic, Monotonic)>,
     /// The server that may have carried out the command, and the time at which its connection failed.
     lost: Option<(usize, Monotonic)>,
-    pub streams: StreamEnds,
+    streams: StreamEnds,
     /// The command, for another check of its rights.
-    pub request: OwnedRequest,
+    request: OwnedRequest,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +46,14 @@ impl Wait {
             streams,
             request: OwnedRequest::new(request.iter()),
         }
+    }
+
+    pub fn request(&self) -> Request<'_> {
+        self.request.as_request()
+    }
+
+    pub fn streams(&mut self) -> &mut StreamEnds {
+        &mut self.streams
     }
 
     /// Records that the command was on a failed connection. Returns false if no other attempt is possible.
@@ -94,9 +101,7 @@ impl Wait {
         for (place, word) in changes {
             *words.get_mut(place)? = word;
         }
-        let mut bytes = Vec::new();
-        encode_request(&words, &mut bytes);
-        Some(bytes)
+        Some(encoded_words(&words))
     }
 }
 

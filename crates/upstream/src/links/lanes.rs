@@ -10,7 +10,6 @@
 //! In a range, clients take the first lane on which no large reply is arriving. A client changes its lane
 //! only without open requests, so its requests keep their order.
 
-use crate::upstream::Upstream;
 use shoal_protocol::Command;
 use shoal_protocol::command::{Categories, Flags};
 use std::ops::Range;
@@ -62,16 +61,12 @@ impl Lanes {
     pub fn must_leave(self, lane: u8, reply_bytes: usize) -> bool {
         self.is_large(reply_bytes) && lane != HEAVY
     }
-}
 
-impl Upstream {
     /// Must follow the begin and the end of a large reply.
-    #[cold]
-    pub(crate) fn review_lanes(&mut self) {
-        let is_clogged = |lane| self.links.iter().any(|link| link.is_clogged() && link.kind.lane == lane);
+    pub fn review(&mut self, is_clogged: impl Fn(u8) -> bool) {
         let first_free =
             |lanes: Range<u8>| lanes.clone().find(|&lane| !is_clogged(lane)).unwrap_or(lanes.start);
-        self.lanes.usual = first_free(USUAL);
-        self.lanes.for_slow_reads = first_free(FOR_SLOW_READS);
+        self.usual = first_free(USUAL);
+        self.for_slow_reads = first_free(FOR_SLOW_READS);
     }
 }

@@ -1,10 +1,8 @@
 //! One connection to a server: its state, its open requests, and the bytes in both directions.
-//!
-//! The public fields say whom the connection serves. `links.rs` sets them.
 
-use crate::links::lanes::Lanes;
-use crate::links::{Expected, LinkKind, Purpose, Recipient, Task};
-use crate::pool::servers::ServerReport;
+use super::lanes::Lanes;
+use crate::expected::{Expected, Recipient, Task};
+use crate::pool::ServerReport;
 use crate::replies::Batch;
 use shoal_protocol::OutputBuffer;
 use shoal_protocol::scanner::ReplyScanner;
@@ -35,6 +33,33 @@ impl LinkId {
     }
 }
 
+/// Who uses a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The requests of all clients.
+    #[default]
+    Shared,
+    /// One client at a time, for transactions and commands that wait.
+    Own,
+    /// The messages for one subscriber.
+    Feed,
+    /// All requests of one client to this server, for client-side caching.
+    Private,
+    /// The questions of the proxy about the present servers.
+    Discovery,
+    /// Those of the owner with any server. See [`crate::Upstream::open_aside`].
+    Aside,
+}
+
+/// The state that the clients of a connection share.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LinkKind {
+    pub database: u32,
+    pub is_resp3: bool,
+    /// See [`Lanes`]. Only shared connections differ in it.
+    pub lane: u8,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
     #[default]
@@ -47,11 +72,11 @@ enum State {
 #[derive(Debug, Default)]
 pub(crate) struct Link {
     /// `None` after the server has left the pool. The connection then ends with its last reply.
-    pub server: Option<usize>,
-    pub kind: LinkKind,
-    pub purpose: Purpose,
+    server: Option<usize>,
+    kind: LinkKind,
+    purpose: Purpose,
     /// The client that uses the connection alone now.
-    pub owner: Option<Handle>,
+    owner: Option<Handle>,
     attempt: u32,
     state: State,
     expected: VecDeque<Expected>,
@@ -63,8 +88,7 @@ pub(crate) struct Link {
     setup_missing: usize,
     /// Requests that wait until the connection is open and prepared.
     waiting: OutputBuffer,
-    /// The time at which the proxy has learned that the server is no longer a primary.
-    pub replaced_at: Option<Monotonic>,
+    replaced_at: Option<Monotonic>,
     batch: Batch,
     /// The held requests to which the probes in `expected` belong.
     probes: VecDeque<Recipient>,
@@ -75,7 +99,83 @@ pub(crate) struct Link {
     is_clogged: bool,
 }
 
+/// Whom the connection serves.
 impl Link {
+    #[inline]
+    pub fn server(&self) -> Option<usize> {
+        self.server
+    }
+
+    pub fn kind(&self) -> LinkKind {
+        self.kind
+    }
+
+    #[inline]
+    pub fn purpose(&self) -> Purpose {
+        self.purpose
+    }
+
+    #[inline]
+    pub fn owner(&self) -> Option<Handle> {
+        self.owner
+    }
+
+    pub fn assign(&mut self, server: Option<usize>, kind: LinkKind, purpose: Purpose, owner: Option<Handle>) {
+        self.server = server;
+        self.kind = kind;
+        self.purpose = purpose;
+        self.owner = owner;
+    }
+
+    /// Returns the former kind.
+    pub fn replace_kind(&mut self, kind: LinkKind) -> LinkKind {
+        std::mem::replace(&mut self.kind, kind)
+    }
+
+    /// Lets other clients use the connection after its last reply. Returns false if its purpose forbids that.
+    pub fn free(&mut self) -> bool {
+        let may_be_freed = matches!(self.purpose, Purpose::Own | Purpose::Feed);
+        if may_be_freed {
+            self.purpose = Purpose::Own;
+            self.owner = None;
+        }
+        may_be_freed
+    }
+
+    pub fn take_owner(&mut self) -> Option<Handle> {
+        self.owner.take()
+    }
+
+    /// Lets the connection end with its last reply.
+    pub fn retire(&mut self) {
+        self.server = None;
+    }
+
+    /// Whether a client would notice the end of the connection.
+    pub fn is_busy(&self) -> bool {
+        !self.expected.is_empty() || self.owner.is_some()
+    }
+
+    /// Whether the connection is retired, and has its last reply.
+    #[inline]
+    pub fn is_done(&self) -> bool {
+        self.server.is_none() && !self.is_closed() && !self.is_busy() && self.purpose != Purpose::Aside
+    }
+
+    /// The time at which the owner has learned that the server is no longer a primary.
+    pub fn replaced_at(&self) -> Option<Monotonic> {
+        self.replaced_at
+    }
+
+    pub fn set_replaced_at(&mut self, at: Option<Monotonic>) {
+        self.replaced_at = at;
+    }
+
+    /// Whether a request with this task has no reply yet.
+    pub fn awaits(&self, task: Task) -> bool {
+        self.expected.iter().any(|expected| expected.task == task)
+    }
+
     /// The latest attempt at the place with this index.
     pub fn id(&self, index: usize) -> LinkId {
         LinkId { index: index as u32, attempt: self.attempt }

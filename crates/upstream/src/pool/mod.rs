@@ -3,15 +3,17 @@
 //! Keys with the same home can be in one request. The home is the server itself in a ring, a group, or the slot of a cluster.
 
 mod ring;
-pub mod servers;
+mod servers;
 mod shards;
 
-use crate::layout::{Address, Layout, ServerAddress, ServersConfig};
-use crate::pool::servers::{Data, Role, Server, ServerReport, Servers};
-use crate::views::{NamedShard, View};
+pub(crate) use servers::{Data, LinkEnd};
+pub use servers::{Role, Server, ServerReport};
+
+use crate::layout::{Address, Layout, NamedShard, ServerAddress, ServersConfig, View};
 use ring::RingPool;
+use servers::Servers;
 use shards::{Shard, ShardPool};
-use shoal_state_machine::Rng;
+use shoal_state_machine::{Monotonic, Now, Rng};
 
 enum Kind {
     Ring(RingPool),
@@ -21,17 +23,19 @@ enum Kind {
 /// The present servers, and their keys.
 pub struct Pool {
     kind: Kind,
-    pub(crate) servers: Servers,
+    servers: Servers,
     /// The servers of shards that the configuration names.
     listed: Vec<ServerAddress>,
     rng: Rng,
     /// The version at the last call of [`Pool::take_change`].
     followed_version: Option<u64>,
+    /// The time since which no source has given a view.
+    view_missing_since: Option<Monotonic>,
 }
 
 impl Pool {
     /// With `has_views`, the servers of groups are not known yet.
-    pub(crate) fn new(config: &ServersConfig, has_views: bool, rng: Rng) -> Self {
+    pub(crate) fn new(now: Monotonic, config: &ServersConfig, has_views: bool, rng: Rng) -> Self {
         let (mut servers, mut listed) = (Servers::default(), Vec::new());
         let kind = match config {
             ServersConfig::Ring(ring) => {
@@ -61,13 +65,22 @@ impl Pool {
                 Kind::Shards(pool)
             }
         };
-        Self { kind, servers, listed, rng, followed_version: None }
+        Self {
+            kind,
+            servers,
+            listed,
+            rng,
+            followed_version: None,
+            view_missing_since: has_views.then_some(now),
+        }
     }
 
-    /// Uses another configuration. Returns the former servers.
-    pub(crate) fn replace(&mut self, config: &ServersConfig, has_views: bool) -> Servers {
-        let new = Self::new(config, has_views, self.rng.clone());
-        std::mem::replace(self, new).servers
+    /// Uses another configuration. The servers that stay keep their health and their counters.
+    pub(crate) fn replace(&mut self, now: Monotonic, config: &ServersConfig, has_views: bool) {
+        let new = Self::new(now, config, has_views, self.rng.clone());
+        let former = std::mem::replace(self, new).servers;
+        self.servers.inherit(&former);
+        self.redistribute();
     }
 
     #[inline]
@@ -79,6 +92,16 @@ impl Pool {
         self.servers.iter().map(|(_, server)| server)
     }
 
+    #[inline]
+    pub(crate) fn server_mut(&mut self, server: usize) -> &mut Server {
+        &mut self.servers[server]
+    }
+
+    /// The indexes of the servers that meet a condition.
+    pub(crate) fn servers_that(&self, is_meant: impl Fn(&Server) -> bool) -> Vec<usize> {
+        self.servers.iter().filter(|(_, server)| is_meant(server)).map(|(index, _)| index).collect()
+    }
+
     /// The server with keys at this address.
     pub fn find(&self, address: &Address) -> Option<usize> {
         self.servers.find(address, false)
@@ -87,9 +110,7 @@ impl Pool {
     /// One home for each part of the keys, in a fixed order.
     pub fn all_homes(&self) -> Vec<usize> {
         match &self.kind {
-            Kind::Ring(_) => {
-                self.servers.iter().filter(|(_, server)| !server.is_away()).map(|(index, _)| index).collect()
-            }
+            Kind::Ring(_) => self.servers_that(|server| !server.is_away()),
             Kind::Shards(shards) => (0..shards.shards().len()).map(|shard| shards.home_in(shard)).collect(),
         }
     }
@@ -178,13 +199,67 @@ impl Pool {
         }
     }
 
+    pub(crate) fn primary_of(&mut self, key: &[u8]) -> Option<usize> {
+        let home = self.home_of(key)?;
+        self.server_at(home, false)
+    }
+
+    /// The address of the server that has the channels of the pool.
+    pub(crate) fn channel_address(&mut self) -> Option<Address> {
+        self.primary_of(b"").map(|server| self.servers[server].address().clone())
+    }
+
+    /// Records that a connection to a server has failed. Returns true if the server is away from now on.
+    pub(crate) fn record_failure(&mut self, now: Now, server: usize, limit: u32, retry_ms: u64) -> bool {
+        let limit = self.avoids_failed_servers().then_some(limit);
+        let is_away = self.servers[server].record_failure(now, limit, retry_ms);
+        if is_away && self.is_ring() {
+            self.redistribute();
+        }
+        is_away
+    }
+
+    /// Gives a server that was away its keys again.
+    pub(crate) fn readmit(&mut self, server: usize) {
+        self.servers[server].forgive();
+        self.redistribute();
+    }
+
+    /// The time when the next failed server is tried again.
+    pub(crate) fn wake_at(&self) -> Option<Monotonic> {
+        self.servers.wake_at()
+    }
+
+    /// The failed servers that must be tried now. If they fail again, the next time is `retry_ms` later.
+    pub(crate) fn take_due(&mut self, now: Monotonic, retry_ms: u64) -> Vec<usize> {
+        self.servers.take_due(now, retry_ms)
+    }
+
+    /// Forgets a server. Nothing may use its index any more.
+    pub(crate) fn remove(&mut self, server: usize) {
+        self.servers.remove(server);
+    }
+
+    pub(crate) fn reset_counters(&mut self) {
+        self.servers.reset_counters();
+    }
+
+    pub(crate) fn view_missing_since(&self) -> Option<Monotonic> {
+        self.view_missing_since
+    }
+
+    /// Records that a source has given no view.
+    pub(crate) fn miss_view(&mut self, now: Monotonic) {
+        self.view_missing_since.get_or_insert(now);
+    }
+
     /// Whether a server belongs to a shard.
     pub(crate) fn has_shard_with(&self, server: usize) -> bool {
         matches!(&self.kind, Kind::Shards(shards) if shards.shard_with(server).is_some())
     }
 
     /// Distributes the keys again after a server has failed or returned.
-    pub(crate) fn redistribute(&mut self) {
+    fn redistribute(&mut self) {
         if let Kind::Ring(ring) = &mut self.kind {
             ring.update(&self.servers);
         }
@@ -201,7 +276,7 @@ impl Pool {
     pub(crate) fn learn_named(&mut self, mut address: Address, named_by: Option<usize>) -> usize {
         if let Address::Tcp { host, .. } = &mut address
             && let Some(Address::Tcp { host: known, .. }) =
-                named_by.map(|server| &self.servers[server].address)
+                named_by.map(|server| self.servers[server].address())
             && host.is_empty()
         {
             host.clone_from(known);
@@ -213,12 +288,13 @@ impl Pool {
     pub(crate) fn learn_move(&mut self, slot: u16, address: Address, named_by: Option<usize>) -> usize {
         let server = self.learn_named(address, named_by);
         if let Kind::Shards(shards) = &mut self.kind {
-            shards.move_slot(slot, server, &self.servers[server].report.name);
+            shards.move_slot(slot, server, self.servers[server].name());
         }
         server
     }
 
     pub(crate) fn learn_view(&mut self, view: View) {
+        self.view_missing_since = None;
         match view {
             View::Groups { groups, sentinels } => {
                 for (place, named) in groups {
@@ -258,10 +334,7 @@ impl Pool {
                 (false, None) => Role::FoundReplica,
             };
             let server = self.learn(&known.unwrap_or(ServerAddress { address, password: None }), role);
-            self.servers[server].role = role;
-            if is_primary {
-                self.servers[server].data = Data::Unknown;
-            }
+            self.servers[server].set_role(role);
             server
         };
         let primary = Some(index(named.primary, true));
@@ -271,13 +344,12 @@ impl Pool {
 
     pub(crate) fn report(&self, index: usize) -> ServerReport {
         let server = &self.servers[index];
-        let mut report = ServerReport { is_away: server.is_away(), ..server.report.clone() };
-        report.address = server.address.to_string();
+        let mut report = server.report();
         if let Kind::Shards(shards) = &self.kind {
-            report.role = Some(server.role);
+            report.role = Some(server.role());
             report.shard =
                 shards.shard_with(index).map(|shard| shards.shards()[shard].name.clone()).unwrap_or_default();
-            report.centre = shards.centre_of(&server.address.to_string()).unwrap_or_default().to_owned();
+            report.centre = shards.centre_of(&report.address).unwrap_or_default().to_owned();
         }
         report
     }

@@ -1,8 +1,8 @@
 //! Independent servers. A key belongs to one of those that are not ejected.
 
+use super::servers::Servers;
 use crate::layout::RingConfig;
 use crate::placement::{Ring, Server, hash_part};
-use crate::pool::servers::Servers;
 use shoal_state_machine::Rng;
 
 pub struct RingPool {
@@ -52,5 +52,5 @@ impl RingPool {
 fn ring(config: &RingConfig, servers: &Servers) -> Ring {
     let names: Vec<Server<'_>> =
         config.servers.iter().map(|server| Server { name: &server.name, weight: server.weight }).collect();
-    Ring::new(config.distribution, &names, |server| !servers[server].health.is_away())
+    Ring::new(config.distribution, &names, |server| !servers[server].is_away())
 }

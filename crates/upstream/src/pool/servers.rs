@@ -1,8 +1,7 @@
 //! The servers that a pool knows, and their health.
 
-use crate::latency::Steps;
+use crate::latency::{LatencyMonitor, Steps};
 use crate::layout::{Address, ServerAddress};
-use crate::links::LinkKind;
 use shoal_server_core::Histogram;
 use shoal_state_machine::{Monotonic, Now};
 use std::ops::{Index, IndexMut};
@@ -20,7 +19,7 @@ pub enum Role {
 
 /// The data of a replica, from the worst to the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Data {
+pub(crate) enum Data {
     /// The replica was not asked yet, or may have restarted since.
     Unknown,
     Missing,
@@ -31,7 +30,7 @@ pub enum Data {
 
 /// The failures since the last good reply.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Health {
+struct Health {
     failures: u32,
     /// The time of the first of them.
     failing_since: Option<Monotonic>,
@@ -39,63 +38,184 @@ pub struct Health {
     away_until: Option<Monotonic>,
 }
 
-impl Health {
-    pub fn is_failing(&self) -> bool {
-        self.failures > 0
-    }
-
-    #[inline]
-    pub fn is_away(&self) -> bool {
-        self.away_until.is_some()
-    }
+/// The way in which a connection to a server has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LinkEnd {
+    ClosedByServer,
+    TimedOut,
+    /// Also follows the other two if requests were open.
+    Failed,
 }
 
 #[derive(Debug)]
 pub struct Server {
-    pub address: Address,
-    /// `None` means the password of the pool.
-    pub password: Option<String>,
-    pub role: Role,
-    pub(crate) health: Health,
-    pub(crate) data: Data,
+    address: ServerAddress,
+    role: Role,
+    health: Health,
+    data: Data,
     /// The Redis version that the server has reported last.
-    pub(crate) version: Option<[u8; 3]>,
+    version: Option<[u8; 3]>,
     /// The number of requests without a reply.
-    pub(crate) open_requests: u32,
-    /// The shared connections by their kind, as indexes of the pool's connections.
-    pub(crate) links: Vec<(LinkKind, Box<[usize]>)>,
-    pub(crate) report: ServerReport,
+    open_requests: u32,
+    report: ServerReport,
     /// The server has left the pool, and its place can be used again.
     is_gone: bool,
 }
 
 impl Server {
-    pub(crate) fn new(address: &ServerAddress, name: &str, role: Role) -> Self {
+    pub(super) fn new(address: &ServerAddress, name: &str, role: Role) -> Self {
         Self {
-            address: address.address.clone(),
-            password: address.password.clone(),
+            address: address.clone(),
             role,
             health: Health::default(),
             data: Data::Unknown,
             version: None,
             open_requests: 0,
-            links: Vec::new(),
             report: ServerReport { name: name.to_owned(), ..ServerReport::default() },
             is_gone: false,
         }
     }
 
-    #[inline]
-    pub fn is_away(&self) -> bool {
-        self.health.is_away()
+    pub fn address(&self) -> &Address {
+        &self.address.address
     }
 
-    pub fn is_replica(&self) -> bool {
+    pub fn address_with_password(&self) -> &ServerAddress {
+        &self.address
+    }
+
+    #[inline]
+    pub fn role(&self) -> Role {
+        self.role
+    }
+
+    /// Whether the server has failed too often, and gets no requests.
+    #[inline]
+    pub(crate) fn is_away(&self) -> bool {
+        self.health.away_until.is_some()
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.health.failures > 0
+    }
+
+    /// How long the server has failed already.
+    pub(crate) fn failing_ms(&self, now: Monotonic) -> u64 {
+        self.health.failing_since.map_or(0, |since| now.ms_since(since))
+    }
+
+    #[inline]
+    pub(crate) fn is_replica(&self) -> bool {
         matches!(self.role, Role::ListedReplica | Role::FoundReplica)
     }
 
-    pub(crate) fn is_unchecked_replica(&self) -> bool {
-        self.is_replica() && self.data == Data::Unknown
+    pub(crate) fn name(&self) -> &str {
+        &self.report.name
+    }
+
+    #[inline]
+    pub(crate) fn data(&self) -> Data {
+        self.data
+    }
+
+    pub(crate) fn set_data(&mut self, data: Data) {
+        self.data = data;
+    }
+
+    pub(crate) fn version(&self) -> Option<[u8; 3]> {
+        self.version
+    }
+
+    pub(crate) fn set_version(&mut self, version: [u8; 3]) {
+        self.version = Some(version);
+    }
+
+    pub(crate) fn open_requests(&self) -> u32 {
+        self.open_requests
+    }
+
+    pub(crate) fn record_attempt(&mut self) {
+        self.report.attempts += 1;
+    }
+
+    /// A connection is open, and begins with this number of requests.
+    pub(crate) fn record_opening(&mut self, requests: usize) {
+        self.report.opened += 1;
+        self.open_requests += requests as u32;
+    }
+
+    #[inline]
+    pub(crate) fn record_request(&mut self, bytes: usize) {
+        self.open_requests += 1;
+        self.report.requests += 1;
+        self.report.request_bytes += bytes as u64;
+    }
+
+    /// Records a reply, which ends a row of failures.
+    #[inline]
+    pub(crate) fn record_reply(&mut self, bytes: usize) {
+        self.open_requests = self.open_requests.saturating_sub(1);
+        self.report.responses += 1;
+        self.report.response_bytes += bytes as u64;
+        self.health.failures = 0;
+        self.health.failing_since = None;
+    }
+
+    #[inline]
+    pub(crate) fn record_latency(&mut self, duration_us: u64) {
+        self.report.latencies.record_us(duration_us);
+        self.report.duration_us += duration_us;
+    }
+
+    /// Records a request that the monitor at this place covers.
+    pub(crate) fn record_monitored(&mut self, monitors: &[LatencyMonitor], place: usize, duration_us: u64) {
+        if self.report.monitors.len() != monitors.len() {
+            self.report.monitors = Steps::for_all(monitors);
+        }
+        self.report.monitors[place].record(&monitors[place], duration_us);
+    }
+
+    pub(crate) fn record_lost_requests(&mut self, count: usize) {
+        self.open_requests = self.open_requests.saturating_sub(count as u32);
+    }
+
+    /// The server may have restarted, so its data are in doubt.
+    pub(crate) fn record_end(&mut self, end: LinkEnd) {
+        self.data = Data::Unknown;
+        match end {
+            LinkEnd::ClosedByServer => self.report.ends += 1,
+            LinkEnd::TimedOut => self.report.timeouts += 1,
+            LinkEnd::Failed => self.report.errors += 1,
+        }
+    }
+
+    /// Records a failure. `limit` is the number of failures after which the server is away for a time, or `None` if
+    /// it never is. Returns true if it is away from now on.
+    pub(super) fn record_failure(&mut self, now: Now, limit: Option<u32>, retry_ms: u64) -> bool {
+        self.health.failures = self.health.failures.saturating_add(1);
+        self.health.failing_since.get_or_insert(now.monotonic);
+        if self.is_away() || limit.is_none_or(|limit| self.health.failures < limit) {
+            return false;
+        }
+        self.health.away_until = Some(now.monotonic.plus_ms(retry_ms));
+        self.report.ejected_at_unix_us = now.unix_us;
+        true
+    }
+
+    /// Lets the server take part again, as if it had never failed.
+    pub(crate) fn forgive(&mut self) {
+        self.health = Health::default();
+    }
+
+    pub(super) fn set_role(&mut self, role: Role) {
+        self.role = role;
+        if role == Role::Primary {
+            self.data = Data::Unknown;
+        }
+    }
+
+    pub(super) fn report(&self) -> ServerReport {
+        ServerReport { address: self.address().to_string(), is_away: self.is_away(), ..self.report.clone() }
     }
 }
 
@@ -140,7 +260,7 @@ pub struct ServerReport {
 
 /// See the module's comment. A server keeps its index as long as it belongs to the pool.
 #[derive(Debug, Default)]
-pub struct Servers(Vec<Server>);
+pub(crate) struct Servers(Vec<Server>);
 
 impl Index<usize> for Servers {
     type Output = Server;
@@ -161,10 +281,6 @@ impl IndexMut<usize> for Servers {
 impl Servers {
     pub fn iter(&self) -> impl Iterator<Item = (usize, &Server)> {
         self.0.iter().enumerate().filter(|(_, server)| !server.is_gone)
-    }
-
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Server> {
-        self.0.iter_mut().filter(|server| !server.is_gone)
     }
 
     /// Adds a server, and returns its index.
@@ -188,35 +304,8 @@ impl Servers {
 
     pub fn find(&self, address: &Address, is_sentinel: bool) -> Option<usize> {
         let is_same =
-            |server: &Server| server.address == *address && (server.role == Role::Sentinel) == is_sentinel;
+            |server: &Server| server.address() == address && (server.role == Role::Sentinel) == is_sentinel;
         self.iter().find(|(_, server)| is_same(server)).map(|(index, _)| index)
-    }
-
-    /// Records a good reply. Returns true if the server is away.
-    #[inline]
-    pub fn answered(&mut self, server: usize) -> bool {
-        let health = &mut self.0[server].health;
-        (health.failures, health.failing_since) = (0, None);
-        health.is_away()
-    }
-
-    /// Records a failure. `limit` is the number of failures after which the server is away for a time, or `None` if it never is.
-    /// Returns true if it is away from now on.
-    pub fn failed(&mut self, now: Now, server: usize, limit: Option<u32>, retry_ms: u64) -> bool {
-        let Server { health, report, .. } = &mut self.0[server];
-        health.failures = health.failures.saturating_add(1);
-        health.failing_since.get_or_insert(now.monotonic);
-        if health.is_away() || limit.is_none_or(|limit| health.failures < limit) {
-            return false;
-        }
-        health.away_until = Some(now.monotonic.plus_ms(retry_ms));
-        report.ejected_at_unix_us = now.unix_us;
-        true
-    }
-
-    /// How long a server has failed already.
-    pub fn failing_ms(&self, now: Monotonic, server: usize) -> u64 {
-        self.0[server].health.failing_since.map_or(0, |since| now.ms_since(since))
     }
 
     /// The time when the next failed server is tried again.
@@ -236,8 +325,20 @@ impl Servers {
         due
     }
 
-    /// Lets a server take part again, as if it had never failed.
-    pub fn forgive(&mut self, server: usize) {
-        self.0[server].health = Health::default();
+    /// Takes over the health and the counters of the servers with the same names.
+    pub fn inherit(&mut self, former: &Self) {
+        for server in &mut self.0 {
+            if let Some((_, old)) = former.iter().find(|(_, old)| old.name() == server.name()) {
+                server.health = old.health;
+                server.report = old.report.clone();
+            }
+        }
+    }
+
+    pub fn reset_counters(&mut self) {
+        for server in &mut self.0 {
+            let name = std::mem::take(&mut server.report.name);
+            server.report = ServerReport { name, ..ServerReport::default() };
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! Primaries with replicas: groups of servers, or the nodes of a cluster.
 
+use super::servers::{Data, Role, Servers};
 use crate::layout::{Layout, ReadPolicy, ShardsConfig, Spread};
 use crate::placement::hash_part;
-use crate::pool::servers::{Data, Role, Servers};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_state_machine::Rng;
 
@@ -139,7 +139,7 @@ impl ShardPool {
 
     /// The server that answers the next read of a shard.
     fn reader(&self, shard: &Shard, servers: &Servers, rng: &mut Rng) -> Option<usize> {
-        let priority = |server: usize| match servers[server].role {
+        let priority = |server: usize| match servers[server].role() {
             Role::Primary => self.reading.primary,
             Role::ListedReplica => self.reading.listed_replica,
             Role::FoundReplica => self.reading.found_replica,
@@ -147,16 +147,17 @@ impl ShardPool {
         };
         let all =
             || shard.primary.iter().chain(&shard.replicas).copied().filter(|&server| priority(server) > 0);
-        let mut live: Vec<usize> = all().filter(|&server| !servers[server].health.is_away()).collect();
-        let data =
-            |server: usize| if shard.primary == Some(server) { Data::Current } else { servers[server].data };
+        let mut live: Vec<usize> = all().filter(|&server| !servers[server].is_away()).collect();
+        let data = |server: usize| {
+            if shard.primary == Some(server) { Data::Current } else { servers[server].data() }
+        };
         let best = live.iter().map(|&server| data(server)).max();
         if best.is_some_and(|best| best < Data::Old) {
             return shard.primary;
         }
         let has_others = live.extract_if(.., |server| Some(data(*server)) != best).count() > 0;
         if let Some(centres) = &self.reading.centres {
-            let centre_of = |server: usize| centres.of(&servers[server].address.to_string());
+            let centre_of = |server: usize| centres.of(&servers[server].address().to_string());
             let present: Vec<usize> = live.iter().filter_map(|&server| centre_of(server)).collect();
             let is_present = |index: &usize| present.contains(index) && centres.centres[*index].priority > 0;
             let candidates: Vec<usize> = (0..centres.centres.len()).filter(is_present).collect();
@@ -176,7 +177,7 @@ impl ShardPool {
         }
         let highest = live.iter().map(|&server| priority(server)).max();
         live.retain(|&server| Some(priority(server)) == highest);
-        let load = |server: &usize| servers[*server].open_requests;
+        let load = |server: &usize| servers[*server].open_requests();
         let least = live.iter().map(load).min();
         live.retain(|server| Some(load(server)) == least);
         // The caller reports that this one is away.

@@ -1,15 +1,9 @@
 //! Clients whose next request waits: for earlier replies, or for room on a connection.
 
-use super::{Relay, RelayContext};
-use crate::upstream::Upstream;
-use shoal_server_core::{ClientCore, Handle, RequestStatus};
+use shoal_server_core::{ClientCore, Handle};
 
-/// A client whose requests wait, and the reason.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Paused {
-    pub client: Handle,
-    pub cause: PauseCause,
-}
+/// The result of an attempt to run a request. After an error, nothing has happened, and the client must wait.
+pub(super) type Attempt = Result<(), PauseCause>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PauseCause {
@@ -19,70 +13,44 @@ pub enum PauseCause {
     Replies,
     /// The connection with this index has too many open requests.
     Link(usize),
-    /// See [`Upstream::renew_versions`].
+    /// See [`crate::Upstream::renew_versions`].
     Versions,
 }
 
-impl Relay {
-    /// Whether [`Relay::resume`] has work.
-    pub fn can_resume(
-        &self,
-        core: &ClientCore,
-        upstream: &Upstream,
-        is_busy: impl Fn(Handle) -> bool,
-    ) -> bool {
-        self.paused.iter().any(|paused| !self.must_wait(core, upstream, paused, &is_busy))
+#[derive(Debug, Default)]
+pub(super) struct Pauses(Vec<(Handle, PauseCause)>);
+
+impl Pauses {
+    /// Lets the requests of a client wait.
+    pub fn begin(&mut self, core: &mut ClientCore, client: Handle, cause: PauseCause) {
+        if let Some(session) = core.clients.session_mut(client) {
+            session.is_deferred = true;
+            self.0.push((client, cause));
+        }
     }
 
-    /// Names the clients whose cause has ended. `is_busy` tells whether [`PauseCause::Client`] lasts.
-    pub fn resume(
+    pub fn any(&self, is_meant: impl Fn(Handle, PauseCause) -> bool) -> bool {
+        self.0.iter().any(|&(client, cause)| is_meant(client, cause))
+    }
+
+    /// Ends the pauses whose cause does not last, and names their clients.
+    pub fn end(
         &mut self,
         core: &mut ClientCore,
-        upstream: &Upstream,
-        is_busy: impl Fn(&ClientCore, Handle) -> bool,
+        lasts: impl Fn(&ClientCore, Handle, PauseCause) -> bool,
         mut resume: impl FnMut(Handle),
     ) {
-        let mut paused = std::mem::take(&mut self.paused);
-        paused.retain(|paused| {
-            let must_wait = self.must_wait(core, upstream, paused, |client| is_busy(core, client));
-            if !must_wait && let Some(session) = core.clients.session_mut(paused.client) {
+        self.0.retain(|&(client, cause)| {
+            let lasts = lasts(core, client, cause);
+            if !lasts && let Some(session) = core.clients.session_mut(client) {
                 session.is_deferred = false;
-                resume(paused.client);
+                resume(client);
             }
-            must_wait
+            lasts
         });
-        self.paused = paused;
     }
 
-    /// Whether the cause of a pause still exists. It must end clearly, so that the client does not stop again at once.
-    fn must_wait(
-        &self,
-        core: &ClientCore,
-        upstream: &Upstream,
-        paused: &Paused,
-        is_busy: impl Fn(Handle) -> bool,
-    ) -> bool {
-        let subscriber = &self.clients[paused.client.0 as usize].subscriber;
-        match paused.cause {
-            PauseCause::Client => is_busy(paused.client),
-            PauseCause::Replies => {
-                upstream.owes_replies(paused.client)
-                    || subscriber.as_ref().is_some_and(|own| own.is_changing())
-            }
-            PauseCause::Versions => upstream.versions.deadline.is_some(),
-            PauseCause::Link(index) => upstream.is_full_for(core, paused.client, index, 2),
-        }
-    }
-}
-
-impl RelayContext<'_> {
-    /// Lets the requests of a client wait.
-    pub fn pause(&mut self, client: Handle, cause: PauseCause) -> RequestStatus {
-        if let Some(session) = self.core.clients.session_mut(client) {
-            session.is_deferred = true;
-            self.relay.paused.push(Paused { client, cause });
-            self.relay.has_chores |= cause == PauseCause::Client;
-        }
-        RequestStatus::Deferred
+    pub fn forget(&mut self, client: Handle) {
+        self.0.retain(|(other, _)| *other != client);
     }
 }

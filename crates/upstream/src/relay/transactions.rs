@@ -9,18 +9,20 @@
 //! Two connections can overtake each other. So a client that changes between its own connection and the shared ones first gets all
 //! its replies.
 
-use super::requests::{NO_SERVER, encoded};
-use super::{Call, PauseCause, RelayContext, Route};
-use crate::clients::{Messages, Shape};
-use crate::handover::{Handover, needs_owner};
-use crate::links::{ASKING, Expected, Task};
-use crate::own_links::{Binding, Fault};
+use super::pauses::{Attempt, PauseCause};
+use super::routes::Route;
+use super::sender::{Call, NO_SERVER, Sender};
+use crate::clients::{Binding, Fault, Messages, Shape};
+use crate::encoded::{ACCEPTED, encoded};
+use crate::event::Handover;
+use crate::expected::{Expected, Task};
+use crate::handover::{hand_over, needs_owner};
+use crate::questions::{ask, send_asking};
 use crate::replies::error;
-use crate::retries::ACCEPTED;
-use crate::scripts;
+use crate::{link_choice, scripts};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, RequestReader, errors, keys};
-use shoal_server_core::{Handle, RequestStatus};
+use shoal_server_core::Handle;
 use shoal_state_machine::Now;
 use std::collections::BTreeSet;
 
@@ -44,8 +46,9 @@ const LOST: ErrorReply =
 
 /// A transaction, from WATCH or MULTI on. Its connection and its fault are in a [`Binding`].
 #[derive(Debug, Default)]
-pub(super) struct Transaction {
+struct Transaction {
     home: Option<usize>,
+    /// Whether MULTI has begun it.
     is_collecting: bool,
     /// The commands that no server has yet, and their number.
     queued: OutputBuffer,
@@ -61,7 +64,7 @@ pub(super) struct Transaction {
     is_for_owner: bool,
 }
 
-/// The result of [`RelayContext::check_watch`].
+/// The result of [`crate::RelayContext::check_watch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WatchCheck {
     /// [`crate::Event::WatchChecked`] follows, unless the connection fails.
@@ -70,12 +73,7 @@ pub enum WatchCheck {
 }
 
 impl Transaction {
-    /// Whether MULTI has begun it.
-    pub fn is_collecting(&self) -> bool {
-        self.is_collecting
-    }
-
-    pub fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         self.queued.len() + self.messages.0.len() + self.watched_bytes
     }
 
@@ -87,77 +85,95 @@ impl Transaction {
     }
 }
 
-impl RelayContext<'_> {
+/// By the handles of the clients.
+#[derive(Debug, Default)]
+pub(super) struct Transactions(Vec<Option<Box<Transaction>>>);
+
+impl Transactions {
+    /// Makes room for a client, and forgets its transaction.
+    pub fn reset(&mut self, client: Handle) {
+        self.0.resize_with(self.0.len().max(client.0 as usize + 1), || None);
+        self.0[client.0 as usize] = None;
+    }
+
+    /// The size of the commands and the watched keys of a client.
+    pub fn bytes(&self, client: Handle) -> usize {
+        self.0.get(client.0 as usize).and_then(Option::as_ref).map_or(0, |own| own.bytes())
+    }
+
     /// Runs a request after MULTI, or one that begins or ends a transaction.
-    pub fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
+    pub fn run(&mut self, sender: &mut Sender<'_>, call: Call<'_>) {
         let Call { now, client, .. } = call;
-        let Binding { link, is_movable, .. } = self.upstream.binding(client);
+        let Binding { link, is_movable, .. } = *sender.state.transaction(client);
         let is_collecting = self.transaction(client).is_collecting;
         let mut outcome = Ok(());
         match (call.id(), is_collecting) {
             (_, true) if call.command.is_some_and(|command| command.flags.contains(Flags::NO_MULTI)) => {
                 outcome = Err(NOT_ALLOWED);
             }
-            (Some(CommandId::Multi), true) => self.reply(client, NESTED),
-            (Some(CommandId::Watch), true) => self.reply(client, LATE_WATCH),
-            (Some(CommandId::Exec), true) => self.execute_transaction(call),
+            (Some(CommandId::Multi), true) => sender.reply(client, NESTED),
+            (Some(CommandId::Watch), true) => sender.reply(client, LATE_WATCH),
+            (Some(CommandId::Exec), true) => self.execute(sender, call),
             (Some(CommandId::Discard), true) | (Some(CommandId::Unwatch), false) => {
-                self.discard(now, client);
-                self.reply(client, OK);
+                self.discard(sender, now, client);
+                sender.reply(client, OK);
             }
-            (_, true) => outcome = self.queue(call),
+            (_, true) => outcome = self.queue(sender, call),
             (Some(CommandId::Multi), false) => {
                 self.transaction(client).is_collecting = true;
                 match link.filter(|_| !is_movable) {
-                    Some(link) => self.forward(call, link, Task::Bound),
-                    None => self.reply(client, OK),
+                    Some(link) => sender.forward(call, link, Task::Bound),
+                    None => sender.reply(client, OK),
                 }
             }
-            (Some(CommandId::Watch), false) => outcome = self.watch(call),
+            (Some(CommandId::Watch), false) => outcome = self.watch(sender, call),
             (_, false) => outcome = Err(format!("ERR {} without MULTI", call.name().to_uppercase()).into()),
         }
-        let Err(refusal) = outcome else { return RequestStatus::Done };
+        let Err(refusal) = outcome else { return };
         if is_collecting {
-            self.upstream.fail_transaction(client, Fault::Refused);
-        } else if matches!(self.upstream.binding(client), Binding { link: None, fault: None, .. })
+            sender.state.transaction(client).fail(Fault::Refused);
+        } else if matches!(*sender.state.transaction(client), Binding { link: None, fault: None, .. })
             && !self.transaction(client).is_for_owner
         {
-            self.discard(now, client);
+            self.discard(sender, now, client);
         }
-        self.refuse(client, &refusal)
+        sender.refuse(client, &refusal);
     }
 
     /// Answers a request that cannot run. In a transaction, EXEC then fails, too.
     pub fn refuse_request(
         &mut self,
+        sender: &mut Sender<'_>,
         now: Now,
         client: Handle,
         request: &Request<'_>,
         refusal: &ErrorReply,
-    ) -> RequestStatus {
-        match &self.relay.clients[client.0 as usize].transaction {
+    ) -> Attempt {
+        match &self.0[client.0 as usize] {
             Some(transaction) if transaction.is_collecting => {
-                self.upstream.fail_transaction(client, Fault::Refused);
+                sender.state.transaction(client).fail(Fault::Refused);
             }
             // WATCH may still be on its way.
-            Some(_) if self.upstream.owes_replies(client) => return self.pause(client, PauseCause::Replies),
+            Some(_) if sender.state.clients().owes_replies(client) => return Err(PauseCause::Replies),
             _ => {}
         }
         let is_exec = request.argument(0).eq_ignore_ascii_case(b"exec");
-        if !self.relay.dialect.aborts_on_refused_exec || !is_exec {
-            return self.refuse(client, refusal);
+        if !sender.dialect.aborts_on_refused_exec || !is_exec {
+            sender.refuse(client, refusal);
+            return Ok(());
         }
         // EXEC itself is wrong. This ends the transaction, as in Redis.
-        self.discard(now, client);
+        self.discard(sender, now, client);
         let text = "EXECABORT Transaction discarded because of: {}";
-        self.refuse(client, &ErrorReply::with_words(text, &[refusal.reason()]))
+        sender.refuse(client, &ErrorReply::with_words(text, &[refusal.reason()]));
+        Ok(())
     }
 
     /// The pool has a new configuration, in which the keys of transactions can have other homes.
-    pub fn lose_homes(&mut self) {
-        for (client, state) in (0..).map(Handle).zip(&mut self.relay.clients) {
-            if state.transaction.as_mut().is_some_and(|transaction| transaction.home.take().is_some()) {
-                self.upstream.fail_transaction(client, Fault::Lost);
+    pub fn lose_homes(&mut self, sender: &mut Sender<'_>) {
+        for (client, own) in (0..).map(Handle).zip(&mut self.0) {
+            if own.as_mut().is_some_and(|transaction| transaction.home.take().is_some()) {
+                sender.state.transaction(client).fail(Fault::Lost);
             }
         }
     }
@@ -165,17 +181,18 @@ impl RelayContext<'_> {
     /// The home of the keys that a client watches.
     #[inline]
     pub fn watched_home(&self, client: Handle) -> Option<usize> {
-        self.relay.clients[client.0 as usize].transaction.as_ref().filter(|own| !own.watched.is_empty())?.home
+        self.0[client.0 as usize].as_ref().filter(|own| !own.watched.is_empty())?.home
     }
 
-    pub fn has_transaction(&self, client: Handle) -> bool {
-        self.relay.clients.get(client.0 as usize).is_some_and(|state| state.transaction.is_some())
+    #[inline]
+    pub fn has(&self, client: Handle) -> bool {
+        matches!(self.0.get(client.0 as usize), Some(Some(_)))
     }
 
     /// Whether a client is between MULTI and EXEC.
     #[inline]
     pub fn is_collecting(&self, client: Handle) -> bool {
-        self.relay.clients[client.0 as usize].transaction.as_ref().is_some_and(|own| own.is_collecting)
+        self.0[client.0 as usize].as_ref().is_some_and(|own| own.is_collecting)
     }
 
     /// Records that the owner watches keys for a client. So the owner must run its transaction.
@@ -183,51 +200,33 @@ impl RelayContext<'_> {
         self.transaction(client).is_for_owner = true;
     }
 
-    /// Sends a request of the owner on the connection of WATCH, during a [`Handover`].
-    pub fn check_watch(&mut self, now: Now, client: Handle, request: &[u8]) -> WatchCheck {
-        let Binding { link: Some(link), fault: None, .. } = self.upstream.binding(client) else {
-            return WatchCheck::Lost;
-        };
-        let expected =
-            Expected::unanswered(now, self.upstream.settings.limit_ms).with_task(Task::WatchCheck, 0);
-        self.upstream.send(self.core, link, expected, |output| output.extend(request));
-        WatchCheck::Asked
-    }
-
-    /// Sends a script in a transaction with its restriction. A server that lacks RESTRICT then runs nothing.
-    pub(super) fn send_restricted(&mut self, call: Call<'_>, home: usize) -> RequestStatus {
-        let requests = [MULTI, call.restriction, &encoded(&call.request), EXEC].concat();
-        let exec = Call { command: Some(CommandId::Exec.row()), is_read: false, ..call };
-        self.send_to_primary(&exec, home, requests, (Task::Restricted, 3));
-        RequestStatus::Done
-    }
-
-    fn cross_slot(&self) -> ErrorReply {
-        self.relay.dialect.cross_slot_error.map_or(UNSUITABLE, ErrorReply::new)
-    }
-
     /// The transaction of a client, which begins if there is none.
     fn transaction(&mut self, client: Handle) -> &mut Transaction {
-        self.relay.clients[client.0 as usize].transaction.get_or_insert_default()
+        self.0[client.0 as usize].get_or_insert_default()
     }
 
     /// Accepts a command whose keys have this home.
-    fn admit(&mut self, call: &Call<'_>, home: Option<usize>) -> Result<Binding, ErrorReply> {
-        let binding = self.upstream.binding(call.client);
-        let transaction = self.relay.clients[call.client.0 as usize].transaction.get_or_insert_default();
+    fn admit(
+        &mut self,
+        sender: &mut Sender<'_>,
+        call: &Call<'_>,
+        home: Option<usize>,
+    ) -> Result<Binding, ErrorReply> {
+        let binding = *sender.state.transaction(call.client);
+        let transaction = self.0[call.client.0 as usize].get_or_insert_default();
         if binding.fault == Some(Fault::Lost) {
             return Err(LOST);
         }
         if home.is_some_and(|home| *transaction.home.get_or_insert(home) != home) {
-            if !self.relay.dialect.takes_handovers {
-                return Err(self.cross_slot());
+            if !sender.dialect.takes_handovers {
+                return Err(cross_slot(sender));
             }
             transaction.is_for_owner = true;
         }
         if let Some(command) = call.command.filter(|_| binding.is_asking) {
             keys::for_each(command, &call.request, |key| {
                 if !transaction.watched.contains(key) {
-                    self.upstream.fail_transaction(call.client, Fault::Unwatched);
+                    sender.state.transaction(call.client).fail(Fault::Unwatched);
                 }
             });
         }
@@ -235,48 +234,46 @@ impl RelayContext<'_> {
         if transaction.bytes() + bytes > QUEUED_MAX_BYTES { Err(TOO_LARGE) } else { Ok(binding) }
     }
 
-    fn watch(&mut self, call: Call<'_>) -> Result<(), ErrorReply> {
+    fn watch(&mut self, sender: &mut Sender<'_>, call: Call<'_>) -> Result<(), ErrorReply> {
         let Call { now, client, request, .. } = call;
-        let home = self.home_of_keys(call)?.flatten().ok_or(UNSUITABLE)?;
+        let home = sender.home_of_keys(call)?.flatten().ok_or(UNSUITABLE)?;
         let is_first = self.transaction(client).home.is_none();
-        let Binding { link, is_movable, is_asking, .. } = self.admit(&call, Some(home))?;
+        let Binding { link, is_movable, is_asking, .. } = self.admit(sender, &call, Some(home))?;
         self.transaction(client).watched_bytes += request.received_bytes();
         match link {
-            _ if !is_movable => self.forward_in_transaction(call, home)?,
+            _ if !is_movable => self.forward(sender, call, home)?,
             _ if is_first => {
                 self.transaction(client).watched = request.iter().skip(1).map(<[u8]>::to_vec).collect();
-                self.upstream.fail_transaction(client, Fault::Unwatched);
-                self.send_to_primary(&call, home, encoded(&request), (Task::FirstWatch, 0));
+                sender.state.transaction(client).fail(Fault::Unwatched);
+                sender.send_to_primary(&call, home, encoded(&request), Task::FirstWatch, 0);
             }
             Some(link) => {
-                if is_asking {
-                    self.upstream.send_ignored(self.core, now, link, ASKING);
-                }
-                self.forward(call, link, Task::Watched);
+                send_asking(sender.state, sender.core, now, link, is_asking);
+                sender.forward(call, link, Task::Watched);
             }
-            None => self.reply(client, OK),
+            None => sender.reply(client, OK),
         }
         Ok(())
     }
 
     /// Takes a command between MULTI and EXEC.
-    fn queue(&mut self, call: Call<'_>) -> Result<(), ErrorReply> {
-        let (is_one, is_cluster) = (self.upstream.pool().has_one_home(), self.upstream.pool().is_cluster());
+    fn queue(&mut self, sender: &mut Sender<'_>, call: Call<'_>) -> Result<(), ErrorReply> {
+        let (is_one, is_cluster) = (sender.state.pool().has_one_home(), sender.state.pool().is_cluster());
         let is_message = matches!(call.id(), Some(CommandId::Publish | CommandId::Spublish));
-        let takes_handovers = self.relay.dialect.takes_handovers;
+        let takes_handovers = sender.dialect.takes_handovers;
         let home = match call.route {
             _ if takes_handovers && call.command.is_some_and(needs_owner) => {
                 self.keep_for_owner(call.client);
                 None
             }
-            Route::Keys | Route::Own | Route::Waiting | Route::Split(_) => match self.home_of_keys(call) {
+            Route::Keys | Route::Own | Route::Waiting | Route::Split(_) => match sender.home_of_keys(call) {
                 Err(_) if takes_handovers => {
                     self.keep_for_owner(call.client);
                     None
                 }
                 home => home?,
             },
-            Route::Key(place) => Some(self.upstream.home_of(call.request.argument(place))),
+            Route::Key(place) => Some(sender.state.pool_mut().home_of(call.request.argument(place))),
             Route::Any => None,
             Route::Here if matches!(call.id(), Some(CommandId::Ping | CommandId::Echo)) => None,
             Route::All(_) | Route::Scan | Route::Channels if is_one || is_message => None,
@@ -287,104 +284,108 @@ impl RelayContext<'_> {
                 )
                 .into());
             }
-            Route::All(_) | Route::Scan => return Err(self.cross_slot()),
+            Route::All(_) | Route::Scan => return Err(cross_slot(sender)),
             _ => return Err(UNSUITABLE),
         };
         let home = home.map(|home| home.ok_or(UNSUITABLE)).transpose()?.or(is_one.then_some(0));
-        let binding = self.admit(&call, home)?;
+        let binding = self.admit(sender, &call, home)?;
         let transaction = self.transaction(call.client);
         if is_message && !is_one && !is_cluster {
             transaction.messages.0.extend(encoded(&call.request));
             transaction.messages.1 += 1;
         }
         if let Some(home) = transaction.home.filter(|_| !binding.is_movable) {
-            return self.forward_in_transaction(call, home);
+            return self.forward(sender, call, home);
         }
         call.request.write_to(&mut transaction.queued);
         transaction.queued_count += 1;
         transaction.has_script |= call.command.is_some_and(scripts::is_script);
-        self.reply(call.client, b"+QUEUED\r\n");
+        sender.reply(call.client, b"+QUEUED\r\n");
         Ok(())
     }
 
     /// Sends a command on the connection of the transaction, which the first one chooses.
-    fn forward_in_transaction(&mut self, call: Call<'_>, home: usize) -> Result<(), ErrorReply> {
-        if let Some(link) = self.upstream.binding(call.client).link {
-            self.forward(call, link, Task::Bound);
+    fn forward(&mut self, sender: &mut Sender<'_>, call: Call<'_>, home: usize) -> Result<(), ErrorReply> {
+        if let Some(link) = sender.state.transaction(call.client).link {
+            sender.forward(call, link, Task::Bound);
             return Ok(());
         }
         let text = |error: Vec<u8>| ErrorReply::with_words("{}", &[error[1..].trim_ascii_end()]);
-        let server = self.upstream.reach(home, false).map_err(text)?;
-        let link = self.upstream.bind_transaction(self.core, call.client, server, false);
+        let server = sender.state.reach(home, false).map_err(text)?;
+        let link = link_choice::bind_transaction(sender.state, sender.core, call.client, server, false);
         let transaction = self.transaction(call.client);
         if transaction.is_collecting {
             let (requests, skipped) = transaction.take_queued(call.restriction);
-            self.upstream.send_own(self.core, call.now, link, &requests, skipped);
+            let limit_ms = sender.state.settings().limit_ms;
+            let expected = Expected::unanswered(call.now, limit_ms).with_task(Task::Usual, skipped);
+            sender.state.send(sender.core, link, expected, |output| output.extend(&requests));
         }
-        self.forward(call, link, Task::Bound);
+        sender.forward(call, link, Task::Bound);
         Ok(())
     }
 
-    fn execute_transaction(&mut self, call: Call<'_>) {
+    fn execute(&mut self, sender: &mut Sender<'_>, call: Call<'_>) {
         let Call { now, client, request, .. } = call;
-        let channels = self.upstream.home_of(b"");
-        let Binding { link, fault, is_movable, is_asking } = self.upstream.binding(client);
+        let channels = sender.state.pool_mut().home_of(b"");
+        let Binding { link, fault, is_movable, is_asking } = *sender.state.transaction(client);
         if let Some(fault) = fault {
-            self.discard(now, client);
+            self.discard(sender, now, client);
             if fault == Fault::Unwatched {
-                let reply = self.upstream.lose_watch(self.core, client, call.id());
-                return self.reply(client, reply);
+                let reply = link_choice::lose_watch(sender.state, sender.core, client, call.id());
+                return sender.reply(client, reply);
             }
-            self.refuse(client, &errors::EXEC_ABORT);
+            sender.refuse(client, &errors::EXEC_ABORT);
             return;
         }
-        if self.has_lost_rights(client) {
-            self.discard(now, client);
-            self.refuse(client, &RIGHTS_LOST);
+        if self.has_lost_rights(sender, client) {
+            self.discard(sender, now, client);
+            sender.refuse(client, &RIGHTS_LOST);
             return;
         }
-        if self.upstream.take_wish_for_handover(client) || self.transaction(client).is_for_owner {
+        if sender.state.client_mut(client).own_links_mut().take_handover()
+            || self.transaction(client).is_for_owner
+        {
             self.transaction(client).is_collecting = false;
             let (requests, _) = self.transaction(client).take_queued(&[]);
-            let expected = self.expect(&call, Shape::Whole);
-            self.upstream.wait_for_replies(client);
-            return self.upstream.hand_over(Handover::of_transaction(client, expected, requests));
+            let expected = sender.expect(&call, Shape::Whole);
+            return hand_over(sender.state, Handover::of_transaction(client, expected, requests));
         }
-        let mut transaction = self.relay.clients[client.0 as usize].transaction.take().unwrap_or_default();
+        let mut transaction = self.0[client.0 as usize].take().unwrap_or_default();
         let ((mut requests, count), home) =
             (transaction.take_queued(call.restriction), transaction.home.or(channels));
         requests.extend(encoded(&request));
-        self.upstream.end_transaction(client);
-        self.upstream
-            .await_exec(client, if home == channels { Messages::default() } else { transaction.messages });
+        let own_links = sender.state.client_mut(client).own_links_mut();
+        own_links.end_transaction();
+        // If EXEC succeeds, the server of the channels gets these messages.
+        own_links.replace_messages(if home == channels { Messages::default() } else { transaction.messages });
+        sender.state.client_mut(client).wait_for_replies();
         match (link, home) {
             (Some(link), _) if is_movable => {
-                let expected = self.expect(&call, Shape::Whole).with_task(Task::Watched, count + 1);
-                if is_asking {
-                    self.upstream.send_ignored(self.core, now, link, ASKING);
-                }
-                self.upstream.send(self.core, link, expected, |output| output.extend(&requests));
+                let expected = sender.expect(&call, Shape::Whole).with_task(Task::Watched, count + 1);
+                send_asking(sender.state, sender.core, now, link, is_asking);
+                sender.state.send(sender.core, link, expected, |output| output.extend(&requests));
             }
-            (Some(link), _) => self.forward(call, link, Task::Bound),
-            (None, _) if count == 0 => self.reply(client, b"*0\r\n"),
-            (None, Some(home)) => self.send_to_primary(&call, home, requests, (Task::Usual, count + 1)),
-            (None, None) => self.reply(client, &error(NO_SERVER)),
+            (Some(link), _) => sender.forward(call, link, Task::Bound),
+            (None, _) if count == 0 => sender.reply(client, b"*0\r\n"),
+            (None, Some(home)) => sender.send_to_primary(&call, home, requests, Task::Usual, count + 1),
+            (None, None) => sender.reply(client, &error(NO_SERVER)),
         }
         if let Some(link) = link {
-            self.upstream.free_own_link(self.core, link);
+            link_choice::free(sender.state, sender.core, link);
         }
     }
 
     /// Whether the rules of a client's user have changed, and no longer allow one of its queued commands.
-    fn has_lost_rights(&self, client: Handle) -> bool {
-        let session = self.core.clients.session(client).filter(|session| !self.core.is_unrestricted(session));
-        let transaction = self.relay.clients[client.0 as usize].transaction.as_ref();
+    fn has_lost_rights(&self, sender: &Sender<'_>, client: Handle) -> bool {
+        let session =
+            sender.core.clients.session(client).filter(|session| !sender.core.is_unrestricted(session));
+        let transaction = self.0[client.0 as usize].as_ref();
         let Some((session, transaction)) = session.zip(transaction) else { return false };
         let mut reader = RequestReader::new();
         reader.feed(&transaction.queued.to_vec());
         while let Ok(Some(request)) = reader.next(&ACCEPTED) {
-            let command = self.core.names.find(&request);
-            if command.is_ok_and(|command| self.core.find_denial(session, command, &request).is_some()) {
+            let command = sender.core.names.find(&request);
+            if command.is_ok_and(|command| sender.core.find_denial(session, command, &request).is_some()) {
                 return true;
             }
         }
@@ -392,14 +393,34 @@ impl RelayContext<'_> {
     }
 
     /// Ends the transaction of a client without EXEC, or after its [`Handover`]. Its connection is free after the last reply.
-    pub fn discard(&mut self, now: Now, client: Handle) {
-        let Some(transaction) = self.relay.clients[client.0 as usize].transaction.take() else { return };
-        let is_movable = self.upstream.binding(client).is_movable;
-        let Some(link) = self.upstream.end_transaction(client) else { return };
-        self.upstream.wait_for_replies(client);
+    pub fn discard(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
+        let Some(transaction) = self.0[client.0 as usize].take() else { return };
+        let is_movable = sender.state.transaction(client).is_movable;
+        let Some(link) = sender.state.client_mut(client).own_links_mut().end_transaction() else { return };
+        sender.state.client_mut(client).wait_for_replies();
         let has_multi = transaction.is_collecting && !is_movable;
         let request = if has_multi { b"*1\r\n$7\r\nDISCARD\r\n" } else { b"*1\r\n$7\r\nUNWATCH\r\n" };
-        self.upstream.send_own(self.core, now, link, request, 0);
-        self.upstream.free_own_link(self.core, link);
+        ask(sender.state, sender.core, now, link, Task::Usual, request);
+        link_choice::free(sender.state, sender.core, link);
     }
+}
+
+/// Sends a request of the owner on the connection of WATCH, during a [`Handover`].
+pub(super) fn check_watch(sender: &mut Sender<'_>, now: Now, client: Handle, request: &[u8]) -> WatchCheck {
+    let Binding { link: Some(link), fault: None, .. } = *sender.state.transaction(client) else {
+        return WatchCheck::Lost;
+    };
+    ask(sender.state, sender.core, now, link, Task::WatchCheck, request);
+    WatchCheck::Asked
+}
+
+/// Sends a script in a transaction with its restriction. A server that lacks RESTRICT then runs nothing.
+pub(super) fn send_restricted(sender: &mut Sender<'_>, call: Call<'_>, home: usize) {
+    let requests = [MULTI, call.restriction, &encoded(&call.request), EXEC].concat();
+    let exec = Call { command: Some(CommandId::Exec.row()), is_read: false, ..call };
+    sender.send_to_primary(&exec, home, requests, Task::Restricted, 3);
+}
+
+fn cross_slot(sender: &Sender<'_>) -> ErrorReply {
+    sender.dialect.cross_slot_error.map_or(UNSUITABLE, ErrorReply::new)
 }

@@ -1,32 +1,49 @@
-//! The requests that wait for their next attempt, and the bound of their size. `retries.rs` has the rules.
+//! The requests that wait for their next attempt, and the bound of their size.
 
-use crate::links::{Expected, Recipient, Task};
-use crate::retries::HOLD_LIMIT_MS;
-use crate::retries::order::Named;
+use crate::expected::{Expected, Recipient, Task};
+use crate::layout::Address;
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
 
+/// The time that a request waits for a server if the pool has no time limit.
+pub const HOLD_LIMIT_MS: u64 = 10_000;
 /// The maximum size of all held requests. Others get their error at once.
 const HELD_MAX_BYTES: usize = 256 * 1024 * 1024;
+
+/// The servers that can answer a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Target {
+    pub home: usize,
+    /// Whether a replica may answer.
+    pub is_read: bool,
+}
 
 /// A request that waits for its next attempt.
 #[derive(Debug)]
 pub(crate) struct Held {
-    pub expected: Expected,
-    pub home: usize,
-    pub is_read: bool,
-    pub request: Vec<u8>,
+    pub(super) expected: Expected,
+    pub(super) target: Target,
+    pub(super) request: Vec<u8>,
     /// The reply if the time is over.
-    pub error: Vec<u8>,
-    pub keys: BTreeSet<Vec<u8>>,
+    pub(super) error: Vec<u8>,
+    pub(super) keys: BTreeSet<Vec<u8>>,
     /// `None` if the pool chooses the server.
-    pub named: Option<Named>,
+    pub(super) named: Option<Named>,
+}
+
+/// The server that a redirection has named.
+#[derive(Debug)]
+pub(super) struct Named {
+    pub address: Address,
+    pub is_asking: bool,
+    /// The connection of the redirection, while only its requests can overtake the held one.
+    pub on_link: Option<usize>,
 }
 
 impl Held {
-    pub fn new(expected: Expected, (home, is_read): (usize, bool), request: Vec<u8>, error: &[u8]) -> Self {
-        Self { expected, home, is_read, request, error: error.to_vec(), keys: BTreeSet::new(), named: None }
+    pub fn new(expected: Expected, target: Target, request: Vec<u8>, error: &[u8]) -> Self {
+        Self { expected, target, request, error: error.to_vec(), keys: BTreeSet::new(), named: None }
     }
 
     pub fn place(&self) -> (u64, u32) {
@@ -39,7 +56,7 @@ impl Held {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Holds {
+pub(super) struct Holds {
     /// By the handles of the clients.
     queues: Vec<Queue>,
     /// The clients that may have held requests, in the order of their attempts.
@@ -124,11 +141,12 @@ impl Holds {
         }
     }
 
-    /// Drops the requests of a client without an answer.
-    pub fn forget(&mut self, client: Handle) {
-        self.extract(client, |_| true);
+    /// Drops the requests of a client without an answer. Returns the last one.
+    pub fn forget(&mut self, client: Handle) -> Option<Held> {
+        let last = self.extract(client, |_| true).pop();
         *self.queue(client) = Queue::default();
         self.clients.retain(|other| *other != client);
+        last
     }
 
     fn queue(&mut self, client: Handle) -> &mut Queue {

@@ -7,364 +7,108 @@
 //!
 //! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
 
-pub mod holds;
-pub mod order;
+mod holds;
+mod order;
+#[cfg(test)]
+mod tests;
 
-use crate::links::{Expected, Recipient, Task};
-use crate::pool::servers::Data;
+pub use holds::HOLD_LIMIT_MS;
+pub(crate) use holds::{Held, Target};
+
+use crate::encoded::{ACCEPTED, keys_of};
+use crate::expected::{Expected, Recipient, Task};
+use crate::link_choice::{lose_watch, send_encoded};
+use crate::pool::Data;
 use crate::replicas::needs_primary;
 use crate::replies::{Answer, Redirection};
-use crate::retries::holds::Held;
-use crate::retries::order::{Named, keys_of};
-use crate::scripts;
-use crate::upstream::{PROBE_MS, Upstream};
+use crate::state::State;
+use crate::{questions, scripts};
+use holds::{Holds, Named};
+use order::{cannot_repeat, may_send_again, precedes};
 use shoal_protocol::command::Flags;
-use shoal_protocol::request::Limits;
 use shoal_protocol::{CommandId, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Monotonic, Now};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The time that a request waits for a server if the pool has no time limit.
-pub const HOLD_LIMIT_MS: u64 = 10_000;
 /// The time until the next attempt is half of the time that the request has waited, within these limits.
 const PAUSE_MS: std::ops::RangeInclusive<u64> = 10..=250;
 /// The number of servers that a request is sent to without a pause.
 const REDIRECTIONS_MAX: u8 = 5;
 
 /// The error instead of a redirection that the proxy could not follow. A client for clusters would leave the proxy.
-pub(crate) const UNSETTLED: &[u8] =
-    b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
+const UNSETTLED: &[u8] = b"-TRYAGAIN the nodes of the cluster do not agree on the server of this key\r\n";
 const PLACE_LOST: &[u8] =
     b"-UNBLOCKED the server has changed, and the last id of the stream is not known\r\n";
 
-/// The limits for a request that has already been accepted.
-pub(crate) const ACCEPTED: Limits =
-    Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
-
-/// The error for a client whose request cannot be sent again.
-fn shown(reply: &[u8]) -> &[u8] {
-    if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") { UNSETTLED } else { reply }
+#[derive(Debug, Default)]
+pub(crate) struct Retries {
+    holds: Holds,
 }
 
-impl Upstream {
-    /// A server has answered a request, or has lost it.
+/// A request with the reply that a server has given to it.
+#[derive(Clone, Copy)]
+pub(crate) struct Exchange<'a> {
+    pub link: usize,
+    pub expected: &'a Expected,
+    pub request: &'a [u8],
+    pub reply: &'a [u8],
+}
+
+/// The server for an attempt.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Way {
+    server: usize,
+    is_asking: bool,
+}
+
+impl Retries {
+    /// Whether a client has requests that wait for their next attempt.
     #[inline]
-    pub(crate) fn sent_ended(&mut self, core: &ClientCore, to: &Recipient) {
-        // The handle may belong to another client now.
-        if self.is_connected(core, to) {
-            self.clients[to.client.0 as usize].record_return();
-        }
+    pub fn has_held(&self, client: Handle) -> bool {
+        !self.holds.of(client).is_empty()
     }
 
-    /// Whether the client of this request has held requests.
-    #[inline]
-    pub(crate) fn is_held(&self, to: &Recipient) -> bool {
-        !self.holds.of(to.client).is_empty()
+    /// Whether a request of a client is on its way to a server, or waits for its next attempt.
+    pub fn has_requests_out(&self, state: &State, client: Handle) -> bool {
+        state.clients().get(client).is_some_and(|client| client.has_sent()) || self.has_held(client)
     }
 
-    /// Handles a reply after which the request may be sent again. Returns false if the client must get the reply.
-    pub(crate) fn redirect(
-        &mut self,
-        core: &mut ClientCore,
-        now: Now,
-        index: usize,
-        expected: &Expected,
-        (redirection, reply): (Option<Redirection>, &[u8]),
-        request: &[u8],
-    ) -> bool {
-        let Some(to) = expected.to.filter(|to| self.is_connected(core, to)) else { return true };
-        let (home, is_read) = self.read_again(core, to.client, request);
-        let server = self.links[index].server;
-        let home = home.or_else(|| self.pool.home_with(server?));
-        let redirection = redirection
-            .filter(|_| !expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply)));
-        let Some(redirection) = redirection else {
-            return self.take_overtaker(core, now, expected, (home, is_read, request));
-        };
-        let replica = server.filter(|&server| {
-            is_read && redirection == Redirection::Later && self.pool.servers[server].is_replica()
-        });
-        if let Some(replica) = replica {
-            self.pool.servers[replica].data = Data::Unknown;
-        } else if !self.is_temporary(&redirection, reply) {
-            return false;
-        }
-        self.doubt_view();
-        // A script that only reads can be repeated, but it must not choose a server, which would get the password.
-        let is_doubtful =
-            if redirection == Redirection::Later { scripts::may_write } else { scripts::is_script };
-        // Later requests take the same way, so that they stay behind the script.
-        let needs_probe = expected.command.is_some_and(is_doubtful)
-            || (self.links[index].has_probes() && self.holds.awaits_probe(to.client));
-        if !needs_probe || expected.task != Task::Usual {
-            return self.follow(core, now, index, expected, (redirection, reply), (home, is_read, request));
-        }
-        let expected = Expected { task: Task::Probe, ..*expected };
-        let held = home.map(|home| Held::new(expected, (home, is_read), request.to_vec(), shown(reply)));
-        if held.is_some_and(|held| self.hold(core, now, held)) {
-            self.links[index].begin_probe(to);
-            self.send_question(
-                core,
-                now,
-                index,
-                Task::Probe,
-                &scripts::probe(expected.command, request),
-                expected.is_asking,
-            );
-        } else {
-            self.answer(core, &expected, Answer::Reply(shown(reply)));
-        }
-        true
+    /// Makes all held requests due, because the pool knows better servers.
+    pub fn hurry(&mut self, now: Monotonic) {
+        self.holds.hurry(now);
     }
 
-    /// Takes the reply to the oldest probe on a connection. The reply is empty if the connection has failed.
-    pub(crate) fn take_probe(&mut self, core: &mut ClientCore, now: Now, index: usize, reply: &[u8]) {
-        let Some(to) = self.links[index].end_probe() else { return };
-        let Some(held) = self.holds.end_probe(to) else { return };
-        let redirection = Redirection::read(reply);
-        if redirection.is_none() && !held.expected.command.is_some_and(scripts::is_script) {
-            return;
-        }
-        let Some(held) = self.holds.extract(to.client, |held| held.expected.to == Some(to)).pop() else {
-            return;
-        };
-        if let Some(redirection) = redirection {
-            let Held { expected, home, is_read, request, error, .. } = held;
-            if self.is_temporary(&redirection, reply) {
-                self.follow(
-                    core,
-                    now,
-                    index,
-                    &expected,
-                    (redirection, reply),
-                    (Some(home), is_read, &request),
-                );
-            } else {
-                self.answer(core, &expected, Answer::Reply(&error));
-            }
-        } else {
-            self.end_overtaken(core, &to, held.home, &held.keys);
-            self.end_held(core, vec![held]);
-        }
-    }
-
-    /// Sends a refused request to the named server, or holds it. Returns false if the client must get the reply.
-    fn follow(
-        &mut self,
-        core: &mut ClientCore,
-        now: Now,
-        index: usize,
-        expected: &Expected,
-        (redirection, reply): (Redirection, &[u8]),
-        (home, is_read, request): (Option<usize>, bool, &[u8]),
-    ) -> bool {
-        let Some(to) = expected.to else { return true };
-        let server = self.links[index].server;
-        let named = match redirection {
-            Redirection::Moved { slot, address } => {
-                Some((self.pool.learn_move(slot, address, server), false))
-            }
-            Redirection::Ask { address } => Some((self.pool.learn_named(address, server), true)),
-            Redirection::Later => None,
-        };
-        let wait = self.clients[to.client.0 as usize].wait.as_ref();
-        match expected.task {
-            Task::Waiting if wait.is_some_and(|wait| wait.streams.could_skip()) => {
-                self.answer(core, expected, Answer::Reply(PLACE_LOST));
-                return true;
-            }
-            Task::Bound => return false,
-            Task::Watched => {
-                let reply = self.lose_watch(core, to.client, expected.command.map(|command| command.id));
-                self.answer(core, expected, Answer::Reply(reply));
-                return true;
-            }
-            // The keys are watched only after another attempt.
-            Task::FirstWatch => _ = self.lose_watch(core, to.client, Some(CommandId::Watch)),
-            _ => {}
-        }
-        let named = named.filter(|_| expected.redirections < REDIRECTIONS_MAX);
-        let expected = Expected { redirections: named.map_or(0, |_| expected.redirections + 1), ..*expected };
-        if let Some((server, is_asking)) = named.filter(|_| !self.has_requests_out(to.client)) {
-            self.wait_for_replies(to.client);
-            self.send_encoded(core, now, server, expected, request, is_asking);
-            return true;
-        }
-        let named = named.map(|(server, is_asking)| Named {
-            address: self.pool.servers[server].address.clone(),
-            is_asking,
-            on_link: Some(index),
-        });
-        let error = shown(reply);
-        let held =
-            home.map(|home| Held { named, ..Held::new(expected, (home, is_read), request.to_vec(), error) });
-        if !held.is_some_and(|held| self.hold(core, now, held)) {
-            self.answer(core, &expected, Answer::Reply(error));
-        }
-        true
-    }
-
-    /// Whether the pool can follow a redirection, or the error will end by itself. Independent servers only end to load.
-    fn is_temporary(&self, redirection: &Redirection, reply: &[u8]) -> bool {
-        match redirection {
-            Redirection::Later => self.views.is_some() || reply.starts_with(b"-LOADING "),
-            _ => self.pool.is_cluster(),
-        }
-    }
-
-    #[inline]
-    pub(crate) fn is_connected(&self, core: &ClientCore, to: &Recipient) -> bool {
-        core.clients.session(to.client).is_some_and(|session| session.id == to.client_id)
-    }
-
-    /// The home of an encoded request or transaction, and whether a replica may answer it.
-    pub(crate) fn read_again(
-        &mut self,
-        core: &ClientCore,
-        client: Handle,
-        request: &[u8],
-    ) -> (Option<usize>, bool) {
-        let mut reader = RequestReader::new();
-        reader.feed(request);
-        let (mut home, mut is_read) = (None, self.may_read_replica(client));
-        while let Ok(Some(request)) = reader.next(&ACCEPTED) {
-            let Ok(command) = core.names.find(&request) else { break };
-            is_read &= command.flags.contains(Flags::READONLY) && !needs_primary(command);
-            let mut first = None;
-            match command.id {
-                CommandId::Spublish if self.pool.is_cluster() => first = Some(request.argument(1)),
-                CommandId::Publish | CommandId::Spublish => home = self.pool.home_of(b""),
-                _ => keys::for_each(command, &request, |key| first = first.or(Some(key))),
-            }
-            if let Some(key) = first {
-                return (self.pool.home_of(key), is_read);
-            }
-        }
-        (home, false)
-    }
-
-    /// The client gets the errors of these requests.
-    pub(crate) fn end_held(&mut self, core: &mut ClientCore, ended: Vec<Held>) {
-        for held in ended {
-            self.refuse(core, &held.expected, &held.error);
-        }
-    }
-
-    /// The servers are others now, so no held request can find its server.
-    pub(crate) fn end_all_held(&mut self, core: &mut ClientCore) {
-        for client in self.holds.begin_round() {
-            let held = self.holds.extract(client, |_| true);
-            self.holds.end_visit(client);
-            self.end_held(core, held);
-        }
-    }
-
-    /// Keeps a request for a later attempt. Returns false if its time is over.
-    pub(crate) fn hold(&mut self, core: &ClientCore, now: Now, mut held: Held) -> bool {
-        let Some(to) = held.expected.to.filter(|to| self.is_connected(core, to)) else { return true };
-        if let Some(wait) = &mut self.clients[to.client.0 as usize].wait {
-            held.expected = wait.interrupt(now.monotonic, held.expected);
-        }
-        if held.ends_at() <= now.monotonic || !self.holds.has_room_for(&held) {
-            return false;
-        }
-        if held.keys.is_empty() {
-            held.keys = keys_of(core, &held.request);
-        }
-        self.wait_for_replies(to.client);
-        if held.named.is_none() && held.expected.task != Task::Probe {
-            let waited = now.monotonic.ms_since(held.expected.since);
-            let pause_ms = (waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end());
-            self.holds.set_retry_at(to.client, now.monotonic.plus_ms(pause_ms));
-        } else if !self.is_held(&to) {
-            self.holds.set_retry_at(to.client, now.monotonic);
-        }
-        self.holds.insert(to.client, held);
-        true
-    }
-
-    /// Lets an encoded request wait for a server of its home. It gets the error if the pool will know no better server.
-    pub(crate) fn delay(
-        &mut self,
-        core: &mut ClientCore,
-        now: Now,
-        expected: Expected,
-        (home, is_read): (usize, bool),
-        request: Vec<u8>,
-        error: &[u8],
-    ) {
-        if !self.send_elsewhere(core, now, Held::new(expected, (home, is_read), request, error)) {
-            self.refuse(core, &expected, error);
-        }
-    }
-
-    /// A request has no usable server, or has lost its connection. It waits if the pool will know a better server. Returns false if
-    /// the client must get the error.
-    fn send_elsewhere(&mut self, core: &ClientCore, now: Now, held: Held) -> bool {
-        let Some(views) = &self.views else { return false };
-        let server = self.pool.server_at(held.home, held.is_read);
-        // After a longer failure, new requests do not wait.
-        let failing_ms = match (server, views.missing_since()) {
-            (Some(server), _) => self.pool.servers.failing_ms(now.monotonic, server),
-            (None, Some(since)) => now.monotonic.ms_since(since),
-            (None, None) => return false,
-        };
-        let limit_ms = if held.expected.limit_ms > 0 { held.expected.limit_ms.into() } else { HOLD_LIMIT_MS };
-        self.doubt_view();
-        failing_ms < limit_ms && self.hold(core, now, held)
-    }
-
-    /// A connection has failed with this request on it. Returns false if the client must get the error.
-    pub(crate) fn save_request(
-        &mut self,
-        core: &ClientCore,
-        now: Now,
-        server: Option<usize>,
-        expected: Expected,
-        request: Vec<u8>,
-        error: &[u8],
-    ) -> bool {
-        let is_replica = server.is_some_and(|server| self.pool.servers[server].is_replica());
-        let is_bound = matches!(expected.task, Task::Bound | Task::Watched);
-        let Some(to) = expected.to.filter(|_| !is_bound && (self.views.is_some() || is_replica)) else {
-            return false;
-        };
-        let (home, is_read) = self.read_again(core, to.client, &request);
-        let Some(home) = home.or_else(|| self.pool.home_with(server?)) else { return false };
-        let held = Held::new(expected, (home, is_read), request, error);
-        // The primary can answer for a replica.
-        if self.views.is_none() || expected.task == Task::Waiting {
-            self.hold(core, now, held)
-        } else {
-            self.send_elsewhere(core, now, held)
-        }
+    /// Drops the held requests of a client without an answer. Returns the last one.
+    pub fn forget(&mut self, client: Handle) -> Option<Expected> {
+        self.holds.forget(client).map(|held| held.expected)
     }
 
     /// The next time at which held requests need attention.
-    pub(crate) fn retry_at(&self) -> Option<Monotonic> {
+    pub fn wake_at(&self, state: &State) -> Option<Monotonic> {
         let times = self.holds.clients().iter().flat_map(|&client| {
-            let retry_at = self.may_send_again(client).then(|| self.holds.retry_at(client));
+            let retry_at = may_send_again(&self.holds, state, client).then(|| self.holds.retry_at(client));
             self.holds.of(client).iter().map(Held::ends_at).chain(retry_at)
         });
         times.min()
     }
 
     /// Sends the held requests whose time has come.
-    pub(crate) fn retry_held(&mut self, core: &mut ClientCore, now: Now) {
+    pub fn work(&mut self, state: &mut State, core: &mut ClientCore, now: Now) {
         for client in self.holds.begin_round() {
             let late = self.holds.extract(client, |held| held.ends_at() <= now.monotonic);
-            let is_due = self.holds.retry_at(client) <= now.monotonic && self.may_send_again(client);
+            let is_due =
+                self.holds.retry_at(client) <= now.monotonic && may_send_again(&self.holds, state, client);
             let due = self.holds.extract(client, |_| is_due);
             self.holds.end_visit(client);
-            self.end_held(core, late);
+            refuse_all(state, core, late);
             // The way of the first request of each home. `None` after a request of the home has stayed.
             let mut ways = BTreeMap::new();
             for mut held in due {
-                let way = self.way_of(&held);
-                let first = ways.entry(held.home).or_insert(Some(way));
+                let way = way_of(state, &held);
+                let first = ways.entry(held.target.home).or_insert(Some(way));
                 if *first == Some(way) {
-                    self.retry(core, now, held, way);
+                    self.retry(state, core, now, held, way);
                 } else {
                     *first = None;
                     held.named.iter_mut().for_each(|named| named.on_link = None);
@@ -374,35 +118,403 @@ impl Upstream {
         }
     }
 
-    /// The server for the next attempt, and whether it needs ASKING. `None` if no server works.
-    fn way_of(&mut self, held: &Held) -> Option<(usize, bool)> {
-        match &held.named {
-            Some(named) => Some((self.pool.learn_named(named.address.clone(), None), named.is_asking)),
-            None => self.reach(held.home, held.is_read).ok().map(|server| (server, false)),
+    /// The servers are others now, so no held request can find its server.
+    pub fn end_all(&mut self, state: &mut State, core: &mut ClientCore) {
+        for client in self.holds.begin_round() {
+            refuse_all(state, core, self.holds.extract(client, |_| true));
         }
     }
 
-    fn retry(&mut self, core: &mut ClientCore, now: Now, held: Held, way: Option<(usize, bool)>) {
+    /// Lets an encoded request wait for a server of its home. It gets the error if the pool will know no better one.
+    pub fn delay(&mut self, state: &mut State, core: &mut ClientCore, now: Now, held: Held) {
+        let expected = held.expected;
+        let error = held.error.clone();
+        if !self.await_better_server(state, core, now, held) {
+            state.refuse(core, &expected, &error);
+        }
+    }
+
+    /// Handles a reply after which the request may be sent again. Returns false if the client must get the reply.
+    pub fn redirect(
+        &mut self,
+        state: &mut State,
+        core: &mut ClientCore,
+        now: Now,
+        exchange: Exchange<'_>,
+    ) -> bool {
+        let Exchange { link, expected, request, reply } = exchange;
+        let Some(to) = expected.recipient(core) else { return true };
+        let server = state.link(link).server();
+        let (home, is_read) = read_again(state, core, to.client, request);
+        let home = home.or_else(|| state.pool().home_with(server?));
+        let target = home.map(|home| Target { home, is_read });
+        let redirection = Redirection::read(reply)
+            .filter(|_| !expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply)));
+        let Some(redirection) = redirection else {
+            return target.is_some_and(|target| self.take_overtaker(state, core, now, exchange, target));
+        };
+        let replica = server.filter(|&server| {
+            is_read && redirection == Redirection::Later && state.server(server).is_replica()
+        });
+        if let Some(replica) = replica {
+            state.server_mut(replica).set_data(Data::Unknown);
+        } else if !is_temporary(state, &redirection, reply) {
+            return false;
+        }
+        state.doubt_view();
+        // A script that only reads can be repeated, but it must not choose a server, which would get the password.
+        let is_doubtful =
+            if redirection == Redirection::Later { scripts::may_write } else { scripts::is_script };
+        // Later requests take the same way, so that they stay behind the script.
+        let needs_probe = expected.command.is_some_and(is_doubtful)
+            || (state.link(link).has_probes() && self.holds.awaits_probe(to.client));
+        if !needs_probe || expected.task != Task::Usual {
+            return self.follow(state, core, now, exchange, redirection, target);
+        }
+        let expected = Expected { task: Task::Probe, ..*expected };
+        let held = target.map(|target| Held::new(expected, target, request.to_vec(), shown(reply)));
+        if held.is_some_and(|held| self.hold(state, core, now, held)) {
+            state.link_mut(link).begin_probe(to);
+            questions::send_asking(state, core, now, link, expected.is_asking);
+            questions::ask(state, core, now, link, Task::Probe, &scripts::probe(expected.command, request));
+        } else {
+            state.answer(core, &expected, Answer::Reply(shown(reply)));
+        }
+        true
+    }
+
+    /// Takes the reply to the oldest probe on a connection. The reply is empty if the connection has failed.
+    pub fn take_probe(
+        &mut self,
+        state: &mut State,
+        core: &mut ClientCore,
+        now: Now,
+        link: usize,
+        reply: &[u8],
+    ) {
+        let Some(to) = state.link_mut(link).end_probe() else { return };
+        let Some(held) = self.holds.end_probe(to) else { return };
+        let redirection = Redirection::read(reply);
+        if redirection.is_none() && !held.expected.command.is_some_and(scripts::is_script) {
+            return;
+        }
+        let Some(held) = self.holds.extract(to.client, |held| held.expected.to == Some(to)).pop() else {
+            return;
+        };
+        match redirection {
+            Some(redirection) if is_temporary(state, &redirection, reply) => {
+                let exchange = Exchange { link, expected: &held.expected, request: &held.request, reply };
+                self.follow(state, core, now, exchange, redirection, Some(held.target));
+            }
+            Some(_) => state.answer(core, &held.expected, Answer::Reply(&held.error)),
+            None => {
+                self.end_overtaken(state, core, &to, held.target.home, &held.keys);
+                state.refuse(core, &held.expected, &held.error);
+            }
+        }
+    }
+
+    /// Resets a connection that has failed. Its requests go to another server, or get the error.
+    pub fn rescue(&mut self, state: &mut State, core: &mut ClientCore, now: Now, link: usize, error: &[u8]) {
+        let server = state.link(link).server();
+        let was_ready = state.link(link).is_ready();
+        while state.link(link).has_probes() {
+            self.take_probe(state, core, now, link, b"");
+        }
+        let copies = state.link_mut(link).take_copies();
+        let expected = state.reset(core, link);
+        // The server has read none of the requests if the connection was not ready.
+        let is_lost = if was_ready { cannot_repeat(&expected) } else { vec![false; expected.len()] };
+        for ((expected, request), is_lost) in expected.into_iter().zip(copies).zip(is_lost) {
+            let Some(to) = expected.to else { continue };
+            state.record_return(core, &expected);
+            let wait = state
+                .client_mut(to.client)
+                .wait_mut()
+                .filter(|_| was_ready && expected.task == Task::Waiting);
+            let is_lost = is_lost || wait.is_some_and(|wait| !wait.lose(now.monotonic, server, &expected));
+            if is_lost && expected.may_write() {
+                self.lose_overtaker(state, core, &expected, &request);
+            }
+            let target = if is_lost { None } else { next_target(state, core, server, &expected, &request) };
+            let is_saved = target.is_some_and(|target| {
+                let held = Held::new(expected, target, request, error);
+                // The primary can answer for a replica.
+                if !state.settings().has_views || expected.task == Task::Waiting {
+                    self.hold(state, core, now, held)
+                } else {
+                    self.await_better_server(state, core, now, held)
+                }
+            });
+            if !is_saved {
+                state.refuse(core, &expected, error);
+            }
+        }
+    }
+
+    /// Sends a refused request to the named server, or holds it. Returns false if the client must get the reply.
+    fn follow(
+        &mut self,
+        state: &mut State,
+        core: &mut ClientCore,
+        now: Now,
+        exchange: Exchange<'_>,
+        redirection: Redirection,
+        target: Option<Target>,
+    ) -> bool {
+        let Exchange { link, expected, request, reply } = exchange;
+        let Some(to) = expected.to else { return true };
+        let asked = state.link(link).server();
+        let way = match redirection {
+            Redirection::Moved { slot, address } => {
+                Some(Way { server: state.pool_mut().learn_move(slot, address, asked), is_asking: false })
+            }
+            Redirection::Ask { address } => {
+                Some(Way { server: state.pool_mut().learn_named(address, asked), is_asking: true })
+            }
+            Redirection::Later => None,
+        };
+        let could_skip =
+            state.client_mut(to.client).wait_mut().is_some_and(|wait| wait.streams().could_skip());
+        match expected.task {
+            Task::Waiting if could_skip => {
+                state.answer(core, expected, Answer::Reply(PLACE_LOST));
+                return true;
+            }
+            Task::Bound => return false,
+            Task::Watched => {
+                let reply = lose_watch(state, core, to.client, expected.command.map(|command| command.id));
+                state.answer(core, expected, Answer::Reply(reply));
+                return true;
+            }
+            // The keys are watched only after another attempt.
+            Task::FirstWatch => _ = lose_watch(state, core, to.client, Some(CommandId::Watch)),
+            _ => {}
+        }
+        let way = way.filter(|_| expected.redirections < REDIRECTIONS_MAX);
+        let expected = Expected { redirections: way.map_or(0, |_| expected.redirections + 1), ..*expected };
+        if let Some(Way { server, is_asking }) = way.filter(|_| !self.has_requests_out(state, to.client)) {
+            state.client_mut(to.client).wait_for_replies();
+            send_encoded(state, core, now, server, expected, request, is_asking);
+            return true;
+        }
+        let named = way.map(|Way { server, is_asking }| Named {
+            address: state.server(server).address().clone(),
+            is_asking,
+            on_link: Some(link),
+        });
+        let error = shown(reply);
+        let held =
+            target.map(|target| Held { named, ..Held::new(expected, target, request.to_vec(), error) });
+        if !held.is_some_and(|held| self.hold(state, core, now, held)) {
+            state.answer(core, &expected, Answer::Reply(error));
+        }
+        true
+    }
+
+    /// Keeps a request for a later attempt. Returns false if its time is over.
+    fn hold(&mut self, state: &mut State, core: &ClientCore, now: Now, mut held: Held) -> bool {
+        let Some(to) = held.expected.recipient(core) else { return true };
+        if let Some(wait) = state.client_mut(to.client).wait_mut() {
+            held.expected = wait.interrupt(now.monotonic, held.expected);
+        }
+        if held.ends_at() <= now.monotonic || !self.holds.has_room_for(&held) {
+            return false;
+        }
+        if held.keys.is_empty() {
+            held.keys = keys_of(core, &held.request);
+        }
+        state.client_mut(to.client).wait_for_replies();
+        if held.named.is_none() && held.expected.task != Task::Probe {
+            let waited = now.monotonic.ms_since(held.expected.since);
+            let pause_ms = (waited / 2).clamp(*PAUSE_MS.start(), *PAUSE_MS.end());
+            self.holds.set_retry_at(to.client, now.monotonic.plus_ms(pause_ms));
+        } else if !self.has_held(to.client) {
+            self.holds.set_retry_at(to.client, now.monotonic);
+        }
+        self.holds.insert(to.client, held);
+        true
+    }
+
+    /// Holds a request without a usable server, if the pool will know a better one. Returns false if the client must
+    /// get the error.
+    fn await_better_server(&mut self, state: &mut State, core: &ClientCore, now: Now, held: Held) -> bool {
+        if !state.settings().has_views {
+            return false;
+        }
+        let server = state.pool_mut().server_at(held.target.home, held.target.is_read);
+        // After a longer failure, new requests do not wait.
+        let failing_ms = match (server, state.pool().view_missing_since()) {
+            (Some(server), _) => state.server(server).failing_ms(now.monotonic),
+            (None, Some(since)) => now.monotonic.ms_since(since),
+            (None, None) => return false,
+        };
+        let limit_ms = if held.expected.limit_ms > 0 { held.expected.limit_ms.into() } else { HOLD_LIMIT_MS };
+        state.doubt_view();
+        failing_ms < limit_ms && self.hold(state, core, now, held)
+    }
+
+    fn retry(&mut self, state: &mut State, core: &mut ClientCore, now: Now, held: Held, way: Option<Way>) {
         let expected = held.expected;
         let may_wait = match way {
-            Some((server, is_asking)) => {
-                let wait = expected.to.and_then(|to| self.clients[to.client.0 as usize].wait.as_ref());
+            Some(Way { server, is_asking }) => {
+                let wait = expected.to.and_then(|to| state.client(to.client).wait());
                 let Some(until) = wait.and_then(|wait| wait.avoids(server)) else {
-                    return self.send_encoded(core, now, server, expected, &held.request, is_asking);
+                    return send_encoded(state, core, now, server, expected, &held.request, is_asking);
                 };
                 // The client gets the error if this server works and stays the primary.
-                let is_failing = self.pool.servers[server].health.is_failing();
+                let is_failing = state.server(server).is_failing();
                 if is_failing {
-                    self.probe(core, now, server, PROBE_MS);
+                    questions::ping(state, core, now, server);
                 }
-                self.doubt_view();
+                state.doubt_view();
                 is_failing || now.monotonic < until
             }
             None => true,
         };
         let error = held.error.clone();
-        if !(may_wait && self.hold(core, now, Held { named: None, ..held })) {
-            self.refuse(core, &expected, &error);
+        if !(may_wait && self.hold(state, core, now, Held { named: None, ..held })) {
+            state.refuse(core, &expected, &error);
         }
     }
+
+    /// A server has run a request whose client may have held ones. Returns true if the request is held now, and its
+    /// reply is void.
+    fn take_overtaker(
+        &mut self,
+        state: &mut State,
+        core: &mut ClientCore,
+        now: Now,
+        exchange: Exchange<'_>,
+        target: Target,
+    ) -> bool {
+        let Exchange { expected, request, .. } = exchange;
+        let Some(to) = expected.to else { return false };
+        let keys = keys_of(core, request);
+        if !self.holds.of(to.client).iter().any(|held| precedes(held, &to, target.home, &keys)) {
+            return false;
+        }
+        let is_repeated = !expected.may_write()
+            && expected.task == Task::Usual
+            && self.hold(state, core, now, Held::new(*expected, target, request.to_vec(), UNSETTLED));
+        if !is_repeated {
+            self.end_overtaken(state, core, &to, target.home, &keys);
+        }
+        is_repeated
+    }
+
+    /// The connection of a request has failed, and the request may have run.
+    fn lose_overtaker(
+        &mut self,
+        state: &mut State,
+        core: &mut ClientCore,
+        expected: &Expected,
+        request: &[u8],
+    ) {
+        if let Some(to) = expected.recipient(core).filter(|to| self.has_held(to.client))
+            && let (Some(home), _) = read_again(state, core, to.client, request)
+        {
+            self.end_overtaken(state, core, &to, home, &keys_of(core, request));
+        }
+    }
+
+    /// Ends the held requests that had to run before this one.
+    fn end_overtaken(
+        &mut self,
+        state: &mut State,
+        core: &mut ClientCore,
+        to: &Recipient,
+        home: usize,
+        keys: &BTreeSet<Vec<u8>>,
+    ) {
+        refuse_all(state, core, self.holds.extract(to.client, |held| precedes(held, to, home, keys)));
+    }
+}
+
+/// Repeats a read on the primary. Returns false if the primary fails, or if the read would see a later write of its
+/// client.
+pub(crate) fn read_from_primary(
+    state: &mut State,
+    core: &mut ClientCore,
+    now: Now,
+    exchange: Exchange<'_>,
+) -> bool {
+    let Exchange { expected, request, .. } = exchange;
+    let Some(to) = expected.recipient(core) else { return false };
+    let (Some(home), _) = read_again(state, core, to.client, request) else { return false };
+    let Ok(primary) = state.reach(home, false) else { return false };
+    if state.client(to.client).has_written_after(&to) {
+        return false;
+    }
+    send_encoded(state, core, now, primary, Expected { redirections: 1, ..*expected }, request, false);
+    true
+}
+
+/// The servers that can take over a request whose connection to `server` has failed.
+fn next_target(
+    state: &mut State,
+    core: &ClientCore,
+    server: Option<usize>,
+    expected: &Expected,
+    request: &[u8],
+) -> Option<Target> {
+    let is_replica = server.is_some_and(|server| state.server(server).is_replica());
+    let is_bound = matches!(expected.task, Task::Bound | Task::Watched);
+    let to = expected.to.filter(|_| !is_bound && (state.settings().has_views || is_replica))?;
+    let (home, is_read) = read_again(state, core, to.client, request);
+    Some(Target { home: home.or_else(|| state.pool().home_with(server?))?, is_read })
+}
+
+/// The server for the next attempt. `None` if no server works.
+fn way_of(state: &mut State, held: &Held) -> Option<Way> {
+    let Some(named) = &held.named else {
+        let server = state.reach(held.target.home, held.target.is_read).ok()?;
+        return Some(Way { server, is_asking: false });
+    };
+    Some(Way {
+        server: state.pool_mut().learn_named(named.address.clone(), None),
+        is_asking: named.is_asking,
+    })
+}
+
+/// Whether the pool can follow a redirection, or the error will end by itself. Independent servers only end to load.
+fn is_temporary(state: &State, redirection: &Redirection, reply: &[u8]) -> bool {
+    match redirection {
+        Redirection::Later => state.settings().has_views || reply.starts_with(b"-LOADING "),
+        _ => state.pool().is_cluster(),
+    }
+}
+
+/// The home of an encoded request or transaction, and whether a replica may answer it.
+fn read_again(state: &mut State, core: &ClientCore, client: Handle, request: &[u8]) -> (Option<usize>, bool) {
+    let mut reader = RequestReader::new();
+    reader.feed(request);
+    let mut home = None;
+    let mut is_read = state.client(client).may_read_replica();
+    while let Ok(Some(request)) = reader.next(&ACCEPTED) {
+        let Ok(command) = core.names.find(&request) else { break };
+        is_read &= command.flags.contains(Flags::READONLY) && !needs_primary(command);
+        let mut first = None;
+        match command.id {
+            CommandId::Spublish if state.pool().is_cluster() => first = Some(request.argument(1)),
+            CommandId::Publish | CommandId::Spublish => home = state.pool_mut().home_of(b""),
+            _ => keys::for_each(command, &request, |key| first = first.or(Some(key))),
+        }
+        if let Some(key) = first {
+            return (state.pool_mut().home_of(key), is_read);
+        }
+    }
+    (home, false)
+}
+
+/// The client gets the errors of these requests.
+fn refuse_all(state: &mut State, core: &mut ClientCore, ended: Vec<Held>) {
+    for held in ended {
+        state.refuse(core, &held.expected, &held.error);
+    }
+}
+
+/// The error for a client whose request cannot be sent again.
+fn shown(reply: &[u8]) -> &[u8] {
+    if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") { UNSETTLED } else { reply }
 }

@@ -100,7 +100,8 @@ impl Forwarding {
     }
 
     pub fn has_work(&self, base: &Base) -> bool {
-        self.relay.can_resume(&base.core, &self.upstream, |client| self.upstream.has_enough(client, 2))
+        self.relay
+            .can_resume(&base.core, &self.upstream, |client| self.upstream.clients().has_enough(client, 2))
     }
 
     /// Follows the cluster, sends held requests, and resumes clients.
@@ -116,7 +117,7 @@ impl Forwarding {
         self.relay.resume(
             &mut below.core,
             upstream,
-            |_, client| upstream.has_enough(client, 2),
+            |_, client| upstream.clients().has_enough(client, 2),
             |client| resumed.push(client),
         );
         resumed.into_iter().for_each(|client| below.ask(Action::Resume(client)));
@@ -167,7 +168,7 @@ impl Forwarding {
             self.upstream.link_ended(&mut below.base.core, below.now, handle);
         } else if session.identity.is_forwarding {
             self.context(&mut below.core).forget(handle);
-            self.end_watch(&mut below.core, handle);
+            self.end_watch(handle);
         }
         self.settle(below);
     }
@@ -179,7 +180,7 @@ impl Forwarding {
     /// Whether a request of a client waits for forwarded ones. It runs even if the client sends no more input.
     pub fn has_deferred_request(&self, base: &Base, client: Handle) -> bool {
         base.core.clients.session(client).is_some_and(|session| session.identity.is_forwarding)
-            && self.upstream.has_deferred_request(&base.core, client)
+            && self.upstream.clients().has_deferred_request(&base.core, client)
     }
 
     /// Returns true if a client without further input still gets forwarded replies.
@@ -191,7 +192,7 @@ impl Forwarding {
         let connections: u64 = self.upstream.server_reports().iter().map(|report| report.connections).sum();
         lines.field("forwarded_requests", base.stats.forwarded_requests);
         lines.field("forwarding_errors", base.stats.forwarding_errors);
-        lines.field("forwarding_open_requests", self.upstream.open_requests());
+        lines.field("forwarding_open_requests", self.upstream.clients().open_requests());
         lines.field("forwarding_connections", connections);
     }
 
@@ -255,7 +256,7 @@ impl Forwarding {
             .clients
             .iter()
             .map(|(client, _)| client)
-            .filter(|&client| self.upstream.owes_replies(client));
+            .filter(|&client| self.upstream.clients().owes_replies(client));
         for client in waiting.collect::<Vec<_>>() {
             core.clients
                 .session_mut(client)

@@ -24,7 +24,7 @@ impl Forwarding {
         // A message must not overtake the client's writes. It need not wait for the counts of earlier ones.
         let must_wait = match command.id {
             CommandId::Publish => self.upstream.has_requests_out(client),
-            _ => self.upstream.owes_replies(client),
+            _ => self.upstream.clients().owes_replies(client),
         };
         if must_wait {
             return Place::Elsewhere(self.context(&mut below.core).pause(client, PauseCause::Replies));

@@ -66,7 +66,7 @@ impl Forwarding {
     ) -> Place {
         self.has_new_output = true;
         let place = self.choose_place(below, (router, is_holding), client, (known, request));
-        self.end_watch(&mut below.core, client);
+        self.end_watch(client);
         self.settle(below);
         if self.limit_transaction(below, client) { place } else { Place::Elsewhere(RequestStatus::Blocked) }
     }
@@ -113,13 +113,13 @@ impl Forwarding {
 
     /// Takes the output of a client aside if the next reply must wait for earlier ones.
     pub fn begin_here(&mut self, base: &mut Base, client: Handle) -> Option<OutputBuffer> {
-        let output = base.core.output_mut(client).filter(|_| self.upstream.owes_replies(client))?;
+        let output = base.core.output_mut(client).filter(|_| self.upstream.clients().owes_replies(client))?;
         Some(std::mem::replace(output, std::mem::take(&mut self.spare_output)))
     }
 
     /// Whether a client waits for the replies of other nodes.
     pub fn owes_replies(&self, client: Handle) -> bool {
-        self.upstream.owes_replies(client)
+        self.upstream.clients().owes_replies(client)
     }
 
     /// Puts the reply of a request into the queue, if [`Forwarding::begin_here`] has returned the earlier output.
@@ -143,7 +143,7 @@ impl Forwarding {
         if let (CommandId::Hello | CommandId::Select, Some(session)) =
             (command.id, below.core.clients.session(client))
         {
-            self.upstream.select(client, session.database as u32);
+            self.upstream.client_mut(client).select(session.database as u32);
             self.upstream.follow_session(&mut below.base.core, below.now, client);
         }
         self.settle(below);
@@ -174,7 +174,7 @@ impl Forwarding {
         let now = below.now;
         let mut context = self.context(&mut below.core);
         context.admit_client(client);
-        if context.upstream.has_enough(client, 1) {
+        if context.upstream.clients().has_enough(client, 1) {
             return Place::Elsewhere(context.pause(client, PauseCause::Client));
         }
         if let Some(status) = context.await_confirmation(client) {
@@ -211,7 +211,7 @@ impl Forwarding {
             return self.place_pubsub(below, command, call);
         } else if matches!(route, Route::Here | Route::Any) {
             // Such a command can wait, close the connection or change it.
-            if context.upstream.owes_replies(client) {
+            if context.upstream.clients().owes_replies(client) {
                 return Place::Elsewhere(context.pause(client, PauseCause::Replies));
             }
             if command.id == CommandId::Reset {
@@ -266,7 +266,7 @@ impl Forwarding {
             (None, None) => context.run_by_route(call),
         };
         if call.command.is_some_and(|command| can_return(base, command, &call.request)) {
-            self.upstream.wait_for_replies(call.client);
+            self.upstream.client_mut(call.client).wait_for_replies();
         }
         status
     }
@@ -314,7 +314,7 @@ impl Forwarding {
         let can_be_queued = !is_holding
             && below.core.config.durability == Durability::Async
             && shoal_store::commands::handler(keys.command.id).is_some();
-        (can_be_queued || !self.upstream.owes_replies(client))
+        (can_be_queued || !self.upstream.clients().owes_replies(client))
             && self.upstream.may_bypass(client, slot.into())
             && router.check(below, below.now, session, keys, keys.command.flags).is_ok()
     }

@@ -78,11 +78,12 @@ impl Spans {
 impl Forwarding {
     pub fn has_span_inputs(&self, core: &ClientCore) -> bool {
         !self.spans.inputs.is_empty()
-            || self.spans.waiting.iter().any(|order| self.upstream.is_next(core, &order.expected))
+            || self.spans.waiting.iter().any(|order| self.upstream.clients().is_next(core, &order.expected))
     }
 
     pub fn take_span_inputs(&mut self, core: &ClientCore) -> Vec<SpanInput> {
-        let due = self.spans.waiting.extract_if(.., |order| self.upstream.is_next(core, &order.expected));
+        let due =
+            self.spans.waiting.extract_if(.., |order| self.upstream.clients().is_next(core, &order.expected));
         self.spans.inputs.extend(due.map(|order| SpanInput::Order(Box::new(order))));
         std::mem::take(&mut self.spans.inputs)
     }
@@ -110,9 +111,9 @@ impl Forwarding {
         }
         if order.kind == OrderKind::Transaction {
             self.context(&mut below.core).discard(now, client);
-            self.upstream.select(client, database as u32);
+            self.upstream.client_mut(client).select(database as u32);
             self.upstream.follow_session(&mut below.core, now, client);
-            self.end_watch(&mut below.core, client);
+            self.end_watch(client);
         }
         self.has_new_output = true;
         self.settle(below);
@@ -151,10 +152,10 @@ impl Forwarding {
             return None;
         }
         let context = self.context(&mut base.core);
-        if context.is_collecting(client) || !is_watch && has_one_key(command, &request) {
+        if context.relay.is_collecting(client) || !is_watch && has_one_key(command, &request) {
             return None;
         }
-        let mut slot = context.watched_home(client).filter(|_| is_watch);
+        let mut slot = context.relay.watched_home(client).filter(|_| is_watch);
         let mut is_split = reads_other_keys(command, &request);
         keys::for_each(command, &request, |key| {
             let own = usize::from(key_slot(key));
@@ -164,7 +165,7 @@ impl Forwarding {
             return None;
         }
         if is_watch {
-            self.context(&mut base.core).keep_for_owner(client);
+            self.relay.keep_for_owner(client);
             self.spans.watchers.insert(client);
         }
         let kind = if is_watch { OrderKind::Watch } else { OrderKind::Command };
@@ -186,16 +187,15 @@ impl Forwarding {
             requests.extend(command.map(|command| (command, request.into())));
         }
         let kind = if is_transaction { OrderKind::Transaction } else { OrderKind::Command };
-        let watched_slot =
-            self.context(core).watched_home(client).filter(|_| is_transaction).map(|home| home as u16);
+        let watched_slot = self.relay.watched_home(client).filter(|_| is_transaction).map(|home| home as u16);
         let order = self.new_order(core, client, kind, expected, requests);
         self.spans.waiting.push(Order { watched_slot, lacks_script, ..order });
     }
 
     /// Tells the coordinator if the transaction of a client has ended.
     #[inline]
-    pub(super) fn end_watch(&mut self, core: &mut ClientCore, client: Handle) {
-        if self.spans.watchers.contains(&client) && !self.context(core).has_transaction(client) {
+    pub(super) fn end_watch(&mut self, client: Handle) {
+        if self.spans.watchers.contains(&client) && !self.relay.has_transaction(client) {
             self.spans.watchers.remove(&client);
             self.spans.inputs.push(SpanInput::Unwatch(client));
         }
@@ -210,16 +210,16 @@ impl Forwarding {
         request: &Request<'_>,
     ) {
         let context = self.context(&mut base.core);
-        let is_watched = context.watched_home(client).is_some() && context.is_collecting(client);
+        let is_watched = context.relay.watched_home(client).is_some() && context.relay.is_collecting(client);
         if is_watched && can_return(base, command, request) && !has_older_nodes(base) {
-            self.context(&mut base.core).keep_for_owner(client);
+            self.relay.keep_for_owner(client);
         }
     }
 
     /// Whether MGET and similar commands are split without locks.
     fn splits(&self, base: &Base, client: Handle) -> bool {
         base.core.config.cluster_forwarding_split
-            || self.upstream.is_tracking(client)
+            || self.upstream.clients().is_tracking(client)
             || has_older_nodes(base)
     }
 
@@ -233,9 +233,9 @@ impl Forwarding {
         request: &Request<'_>,
     ) {
         let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
-        self.upstream.wait_for_replies(client);
+        self.upstream.client_mut(client).wait_for_replies();
         if self.routes.find(command, request) == Some(Route::Waiting) {
-            self.upstream.block(now, client, Some(command.id), request);
+            self.upstream.client_mut(client).block(now.monotonic, Some(command.id), request);
         }
         let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
         self.spans.waiting.push(order);
@@ -250,7 +250,7 @@ impl Forwarding {
         requests: Vec<(&'static Command, Words)>,
     ) -> Order {
         let client_id = core.clients.session(client).map_or(0, |session| session.id);
-        let is_tracking = self.upstream.is_tracking(client);
+        let is_tracking = self.upstream.clients().is_tracking(client);
         Order {
             client,
             client_id,
