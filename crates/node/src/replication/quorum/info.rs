@@ -82,10 +82,12 @@ fn write_primary(
     if let Some((own, members)) = shard {
         lines.extend(members.current.iter().map(|member| {
             let is_own = member.id == own.voter.id();
+            // Until a change is complete, the shard cannot lose an old member in place of the new one.
+            let is_joining = !members.previous.is_empty() && !members.previous.contains(member);
             let state = match is_own || peers.answering(member.id).is_some() {
                 false => "absent",
                 true if leading.is_none() => "voting",
-                true if is_own || is_caught_up(peers, members, member.id) => "in_step",
+                true if is_own || !is_joining && is_caught_up(peers, members, member.id) => "in_step",
                 true => "behind",
             };
             (&member.name, state)
