@@ -254,7 +254,11 @@ fn nodes_that_only_their_host_names_lead_to_are_saved_and_restored() {
         Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("cluster-announce-hostname localhost"); 2]);
     cluster.join(2);
     call(&cluster.nodes[1], &format!("SET {} 1", key_of(1, 2, 0)));
-    // No node listens at this address.
+    // No node listens at this address. The cluster must stay up although its bus cannot connect there.
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| assert_eq!(call(node, "CONFIG SET cluster-node-timeout 600000"), "OK"));
     cluster.nodes.iter().for_each(|node| drop(call(node, "CONFIG SET cluster-announce-ip 127.0.0.77")));
     let hidden = || call(&cluster.nodes[0], "CLUSTER NODES").matches("127.0.0.77").count();
     wait_for("the new addresses", LATER, || hidden() == 2);
