@@ -16,7 +16,9 @@ fn contents(server: &Server) -> Vec<String> {
 fn in_and_out_of_a_real_server() {
     for diskless in ["yes", "no"] {
         let conf = format!("repl-diskless-sync {diskless}\nrdb-version-compat 10");
-        let redis = setup(Kind::Redis).conf(&format!("repl-diskless-sync {diskless}")).start();
+        // A PING between the two changes of roles would put Redis ahead of Shoal.
+        let quiet = format!("repl-diskless-sync {diskless}\nrepl-ping-replica-period 3600");
+        let redis = setup(Kind::Redis).conf(&quiet).start();
         let shoal = setup(Kind::Shoal).conf(&conf).start();
         fill_collections(&mut redis.connect());
         follow(&shoal, &redis);
