@@ -29,7 +29,7 @@ pub(super) fn readers_info(below: &Below<'_>, primary: &Primary, text: &mut Stri
         let _ = write!(text, "connected_backups:{backups}\r\n");
     }
     if wants_good_replicas(&below.core.config) {
-        let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.good_replicas());
+        let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.replicas().good_count());
         let _ = write!(text, "min_replicas_to_write:{}\r\n", below.core.config.min_replicas_to_write);
     }
 }

@@ -198,7 +198,7 @@ impl Replication {
         match self.replica_link {
             Some(_) if config.replica_read_only => Err(errors::READ_ONLY),
             None if wants_good_replicas(config)
-                && self.primary.good_replicas() < config.min_replicas_to_write as usize =>
+                && self.primary.replicas().good_count() < config.min_replicas_to_write as usize =>
             {
                 Err(errors::NO_REPLICAS)
             }

@@ -25,6 +25,10 @@ impl Ground {
         self.base.below(self.host.clock, &mut self.host)
     }
 
+    pub fn pass_ms(&mut self, time_ms: u64) {
+        self.host.clock = self.host.clock.plus_us(time_ms * 1000);
+    }
+
     pub fn end_snapshot(&mut self) -> RunningSnapshot {
         self.below().end_snapshot().unwrap()
     }

@@ -28,17 +28,14 @@ pub(super) use backups::mark_stream;
 pub(crate) use replicas::{Replica, WithoutKeys};
 
 use crate::base::{Base, Below, Event, PauseReason};
-use crate::clients::{Own, session_of};
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
-use backlog::ensure_backlog;
+use backlog::{Backlog, ensure_backlog};
+use full_sync::{FullSyncs, cancel_stream, cancel_useless_snapshot};
 use refusal::log_refusal;
-use refused_snapshots::RefusedSnapshots;
 use replicas::{ReplicaTable, Stage};
-use sharing::{is_enough_for_snapshot, joinable_origin, rdb_version_for};
 use shoal_protocol::request::SharedBytes;
-use shoal_replication::Choice;
-use shoal_replication::{SnapshotEnd, choose};
+use shoal_replication::{Choice, Continuable, choose};
 use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::Snapshot;
@@ -54,34 +51,22 @@ const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
 pub(crate) struct Primary {
     /// The replicas of this node, and clients that are about to become one.
     replicas: ReplicaTable,
-    refused_snapshots: RefusedSnapshots,
-    spool: StreamSpool,
-    /// The time since which there have been no replicas.
-    no_replicas_since: Monotonic,
-    /// The number of replicas that count for `min-replicas-to-write`. The periodic tasks update it.
-    good_replicas: usize,
-    /// The mark that ends the current streamed snapshot.
-    mark: [u8; shoal_replication::MARK_BYTES],
+    backlog: Backlog,
+    full_syncs: FullSyncs,
     /// The number of runs of the periodic tasks.
     seconds: u64,
     /// The end of the stream when the replicas were last marked as having output.
     read_until: u64,
-    /// The end of the stream at which the sizes are checked again.
-    next_check_at: u64,
 }
 
 impl Primary {
     pub(super) fn new(now: Monotonic) -> Self {
         Self {
             replicas: ReplicaTable::default(),
-            refused_snapshots: RefusedSnapshots::default(),
-            spool: StreamSpool::default(),
-            no_replicas_since: now,
-            good_replicas: 0,
-            mark: [0; shoal_replication::MARK_BYTES],
+            backlog: Backlog::new(now),
+            full_syncs: FullSyncs::new(),
             seconds: 0,
             read_until: 0,
-            next_check_at: 0,
         }
     }
 
@@ -94,13 +79,40 @@ impl Primary {
         self.replicas.entry(handle)
     }
 
-    pub(super) fn good_replicas(&self) -> usize {
-        self.good_replicas
-    }
-
     /// Starts the time of `repl-backlog-ttl` again.
     pub(super) fn keep_backlog(&mut self, now: Monotonic) {
-        self.no_replicas_since = now;
+        self.backlog.keep(now);
+    }
+
+    /// See [`Backlog::history`].
+    pub(super) fn history(&self, base: &Base) -> Continuable {
+        self.backlog.history(base, &self.replicas)
+    }
+
+    /// See [`Backlog::lag_bytes`].
+    pub fn lag_bytes(&self, base: &Base) -> u64 {
+        self.backlog.lag_bytes(base, &self.replicas)
+    }
+
+    pub fn spool(&self) -> &StreamSpool {
+        self.backlog.spool()
+    }
+
+    /// See [`Backlog::use_spool`].
+    pub fn use_spool(&mut self, below: &mut Below<'_>) {
+        self.backlog.use_spool(below, &mut self.replicas);
+    }
+
+    pub fn can_read_spool(&self, base: &Base) -> bool {
+        self.spool().can_read(base, &self.replicas)
+    }
+
+    /// Disconnects the replica that keeps the most of the stream in memory.
+    pub fn disconnect_slowest(&mut self, base: &mut Base) {
+        let readers = self.replicas.readers().filter(|(_, replica)| replica.needs_stream());
+        if let Some((handle, _)) = readers.min_by_key(|(_, replica)| replica.position) {
+            self.replicas.close_over_limit(base, handle);
+        }
     }
 
     /// Marks the replicas as having output, if the stream has grown.
@@ -111,8 +123,8 @@ impl Primary {
             return;
         }
         self.replicas.online().iter().for_each(|&handle| base.core.clients.mark_pending(handle));
-        if end >= self.next_check_at {
-            self.trim_stream(base);
+        if self.backlog.needs_trim(end) {
+            self.backlog.trim(base, &self.replicas);
             self.replicas.close_over_hard_limit(base);
         }
     }
@@ -185,15 +197,13 @@ impl Primary {
         }
         below.stats.full_syncs += 1;
         session.kind = ClientKind::Replica;
-        let needs_old_version = self.refused_snapshots.needs_old_version(&name);
         let replica = self.replicas.entry(handle);
-        replica.needs_old_version = needs_old_version;
         replica.is_pre_psync = asked.is_none();
         replica.ack_at = below.now.monotonic;
         delay_small_packets(below, handle);
         self.replicas.set_stage(handle, Stage::AwaitSnapshot { since: below.now.monotonic });
         ensure_backlog(below);
-        self.find_snapshot(below, persistence, handle, session);
+        self.full_syncs.find_snapshot(below, persistence, &mut self.replicas, handle, session);
     }
 
     /// The name of the running command's client in the log.
@@ -201,8 +211,8 @@ impl Primary {
         self.replicas.get(handle).unwrap_or(&Replica::default()).name(Some(session))
     }
 
-    /// Sends a snapshot without keys, as `redis-cli --replica` requests it. The snapshot is small, so no child process is
-    /// necessary. The stream follows from the current offset, unless the client wants only the snapshot.
+    /// Sends a snapshot without keys, as `redis-cli --replica` requests it. The snapshot is small, so the executor writes it at
+    /// once. The stream follows from the current offset, unless the client wants only the snapshot.
     fn send_without_keys(
         &mut self,
         below: &mut Below<'_>,
@@ -231,7 +241,7 @@ impl Primary {
                 (stream.end(), below.now.monotonic, !is_psync);
             self.replicas.set_stage(handle, Stage::Online);
             delay_small_packets(below, handle);
-            self.count_good_replicas(below);
+            self.replicas.count_good(below);
         }
     }
 
@@ -248,11 +258,9 @@ impl Primary {
 
     /// Passes bytes of a snapshot to the replicas that wait for it.
     pub fn snapshot_chunk(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
-        let receivers = self.snapshot_receivers();
+        let receivers = self.replicas.snapshot_receivers();
         if receivers.is_empty() {
-            below.warn("Diskless rdb transfer, last replica dropped, killing fork child.");
-            below.cancel_snapshot();
-            return;
+            return cancel_stream(below);
         }
         let shared: SharedBytes = Arc::new(bytes.to_vec());
         receivers.into_iter().for_each(|handle| below.share_with(handle, &shared));
@@ -261,7 +269,18 @@ impl Primary {
     /// Whether the node can take more bytes of the snapshot. Returns false while a replica has too much waiting output.
     pub fn wants_snapshot_bytes(&self, base: &Base) -> bool {
         let is_short = |handle| base.waiting_bytes(handle).is_none_or(|bytes| bytes < SNAPSHOT_AHEAD_BYTES);
-        self.snapshot_receivers().into_iter().all(is_short)
+        self.replicas.snapshot_receivers().into_iter().all(is_short)
+    }
+
+    /// Updates the replicas of a snapshot that has ended.
+    pub fn snapshot_ended(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        target: SnapshotTarget,
+        result: &Result<SnapshotReport, String>,
+    ) {
+        self.full_syncs.snapshot_ended(below, persistence, &mut self.replicas, target, result);
     }
 
     /// Handles the end of the snapshot file. The replica has received the whole file, or the file could not be read.
@@ -270,7 +289,7 @@ impl Primary {
             return;
         }
         match result {
-            Ok(()) => self.put_online(below, handle, Stage::Online),
+            Ok(()) => self.replicas.put_online(below, handle, Stage::Online),
             Err(reason) => {
                 below.warn(&format!("Read error sending DB to replica: {reason}"));
                 below.core.close(handle, Close::Now);
@@ -323,25 +342,16 @@ impl Primary {
             below.warn(&text);
         }
         below.notice(&format!("Connection with replica {name} lost."));
-        self.refused_snapshots.record(below, session, &replica, &name);
-        if self.replicas.count() == 0 {
-            self.no_replicas_since = below.now.monotonic;
-        }
-        self.count_good_replicas(below);
-        if self.replicas.oldest_position().is_none() {
-            self.spool.close(below);
-        }
-        self.trim_stream(below);
-        self.cancel_useless_snapshot(below, &replica);
+        self.full_syncs.record_loss(below, session, &replica, &name);
+        self.replicas.count_good(below);
+        self.backlog.record_loss(below, &self.replicas);
+        self.backlog.trim(below, &self.replicas);
+        cancel_useless_snapshot(below, &self.replicas, &replica);
     }
 
-    /// Counts the replicas that have responded within `min-replicas-max-lag`.
+    /// Counts the good replicas again, after a change of `min-replicas-max-lag`.
     pub fn count_good_replicas(&mut self, below: &Below<'_>) {
-        let lag_ms = u64::from(below.core.config.min_replicas_max_lag_seconds).saturating_mul(1000);
-        // The lag is counted in whole seconds, as INFO shows it.
-        let oldest =
-            Monotonic(below.now.monotonic.0.saturating_sub(lag_ms.saturating_add(999).saturating_mul(1000)));
-        self.good_replicas = self.replicas.heard_since(oldest);
+        self.replicas.count_good(below);
     }
 
     /// Disconnects all replicas. They reconnect and learn about the change.
@@ -350,9 +360,8 @@ impl Primary {
             self.replicas.remove(handle);
             below.core.close(handle, Close::Now);
         }
-        self.spool.close(below);
-        self.no_replicas_since = below.now.monotonic;
-        self.good_replicas = 0;
+        self.backlog.record_loss(below, &self.replicas);
+        self.replicas.count_good(below);
     }
 
     /// Whether all replicas that can acknowledge have the whole stream.
@@ -373,7 +382,7 @@ impl Primary {
             }
         }
         for (handle, behind, state) in &lagging {
-            let name = self.name(below, *handle);
+            let name = self.replicas.name(below, *handle);
             let text =
                 format!("Lagging replica {name} reported offset {behind} behind master, state={state}.");
             below.notice(&text);
@@ -391,20 +400,14 @@ impl Primary {
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.ping_replicas(below);
         self.replicas.close_silent(below);
-        self.free_backlog_if_due(below);
-        self.start_due_snapshot(below, persistence);
+        self.backlog.free_if_due(below, &self.replicas);
+        self.full_syncs.start_due(below, persistence, &mut self.replicas);
         if !self.replicas.need_snapshot_file() {
             persistence.saves.remove_sync_file(below, &persistence.aof);
         }
-        self.trim_stream(below);
-        self.count_good_replicas(below);
+        self.backlog.trim(below, &self.replicas);
+        self.replicas.count_good(below);
         self.seconds += 1;
-    }
-
-    /// The name of a replica in the log.
-    fn name(&self, base: &Base, handle: Handle) -> String {
-        let name = |replica: &Replica| replica.name(base.core.clients.session(handle));
-        self.replicas.get(handle).map_or_else(|| "client".to_owned(), name)
     }
 
     /// Sends PING through the stream. Replicas that wait for a snapshot get empty lines instead, because they do not receive
@@ -469,7 +472,7 @@ impl Primary {
              offset {start}."
         );
         below.notice(&text);
-        self.count_good_replicas(below);
+        self.replicas.count_good(below);
         true
     }
 
@@ -479,34 +482,6 @@ impl Primary {
         config.dual_channel_replication_enabled
             && config.repl_diskless_sync
             && self.replicas.get(handle).is_some_and(|replica| replica.has_dual_channel)
-    }
-
-    fn snapshot_receivers(&self) -> Vec<Handle> {
-        let is_receiver = |stage| matches!(stage, Stage::InSnapshot { target: SnapshotTarget::Stream, .. });
-        self.replicas.in_stage(|replica| is_receiver(replica.stage))
-    }
-
-    /// Handles the end of a snapshot transfer to a replica.
-    fn put_online(&mut self, below: &mut Below<'_>, handle: Handle, stage: Stage) {
-        let name = self.name(below, handle);
-        let Some(replica) = self.replicas.get_mut(handle) else { return };
-        replica.ack_at = below.now.monotonic;
-        if replica.is_snapshot_only {
-            let text =
-                format!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
-            below.notice(&text);
-            let is_channel = replica.is_snapshot_channel;
-            self.replicas.set_stage(handle, Stage::Served);
-            // A replica with two connections closes this one itself, after it has requested the stream on the other.
-            if !is_channel {
-                below.core.close(handle, Close::AfterReply);
-            }
-            return;
-        }
-        self.replicas.set_stage(handle, stage);
-        self.count_good_replicas(below);
-        below.notice(&format!("Synchronization with replica {name} succeeded"));
-        below.core.clients.mark_pending(handle);
     }
 }
 

@@ -1,12 +1,12 @@
 //! The table of this node's replicas.
 
-use crate::base::Base;
+use crate::base::{Base, Below};
 use crate::host::SnapshotTarget;
 use crate::snapshots::NEEDS_REDIS_8_8;
 use shoal_cluster::ClusterView;
 use shoal_formats::rdb::FormatNeed;
 use shoal_protocol::address::host_of;
-use shoal_server_core::{Handle, Session};
+use shoal_server_core::{Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -199,6 +199,8 @@ pub(crate) struct ReplicaTable {
     all: BTreeMap<Handle, Replica>,
     /// The replicas that receive the stream.
     online: Vec<Handle>,
+    /// The number of replicas that count for `min-replicas-to-write`, at the last [`ReplicaTable::count_good`].
+    good_count: usize,
 }
 
 impl ReplicaTable {
@@ -337,7 +339,51 @@ impl ReplicaTable {
             .count()
     }
 
-    pub fn heard_since(&self, point: Monotonic) -> usize {
-        self.iter().filter(|(_, replica)| replica.is_online() && replica.ack_at >= point).count()
+    pub fn good_count(&self) -> usize {
+        self.good_count
+    }
+
+    /// Counts the replicas that have responded within `min-replicas-max-lag`.
+    pub(super) fn count_good(&mut self, below: &Below<'_>) {
+        let lag_ms = u64::from(below.core.config.min_replicas_max_lag_seconds).saturating_mul(1000);
+        // The lag is counted in whole seconds, as INFO shows it.
+        let oldest =
+            Monotonic(below.now.monotonic.0.saturating_sub(lag_ms.saturating_add(999).saturating_mul(1000)));
+        self.good_count =
+            self.iter().filter(|(_, replica)| replica.is_online() && replica.ack_at >= oldest).count();
+    }
+
+    /// The name of a replica in the log.
+    pub(super) fn name(&self, base: &Base, handle: Handle) -> String {
+        let name = |replica: &Replica| replica.name(base.core.clients.session(handle));
+        self.get(handle).map_or_else(|| "client".to_owned(), name)
+    }
+
+    pub(super) fn snapshot_receivers(&self) -> Vec<Handle> {
+        let is_receiver = |stage| matches!(stage, Stage::InSnapshot { target: SnapshotTarget::Stream, .. });
+        self.in_stage(|replica| is_receiver(replica.stage))
+    }
+
+    /// Handles the end of a snapshot transfer to a replica.
+    pub(super) fn put_online(&mut self, below: &mut Below<'_>, handle: Handle, stage: Stage) {
+        let name = self.name(below, handle);
+        let Some(replica) = self.get_mut(handle) else { return };
+        replica.ack_at = below.now.monotonic;
+        if replica.is_snapshot_only {
+            let text =
+                format!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
+            below.notice(&text);
+            let is_channel = replica.is_snapshot_channel;
+            self.set_stage(handle, Stage::Served);
+            // A replica with two connections closes this one itself, after it has requested the stream on the other.
+            if !is_channel {
+                below.core.close(handle, Close::AfterReply);
+            }
+            return;
+        }
+        self.set_stage(handle, stage);
+        self.count_good(below);
+        below.notice(&format!("Synchronization with replica {name} succeeded"));
+        below.core.clients.mark_pending(handle);
     }
 }
