@@ -14,12 +14,12 @@
 //! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before the shell reports
 //! the result.
 
+mod connection;
 mod discarded;
 mod dual_channel;
 mod guard;
 mod install;
-mod link;
-mod pause;
+mod retries;
 mod snapshot_check;
 mod snapshot_receive;
 mod stream;
@@ -31,10 +31,10 @@ pub(crate) use stream::Stop;
 use crate::base::{Base, Below, Event};
 use crate::host::{Action, cluster_config};
 use crate::persistence::{Aof, LoadProgress, Persistence};
+use connection::{Link, Single, insert_primary};
 use dual_channel::{DualChannel, Fault, Joined, converse};
 use install::{cancel_snapshot_for_load, install_dataset, keep_old_dataset, replace_keyspace};
-use link::{Link, Single, insert_primary};
-use pause::Pause;
+use retries::Pause;
 use shoal_cluster::PrimaryLink;
 use shoal_config::Durability;
 use shoal_protocol::Reply;
@@ -99,27 +99,8 @@ impl ReplicaLink {
         matches!(self.link, Link::Up(_))
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        match self.down_since {
-            _ if self.is_up() => Standing::Up,
-            Some(_) => Standing::Down,
-            None => Standing::NeverUp,
-        }
-    }
-
-    /// The state of the link for the cluster. `None` if it was never up.
-    pub(super) fn link_status(&self, now: Monotonic) -> Option<PrimaryLink> {
-        let up = self.is_up().then(|| PrimaryLink::Up { last_interaction_ms: now.ms_since(self.last_io) });
-        up.or(self.down_since.map(|since| PrimaryLink::Down { since_ms: now.ms_since(since) }))
-    }
-
     pub(super) fn address(&self) -> (&str, u16) {
         (&self.host, self.port)
-    }
-
-    /// Whether the link is read, and nothing has arrived for this time.
-    pub(super) fn is_silent_for(&self, now: Monotonic, time_ms: u64) -> bool {
-        self.held_input.is_none() && !self.is_delayed() && now.ms_since(self.last_io) >= time_ms
     }
 
     /// Sets the server that the next connection may reach. A new permit begins a connection at once.
@@ -134,11 +115,6 @@ impl ReplicaLink {
         self.host.eq_ignore_ascii_case(host) && self.port == port
     }
 
-    #[inline]
-    pub(super) fn holds(&self, handle: Handle) -> bool {
-        self.held_input == Some(handle)
-    }
-
     /// Whether a full synchronisation is in progress.
     pub fn is_synchronising(&self) -> bool {
         matches!(self.link, Link::Transfer(_) | Link::Dual(_) | Link::Loading(_))
@@ -149,10 +125,6 @@ impl ReplicaLink {
         self.link.is_accepted()
     }
 
-    pub(super) fn load_kind(&self) -> LoadKind {
-        self.link.snapshot_receiver().map_or(LoadKind::Hidden, SnapshotReceiver::kind)
-    }
-
     /// The progress of loading a snapshot, if it affects clients.
     pub fn load_progress(&self) -> Option<LoadProgress> {
         self.link.load_progress()
@@ -161,16 +133,6 @@ impl ReplicaLink {
     /// Whether a snapshot file or a buffered part of the stream waits to be loaded.
     pub fn has_piece_to_load(&self) -> bool {
         self.link.has_piece_to_load()
-    }
-
-    /// Whether a pause has delayed the stream.
-    pub fn is_delayed(&self) -> bool {
-        matches!(&self.link, Link::Up(incoming) if incoming.is_held())
-    }
-
-    /// The bytes of the stream that wait for the end of a snapshot on another connection.
-    pub fn kept_bytes(&self) -> u64 {
-        if let Link::Dual(dual) = &self.link { dual.kept_bytes() } else { 0 }
     }
 
     /// Asks the shell to connect to the primary. The log line begins with `verb`.
@@ -202,15 +164,6 @@ impl ReplicaLink {
         is_retried
     }
 
-    /// Ends the attempt with this ticket. Returns false if the node does not wait for it any more.
-    pub(super) fn give_up(&mut self, ticket: u64) -> bool {
-        let is_awaited = matches!(self.link, Link::Connecting { ticket: awaited } if awaited == ticket);
-        if is_awaited {
-            self.link = Link::Waiting;
-        }
-        is_awaited
-    }
-
     /// Begins the handshake. With `is_failover`, it asks the other server to become the primary.
     pub(super) fn connected(
         &mut self,
@@ -232,7 +185,7 @@ impl ReplicaLink {
         let settings = HandshakeSettings {
             expectation: Some(expectation),
             is_failover,
-            ..link::settings(below, !self.refuses_dual_channel)
+            ..connection::settings(below, !self.refuses_dual_channel)
         };
         let mut outputs = Vec::new();
         (self.link, self.last_io) =
@@ -249,7 +202,7 @@ impl ReplicaLink {
         ticket: u64,
         identity: Identity,
     ) -> Option<Handle> {
-        let settings = link::settings(below, !self.refuses_dual_channel);
+        let settings = connection::settings(below, !self.refuses_dual_channel);
         let Link::Dual(dual) = &mut self.link else { return None };
         let handle = dual.is_connecting(ticket).then(|| insert_primary(below, identity))?;
         dual.connected(below, handle, &settings);
@@ -299,29 +252,6 @@ impl ReplicaLink {
         }
     }
 
-    /// Lends the reader of the stream, if it has commands that can run. The caller runs them for this handle, reports them to
-    /// [`ReplicaLink::applied`], and ends with [`ReplicaLink::return_reader`].
-    pub fn lend_reader(&mut self, below: &mut Below<'_>, aof: &Aof) -> Option<(Handle, RequestReader)> {
-        let Link::Up(incoming) = &mut self.link else { return None };
-        let lent = (incoming.handle(), incoming.lend_reader(below.pauses.kind().is_some())?);
-        if is_stopped_by_disk(below, aof) {
-            below.warn(
-                "This replica cannot write to its append-only file, so it has closed the link to its primary. It \
-                 continues when it can write again, or with 'replica-ignore-disk-write-errors yes'.",
-            );
-            self.drop_link(below);
-            return None;
-        }
-        Some(lent)
-    }
-
-    /// Records that the stream of this connection is applied, except for its last `incomplete` bytes.
-    pub fn applied(&mut self, base: &mut Base, handle: Handle, incomplete: usize) {
-        if let Some(incoming) = self.link.incoming(handle) {
-            incoming.pass_on(base, incomplete);
-        }
-    }
-
     /// Takes the reader back. `outcome` says whether a pause has delayed its next command, or why the link must end. Then the next
     /// synchronisation is a full one.
     pub fn return_reader(
@@ -351,12 +281,6 @@ impl ReplicaLink {
         self.fail(below, Fault::Link(text));
     }
 
-    pub fn send_ack(&self, base: &mut Base, aof: &Aof) {
-        if let Link::Up(incoming) = &self.link {
-            incoming.send_ack(base, aof);
-        }
-    }
-
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, aof: &Aof) {
         if let Some(Err(text)) = self.link.snapshot_receiver_mut().map(SnapshotReceiver::load_queued) {
             return self.fail(below, Fault::Snapshot(text));
@@ -376,70 +300,6 @@ impl ReplicaLink {
             Link::Dual(dual) if dual.is_keeping() => below.write_to(dual.main(), &mut None, b"\n"),
             _ => self.send_ack(below, aof),
         }
-    }
-
-    /// Closes the connections to the primary, if this node decides to do so.
-    pub(super) fn drop_link(&mut self, below: &mut Below<'_>) {
-        let handle = self.link.handle();
-        self.held_input = None;
-        match std::mem::replace(&mut self.link, Link::Waiting) {
-            Link::Waiting | Link::Loading(_) => return,
-            Link::Connecting { .. } | Link::Handshake { .. } => {}
-            Link::Transfer(single) => single.receiver.discard(below.host),
-            Link::Dual(mut dual) => {
-                dual.forget_channel(below).into_iter().for_each(|receiver| receiver.discard(below.host));
-            }
-            Link::Up(incoming) => {
-                let killed_at =
-                    below.core.clients.session(incoming.handle()).and_then(|session| session.killed_at);
-                self.record_lost_link(below, killed_at);
-            }
-        }
-        handle.and_then(|handle| below.core.clients.remove(handle));
-        below.ask(Action::DisconnectPrimary);
-    }
-
-    /// Handles the end of a connection that this node did not close. Returns true if it was a connection to the primary.
-    pub(super) fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) -> bool {
-        if let Link::Dual(dual) = &mut self.link
-            && dual.has_connection(handle)
-        {
-            // The primary may close the snapshot connection when the snapshot is complete.
-            if handle == dual.main() || dual.awaits_snapshot() {
-                let which = if handle == dual.main() { "main" } else { "snapshot's" };
-                let has_arrived = dual.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived);
-                let loading = if has_arrived { dual.forget_channel(below) } else { None };
-                self.fail(
-                    below,
-                    Fault::Link(format!("Dual channel sync failed: the {which} connection is lost")),
-                );
-                self.link = loading.map_or(Link::Waiting, Link::Loading);
-            }
-            return true;
-        }
-        if self.link.handle() != Some(handle) {
-            return false;
-        }
-        self.held_input = None;
-        match std::mem::replace(&mut self.link, Link::Waiting) {
-            Link::Up(_) => {
-                // After CLIENT KILL, the data is old from that time on, even if the command took long.
-                self.record_lost_link(below, session.killed_at);
-                self.reconnect(below);
-            }
-            Link::Transfer(single) if single.receiver.has_arrived() => {
-                self.link = Link::Loading(Box::new(single.receiver));
-            }
-            Link::Transfer(single) => {
-                single.receiver.discard(below.host);
-                below.warn("I/O error trying to sync with MASTER: connection lost");
-            }
-            _ => {
-                below.warn("Failed to read response from the server: connection lost");
-                below.warn("Master did not respond to command during SYNC handshake");
-            }
-        }
-        true
     }
 
     pub fn info(&self, below: &Below<'_>, guard: &Guard, text: &mut String) {
@@ -500,50 +360,6 @@ impl ReplicaLink {
 
     fn is_paused(&self, below: &Below<'_>, aof: &Aof) -> bool {
         self.pause.lasts(below.now.monotonic) || is_stopped_by_disk(below, aof)
-    }
-
-    /// Takes the bytes that belong to the current state of the link. Returns their number, and the progress of the snapshot.
-    fn consume(
-        &mut self,
-        below: &mut Below<'_>,
-        guard: &mut Guard,
-        handle: Handle,
-        bytes: &[u8],
-        answer: &mut Option<Answer>,
-    ) -> Result<(usize, Arrival), Fault> {
-        let is_main = self.link.handle() == Some(handle);
-        if is_main {
-            self.last_io = below.now.monotonic;
-        }
-        match &mut self.link {
-            Link::Dual(dual) => {
-                let progress = dual.input(below, handle, bytes, &mut self.last_io)?;
-                if is_main && dual.is_full(below) {
-                    below.notice("Replication buffer limit reached, stopping buffering.");
-                    self.hold(below, handle, true);
-                }
-                return Ok(progress);
-            }
-            _ if !is_main => {}
-            Link::Waiting | Link::Connecting { .. } | Link::Loading(_) => {}
-            Link::Handshake { machine, .. } => {
-                let mut outputs = Vec::new();
-                let consumed = machine.receive(bytes, &mut outputs);
-                let mut arrival = Arrival::Incomplete;
-                for output in converse(below, handle, outputs) {
-                    arrival = self.carry_out(below, guard, handle, output, answer)?;
-                }
-                return Ok((consumed, arrival));
-            }
-            Link::Transfer(single) if single.receiver.has_arrived() => single.early.extend_from_slice(bytes),
-            Link::Transfer(single) => {
-                let (received, arrival) =
-                    single.receiver.receive(below.host, bytes).map_err(Fault::Snapshot)?;
-                return Ok((received.consumed, arrival));
-            }
-            Link::Up(incoming) => incoming.feed(bytes),
-        }
-        Ok((bytes.len(), Arrival::Incomplete))
     }
 
     /// Carries out a result of the handshake. Returns the progress of the snapshot, which may be empty.
@@ -636,131 +452,6 @@ impl ReplicaLink {
         }
     }
 
-    /// Starts the next step when a snapshot has arrived completely, is loaded, or has failed.
-    fn advance(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &mut Guard,
-        arrival: Result<Arrival, Fault>,
-    ) {
-        let outcome = arrival.and_then(|arrival| match (arrival, &mut self.link) {
-            (Arrival::Incomplete, _) => Ok(()),
-            (Arrival::InFile, _) => self.begin_file_load(below, persistence, guard).map_err(Fault::Snapshot),
-            (Arrival::Loaded, Link::Dual(dual)) => dual.finish_channel(below),
-            (Arrival::Loaded, _) => self.finish_transfer(below, persistence, guard),
-        });
-        if let Err(fault) = outcome {
-            self.fail(below, fault);
-        } else if let Link::Dual(dual) = &mut self.link
-            && let Some(Joined { mut loaded, kind, end, kept }) = dual.join()
-        {
-            let (main, has_kept) = (dual.main(), !kept.is_empty());
-            loaded.stream_database =
-                usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
-            if let Err(reason) = keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64) {
-                return self.fail(below, Fault::Snapshot(reason));
-            }
-            install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
-            self.finish_synchronisation(below, &mut persistence.aof, guard, Incoming::new(main, false, kept));
-            self.hold(below, main, has_kept);
-            self.send_ack(below, &persistence.aof);
-        }
-    }
-
-    /// Drops the old dataset, and begins to load the snapshot from its file.
-    fn begin_file_load(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &Guard,
-    ) -> Result<(), String> {
-        cancel_snapshot_for_load(below);
-        let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(()) };
-        keep_old_dataset(below, persistence, guard, receiver.check_file()?)?;
-        receiver.begin_file(below)?;
-        below.notice("MASTER <-> REPLICA sync: Flushing old data");
-        let empty = below.dataset.keys().empty_like();
-        replace_keyspace(below, empty);
-        below.notice("MASTER <-> REPLICA sync: Loading DB in memory");
-        if let Link::Transfer(single) = &self.link {
-            self.held_input = Some(single.handle);
-        }
-        Ok(())
-    }
-
-    /// Replaces the old dataset with the loaded snapshot.
-    fn finish_transfer(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &mut Guard,
-    ) -> Result<(), Fault> {
-        let mut finish = |below: &mut Below<'_>, receiver: SnapshotReceiver| {
-            let loaded = receiver.finish()?;
-            keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64).map(|()| loaded)
-        };
-        match std::mem::replace(&mut self.link, Link::Waiting) {
-            // The connection has ended. The next one can continue the stream behind the snapshot.
-            Link::Loading(receiver) => {
-                let (origin, began) = (receiver.origin, receiver.began.monotonic);
-                let loaded = finish(below, *receiver).map_err(Fault::Snapshot)?;
-                install_dataset(below, loaded, origin, false);
-                self.record_lost_link(below, Some(began));
-                persistence.aof.restart(below);
-            }
-            Link::Transfer(single) => {
-                let Single { handle, receiver, early } = *single;
-                let (origin, is_marked, kind) = (receiver.origin, receiver.is_marked(), receiver.kind());
-                let loaded = finish(below, receiver).map_err(|reason| {
-                    below.core.clients.remove(handle);
-                    below.ask(Action::DisconnectPrimary);
-                    Fault::Link(reason)
-                })?;
-                install_dataset(below, loaded, origin, kind == LoadKind::Hidden);
-                let mut incoming = Incoming::new(handle, origin.is_none(), VecDeque::new());
-                if !early.is_empty() {
-                    incoming.feed(&early);
-                }
-                self.finish_synchronisation(below, &mut persistence.aof, guard, incoming);
-                // After a streamed snapshot, the primary sends nothing until the replica has acknowledged it.
-                if is_marked {
-                    self.send_ack(below, &persistence.aof);
-                }
-                self.hold(below, handle, false);
-            }
-            link => self.link = link,
-        }
-        Ok(())
-    }
-
-    fn finish_synchronisation(
-        &mut self,
-        below: &mut Below<'_>,
-        aof: &mut Aof,
-        guard: &mut Guard,
-        incoming: Incoming,
-    ) {
-        self.link_is_up(below, guard, incoming);
-        below.notice("MASTER <-> REPLICA sync: Finished with success");
-        aof.restart(below);
-    }
-
-    fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, incoming: Incoming) {
-        if let Some(session) = base.core.clients.session_mut(incoming.handle()) {
-            session.database = base.changes.stream.database();
-        }
-        guard.record_link_up();
-        (self.link, self.has_rejected_snapshot) = (Link::Up(Box::new(incoming)), false);
-    }
-
-    /// Stops reading a connection to the primary, or reads it again.
-    fn hold(&mut self, base: &mut Base, handle: Handle, is_held: bool) {
-        if std::mem::replace(&mut self.held_input, is_held.then_some(handle)) == Some(handle) && !is_held {
-            base.ask(Action::Resume(handle));
-        }
-    }
-
     /// Ends the link. Each attempt costs the primary a snapshot, so the attempts pause after the second snapshot in a row that
     /// this node cannot use. If the primary refuses two connections permanently, later attempts use one.
     fn fail(&mut self, below: &mut Below<'_>, fault: Fault) {
@@ -773,15 +464,6 @@ impl ReplicaLink {
             let seconds = self.pause.begin(below.now.monotonic);
             below.warn(&format!("The next synchronisation follows in {seconds} seconds."));
         }
-    }
-
-    /// Records the end of a link that was up, now or at an earlier time.
-    fn record_lost_link(&mut self, below: &mut Below<'_>, since: Option<Monotonic>) {
-        below.warn("Connection with master lost.");
-        if below.changes.stream.resume().is_some() {
-            below.notice("Caching the disconnected master state.");
-        }
-        self.down_since = since.or(Some(below.now.monotonic));
     }
 }
 
