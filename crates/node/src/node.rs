@@ -9,7 +9,7 @@ use crate::cron::Cron;
 use crate::host::{Action, Host};
 use crate::long_reads::LongReads;
 use crate::persistence::Persistence;
-use crate::replication::{ReplicaLink, Replication};
+use crate::replication::{PrimaryConnection, Replication};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
@@ -116,7 +116,7 @@ impl Node {
         if let Some(link) = below
             .budget
             .pace
-            .release_stream(self.replication.replica_link().is_some_and(ReplicaLink::is_delayed))
+            .release_stream(self.replication.connection().is_some_and(PrimaryConnection::is_delayed))
         {
             below.ask(Action::Resume(link));
         }
@@ -129,7 +129,7 @@ impl Node {
                 + migrations.export_bytes(&self.base)
                 + migrations.import_bytes(&self.base),
             held_reply_bytes: self.replication.quorum.held_bytes() as u64,
-            is_synchronising: self.replication.replica_link().is_some_and(ReplicaLink::is_synchronising),
+            is_synchronising: self.replication.connection().is_some_and(PrimaryConnection::is_synchronising),
             has_imported_keys: migrations.has_imported_keys(self.base.dataset.keys()),
             is_dropping_keys: migrations.has_keys_to_drop(),
         }
@@ -140,6 +140,6 @@ impl Node {
         let replicas = self.replication.primary.replicas().readers();
         let sent: u64 = replicas.map(|(handle, _)| self.base.link_bytes(handle)).sum();
         sent + self.replication.primary.spool().memory_bytes()
-            + self.replication.replica_link().map_or(0, ReplicaLink::unapplied_bytes)
+            + self.replication.connection().map_or(0, PrimaryConnection::unapplied_bytes)
     }
 }

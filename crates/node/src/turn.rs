@@ -10,7 +10,7 @@ use crate::long_reads::LongReads;
 use crate::node::{Node, NodeSettings, Parts};
 use crate::persistence::Persistence;
 use crate::prefetch::{prefetch_first_keys, prefetch_next_keys};
-use crate::replication::{ReplicaLink, Replication};
+use crate::replication::{PrimaryConnection, Replication};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
@@ -517,7 +517,8 @@ impl Node {
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let Base { pauses, observers, .. } = &self.base;
         let is_paused = pauses.kind().is_some();
-        let can_apply = !is_paused && self.replication.replica_link().is_some_and(ReplicaLink::is_delayed);
+        let can_apply =
+            !is_paused && self.replication.connection().is_some_and(PrimaryConnection::is_delayed);
         let is_due = pauses.is_script_running() || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [
             is_due.then_some(Monotonic(0)),
@@ -531,7 +532,7 @@ impl Node {
     }
 
     pub(crate) fn has_piece_to_load(&self) -> bool {
-        self.replication.replica_link().is_some_and(ReplicaLink::has_piece_to_load)
+        self.replication.connection().is_some_and(PrimaryConnection::has_piece_to_load)
     }
 
     /// Whether a connection to the primary must not be read now.

@@ -16,7 +16,8 @@ impl Node {
     /// Runs the commands that have arrived, and adds their bytes to this node's own stream. During a pause, the commands wait in
     /// the reader.
     pub(crate) fn apply_stream(&mut self, now: Now, host: &mut dyn Host) {
-        let lent = self.with_replica_link(now, host, ReplicaLink::lend_reader);
+        let lent =
+            self.with_replica_link(now, host, |link, below, aof| link.connection.lend_reader(below, aof));
         let Some((handle, mut reader)) = lent.flatten() else { return };
         self.requests.interrupt();
         let bulk_bytes = self.config().proto_max_bulk_len_bytes.max(shoal_server_core::LINK_BUFFER_MAX_BYTES);
@@ -50,12 +51,12 @@ impl Node {
                 incomplete = Some(reader.buffered_bytes());
             }
             if asks_for_ack {
-                self.with_replica_link(now, host, |replica_link, below, aof| {
+                self.with_replica_link(now, host, |link, below, aof| {
                     incomplete
                         .take()
                         .into_iter()
-                        .for_each(|bytes| replica_link.applied(below, handle, bytes));
-                    replica_link.send_ack(below, aof);
+                        .for_each(|bytes| link.connection.applied(below, handle, bytes));
+                    link.connection.send_ack(below, aof);
                 });
             }
         };
@@ -63,9 +64,9 @@ impl Node {
         if reader.buffered_bytes() == 0 && is_between_transactions(&self.base, handle) {
             incomplete = Some(0);
         }
-        self.with_replica_link(now, host, |replica_link, below, aof| {
-            incomplete.into_iter().for_each(|bytes| replica_link.applied(below, handle, bytes));
-            replica_link.return_reader(below, aof, (handle, reader), outcome);
+        self.with_replica_link(now, host, |link, below, aof| {
+            incomplete.into_iter().for_each(|bytes| link.connection.applied(below, handle, bytes));
+            link.return_reader(below, aof, (handle, reader), outcome);
         });
         self.settle(now, host);
     }

@@ -22,7 +22,7 @@ pub(crate) use failover::FailoverOptions;
 pub(crate) use primary::{Primary, Replica, WithoutKeys};
 pub use quorum::has_confirmed_writes_on_disk;
 pub(crate) use quorum::{Leading, Quorum, record_damage};
-pub(crate) use replica::{LoadKind, ReplicaLink, Stop};
+pub(crate) use replica::{LoadKind, PrimaryConnection, ReplicaLink, Stop};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
 use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
@@ -92,7 +92,7 @@ impl Replication {
 
     /// Whether this node neither catches up with a primary, nor waits for its place in a durable shard.
     pub fn is_settled(&self, config: &Config) -> bool {
-        self.replica_link().is_none_or(|replica_link| replica_link.is_up()) && self.quorum.is_settled(config)
+        self.connection().is_none_or(PrimaryConnection::is_up) && self.quorum.is_settled(config)
     }
 
     /// Reads the saved state of this member, after the data were loaded.
@@ -140,7 +140,7 @@ impl Replication {
     pub fn must_finish_loading(&self, config: &Config) -> bool {
         config.durability != Durability::Async
             && self.load_kind() == LoadKind::Blocking
-            && self.replica_link.as_ref().is_some_and(ReplicaLink::has_piece_to_load)
+            && self.connection().is_some_and(PrimaryConnection::has_piece_to_load)
     }
 
     /// The reason why this node cannot serve its stream now. A voter serves it without a link, because its candidate may need it.
@@ -162,9 +162,10 @@ impl Replication {
         self.replica_link.is_none() && !wants_good_replicas(config)
     }
 
+    /// The connection to the primary. `None` on a primary.
     #[inline]
-    pub fn replica_link(&self) -> Option<&ReplicaLink> {
-        self.replica_link.as_ref()
+    pub fn connection(&self) -> Option<&PrimaryConnection> {
+        self.replica_link.as_ref().map(|replica_link| &replica_link.connection)
     }
 
     pub fn replica_link_mut(&mut self) -> Option<&mut ReplicaLink> {
@@ -184,13 +185,15 @@ impl Replication {
     /// Whether this was a durable primary, and has not reached its successor yet. Its clients may not know that.
     pub fn has_replaced_data(&self) -> bool {
         self.quorum.was_replaced()
-            && self.followed().is_some_and(|replica_link| replica_link.standing() == Standing::NeverUp)
+            && self
+                .followed()
+                .is_some_and(|replica_link| replica_link.connection.standing() == Standing::NeverUp)
     }
 
     /// The effect on clients of the snapshot that is being loaded.
     #[inline]
     pub fn load_kind(&self) -> LoadKind {
-        self.replica_link.as_ref().map_or(LoadKind::Hidden, ReplicaLink::load_kind)
+        self.connection().map_or(LoadKind::Hidden, PrimaryConnection::load_kind)
     }
 
     /// Refuses writes on a read-only replica, and on a primary with too few good replicas.
@@ -215,13 +218,13 @@ impl Replication {
 
     /// The facts by which a replica recognises this server.
     pub fn introduction(&self, base: &Base) -> Introduction {
-        self.guard.introduction(base, self.replica_link.as_ref().map(ReplicaLink::standing))
+        self.guard.introduction(base, self.connection().map(PrimaryConnection::standing))
     }
 
     /// Whether the shell must not read a connection to the primary now. [`Action::Resume`] ends this.
     #[inline]
     pub fn holds_input(&self, handle: Handle) -> bool {
-        self.replica_link.as_ref().is_some_and(|replica_link| replica_link.holds(handle))
+        self.connection().is_some_and(|connection| connection.holds(handle))
     }
 
     /// Accepts the connection that [`Action::ConnectPrimary`] asked for. Returns `None` if the node has given up this attempt.
@@ -237,7 +240,7 @@ impl Replication {
 
     /// Handles a failed connection that [`Action::ConnectPrimary`] asked for. `reason` is the error text of the system.
     pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
-        if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.give_up(ticket)) {
+        if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.connection.give_up(ticket)) {
             self.guard.record_unreachable();
             below.warn(&format!("Error condition on socket for SYNC: {reason}"));
         }
@@ -374,7 +377,7 @@ impl Replication {
         let Some(mut replica_link) = self.replica_link.take_if(|_| !self.quorum.is_fetching()) else {
             return;
         };
-        replica_link.drop_link(below);
+        replica_link.connection.drop_link(below);
         if !self.quorum.promote(below) {
             begin_own_stream(below, &mut self.primary);
         }
@@ -386,17 +389,15 @@ impl Replication {
     /// The replication status for the cluster state machine.
     pub fn status(&self, below: &Below<'_>) -> NodeStatus {
         let (now, started_at) = (below.now.monotonic, below.core.started_at.monotonic);
-        let replica_link = self.replica_link.as_ref();
-        let standing = replica_link.map(ReplicaLink::standing);
+        let connection = self.connection();
+        let standing = connection.map(PrimaryConnection::standing);
         // During a full synchronisation, the node has no usable dataset. With offset 0, it receives no clients and cannot win
         // an election.
-        let is_filling = replica_link.is_some_and(ReplicaLink::is_synchronising);
+        let is_filling = connection.is_some_and(PrimaryConnection::is_synchronising);
         let never_up = PrimaryLink::Down { since_ms: now.ms_since(started_at) };
         NodeStatus {
             replication_offset: if is_filling { 0 } else { below.changes.stream.offset() },
-            primary_link: replica_link
-                .and_then(|replica_link| replica_link.link_status(now))
-                .unwrap_or(never_up),
+            primary_link: connection.and_then(|connection| connection.link_status(now)).unwrap_or(never_up),
             has_caught_up: standing.is_some_and(|standing| standing != Standing::NeverUp),
             is_without_data: below.dataset.is_loading()
                 || !below.changes.stream.has_backlog() && below.dataset.keys().is_empty(),
@@ -499,7 +500,7 @@ impl Replication {
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
         let (was_primary, has_replicas) =
             (!self.is_replica(), self.primary.replicas().readers().next().is_some());
-        self.replica_link.take().into_iter().for_each(|mut replica_link| replica_link.drop_link(below));
+        self.replica_link.take().into_iter().for_each(|mut old| old.connection.drop_link(below));
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {

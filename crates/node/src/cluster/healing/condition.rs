@@ -88,7 +88,7 @@ impl ConditionWatch {
         limit_ms: u64,
     ) -> bool {
         let now = below.now.monotonic;
-        let is_served = replication.replica_link().is_some_and(|replica_link| replica_link.is_accepted());
+        let is_served = replication.connection().is_some_and(|connection| connection.is_accepted());
         if is_served
             || !below.dataset.keys().is_empty()
             || view.my_facts().is_some_and(|me| !me.slots.is_empty())

@@ -321,7 +321,7 @@ fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication,
         || view.restart == RestartStage::Comparing
         || cluster.migrations.running_count() > 0
         || cluster.migrations.has_keys_to_drop()
-        || replication.replica_link().is_some_and(|replica_link| !replica_link.is_up())
+        || replication.connection().is_some_and(|connection| !connection.is_up())
 }
 
 fn act(

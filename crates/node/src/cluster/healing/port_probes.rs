@@ -51,10 +51,10 @@ impl PortProbes {
             !node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED | NodeFlags::NO_ADDRESS)
         };
         // A replica without its link may soon need the shell's connection for an election.
-        let is_meant = |node: &&NodeFacts| match replication.replica_link() {
+        let is_meant = |node: &&NodeFacts| match replication.connection() {
             None => node.primary == Some(view.myself),
-            Some(replica_link) => {
-                replica_link.is_up() && view.my_facts().is_some_and(|me| me.primary == Some(node.key))
+            Some(connection) => {
+                connection.is_up() && view.my_facts().is_some_and(|me| me.primary == Some(node.key))
             }
         };
         let members = || view.nodes.iter().filter(is_meant).filter(is_up);

@@ -4,7 +4,7 @@ use super::Facts;
 use crate::dataset::Dataset;
 use crate::host::{Host, ProcessStats};
 use crate::node::Node;
-use crate::replication::ReplicaLink;
+use crate::replication::PrimaryConnection;
 use shoal_server_core::info::{Human, Hundredths, Lines, percent};
 use shoal_server_core::{ClientKind, ClientType, Session, held_bytes};
 use shoal_state_machine::Now;
@@ -146,7 +146,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_not_counted_for_evict", found.uncounted_bytes);
     lines.field("mem_replication_backlog", found.backlog_bytes);
     lines.field("mem_total_replication_buffers", node.base.changes.stream.bytes().size_bytes());
-    let kept_bytes = node.replication.replica_link().map_or(0, ReplicaLink::kept_bytes);
+    let kept_bytes = node.replication.connection().map_or(0, PrimaryConnection::kept_bytes);
     lines.field("mem_replica_full_sync_buffer", kept_bytes);
     lines.field("mem_replicas_repl_buffer", kept_bytes);
     lines.field("mem_clients_slaves", found.replica_client_bytes);

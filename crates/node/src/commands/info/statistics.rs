@@ -26,7 +26,7 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
         lines.field("dir_deleted", 1);
     }
     let at_start = node.persistence.startup_load().as_ref().map(StartupLoad::progress);
-    if let Some(progress) = at_start.or_else(|| node.replication.replica_link()?.load_progress()) {
+    if let Some(progress) = at_start.or_else(|| node.replication.connection()?.load_progress()) {
         lines.field("loading_start_time", progress.began_unix_s);
         lines.field("loading_total_bytes", progress.total_bytes);
         lines.field("loading_rdb_used_mem", progress.saved_memory_bytes);
@@ -45,7 +45,7 @@ fn write_refusals(facts: &Facts<'_>) -> String {
         ("MISCONF", node.persistence.check_disk(config).is_err()),
         ("NOREPLICAS", node.replication.check_writable(config).is_err()),
     ];
-    let is_primary = node.replication.replica_link().is_none();
+    let is_primary = node.replication.connection().is_none();
     let codes: Vec<&str> =
         causes.into_iter().filter(|(_, applies)| *applies && is_primary).map(|(code, _)| code).collect();
     if codes.is_empty() { "none".to_owned() } else { codes.join(",") }

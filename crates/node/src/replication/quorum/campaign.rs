@@ -157,7 +157,7 @@ impl Campaign {
 
     pub fn end_fetch(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
         if let Some(mut replica_link) = self.fetch.take().and_then(|_| wiring.replica_link.take()) {
-            replica_link.drop_link(below);
+            replica_link.connection.drop_link(below);
         }
     }
 

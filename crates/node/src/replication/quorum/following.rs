@@ -133,8 +133,8 @@ impl Following {
     fn obey(&mut self, below: &mut Below<'_>, own: &mut Own, replica_link: &mut ReplicaLink) -> Permit {
         let (now, notice) = (below.now.monotonic, self.link.heard().map(|(notice, _)| notice));
         self.replica_since = (notice == Some(&Notice::Replica)).then(|| self.replica_since.unwrap_or(now));
-        let is_silent =
-            notice.and_then(Notice::lead).is_some() && replica_link.is_silent_for(now, BEAT_MS / 2);
+        let is_silent = notice.and_then(Notice::lead).is_some()
+            && replica_link.connection.is_silent_for(now, BEAT_MS / 2);
         let beats = self.silent_beats.saturating_add(u32::from(self.link.is_report_due()));
         self.silent_beats = if is_silent { beats } else { 0 };
         let Some(notice) = notice else { return Permit::Nothing };
@@ -157,7 +157,7 @@ impl Following {
             }
             Notice::Leading(_) | Notice::Candidate(_) => {
                 self.follows_async = false;
-                replica_link.drop_link(below);
+                replica_link.connection.drop_link(below);
                 Permit::Nothing
             }
             Notice::Twin if self.link.is_report_due() => {

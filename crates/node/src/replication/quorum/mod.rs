@@ -675,7 +675,7 @@ fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool
     ));
     below.core.config.durability = level;
     if let Some(replica_link) = wiring.replica_link {
-        replica_link.drop_link(below);
+        replica_link.connection.drop_link(below);
         replica_link.set_permit(below, wiring.aof, Permit::Nothing);
     }
 }

@@ -1,11 +1,49 @@
-//! The states of the link to the primary.
+//! The connection to the primary, from its opening through the snapshot to the stream.
+//!
+//! ```text
+//! Waiting ─▶ Connecting ─▶ Handshake ─┬─ +CONTINUE ───────────────▶ Up
+//!    ▲                                ├─ +FULLRESYNC ─▶ Transfer ─▶ Up
+//!    │                                └─ +DUALCHANNELSYNC ─▶ Dual ─▶ Up
+//!    └────────────── broken, timed out, refused ◀──────────┴───────┘
+//! ```
+//!
+//! `snapshot_receive.rs` describes the old dataset during a transfer. `dual_channel.rs` describes the separate snapshot connection.
+//!
+//! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before the shell reports
+//! the result.
 
-use super::*;
-use shoal_server_core::{ClientKind, ReplyMode};
+use super::dual_channel::{DualChannel, Fault, Joined, converse};
+use super::guard::{Guard, Standing};
+use super::install::{cancel_snapshot_for_load, install_dataset, keep_old_dataset, replace_keyspace};
+use super::retries::is_stopped_by_disk;
+use super::snapshot_receive::{Arrival, LoadKind, SnapshotReceiver};
+use super::stream::Incoming;
+use crate::base::{Base, Below, Event};
+use crate::host::Action;
+use crate::persistence::{Aof, LoadProgress, Persistence};
+use shoal_cluster::PrimaryLink;
+use shoal_protocol::request::RequestReader;
+use shoal_replication::{Framing, Handshake, HandshakeSettings, Output, ReplicationId};
+use shoal_server_core::{Handle, Session};
+use shoal_state_machine::Monotonic;
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+
+/// The connection to the primary. It never connects by itself, and leaves each [`Fault`] to its owner.
+#[derive(Debug)]
+pub(crate) struct PrimaryConnection {
+    link: Link,
+    /// The time of the last input, or the start of the current attempt.
+    last_io: Monotonic,
+    /// The time at which the link went down. `None` if it was never up.
+    down_since: Option<Monotonic>,
+    /// A connection that the shell must not read for now.
+    held_input: Option<Handle>,
+}
 
 /// The state of the link to the primary.
 #[derive(Debug)]
-pub(super) enum Link {
+enum Link {
     /// The link is not connected. The next attempt starts soon.
     Waiting,
     /// The shell is opening the connection.
@@ -24,21 +62,67 @@ pub(super) enum Link {
 
 /// A snapshot that is arriving on the same connection as the stream.
 #[derive(Debug)]
-pub(super) struct Single {
-    pub handle: Handle,
-    pub receiver: SnapshotReceiver,
+struct Single {
+    handle: Handle,
+    receiver: SnapshotReceiver,
     /// The beginning of the stream, if it arrived together with the end of the snapshot. The connection is not read again until
     /// the snapshot is loaded.
-    pub early: Vec<u8>,
+    early: Vec<u8>,
 }
 
-impl super::ReplicaLink {
+impl PrimaryConnection {
+    pub(super) fn new(now: Monotonic) -> Self {
+        Self { link: Link::Waiting, last_io: now, down_since: None, held_input: None }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.link, Link::Waiting)
+    }
+
+    pub fn is_up(&self) -> bool {
+        matches!(self.link, Link::Up(_))
+    }
+
+    /// Whether a full synchronisation is in progress.
+    pub fn is_synchronising(&self) -> bool {
+        matches!(self.link, Link::Transfer(_) | Link::Dual(_) | Link::Loading(_))
+    }
+
+    /// Whether the primary sends data, or has accepted the login and prepares them.
+    pub fn is_accepted(&self) -> bool {
+        match &self.link {
+            Link::Handshake { machine, .. } => machine.awaits_data(),
+            Link::Waiting | Link::Connecting { .. } => false,
+            _ => true,
+        }
+    }
+
+    /// The progress of loading a snapshot, if it affects clients.
+    pub fn load_progress(&self) -> Option<LoadProgress> {
+        let receiver =
+            self.link.snapshot_receiver().filter(|receiver| receiver.kind() != LoadKind::Hidden)?;
+        Some(LoadProgress {
+            began_unix_s: receiver.began.unix_s(),
+            total_bytes: receiver.total_bytes.unwrap_or(0),
+            loaded_bytes: receiver.loaded_bytes(),
+            saved_memory_bytes: 0,
+        })
+    }
+
+    /// Whether a snapshot file or a buffered part of the stream waits to be loaded.
+    pub fn has_piece_to_load(&self) -> bool {
+        match &self.link {
+            Link::Up(incoming) => incoming.has_kept(),
+            link => link.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
+        }
+    }
+
     /// The bytes of the stream that have arrived, but are not applied yet.
     pub fn unapplied_bytes(&self) -> u64 {
         if let Link::Up(incoming) = &self.link { incoming.unapplied_bytes() } else { self.kept_bytes() }
     }
 
-    pub(in crate::replication) fn standing(&self) -> Standing {
+    pub fn standing(&self) -> Standing {
         match self.down_since {
             _ if self.is_up() => Standing::Up,
             Some(_) => Standing::Down,
@@ -47,22 +131,22 @@ impl super::ReplicaLink {
     }
 
     /// The state of the link for the cluster. `None` if it was never up.
-    pub(in crate::replication) fn link_status(&self, now: Monotonic) -> Option<PrimaryLink> {
+    pub fn link_status(&self, now: Monotonic) -> Option<PrimaryLink> {
         let up = self.is_up().then(|| PrimaryLink::Up { last_interaction_ms: now.ms_since(self.last_io) });
         up.or(self.down_since.map(|since| PrimaryLink::Down { since_ms: now.ms_since(since) }))
     }
 
     /// Whether the link is read, and nothing has arrived for this time.
-    pub(in crate::replication) fn is_silent_for(&self, now: Monotonic, time_ms: u64) -> bool {
+    pub fn is_silent_for(&self, now: Monotonic, time_ms: u64) -> bool {
         self.held_input.is_none() && !self.is_delayed() && now.ms_since(self.last_io) >= time_ms
     }
 
     #[inline]
-    pub(in crate::replication) fn holds(&self, handle: Handle) -> bool {
+    pub fn holds(&self, handle: Handle) -> bool {
         self.held_input == Some(handle)
     }
 
-    pub(in crate::replication) fn load_kind(&self) -> LoadKind {
+    pub fn load_kind(&self) -> LoadKind {
         self.link.snapshot_receiver().map_or(LoadKind::Hidden, SnapshotReceiver::kind)
     }
 
@@ -76,8 +160,13 @@ impl super::ReplicaLink {
         if let Link::Dual(dual) = &self.link { dual.kept_bytes() } else { 0 }
     }
 
+    /// Waits for the connection with this ticket.
+    pub(super) fn begin_attempt(&mut self, now: Monotonic, ticket: u64) {
+        (self.link, self.last_io) = (Link::Connecting { ticket }, now);
+    }
+
     /// Ends the attempt with this ticket. Returns false if the node does not wait for it any more.
-    pub(in crate::replication) fn give_up(&mut self, ticket: u64) -> bool {
+    pub fn give_up(&mut self, ticket: u64) -> bool {
         let is_awaited = matches!(self.link, Link::Connecting { ticket: awaited } if awaited == ticket);
         if is_awaited {
             self.link = Link::Waiting;
@@ -85,8 +174,79 @@ impl super::ReplicaLink {
         is_awaited
     }
 
+    pub(super) fn begin_handshake(
+        &mut self,
+        below: &mut Below<'_>,
+        handle: Handle,
+        settings: HandshakeSettings,
+    ) {
+        let mut outputs = Vec::new();
+        self.link = Link::Handshake { handle, machine: Box::new(Handshake::new(settings, &mut outputs)) };
+        self.last_io = below.now.monotonic;
+        below.notice("Non blocking connect for SYNC fired the event.");
+        converse(below, handle, outputs);
+    }
+
+    /// Continues the stream after a partial synchronisation. `id` is the replication ID, if the primary has named it.
+    pub(super) fn continue_stream(
+        &mut self,
+        below: &mut Below<'_>,
+        guard: &mut Guard,
+        handle: Handle,
+        id: Option<ReplicationId>,
+    ) {
+        let id = id.unwrap_or(below.changes.stream.id());
+        if id != below.changes.stream.id() {
+            below.warn(&format!("Master replication ID changed to {id}"));
+            below.raise(Event::HistoryChanged);
+        }
+        below.changes.stream.continue_as(id);
+        below.changes.stream.set_resumable(true);
+        self.link_is_up(below, guard, Incoming::new(handle, false, VecDeque::new()));
+        below.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
+    }
+
+    /// Begins to receive a snapshot on the main connection. Returns its progress, because it may be empty.
+    pub(super) fn begin_transfer(
+        &mut self,
+        below: &mut Below<'_>,
+        handle: Handle,
+        origin: Option<(ReplicationId, u64)>,
+        framing: Framing,
+    ) -> Result<Arrival, String> {
+        let mut receiver = SnapshotReceiver::begin(below, origin, framing)?;
+        let of_empty = (framing == Framing::Length(0)).then(|| receiver.receive(below.host, &[]));
+        self.link = Link::Transfer(Box::new(Single { handle, receiver, early: Vec::new() }));
+        below.raise(Event::SynchronisationBegan);
+        Ok(of_empty.transpose()?.map_or(Arrival::Incomplete, |(_, arrival)| arrival))
+    }
+
+    /// Waits for the snapshot connection with this ticket.
+    pub(super) fn begin_dual(&mut self, now: Monotonic, main: Handle, ticket: u64) {
+        self.link = Link::Dual(Box::new(DualChannel::new(main, ticket, now)));
+    }
+
+    /// The synchronisation that waits for the snapshot connection with this ticket.
+    pub(super) fn awaiting_channel(&mut self, ticket: u64) -> Option<&mut DualChannel> {
+        let Link::Dual(dual) = &mut self.link else { return None };
+        dual.is_connecting(ticket).then_some(dual)
+    }
+
+    /// Loads the next piece of a snapshot file, and returns its progress. Or passes on the next piece of the buffered stream.
+    pub(super) fn load_piece(&mut self, below: &mut Below<'_>) -> Option<Result<Arrival, String>> {
+        if let Link::Up(incoming) = &mut self.link {
+            incoming.feed_kept();
+        }
+        Some(self.link.snapshot_receiver_mut()?.load_piece(below.host))
+    }
+
+    /// See [`SnapshotReceiver::load_queued`].
+    pub(super) fn load_queued(&mut self) -> Result<(), String> {
+        self.link.snapshot_receiver_mut().map_or(Ok(()), SnapshotReceiver::load_queued)
+    }
+
     /// Lends the reader of the stream, if it has commands that can run. The caller runs them for this handle, reports them to
-    /// [`ReplicaLink::applied`], and ends with [`ReplicaLink::return_reader`].
+    /// [`Self::applied`], and ends with [`super::ReplicaLink::return_reader`].
     pub fn lend_reader(&mut self, below: &mut Below<'_>, aof: &Aof) -> Option<(Handle, RequestReader)> {
         let Link::Up(incoming) = &mut self.link else { return None };
         let lent = (incoming.handle(), incoming.lend_reader(below.pauses.kind().is_some())?);
@@ -108,14 +268,62 @@ impl super::ReplicaLink {
         }
     }
 
+    /// Takes the reader back. With `is_held`, a pause has delayed its next command.
+    pub(super) fn return_reader(
+        &mut self,
+        base: &mut Base,
+        aof: &Aof,
+        handle: Handle,
+        reader: RequestReader,
+        is_held: bool,
+    ) {
+        if self.link.incoming(handle).is_some_and(|incoming| incoming.return_reader(reader, is_held)) {
+            self.hold(base, handle, false);
+            self.send_ack(base, aof);
+        }
+    }
+
     pub fn send_ack(&self, base: &mut Base, aof: &Aof) {
         if let Link::Up(incoming) = &self.link {
             incoming.send_ack(base, aof);
         }
     }
 
+    /// Prevents a timeout at the primary. While a snapshot is loaded, an empty line replaces the acknowledgement.
+    pub(super) fn keep_alive(&self, base: &mut Base, aof: &Aof) {
+        match &self.link {
+            Link::Transfer(single) if single.receiver.has_arrived() => {
+                base.write_to(single.handle, &mut None, b"\n");
+            }
+            Link::Dual(dual) if dual.is_keeping() => base.write_to(dual.main(), &mut None, b"\n"),
+            _ => self.send_ack(base, aof),
+        }
+    }
+
+    /// Returns a text for the log if the link has been silent for too long.
+    pub(super) fn timeout(&self, below: &Below<'_>) -> Option<&'static str> {
+        let (now, timeout_ms) =
+            (below.now.monotonic, u64::from(below.core.config.repl_timeout_seconds) * 1000);
+        // The silence of a connection that the node does not read is not a timeout.
+        let last_io = self.held_input.is_none().then_some(self.last_io);
+        let is_silent = match &self.link {
+            Link::Dual(dual) => dual.is_silent(last_io, now, timeout_ms),
+            _ => last_io.is_some_and(|at| now.ms_since(at) > timeout_ms),
+        };
+        match self.link {
+            Link::Waiting | Link::Loading(_) => None,
+            _ if !is_silent => None,
+            Link::Connecting { .. } | Link::Handshake { .. } => Some("Timeout connecting to the MASTER..."),
+            Link::Transfer(_) | Link::Dual(_) => Some(
+                "Timeout receiving bulk data from MASTER... If the problem persists try to set the 'repl-timeout' \
+                 parameter in redis.conf to a larger value.",
+            ),
+            Link::Up(_) => Some("MASTER timeout: no data nor PING received..."),
+        }
+    }
+
     /// Closes the connections to the primary, if this node decides to do so.
-    pub(in crate::replication) fn drop_link(&mut self, below: &mut Below<'_>) {
+    pub fn drop_link(&mut self, below: &mut Below<'_>) {
         let handle = self.link.handle();
         self.held_input = None;
         match std::mem::replace(&mut self.link, Link::Waiting) {
@@ -136,12 +344,7 @@ impl super::ReplicaLink {
     }
 
     /// Handles the end of a connection that this node did not close. Returns true if it was a connection to the primary.
-    pub(in crate::replication) fn disconnected(
-        &mut self,
-        below: &mut Below<'_>,
-        handle: Handle,
-        session: &Session,
-    ) -> bool {
+    pub(super) fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) -> bool {
         if let Link::Dual(dual) = &mut self.link
             && dual.has_connection(handle)
         {
@@ -150,10 +353,8 @@ impl super::ReplicaLink {
                 let which = if handle == dual.main() { "main" } else { "snapshot's" };
                 let has_arrived = dual.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived);
                 let loading = if has_arrived { dual.forget_channel(below) } else { None };
-                self.fail(
-                    below,
-                    Fault::Link(format!("Dual channel sync failed: the {which} connection is lost")),
-                );
+                below.warn(&format!("Dual channel sync failed: the {which} connection is lost"));
+                self.drop_link(below);
                 self.link = loading.map_or(Link::Waiting, Link::Loading);
             }
             return true;
@@ -163,11 +364,8 @@ impl super::ReplicaLink {
         }
         self.held_input = None;
         match std::mem::replace(&mut self.link, Link::Waiting) {
-            Link::Up(_) => {
-                // After CLIENT KILL, the data is old from that time on, even if the command took long.
-                self.record_lost_link(below, session.killed_at);
-                self.reconnect(below);
-            }
+            // After CLIENT KILL, the data is old from that time on, even if the command took long.
+            Link::Up(_) => self.record_lost_link(below, session.killed_at),
             Link::Transfer(single) if single.receiver.has_arrived() => {
                 self.link = Link::Loading(Box::new(single.receiver));
             }
@@ -183,14 +381,53 @@ impl super::ReplicaLink {
         true
     }
 
+    /// The state, as ROLE shows it.
+    pub(super) fn name(&self) -> &'static [u8] {
+        match self.link {
+            Link::Waiting => b"connect",
+            Link::Connecting { .. } => b"connecting",
+            Link::Handshake { .. } => b"handshake",
+            Link::Transfer(_) | Link::Dual(_) | Link::Loading(_) => b"sync",
+            Link::Up(_) => b"connected",
+        }
+    }
+
+    pub(super) fn info(&self, below: &Below<'_>, text: &mut String) {
+        let seconds_since = |point| below.now.monotonic.ms_since(point) / 1000;
+        let is_up = self.is_up();
+        let last_io = if is_up { seconds_since(self.last_io).cast_signed() } else { -1 };
+        let has_offset = is_up || below.changes.stream.resume().is_some();
+        let applied = if has_offset { below.changes.stream.offset() } else { 1 };
+        let waiting = if let Link::Up(up) = &self.link { up.unapplied_bytes() } else { 0 };
+        let _ = write!(
+            text,
+            "master_link_status:{}\r\nmaster_last_io_seconds_ago:{last_io}\r\n\
+             master_sync_in_progress:{}\r\nslave_read_repl_offset:{}\r\nslave_repl_offset:{applied}\r\n",
+            if is_up { "up" } else { "down" },
+            i32::from(self.is_synchronising()),
+            applied + waiting,
+        );
+        if let Some(receiver) = self.link.snapshot_receiver() {
+            receiver.info(seconds_since(self.last_io), text);
+        }
+        if let Link::Dual(dual) = &self.link {
+            // Valkey uses the same field name.
+            let _ = write!(text, "replicas_repl_buffer_size:{}\r\n", dual.kept_bytes());
+        }
+        if !is_up {
+            let since = self.down_since.map_or(-1, |point| seconds_since(point).cast_signed());
+            let _ = write!(text, "master_link_down_since_seconds:{since}\r\n");
+        }
+    }
+
     /// Takes the bytes that belong to the current state of the link. Returns their number, and the progress of the snapshot.
+    /// `results` gets the results of the handshake.
     pub(super) fn consume(
         &mut self,
         below: &mut Below<'_>,
-        guard: &mut Guard,
         handle: Handle,
         bytes: &[u8],
-        answer: &mut Option<Answer>,
+        results: &mut Vec<Output>,
     ) -> Result<(usize, Arrival), Fault> {
         let is_main = self.link.handle() == Some(handle);
         if is_main {
@@ -210,11 +447,8 @@ impl super::ReplicaLink {
             Link::Handshake { machine, .. } => {
                 let mut outputs = Vec::new();
                 let consumed = machine.receive(bytes, &mut outputs);
-                let mut arrival = Arrival::Incomplete;
-                for output in converse(below, handle, outputs) {
-                    arrival = self.carry_out(below, guard, handle, output, answer)?;
-                }
-                return Ok((consumed, arrival));
+                *results = converse(below, handle, outputs);
+                return Ok((consumed, Arrival::Incomplete));
             }
             Link::Transfer(single) if single.receiver.has_arrived() => single.early.extend_from_slice(bytes),
             Link::Transfer(single) => {
@@ -227,40 +461,40 @@ impl super::ReplicaLink {
         Ok((bytes.len(), Arrival::Incomplete))
     }
 
-    /// Starts the next step when a snapshot has arrived completely, is loaded, or has failed.
+    /// Starts the next step when a snapshot has arrived completely, or is loaded.
     pub(super) fn advance(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
         guard: &mut Guard,
-        arrival: Result<Arrival, Fault>,
-    ) {
-        let outcome = arrival.and_then(|arrival| match (arrival, &mut self.link) {
-            (Arrival::Incomplete, _) => Ok(()),
-            (Arrival::InFile, _) => self.begin_file_load(below, persistence, guard).map_err(Fault::Snapshot),
-            (Arrival::Loaded, Link::Dual(dual)) => dual.finish_channel(below),
-            (Arrival::Loaded, _) => self.finish_transfer(below, persistence, guard),
-        });
-        if let Err(fault) = outcome {
-            self.fail(below, fault);
-        } else if let Link::Dual(dual) = &mut self.link
+        arrival: Arrival,
+    ) -> Result<(), Fault> {
+        match (arrival, &mut self.link) {
+            (Arrival::Incomplete, _) => {}
+            (Arrival::InFile, _) => {
+                self.begin_file_load(below, persistence, guard).map_err(Fault::Snapshot)?
+            }
+            (Arrival::Loaded, Link::Dual(dual)) => dual.finish_channel(below)?,
+            (Arrival::Loaded, _) => self.finish_transfer(below, persistence, guard)?,
+        }
+        if let Link::Dual(dual) = &mut self.link
             && let Some(Joined { mut loaded, kind, end, kept }) = dual.join()
         {
             let (main, has_kept) = (dual.main(), !kept.is_empty());
             loaded.stream_database =
                 usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
-            if let Err(reason) = keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64) {
-                return self.fail(below, Fault::Snapshot(reason));
-            }
+            keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64)
+                .map_err(Fault::Snapshot)?;
             install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
             self.finish_synchronisation(below, &mut persistence.aof, guard, Incoming::new(main, false, kept));
             self.hold(below, main, has_kept);
             self.send_ack(below, &persistence.aof);
         }
+        Ok(())
     }
 
     /// Drops the old dataset, and begins to load the snapshot from its file.
-    pub(super) fn begin_file_load(
+    fn begin_file_load(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
@@ -281,7 +515,7 @@ impl super::ReplicaLink {
     }
 
     /// Replaces the old dataset with the loaded snapshot.
-    pub(super) fn finish_transfer(
+    fn finish_transfer(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
@@ -325,7 +559,7 @@ impl super::ReplicaLink {
         Ok(())
     }
 
-    pub(super) fn finish_synchronisation(
+    fn finish_synchronisation(
         &mut self,
         below: &mut Below<'_>,
         aof: &mut Aof,
@@ -337,23 +571,23 @@ impl super::ReplicaLink {
         aof.restart(below);
     }
 
-    pub(super) fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, incoming: Incoming) {
+    fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, incoming: Incoming) {
         if let Some(session) = base.core.clients.session_mut(incoming.handle()) {
             session.database = base.changes.stream.database();
         }
         guard.record_link_up();
-        (self.link, self.has_rejected_snapshot) = (Link::Up(Box::new(incoming)), false);
+        self.link = Link::Up(Box::new(incoming));
     }
 
     /// Stops reading a connection to the primary, or reads it again.
-    pub(super) fn hold(&mut self, base: &mut Base, handle: Handle, is_held: bool) {
+    fn hold(&mut self, base: &mut Base, handle: Handle, is_held: bool) {
         if std::mem::replace(&mut self.held_input, is_held.then_some(handle)) == Some(handle) && !is_held {
             base.ask(Action::Resume(handle));
         }
     }
 
     /// Records the end of a link that was up, now or at an earlier time.
-    pub(super) fn record_lost_link(&mut self, below: &mut Below<'_>, since: Option<Monotonic>) {
+    fn record_lost_link(&mut self, below: &mut Below<'_>, since: Option<Monotonic>) {
         below.warn("Connection with master lost.");
         if below.changes.stream.resume().is_some() {
             below.notice("Caching the disconnected master state.");
@@ -364,7 +598,7 @@ impl super::ReplicaLink {
 
 impl Link {
     /// The main connection, if there is one. The separate snapshot connection does not count.
-    pub fn handle(&self) -> Option<Handle> {
+    fn handle(&self) -> Option<Handle> {
         match self {
             Self::Waiting | Self::Connecting { .. } | Self::Loading(_) => None,
             Self::Handshake { handle, .. } => Some(*handle),
@@ -374,7 +608,7 @@ impl Link {
         }
     }
 
-    pub fn snapshot_receiver(&self) -> Option<&SnapshotReceiver> {
+    fn snapshot_receiver(&self) -> Option<&SnapshotReceiver> {
         match self {
             Self::Transfer(single) => Some(&single.receiver),
             Self::Dual(dual) => dual.snapshot_receiver(),
@@ -383,7 +617,7 @@ impl Link {
         }
     }
 
-    pub fn snapshot_receiver_mut(&mut self) -> Option<&mut SnapshotReceiver> {
+    fn snapshot_receiver_mut(&mut self) -> Option<&mut SnapshotReceiver> {
         match self {
             Self::Transfer(single) => Some(&mut single.receiver),
             Self::Dual(dual) => dual.snapshot_receiver_mut(),
@@ -392,92 +626,59 @@ impl Link {
         }
     }
 
-    pub fn is_accepted(&self) -> bool {
-        match self {
-            Self::Handshake { machine, .. } => machine.awaits_data(),
-            Self::Waiting | Self::Connecting { .. } => false,
-            _ => true,
-        }
-    }
-
-    pub fn load_progress(&self) -> Option<LoadProgress> {
-        self.snapshot_receiver().filter(|receiver| receiver.kind() != LoadKind::Hidden).map(|receiver| {
-            LoadProgress {
-                began_unix_s: receiver.began.unix_s(),
-                total_bytes: receiver.total_bytes.unwrap_or(0),
-                loaded_bytes: receiver.loaded_bytes(),
-                saved_memory_bytes: 0,
-            }
-        })
-    }
-
-    pub fn has_piece_to_load(&self) -> bool {
-        match self {
-            Self::Up(incoming) => incoming.has_kept(),
-            _ => self.snapshot_receiver().is_some_and(SnapshotReceiver::has_arrived),
-        }
-    }
-
-    pub fn incoming(&mut self, handle: Handle) -> Option<&mut Incoming> {
+    fn incoming(&mut self, handle: Handle) -> Option<&mut Incoming> {
         let Self::Up(incoming) = self else { return None };
         (incoming.handle() == handle).then_some(incoming)
     }
-
-    /// Returns a text for the log if the link has been silent for too long.
-    pub fn timeout(&self, below: &Below<'_>, last_io: Option<Monotonic>) -> Option<&'static str> {
-        let (now, timeout_ms) =
-            (below.now.monotonic, u64::from(below.core.config.repl_timeout_seconds) * 1000);
-        let is_silent = match self {
-            Self::Dual(dual) => dual.is_silent(last_io, now, timeout_ms),
-            _ => last_io.is_some_and(|at| now.ms_since(at) > timeout_ms),
-        };
-        match self {
-            Self::Waiting | Self::Loading(_) => None,
-            _ if !is_silent => None,
-            Self::Connecting { .. } | Self::Handshake { .. } => Some("Timeout connecting to the MASTER..."),
-            Self::Transfer(_) | Self::Dual(_) => Some(
-                "Timeout receiving bulk data from MASTER... If the problem persists try to set the 'repl-timeout' \
-                 parameter in redis.conf to a larger value.",
-            ),
-            Self::Up(_) => Some("MASTER timeout: no data nor PING received..."),
-        }
-    }
-
-    /// The state, as ROLE shows it.
-    pub fn name(&self) -> &'static [u8] {
-        match self {
-            Self::Waiting => b"connect",
-            Self::Connecting { .. } => b"connecting",
-            Self::Handshake { .. } => b"handshake",
-            Self::Transfer(_) | Self::Dual(_) | Self::Loading(_) => b"sync",
-            Self::Up(_) => b"connected",
-        }
-    }
 }
 
-/// What this node tells the primary in the handshake.
-pub(super) fn settings(base: &Base, may_use_dual_channel: bool) -> HandshakeSettings {
-    let config = &base.core.config;
-    HandshakeSettings {
-        user: config.primary_user.clone(),
-        password: config.primary_auth.clone(),
-        listening_port: match config.replica_announce_port {
-            0 => config.link_port(),
-            port => port,
-        },
-        announced_address: config.replica_announce_ip.clone(),
-        resume: base.changes.stream.resume(),
-        is_failover: false,
-        has_dual_channel: config.dual_channel_replication_enabled && may_use_dual_channel,
-        expectation: None,
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Ground;
 
-/// Creates the session for a connection to the primary.
-pub(super) fn insert_primary(below: &mut Below<'_>, identity: Identity) -> Handle {
-    let mut session = below.base.core.new_session(below.now, identity);
-    session.kind = ClientKind::Primary;
-    session.is_authenticated = true;
-    session.reply_mode = ReplyMode::Off;
-    below.core.clients.insert(session)
+    fn connection_that_is_up(ground: &mut Ground) -> (PrimaryConnection, Handle) {
+        let below = &mut ground.below();
+        let handle = super::super::insert_primary(below, Default::default());
+        let mut connection = PrimaryConnection::new(below.now.monotonic);
+        connection.continue_stream(below, &mut Guard::new(1), handle, None);
+        (connection, handle)
+    }
+
+    #[test]
+    fn only_the_newest_attempt_is_awaited() {
+        let mut connection = PrimaryConnection::new(Monotonic(0));
+        connection.begin_attempt(Monotonic(0), 1);
+        connection.begin_attempt(Monotonic(0), 2);
+        assert!(!connection.give_up(1) && !connection.is_waiting());
+        assert!(connection.give_up(2) && connection.is_waiting());
+        assert_eq!((connection.standing(), connection.link_status(Monotonic(0))), (Standing::NeverUp, None));
+    }
+
+    #[test]
+    fn silence_is_a_timeout_only_while_the_node_reads() {
+        let mut ground = Ground::new("repl-timeout 2");
+        let (mut connection, handle) = connection_that_is_up(&mut ground);
+        ground.pass_ms(2000);
+        assert_eq!(connection.timeout(&ground.below()), None);
+        ground.pass_ms(1);
+        assert!(connection.timeout(&ground.below()).is_some());
+        connection.hold(&mut ground.base, handle, true);
+        assert_eq!(connection.timeout(&ground.below()), None);
+        connection.hold(&mut ground.base, handle, false);
+        assert_eq!(ground.base.take_actions(), [Action::Resume(handle)]);
+    }
+
+    #[test]
+    fn a_killed_link_is_down_since_the_command() {
+        let mut ground = Ground::new("");
+        let (mut connection, handle) = connection_that_is_up(&mut ground);
+        let mut session = ground.base.core.clients.remove(handle).unwrap();
+        session.killed_at = Some(ground.host.clock.monotonic);
+        ground.pass_ms(700);
+        let below = &mut ground.below();
+        assert!(!connection.disconnected(below, Handle(9), &session) && connection.is_up());
+        assert!(connection.disconnected(below, handle, &session) && connection.is_waiting());
+        assert_eq!(connection.link_status(below.now.monotonic), Some(PrimaryLink::Down { since_ms: 700 }));
+    }
 }

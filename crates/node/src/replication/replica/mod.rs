@@ -1,18 +1,7 @@
-//! The replica side of replication. It manages the link to the primary.
-//!
-//! ```text
-//! Waiting ─▶ Connecting ─▶ Handshake ─┬─ +CONTINUE ───────────────▶ Up
-//!    ▲                                ├─ +FULLRESYNC ─▶ Transfer ─▶ Up
-//!    │                                └─ +DUALCHANNELSYNC ─▶ Dual ─▶ Up
-//!    └────────────── broken, timed out, refused ◀──────────┴───────┘
-//! ```
+//! The replica side of replication. It decides which server to follow, and when to connect to it.
 //!
 //! If a link that was up breaks, the node reconnects immediately. After other failures, the periodic tasks reconnect within
-//! a second. `snapshot_receive.rs` describes the old dataset during a transfer. `dual_channel.rs` describes the separate
-//! snapshot connection.
-//!
-//! Each attempt to connect has a ticket, because the node can give up an attempt and start another one before the shell reports
-//! the result.
+//! a second, unless `retries.rs` has begun a pause. `connection.rs` has the states of the link.
 
 mod connection;
 mod discarded;
@@ -24,28 +13,24 @@ mod snapshot_check;
 mod snapshot_receive;
 mod stream;
 
+pub(crate) use connection::PrimaryConnection;
 pub(crate) use guard::{Guard, Permit, Standing};
 pub(crate) use snapshot_receive::LoadKind;
 pub(crate) use stream::Stop;
 
-use crate::base::{Base, Below, Event};
+use crate::base::{Base, Below};
 use crate::host::{Action, cluster_config};
-use crate::persistence::{Aof, LoadProgress, Persistence};
-use connection::{Link, Single, insert_primary};
-use dual_channel::{DualChannel, Fault, Joined, converse};
-use install::{cancel_snapshot_for_load, install_dataset, keep_old_dataset, replace_keyspace};
-use retries::Pause;
-use shoal_cluster::PrimaryLink;
+use crate::persistence::{Aof, Persistence};
+use dual_channel::Fault;
+use retries::Retries;
 use shoal_config::Durability;
 use shoal_protocol::Reply;
 use shoal_protocol::request::RequestReader;
-use shoal_replication::{Failure, Framing, Handshake, HandshakeSettings, Objection, Output};
-use shoal_server_core::{Handle, Identity, Session};
+use shoal_replication::{HandshakeSettings, Objection, Output};
+use shoal_server_core::{ClientKind, Handle, Identity, ReplyMode, Session};
 use shoal_state_machine::Monotonic;
-use snapshot_receive::{Arrival, SnapshotReceiver};
-use std::collections::VecDeque;
+use snapshot_receive::Arrival;
 use std::fmt::Write as _;
-use stream::Incoming;
 
 /// The primary that this node follows.
 #[derive(Debug)]
@@ -53,20 +38,9 @@ pub(crate) struct ReplicaLink {
     /// The address of the primary.
     host: String,
     port: u16,
-    /// The state of the connection.
-    link: Link,
-    /// The time of the last input, or the start of the current attempt.
-    last_io: Monotonic,
-    /// The time at which the link went down. `None` if it was never up.
-    down_since: Option<Monotonic>,
-    /// The primary offered a separate snapshot connection, but then refused it. Later attempts use one connection.
-    refuses_dual_channel: bool,
-    /// The last snapshot could not be stored or loaded.
-    has_rejected_snapshot: bool,
-    pause: Pause,
-    /// A connection that the shell must not read for now.
-    held_input: Option<Handle>,
     permit: Permit,
+    retries: Retries,
+    pub connection: PrimaryConnection,
 }
 
 /// The end of a handshake.
@@ -81,22 +55,16 @@ pub(super) enum Answer {
 impl ReplicaLink {
     /// Creates the state for a primary without a connection.
     pub(super) fn new(host: &str, port: u16, now: Monotonic, permit: Permit) -> Self {
-        Self {
-            host: host.to_owned(),
-            port,
-            link: Link::Waiting,
-            last_io: now,
-            down_since: None,
-            refuses_dual_channel: false,
-            has_rejected_snapshot: false,
-            pause: Pause::default(),
-            held_input: None,
-            permit,
-        }
+        let connection = PrimaryConnection::new(now);
+        Self { host: host.to_owned(), port, permit, retries: Retries::default(), connection }
     }
 
     pub fn is_up(&self) -> bool {
-        matches!(self.link, Link::Up(_))
+        self.connection.is_up()
+    }
+
+    pub fn is_synchronising(&self) -> bool {
+        self.connection.is_synchronising()
     }
 
     pub(super) fn address(&self) -> (&str, u16) {
@@ -106,33 +74,13 @@ impl ReplicaLink {
     /// Sets the server that the next connection may reach. A new permit begins a connection at once.
     pub(super) fn set_permit(&mut self, below: &mut Below<'_>, aof: &Aof, permit: Permit) {
         let is_new = std::mem::replace(&mut self.permit, permit) != permit && permit != Permit::Nothing;
-        if is_new && !self.is_up() && !self.is_synchronising() && !self.is_paused(below, aof) {
+        if is_new && !self.is_up() && !self.is_synchronising() && !self.retries.is_paused(below, aof) {
             self.reconnect(below);
         }
     }
 
     pub(super) fn is_at(&self, host: &str, port: u16) -> bool {
         self.host.eq_ignore_ascii_case(host) && self.port == port
-    }
-
-    /// Whether a full synchronisation is in progress.
-    pub fn is_synchronising(&self) -> bool {
-        matches!(self.link, Link::Transfer(_) | Link::Dual(_) | Link::Loading(_))
-    }
-
-    /// Whether the primary sends data, or has accepted the login and prepares them.
-    pub fn is_accepted(&self) -> bool {
-        self.link.is_accepted()
-    }
-
-    /// The progress of loading a snapshot, if it affects clients.
-    pub fn load_progress(&self) -> Option<LoadProgress> {
-        self.link.load_progress()
-    }
-
-    /// Whether a snapshot file or a buffered part of the stream waits to be loaded.
-    pub fn has_piece_to_load(&self) -> bool {
-        self.link.has_piece_to_load()
     }
 
     /// Asks the shell to connect to the primary. The log line begins with `verb`.
@@ -142,7 +90,7 @@ impl ReplicaLink {
         }
         below.notice(&format!("{verb} to MASTER {}:{}", self.host, self.port));
         let ticket = below.new_ticket();
-        (self.link, self.last_io) = (Link::Connecting { ticket }, below.now.monotonic);
+        self.connection.begin_attempt(below.now.monotonic, ticket);
         below.ask(Action::ConnectPrimary { ticket, host: self.host.clone(), port: self.port });
         below.notice("MASTER <-> REPLICA sync started");
     }
@@ -155,7 +103,7 @@ impl ReplicaLink {
 
     /// Handles REPLICAOF with this primary. Returns whether this ends a refusal or a pause.
     pub(super) fn confirm(&mut self, below: &mut Below<'_>, guard: &mut Guard) -> bool {
-        let was_paused = self.pause.end(below.now.monotonic);
+        let was_paused = self.retries.end_pause(below.now.monotonic);
         let is_retried = was_paused || guard.objection().is_some();
         if is_retried {
             guard.consent(false);
@@ -173,25 +121,18 @@ impl ReplicaLink {
         identity: Identity,
         is_failover: bool,
     ) -> Option<Handle> {
-        let handle = self.give_up(ticket).then(|| insert_primary(below, identity))?;
+        let handle = self.connection.give_up(ticket).then(|| insert_primary(below, identity))?;
         let (now, core) = (below.now.monotonic, &below.core);
         core.clients.iter().for_each(|(_, session)| guard.record_client(now, session));
-        let own = guard.introduction(below, Some(self.standing()));
+        let own = guard.introduction(below, Some(self.connection.standing()));
         let mut expectation =
             guard.expectation(own, core.config.replica_protect_data, core.started_at.monotonic, now);
         // A cluster node that never takes over would keep its keys for nothing.
         expectation.protects_keys &= !below.is_cluster() || cluster_config(&core.config).stands_by_itself();
         self.permit.limit(&mut expectation);
-        let settings = HandshakeSettings {
-            expectation: Some(expectation),
-            is_failover,
-            ..connection::settings(below, !self.refuses_dual_channel)
-        };
-        let mut outputs = Vec::new();
-        (self.link, self.last_io) =
-            (Link::Handshake { handle, machine: Box::new(Handshake::new(settings, &mut outputs)) }, now);
-        below.notice("Non blocking connect for SYNC fired the event.");
-        converse(below, handle, outputs);
+        let settings =
+            HandshakeSettings { expectation: Some(expectation), is_failover, ..self.settings(below) };
+        self.connection.begin_handshake(below, handle, settings);
         Some(handle)
     }
 
@@ -202,20 +143,18 @@ impl ReplicaLink {
         ticket: u64,
         identity: Identity,
     ) -> Option<Handle> {
-        let settings = connection::settings(below, !self.refuses_dual_channel);
-        let Link::Dual(dual) = &mut self.link else { return None };
-        let handle = dual.is_connecting(ticket).then(|| insert_primary(below, identity))?;
+        let settings = self.settings(below);
+        let dual = self.connection.awaiting_channel(ticket)?;
+        let handle = insert_primary(below, identity);
         dual.connected(below, handle, &settings);
         Some(handle)
     }
 
     /// Handles a failed connection that [`Action::ConnectSnapshotChannel`] asked for. `reason` is the error text of the system.
     pub fn channel_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
-        if matches!(&self.link, Link::Dual(dual) if dual.is_connecting(ticket)) {
-            self.fail(
-                below,
-                Fault::Link(format!("Error condition on socket for dual channel replication: {reason}")),
-            );
+        if self.connection.awaiting_channel(ticket).is_some() {
+            let text = format!("Error condition on socket for dual channel replication: {reason}");
+            self.fail(below, Fault::Link(text));
         }
     }
 
@@ -230,7 +169,14 @@ impl ReplicaLink {
     ) -> Option<Answer> {
         let mut answer = None;
         while !bytes.is_empty() {
-            let progress = self.consume(below, guard, handle, bytes, &mut answer);
+            let mut results = Vec::new();
+            let mut progress = self.connection.consume(below, handle, bytes, &mut results);
+            for output in results {
+                let Ok((consumed, _)) = progress else { break };
+                progress = self
+                    .carry_out(below, guard, handle, output, &mut answer)
+                    .map(|arrival| (consumed, arrival));
+            }
             let consumed = progress.as_ref().map_or(bytes.len(), |(consumed, _)| *consumed);
             self.advance(below, persistence, guard, progress.map(|(_, arrival)| arrival));
             bytes = bytes.get(consumed..).unwrap_or_default();
@@ -244,11 +190,8 @@ impl ReplicaLink {
         persistence: &mut Persistence,
         guard: &mut Guard,
     ) {
-        if let Link::Up(incoming) = &mut self.link {
-            incoming.feed_kept();
-        } else if let Some(receiver) = self.link.snapshot_receiver_mut() {
-            let arrival = receiver.load_piece(below.host).map_err(Fault::Snapshot);
-            self.advance(below, persistence, guard, arrival);
+        if let Some(arrival) = self.connection.load_piece(below) {
+            self.advance(below, persistence, guard, arrival.map_err(Fault::Snapshot));
         }
     }
 
@@ -262,19 +205,12 @@ impl ReplicaLink {
         outcome: Result<bool, Stop>,
     ) {
         let text = match outcome {
-            Ok(is_held) => {
-                if self.link.incoming(handle).is_some_and(|incoming| incoming.return_reader(reader, is_held))
-                {
-                    self.hold(below, handle, false);
-                    self.send_ack(below, aof);
-                }
-                return;
-            }
+            Ok(is_held) => return self.connection.return_reader(below, aof, handle, reader, is_held),
             Err(Stop::Malformed(error)) => format!("Protocol error from master: {error}"),
             Err(Stop::Failed(failure)) => format!(
                 "{failure} from the primary. The data would differ from now on, so the link is closed. A full \
                  synchronisation follows in {} seconds.",
-                self.pause.begin(below.now.monotonic)
+                self.retries.begin_pause(below.now.monotonic)
             ),
         };
         below.changes.stream.lose_offset();
@@ -282,54 +218,33 @@ impl ReplicaLink {
     }
 
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, aof: &Aof) {
-        if let Some(Err(text)) = self.link.snapshot_receiver_mut().map(SnapshotReceiver::load_queued) {
+        if let Err(text) = self.connection.load_queued() {
             return self.fail(below, Fault::Snapshot(text));
         }
-        // The silence of a connection that the node does not read is not a timeout.
-        let last_io = self.held_input.is_none().then_some(self.last_io);
-        if let Some(text) = self.link.timeout(below, last_io) {
+        if let Some(text) = self.connection.timeout(below) {
             below.warn(text);
             self.reconnect(below);
         }
-        match &self.link {
-            Link::Waiting if !self.is_paused(below, aof) => self.connect(below, "Connecting"),
-            // An empty line prevents a timeout at the primary while a snapshot is loaded.
-            Link::Transfer(single) if single.receiver.has_arrived() => {
-                below.write_to(single.handle, &mut None, b"\n");
-            }
-            Link::Dual(dual) if dual.is_keeping() => below.write_to(dual.main(), &mut None, b"\n"),
-            _ => self.send_ack(below, aof),
+        if !self.connection.is_waiting() {
+            self.connection.keep_alive(below, aof);
+        } else if !self.retries.is_paused(below, aof) {
+            self.connect(below, "Connecting");
         }
     }
 
+    /// Handles the end of a connection that this node did not close. Returns true if it was a connection to the primary.
+    pub(super) fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) -> bool {
+        let was_up = self.is_up();
+        let is_own = self.connection.disconnected(below, handle, session);
+        if is_own && was_up {
+            self.reconnect(below);
+        }
+        is_own
+    }
+
     pub fn info(&self, below: &Below<'_>, guard: &Guard, text: &mut String) {
-        let seconds_since = |point| below.now.monotonic.ms_since(point) / 1000;
-        let is_up = self.is_up();
-        let last_io = if is_up { seconds_since(self.last_io).cast_signed() } else { -1 };
-        let has_offset = is_up || below.changes.stream.resume().is_some();
-        let applied = if has_offset { below.changes.stream.offset() } else { 1 };
-        let waiting = if let Link::Up(up) = &self.link { up.unapplied_bytes() } else { 0 };
-        let _ = write!(
-            text,
-            "master_host:{}\r\nmaster_port:{}\r\nmaster_link_status:{}\r\nmaster_last_io_seconds_ago:{last_io}\r\n\
-             master_sync_in_progress:{}\r\nslave_read_repl_offset:{}\r\nslave_repl_offset:{applied}\r\n",
-            self.host,
-            self.port,
-            if is_up { "up" } else { "down" },
-            i32::from(self.is_synchronising()),
-            applied + waiting,
-        );
-        if let Some(receiver) = self.link.snapshot_receiver() {
-            receiver.info(seconds_since(self.last_io), text);
-        }
-        if let Link::Dual(dual) = &self.link {
-            // Valkey uses the same field name.
-            let _ = write!(text, "replicas_repl_buffer_size:{}\r\n", dual.kept_bytes());
-        }
-        if !is_up {
-            let since = self.down_since.map_or(-1, |point| seconds_since(point).cast_signed());
-            let _ = write!(text, "master_link_down_since_seconds:{since}\r\n");
-        }
+        let _ = write!(text, "master_host:{}\r\nmaster_port:{}\r\n", self.host, self.port);
+        self.connection.info(below, text);
         if let Some(objection) = guard.objection() {
             let _ = write!(text, "master_sync_refused:{}\r\n", objection.name());
         }
@@ -348,18 +263,32 @@ impl ReplicaLink {
         reply.bulk(b"slave");
         reply.bulk(self.host.as_bytes());
         reply.integer(i64::from(self.port));
-        reply.bulk(self.link.name());
+        reply.bulk(self.connection.name());
         reply.integer(if self.is_up() { base.changes.stream.offset().cast_signed() } else { -1 });
     }
 
     /// Connects again immediately, while the primary still has the missing part of the stream in its backlog.
     pub(super) fn reconnect(&mut self, below: &mut Below<'_>) {
-        self.drop_link(below);
+        self.connection.drop_link(below);
         self.connect(below, "Reconnecting");
     }
 
-    fn is_paused(&self, below: &Below<'_>, aof: &Aof) -> bool {
-        self.pause.lasts(below.now.monotonic) || is_stopped_by_disk(below, aof)
+    /// What this node tells the primary in the handshake.
+    fn settings(&self, base: &Base) -> HandshakeSettings {
+        let config = &base.core.config;
+        HandshakeSettings {
+            user: config.primary_user.clone(),
+            password: config.primary_auth.clone(),
+            listening_port: match config.replica_announce_port {
+                0 => config.link_port(),
+                port => port,
+            },
+            announced_address: config.replica_announce_ip.clone(),
+            resume: base.changes.stream.resume(),
+            is_failover: false,
+            has_dual_channel: config.dual_channel_replication_enabled && self.retries.may_use_dual_channel(),
+            expectation: None,
+        }
     }
 
     /// Carries out a result of the handshake. Returns the progress of the snapshot, which may be empty.
@@ -379,7 +308,7 @@ impl ReplicaLink {
         }
         match output {
             Output::Introduced(other) => {
-                let own = guard.introduction(below, Some(self.standing()));
+                let own = guard.introduction(below, Some(self.connection.standing()));
                 guard.record_introduction(&own, &other);
             }
             Output::Objected(objection) => {
@@ -388,24 +317,16 @@ impl ReplicaLink {
             }
             Output::Failed(_) => {
                 *answer = Some(Answer::Refused);
-                self.drop_link(below);
+                self.connection.drop_link(below);
             }
             Output::Continue(id) => {
                 *answer = Some(Answer::Accepted);
-                let id = id.unwrap_or(below.changes.stream.id());
-                if id != below.changes.stream.id() {
-                    below.warn(&format!("Master replication ID changed to {id}"));
-                    below.raise(Event::HistoryChanged);
-                }
-                below.changes.stream.continue_as(id);
-                below.changes.stream.set_resumable(true);
-                self.link_is_up(below, guard, Incoming::new(handle, false, VecDeque::new()));
-                below.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
+                self.connection.continue_stream(below, guard, handle, id);
             }
             Output::DualChannel => {
                 *answer = Some(Answer::Accepted);
                 let ticket = below.new_ticket();
-                self.link = Link::Dual(Box::new(DualChannel::new(handle, ticket, below.now.monotonic)));
+                self.connection.begin_dual(below.now.monotonic, handle, ticket);
                 below.ask(Action::ConnectSnapshotChannel {
                     ticket,
                     host: self.host.clone(),
@@ -415,14 +336,10 @@ impl ReplicaLink {
             }
             Output::Snapshot { origin, framing } => {
                 *answer = Some(Answer::Accepted);
-                let mut receiver =
-                    SnapshotReceiver::begin(below, origin, framing).map_err(Fault::Snapshot)?;
-                let of_empty = (framing == Framing::Length(0)).then(|| receiver.receive(below.host, &[]));
-                self.link = Link::Transfer(Box::new(Single { handle, receiver, early: Vec::new() }));
-                below.raise(Event::SynchronisationBegan);
-                if let Some(received) = of_empty {
-                    return Ok(received.map_err(Fault::Snapshot)?.1);
-                }
+                return self
+                    .connection
+                    .begin_transfer(below, handle, origin, framing)
+                    .map_err(Fault::Snapshot);
             }
             Output::Send(_) | Output::Log(..) | Output::SnapshotEnd(_) => {}
         }
@@ -431,7 +348,7 @@ impl ReplicaLink {
 
     /// Ends an attempt, because the other server is not the one to follow.
     fn object(&mut self, below: &mut Below<'_>, guard: &mut Guard, objection: Objection) {
-        self.drop_link(below);
+        self.connection.drop_link(below);
 
         if guard.record_objection(objection) {
             let consequence = match objection {
@@ -452,22 +369,35 @@ impl ReplicaLink {
         }
     }
 
-    /// Ends the link. Each attempt costs the primary a snapshot, so the attempts pause after the second snapshot in a row that
-    /// this node cannot use. If the primary refuses two connections permanently, later attempts use one.
+    /// Starts the next step when a snapshot has arrived completely, is loaded, or has failed.
+    fn advance(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        guard: &mut Guard,
+        arrival: Result<Arrival, Fault>,
+    ) {
+        match arrival.and_then(|arrival| self.connection.advance(below, persistence, guard, arrival)) {
+            Err(fault) => self.fail(below, fault),
+            Ok(()) if self.is_up() => self.retries.record_link_up(),
+            Ok(()) => {}
+        }
+    }
+
     fn fail(&mut self, below: &mut Below<'_>, fault: Fault) {
-        match &fault {
-            Fault::Link(text) | Fault::Snapshot(text) => below.warn(text),
-            Fault::Handshake(failure) => self.refuses_dual_channel |= *failure == Failure::Refused,
+        if let Fault::Link(text) | Fault::Snapshot(text) = &fault {
+            below.warn(text);
         }
-        self.drop_link(below);
-        if matches!(fault, Fault::Snapshot(_)) && std::mem::replace(&mut self.has_rejected_snapshot, true) {
-            let seconds = self.pause.begin(below.now.monotonic);
-            below.warn(&format!("The next synchronisation follows in {seconds} seconds."));
-        }
+        self.connection.drop_link(below);
+        self.retries.record_fault(below, &fault);
     }
 }
 
-/// Whether a failed append-only file keeps this replica from following its primary.
-fn is_stopped_by_disk(base: &Base, aof: &Aof) -> bool {
-    aof.write_error().is_some() && !base.core.config.replica_ignore_disk_write_errors
+/// Creates the session for a connection to the primary.
+fn insert_primary(below: &mut Below<'_>, identity: Identity) -> Handle {
+    let mut session = below.base.core.new_session(below.now, identity);
+    session.kind = ClientKind::Primary;
+    session.is_authenticated = true;
+    session.reply_mode = ReplyMode::Off;
+    below.core.clients.insert(session)
 }

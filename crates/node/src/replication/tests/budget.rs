@@ -58,7 +58,7 @@ fn a_replica_finishes_its_synchronisation_from_the_file() {
         assert!(net.node(0).host.spool.file.len() > 3 << 20, "more than the limit of the replica's output");
         assert!(!net.node(0).text("INFO memory").contains("mem_extra_on_disk:0"));
         net.settle();
-        assert!(net.node(1).node.replication.replica_link().unwrap().kept_bytes() < BUDGET_BYTES as u64);
+        assert!(net.node(1).node.replication.connection().unwrap().kept_bytes() < BUDGET_BYTES as u64);
         assert_equal_after(&mut net, 1, 1);
     }
 }
