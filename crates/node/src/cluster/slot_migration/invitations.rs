@@ -9,7 +9,7 @@
 //! failure. So the target also learns why a source cannot connect to it.
 
 use super::JOBS_MAX;
-use super::export::{connect, login};
+use super::export_job::{connect, login};
 use super::facts::JobFacts;
 use crate::base::Below;
 use crate::change_log::encoded;

@@ -4,7 +4,7 @@
 //! meanwhile. A shared child would let a slow target delay the others. Different sources send at the same time.
 
 use super::facts::JobFacts;
-use super::import::{NO_ROOM, message_of, word_of};
+use super::import_job::{NO_ROOM, message_of, word_of};
 use crate::base::{Base, Below, Hold};
 use crate::change_log::encoded;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
