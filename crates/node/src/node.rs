@@ -105,11 +105,11 @@ impl Node {
         let below = &mut self.base.below(now, host);
         let backlogs = Backlogs {
             replica_bytes: primary.lag_bytes(below),
-            export_bytes: migrations.export_bytes(below),
+            export_bytes: migrations.exports.buffered_bytes(below),
         };
         match below.keep_budget(&housekeeping, backlogs) {
             Some(Holder::Replica) => primary.disconnect_slowest(below),
-            Some(Holder::Export) => migrations.end_largest_export(below),
+            Some(Holder::Export) => migrations.exports.end_largest(below),
             Some(Holder::Clients | Holder::Snapshot) | None => {}
         }
         primary.use_spool(below);
@@ -126,12 +126,12 @@ impl Node {
         let migrations = &self.cluster.migrations;
         Housekeeping {
             link_bytes: self.synchronisation_bytes()
-                + migrations.export_bytes(&self.base)
-                + migrations.import_bytes(&self.base),
+                + migrations.exports.buffered_bytes(&self.base)
+                + migrations.imports.link_bytes(&self.base),
             held_reply_bytes: self.replication.quorum.held_bytes() as u64,
             is_synchronising: self.replication.connection().is_some_and(PrimaryConnection::is_synchronising),
-            has_imported_keys: migrations.has_imported_keys(self.base.dataset.keys()),
-            is_dropping_keys: migrations.has_keys_to_drop(),
+            has_imported_keys: migrations.imports.can_make_room(self.base.dataset.keys()),
+            is_dropping_keys: migrations.imports.has_keys_to_drop(),
         }
     }
 

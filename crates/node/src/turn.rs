@@ -95,7 +95,7 @@ impl Service for Node {
             || self.base.snapshots().has_work()
             || self.long_reads.has_work(&self.base)
             || self.replication.primary.can_read_spool(&self.base)
-            || self.cluster.migrations.has_keys_to_drop()
+            || self.cluster.migrations.imports.has_keys_to_drop()
             || self.has_piece_to_load()
             || !self.base.changes.aof.is_empty()
             || self.base.core.clients.has_pending()
@@ -286,7 +286,7 @@ impl ClientService for Node {
 
     fn output_sent(&mut self, handle: Handle, count: usize) {
         self.replication.primary.output_sent(&mut self.base, handle, count);
-        self.cluster.migrations.record_sent(&mut self.base, handle, count);
+        self.cluster.migrations.exports.record_sent(&mut self.base, handle, count);
     }
 
     fn link_opened(
@@ -420,7 +420,7 @@ impl Node {
 
     /// Whether the node can take more bytes of the snapshot. Returns false while a receiver has too much waiting output.
     pub fn wants_snapshot_bytes(&self) -> bool {
-        self.cluster.migrations.wants_snapshot_bytes(&self.base)
+        self.cluster.migrations.exports.wants_snapshot_bytes(&self.base)
             && self.replication.primary.wants_snapshot_bytes(&self.base)
     }
 
@@ -428,7 +428,7 @@ impl Node {
     pub fn snapshot_chunk(&mut self, now: Now, host: &mut dyn Host, bytes: &[u8]) {
         let below = &mut self.base.below(now, host);
         if below.snapshots().is_writing(SnapshotTarget::Slots) {
-            self.cluster.migrations.snapshot_chunk(below, bytes);
+            self.cluster.migrations.exports.snapshot_chunk(below, bytes);
         } else {
             self.replication.primary.snapshot_chunk(below, bytes);
         }

@@ -129,7 +129,8 @@ impl Claims {
             || self.confirmed == *myself.slots && others().all(|node| node.keeps_safe_slots.is_some());
         let last = last.cloned().or_else(|| may_begin().then(SafeSlots::default))?;
         let by_keys = view.key_moves.iter().filter(|key_move| key_move.side == MoveSide::Migrating);
-        let leaving = migrations.leaving_slots().union(&by_keys.map(|key_move| key_move.slot).collect());
+        let leaving =
+            migrations.exports.leaving_slots().union(&by_keys.map(|key_move| key_move.slot).collect());
         Some(last.revised(&self.confirmed.union(&self.awaited), &leaving, myself.config_epoch))
     }
 }

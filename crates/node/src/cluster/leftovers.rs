@@ -43,7 +43,7 @@ impl Leftovers {
         if is_due || was_replica && successor.slots.iter().any(|slot| old.owns(slot)) {
             self.next_attempt_at = Some(now.plus_ms(ATTEMPT_INTERVAL_MS));
         }
-        let is_moving = |slot| migrations.is_exporting(slot) || view.migrating.contains_key(&slot);
+        let is_moving = |slot| migrations.exports.contains(slot) || view.migrating.contains_key(&slot);
         if is_due
             && view.is_ok
             && successor.takes_slots

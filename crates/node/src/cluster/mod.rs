@@ -218,7 +218,7 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
     ) -> bool {
-        if self.migrations.take_new_export() {
+        if self.migrations.exports.take_new() {
             self.review_claims(below, replication);
         }
         let may_grant = |slots: &SlotSet, offset| claims::may_grant(&replication.quorum, slots, offset);
@@ -299,7 +299,7 @@ impl ClusterState {
         let mut slots = SlotSet::default();
         let keys = below.dataset.keys();
         for slot in
-            (0..SLOT_COUNT).filter(|&slot| keys.slot_len(slot) > 0 && !self.migrations.is_importing(slot))
+            (0..SLOT_COUNT).filter(|&slot| keys.slot_len(slot) > 0 && !self.migrations.imports.contains(slot))
         {
             slots.insert(slot);
         }
@@ -332,7 +332,7 @@ impl ClusterState {
             let _ = self.run_command(below, persistence, replication, ClusterCommand::ResumeMoves { moves });
         }
         if !below.is_replica() {
-            self.migrations.spare_keys_of_others(below, &SlotSet::empty());
+            self.migrations.imports.spare_keys_of_others(below, &SlotSet::empty());
         }
         if let Some(view) = below.view().cloned() {
             self.migrations.see_view(below, &view);
@@ -367,7 +367,9 @@ impl ClusterState {
         let is_new_lead = |leading: &&Leading| view.role == ViewRole::Primary && !leading.has_passed_slots();
         if let Some(leading) = replication.quorum.leading().filter(is_new_lead) {
             let moves = leading.inherited_slots().iter().filter_map(|word| KeyMove::parse(word));
-            self.migrations.spare_keys_of_others(below, &moves.map(|key_move| key_move.slot).collect());
+            self.migrations
+                .imports
+                .spare_keys_of_others(below, &moves.map(|key_move| key_move.slot).collect());
             below.raise(Event::LeadChanged);
         }
         self.migrations.see_view(below, &view);
@@ -392,18 +394,18 @@ impl ClusterState {
             match order {
                 NodeOrder::Follow { primary, host: address, port } => {
                     replication.follow(below, primary, &address, port);
-                    self.migrations.forget_drops(below);
+                    self.migrations.imports.forget_drops(below);
                 }
                 NodeOrder::BecomePrimary => {
                     replication.unset_primary(below, Reason::Cluster);
                     // A candidate decides after its election.
                     if !below.is_replica() {
                         self.migrations.spare_imported_keys(below);
-                        self.migrations.drop_keys_of_others(below);
+                        self.migrations.imports.drop_keys_of_others(below);
                     }
                 }
-                NodeOrder::HideSlots { slots } => self.migrations.keep_hidden(below, &slots),
-                NodeOrder::DropSlots { slots } => self.migrations.drop_slots(below, &slots),
+                NodeOrder::HideSlots { slots } => self.migrations.imports.keep_hidden(below, &slots),
+                NodeOrder::DropSlots { slots } => self.migrations.imports.drop_slots(below, &slots),
                 NodeOrder::DropAllKeys => {
                     below.record_all_keys(None);
                     below.dataset.clear_keys();

@@ -180,7 +180,7 @@ impl Node {
         let stats = &mut self.base.stats;
         stats.slot_import_bytes += size_bytes;
         stats.slot_import_peak_bytes = stats.slot_import_peak_bytes.max(held_bytes(session) as u64);
-        let Some(facts) = self.cluster.migrations.import_of(handle) else { return status };
+        let Some(facts) = self.cluster.migrations.imports.import_of(handle) else { return status };
         facts.progress.bytes += size_bytes;
         let name = facts.name;
         let error = error_in(session.output.written_after(mark));

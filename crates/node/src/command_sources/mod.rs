@@ -49,7 +49,7 @@ impl Node {
                     // A tick reports a sync, so a sync must not ask for the next tick.
                     Event::Synced => replication.waits.serve(below, &replication.primary, &persistence.aof),
                     Event::Acknowledged => {
-                        cluster.migrations.record_acknowledged();
+                        cluster.migrations.imports.record_acknowledged();
                         replication.waits.serve(below, &replication.primary, &persistence.aof);
                     }
                     Event::HistoryChanged => replication.primary.disconnect_replicas(below),

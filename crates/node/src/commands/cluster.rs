@@ -275,7 +275,9 @@ pub(super) fn info(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
             "cluster_stats_{kind}bytes_sent:{sent}\r\ncluster_stats_{kind}bytes_received:{received}\r\n"
         );
     }
-    for (name, value) in context.node.cluster.migrations.counters(context.keys()) {
+    let migrations = &context.node.cluster.migrations;
+    let tasks = ("active_tasks", migrations.running_count() as u64);
+    for (name, value) in [tasks].into_iter().chain(migrations.imports.counters(context.keys())) {
         text += &format!("cluster_slot_migration_{name}:{value}\r\n");
     }
     context.reply().verbatim("txt", text.as_bytes());

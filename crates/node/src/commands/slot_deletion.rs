@@ -46,12 +46,12 @@ pub(super) fn trim_slots(context: &mut NodeContext<'_>, mut arguments: Arguments
             if route.is_mine || route.is_my_primarys {
                 return Err(format!("ERR the slot {slot} is served by this node").into());
             }
-            if route.importing_from.is_some() || context.node.cluster.migrations.may_get(slot) {
+            if route.importing_from.is_some() || context.node.cluster.migrations.imports.may_get(slot) {
                 return Err(format!("ERR the slot {slot} is being imported by this node").into());
             }
             // A successor in this shard may still read the stream of this node.
             let is_successors = route.owner.is_some_and(|owner| Some(owner.shard_id) == shard);
-            if is_successors || context.node.cluster.migrations.keeps(slot) {
+            if is_successors || context.node.cluster.migrations.imports.keeps(slot) {
                 return Err(format!("ERR this shard may still need the keys of the slot {slot}").into());
             }
         }

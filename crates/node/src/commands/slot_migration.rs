@@ -127,7 +127,7 @@ fn begin_exports(
             return Err(error("Slots are not served by this node."));
         }
         for slot in parsed.set.iter() {
-            if context.node.cluster.migrations.is_exporting(slot) {
+            if context.node.cluster.migrations.exports.contains(slot) {
                 return Err(error(&format!("I am already migrating slot {slot}.")));
             }
             if !all.insert(slot) {
@@ -259,7 +259,7 @@ pub(super) fn sync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     if word.eq_ignore_ascii_case(b"CAPA") {
         if arguments.take_keyword("KEYS") {
             let keys_total = u64::try_from(arguments.take_i64()?).map_err(|_| errors::SYNTAX)?;
-            if let Some(facts) = context.node.cluster.migrations.import_of(context.handle) {
+            if let Some(facts) = context.node.cluster.migrations.imports.import_of(context.handle) {
                 facts.progress.keys_total = keys_total;
             }
         }
@@ -316,7 +316,7 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         let Parts { below, cluster, .. } = &mut context.parts();
         cluster.migrations.end_spared(below, &parsed.set);
     }
-    if parsed.set.iter().any(|slot| context.node.cluster.migrations.is_importing(slot)) {
+    if parsed.set.iter().any(|slot| context.node.cluster.migrations.imports.contains(slot)) {
         return Err(error("Slot is already being imported on the target by a different migration"));
     }
     if parsed.owner != Some(source.key) {

@@ -306,7 +306,7 @@ fn check_owner(base: &Base, now: Now, slot: u16) -> Outcome {
 }
 
 fn check_new_slots(node: &Node, now: Now, slots: &Slots) -> Outcome {
-    if slots.iter().any(|slot| node.cluster.migrations.drains(slot)) {
+    if slots.iter().any(|slot| node.cluster.migrations.exports.drains(slot)) {
         return Err(NOT_SERVED);
     }
     check_slots(&node.base, now, slots)

@@ -320,7 +320,7 @@ fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication,
         || view.manual_failover
         || view.restart == RestartStage::Comparing
         || cluster.migrations.running_count() > 0
-        || cluster.migrations.has_keys_to_drop()
+        || cluster.migrations.imports.has_keys_to_drop()
         || replication.connection().is_some_and(|connection| !connection.is_up())
 }
 

@@ -1,7 +1,7 @@
 //! The source side of a slot migration.
 //!
-//! The snapshots of several migrations follow each other, because a server has one child process at a time. The slots are served
-//! meanwhile. A shared child would let a slow target delay the others. Different sources send at the same time.
+//! The snapshots of several migrations follow each other, because a server has one snapshot at a time. The slots are served
+//! meanwhile. A shared snapshot would let a slow target delay the others. Different sources send at the same time.
 
 use super::facts::JobFacts;
 use super::import_job::{NO_ROOM, message_of, word_of};
@@ -21,10 +21,10 @@ use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// If this much output is waiting, no more of the snapshot is read from the child.
+/// If this much output is waiting, the node takes no more bytes of the snapshot.
 const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
 
-/// The maximum size of the changes that wait while the child writes, if `client-output-buffer-limit replica` has no hard
+/// The maximum size of the changes that wait during the snapshot, if `client-output-buffer-limit replica` has no hard
 /// limit.
 const UNLIMITED_CHANGES_MAX_BYTES: u64 = 256 * 1024 * 1024;
 
@@ -58,9 +58,9 @@ pub(super) struct ExportJob {
     database: Option<usize>,
     /// Too many changes wait.
     is_over_limit: bool,
-    /// The current child writes the keys for this job.
-    has_child: bool,
-    /// The rate limit allows no more reads from the child before this time.
+    /// The current snapshot writes the keys for this job.
+    has_snapshot: bool,
+    /// The rate limit allows no more bytes of the snapshot before this time.
     slowed_until: Option<Monotonic>,
     /// The commands on these slots that must wait.
     hold: Option<Hold>,
@@ -111,7 +111,7 @@ impl ExportJob {
             changes_bytes: 0,
             database: (below.dataset.keys().database_count() == 1).then_some(0),
             is_over_limit: false,
-            has_child: false,
+            has_snapshot: false,
             slowed_until: None,
             hold: None,
             draining: None,
@@ -136,8 +136,8 @@ impl ExportJob {
         self.has_ended
     }
 
-    pub fn has_child(&self) -> bool {
-        self.has_child
+    pub fn has_snapshot(&self) -> bool {
+        self.has_snapshot
     }
 
     pub fn has_link(&self, handle: Handle) -> bool {
@@ -210,7 +210,7 @@ impl ExportJob {
 
     pub fn tick(&mut self, below: &mut Below<'_>) {
         self.slowed_until.take_if(|until| *until <= below.now.monotonic);
-        if self.has_child {
+        if self.has_snapshot {
             self.facts.progress.keys = below.host.snapshots().progress().keys;
         }
         let mut outputs = Vec::new();
@@ -283,9 +283,9 @@ impl ExportJob {
         }
     }
 
-    /// Handles the end of the child. The link has received all of its bytes.
+    /// Handles the end of the snapshot. The link has received all of its bytes.
     pub fn snapshot_ended(&mut self, below: &mut Below<'_>, result: &Result<SnapshotReport, String>) {
-        self.has_child = false;
+        self.has_snapshot = false;
         self.slowed_until = None;
 
         let input = match result {
@@ -346,7 +346,7 @@ impl ExportJob {
                 }
                 ExportOutput::Send(message) => self.send_message(below, message),
                 ExportOutput::BeginSnapshot => self.begin_snapshot(below),
-                ExportOutput::CancelSnapshot if std::mem::take(&mut self.has_child) => {
+                ExportOutput::CancelSnapshot if std::mem::take(&mut self.has_snapshot) => {
                     below.cancel_snapshot();
                 }
                 ExportOutput::CancelSnapshot => {}
@@ -456,7 +456,7 @@ impl ExportJob {
         let keys_total = self.facts.slots.iter().map(|slot| keys.slot_len(slot) as u64).sum();
         self.facts.progress.keys_total = keys_total;
         self.facts.progress.began = Some(below.now.monotonic);
-        self.has_child = true;
+        self.has_snapshot = true;
         // Targets ignore capabilities that they do not know.
         self.send(below, &["CLUSTER", "SYNCSLOTS", "CAPA", "KEYS", &keys_total.to_string()]);
         let mut context = below.snapshot_context();

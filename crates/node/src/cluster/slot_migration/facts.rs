@@ -1,11 +1,11 @@
 //! The facts about a migration that operators see, in CLUSTER GETSLOTMIGRATIONS and in the log.
 
-use crate::base::Below;
-use shoal_cluster::slot_migration::JobName;
-use shoal_cluster::slot_migration::Outcome;
+use crate::base::{Base, Below};
+use shoal_cluster::slot_migration::{JobName, Outcome};
 use shoal_cluster::{NodeId, SlotRanges, SlotSet};
 use shoal_config::LogLevel;
 use shoal_state_machine::{Monotonic, Now};
+use std::collections::VecDeque;
 
 /// The data of a migration, for CLUSTER GETSLOTMIGRATIONS.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct JobFacts {
     pub acknowledged_s: u64,
     pub state: &'static str,
     pub message: String,
-    /// The number of bytes that were copied while the child wrote.
+    /// The number of bytes that were copied while the snapshot was written.
     pub copied_bytes: u64,
     pub progress: Progress,
 }
@@ -35,7 +35,7 @@ pub(crate) struct JobFacts {
 pub(crate) struct Progress {
     /// The number of keys when the export began. 0 at a target whose source does not tell it.
     pub keys_total: u64,
-    /// The number of keys that the child has written, or that have arrived.
+    /// The number of keys that the snapshot has written, or that have arrived.
     pub keys: u64,
     /// All keys of the snapshot were sent, or have arrived.
     pub is_complete: bool,
@@ -142,5 +142,23 @@ impl JobFacts {
             self.progress.complete();
         }
         (self.message, self.ended_ms) = (message, Some(below.now.unix_ms()));
+    }
+}
+
+/// The finished migrations, the newest first.
+#[derive(Debug, Default)]
+pub(super) struct Archive(VecDeque<JobFacts>);
+
+impl Archive {
+    pub fn add(&mut self, base: &Base, facts: &JobFacts) {
+        let config = &base.core.config;
+        let count =
+            config.cluster_slot_migration_max_archived_tasks.max(config.cluster_slot_migration_log_max_len);
+        self.0.push_front(facts.clone());
+        self.0.truncate(count as usize);
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &JobFacts> {
+        self.0.iter()
     }
 }

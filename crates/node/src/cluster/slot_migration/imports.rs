@@ -1,13 +1,38 @@
 //! The keys of slots that this node does not own: those that arrive, and those that wait for their deletion.
 
-use super::*;
+use super::facts::{Archive, JobFacts};
+use super::import_job::ImportJob;
+use super::key_deletion::{Drops, invalidate_slots};
+use super::spared::Spared;
+use crate::base::{Base, Below};
+use shoal_cluster::slot_migration::{ImportInput, JobName, Outcome};
+use shoal_cluster::{ClusterCommand, ClusterView, SlotRanges, SlotSet};
+use shoal_config::Durability;
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_server_core::Handle;
+use shoal_state_machine::Monotonic;
+use shoal_store::Keyspace;
 
-impl Migrations {
+/// The running imports, and the remaining keys of other foreign slots. Together they decide which slots are hidden.
+#[derive(Debug, Default)]
+pub(crate) struct Imports {
+    jobs: Vec<ImportJob>,
+    drops: Drops,
+    spared: Spared,
+    /// The jobs must tick soon.
+    is_urgent: bool,
+}
+
+impl Imports {
+    /// The oldest import comes first.
+    pub(super) fn jobs(&self) -> &[ImportJob] {
+        &self.jobs
+    }
+
     /// The figures of CLUSTER INFO, with the names of Redis. It calls the deletion of the keys of lost slots a trim.
-    pub fn counters(&self, keys: &Keyspace) -> [(&'static str, u64); 7] {
+    pub fn counters(&self, keys: &Keyspace) -> [(&'static str, u64); 6] {
         let (drops, left) = (self.drops.counters, self.drops.slots().map(|slot| keys.slot_len(slot) as u64));
         [
-            ("active_tasks", self.running_count() as u64),
             ("active_trim_running", self.has_keys_to_drop().into()),
             ("active_trim_current_job_keys", drops.keys + left.sum::<u64>()),
             ("active_trim_current_job_trimmed", drops.keys),
@@ -18,22 +43,22 @@ impl Migrations {
     }
 
     /// The memory of the links to sources.
-    pub fn import_bytes(&self, base: &Base) -> u64 {
-        self.imports.iter().filter_map(ImportJob::link).map(|handle| base.link_bytes(handle)).sum()
+    pub fn link_bytes(&self, base: &Base) -> u64 {
+        self.jobs.iter().filter_map(ImportJob::link).map(|handle| base.link_bytes(handle)).sum()
     }
 
-    /// Whether [`Migrations::refuse_newest_import`] would free memory.
-    pub fn has_imported_keys(&self, keys: &Keyspace) -> bool {
-        self.imports.iter().any(|job| job.can_make_room(keys))
+    /// Whether [`super::Migrations::refuse_newest_import`] would free memory.
+    pub fn can_make_room(&self, keys: &Keyspace) -> bool {
+        self.jobs.iter().any(|job| job.can_make_room(keys))
     }
 
-    pub fn is_importing(&self, slot: u16) -> bool {
-        self.imports.iter().any(|job| job.facts().set.contains(slot))
+    pub fn contains(&self, slot: u16) -> bool {
+        self.jobs.iter().any(|job| job.facts().set.contains(slot))
     }
 
     /// Whether the hidden keys of a foreign slot can still become this node's.
     pub fn may_get(&self, slot: u16) -> bool {
-        self.is_importing(slot) || self.spared.slots().contains(slot)
+        self.contains(slot) || self.spared.slots().contains(slot)
     }
 
     /// Whether the keys of a foreign slot stay for a replica, which may still claim the slot.
@@ -43,16 +68,81 @@ impl Migrations {
 
     /// Records an acknowledgement of a replica. An import may have waited for it.
     pub fn record_acknowledged(&mut self) {
-        self.is_urgent |= self.imports.iter().any(|job| job.next_deadline().is_some());
+        self.is_urgent |= self.jobs.iter().any(|job| job.next_deadline().is_some());
     }
 
     /// The facts of the import whose source has this connection.
     pub fn import_of(&mut self, handle: Handle) -> Option<&mut JobFacts> {
-        self.imports.iter_mut().find(|job| job.has_link(handle)).map(ImportJob::facts_mut)
+        self.jobs.iter_mut().find(|job| job.has_link(handle)).map(ImportJob::facts_mut)
     }
 
     pub fn has_keys_to_drop(&self) -> bool {
         !self.drops.is_empty()
+    }
+
+    /// The status of an import, as its source receives it.
+    pub(super) fn status(&self, name: JobName) -> Option<&'static str> {
+        let job = self.jobs.iter().find(|job| job.facts().name == name)?;
+        // This node has restarted without the slots. It would wait for the source, and the source for it.
+        let is_spared = job.facts().slots.iter().all(|slot| self.spared.slots().contains(slot));
+        Some(if is_spared { "unknown" } else { job.status() })
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Monotonic> {
+        self.jobs
+            .iter()
+            .filter_map(ImportJob::next_deadline)
+            .chain(self.is_urgent.then_some(Monotonic(0)))
+            .min()
+    }
+
+    pub(super) fn count_keys(&mut self, keys: &Keyspace) {
+        self.jobs.iter_mut().for_each(|job| job.count_keys(keys));
+    }
+
+    pub(super) fn add(&mut self, base: &mut Base, job: ImportJob) {
+        self.jobs.push(job);
+        self.hide_slots(base);
+    }
+
+    /// Forgets the imports that the old dataset has described.
+    pub(super) fn forget_followed(&mut self) {
+        self.jobs.retain(|job| !job.is_elsewhere());
+    }
+
+    #[inline]
+    pub(super) fn take_command(&mut self) -> Option<(JobName, ClusterCommand)> {
+        self.jobs.iter_mut().find_map(|job| Some((job.facts().name, job.take_command()?)))
+    }
+
+    /// The first step of a tick. The jobs follow after the exports.
+    pub(super) fn begin_tick(&mut self, below: &mut Below<'_>, past: &mut Archive) {
+        self.is_urgent = false;
+        self.decide_spared(below, past);
+    }
+
+    pub(super) fn see_view(&mut self, below: &mut Below<'_>, past: &mut Archive, view: &ClusterView) {
+        if !below.dataset.is_loading() {
+            self.decide_spared(below, past);
+            self.show_view(below, past, view);
+        }
+    }
+
+    pub(super) fn drop_some(&mut self, below: &mut Below<'_>, past: &mut Archive) {
+        if self.drops.is_empty() || below.pauses.is_script_running() {
+            return;
+        }
+        if below.is_replica() {
+            self.forget_drops(below);
+        } else if self.drops.delete_some(below) {
+            self.record_dropped(below, past);
+        }
+    }
+
+    pub(super) fn drop_all(&mut self, below: &mut Below<'_>, past: &mut Archive) {
+        if !self.drops.is_empty() && !below.is_replica() {
+            self.drop_at_once(below, past, &self.drops.slots().collect());
+        }
     }
 
     /// Discards the list of slots, because this node is a replica now. Its primary deletes the keys.
@@ -99,94 +189,107 @@ impl Migrations {
     /// The moves of the `open` slots are about to continue.
     pub fn spare_keys_of_others(&mut self, below: &mut Below<'_>, open: &SlotSet) {
         let Some(view) = below.view() else { return };
-        let has_keys = |slot| below.dataset.keys().slot_len(slot) > 0 || self.is_importing(slot);
+        let has_keys = |slot| below.dataset.keys().slot_len(slot) > 0 || self.contains(slot);
         let slots = (0..SLOT_COUNT)
             .filter(|&slot| !view.owns(slot) && !view.importing.contains_key(&slot) && has_keys(slot));
         let slots = slots.filter(|slot| {
-            self.imports.iter().all(|job| job.is_elsewhere() || !job.facts().set.contains(*slot))
+            self.jobs.iter().all(|job| job.is_elsewhere() || !job.facts().set.contains(*slot))
         });
         self.spared = Spared::new(below, slots.filter(|slot| !open.contains(*slot)).collect());
         self.hide_slots(below);
     }
 
     /// Hides the keys that the replaced primary has imported, because it may have claimed their slots.
-    pub fn spare_imported_keys(&mut self, below: &mut Below<'_>) {
+    pub(super) fn spare_imported_keys(&mut self, below: &mut Below<'_>, past: &Archive) {
         let Some(view) = below.view().filter(|view| view.rivals().next().is_some()) else { return };
         let last =
-            self.past.front().filter(|facts| facts.is_import && facts.state == Outcome::Success.word());
-        let slots =
-            self.imports.iter().map(ImportJob::facts).chain(last).flat_map(|facts| facts.slots.iter());
+            past.iter().next().filter(|facts| facts.is_import && facts.state == Outcome::Success.word());
+        let slots = self.jobs.iter().map(ImportJob::facts).chain(last).flat_map(|facts| facts.slots.iter());
         let slots = slots.filter(|slot| !view.owns(*slot) && !view.importing.contains_key(slot));
         self.spared = Spared::new(below, slots.collect());
     }
 
-    pub(super) fn decide_spared(&mut self, below: &mut Below<'_>) {
+    pub(super) fn end_spared(&mut self, below: &mut Below<'_>, past: &mut Archive, slots: &SlotSet) {
+        let overlaps = |job: &&ImportJob| job.is_elsewhere() && !job.facts().set.is_disjoint(slots);
+        let slots =
+            self.jobs.iter().filter(overlaps).fold(slots.clone(), |all, job| all.union(&job.facts().set));
+        let unspared: SlotRanges = self.spared.slots().iter().filter(|slot| slots.contains(*slot)).collect();
+        self.spared.remove(&slots);
+        let Some(view) = below.view().cloned().filter(|_| !unspared.is_empty()) else { return };
+        self.show_view(below, past, &view);
+        self.drop_at_once(below, past, &unspared.iter().filter(|slot| !view.owns(*slot)).collect());
+    }
+
+    pub(super) fn finish_drops_of_own_slots(
+        &mut self,
+        below: &mut Below<'_>,
+        past: &mut Archive,
+        view: &ClusterView,
+    ) {
+        let is_used = |slot: &u16| view.owns(*slot) || view.importing.contains_key(slot);
+        let own: SlotRanges = self.drops.hidden().filter(is_used).collect();
+        if !own.is_empty() {
+            self.drop_at_once(below, past, &own);
+        }
+    }
+
+    fn decide_spared(&mut self, below: &mut Below<'_>, past: &mut Archive) {
         let decided = self.spared.take_decided(below);
         let Some(view) = below.view().filter(|_| !decided.is_empty()).cloned() else { return };
         self.drops.add(&decided.iter().filter(|slot| !view.owns(*slot)).collect());
-        self.show_to_imports(below, &view);
-        self.finish_drops_of_own_slots(below, &view);
+        self.show_view(below, past, &view);
+        self.finish_drops_of_own_slots(below, past, &view);
         self.hide_slots(below);
     }
 
-    pub(super) fn settle_spared(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {
-        let Some(view) = below.view().cloned().filter(|_| !slots.is_empty()) else { return };
-        self.show_to_imports(below, &view);
-        self.drop_at_once(below, &slots.iter().filter(|slot| !view.owns(*slot)).collect());
-    }
-
-    pub(super) fn show_to_imports(&mut self, below: &mut Below<'_>, view: &ClusterView) {
+    fn show_view(&mut self, below: &mut Below<'_>, past: &mut Archive, view: &ClusterView) {
         let spared = self.spared.slots().clone();
-        let is_decided = |job: &ImportJob| {
-            spared.is_empty() || !job.facts().slots.iter().any(|slot| spared.contains(slot))
-        };
-        self.each_import(below, is_decided, |job, below, drops| job.see_view(below, drops, view));
+        let is_decided = |job: &ImportJob| job.facts().set.is_disjoint(&spared);
+        self.each(below, past, is_decided, |job, below, drops| job.see_view(below, drops, view));
     }
 
-    pub(super) fn drop_at_once(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {
+    pub(super) fn drop_at_once(&mut self, below: &mut Below<'_>, past: &mut Archive, slots: &SlotRanges) {
         self.drops.delete_now(below, slots);
-        self.record_dropped(below);
+        self.record_dropped(below, past);
     }
 
     /// Continues imports that have waited for the deletion of keys.
-    pub(super) fn record_dropped(&mut self, below: &mut Below<'_>) {
-        self.each_import(below, |_| true, ImportJob::see_drops);
+    fn record_dropped(&mut self, below: &mut Below<'_>, past: &mut Archive) {
+        self.each(below, past, |_| true, ImportJob::see_drops);
         self.hide_slots(below);
     }
 
-    pub(super) fn import_input(
+    pub(super) fn input(
         &mut self,
         below: &mut Below<'_>,
+        past: &mut Archive,
         is_meant: impl Fn(&ImportJob) -> bool,
         input: &ImportInput,
     ) {
-        self.each_import(below, is_meant, |job, below, drops| {
+        self.each(below, past, is_meant, |job, below, drops| {
             job.input(below, drops, input.clone(), &mut None);
         });
     }
 
     /// Lets some imports act. Returns false if no import was meant.
-    pub(super) fn each_import(
+    pub(super) fn each(
         &mut self,
         below: &mut Below<'_>,
+        past: &mut Archive,
         is_meant: impl Fn(&ImportJob) -> bool,
         mut act: impl FnMut(&mut ImportJob, &mut Below<'_>, &mut Drops),
     ) -> bool {
-        let is_any = self
-            .imports
-            .iter_mut()
-            .filter(|job| is_meant(job))
-            .map(|job| act(job, below, &mut self.drops))
-            .count()
-            > 0;
-        self.is_urgent |= self
-            .imports
-            .iter_mut()
-            .map(ImportJob::take_urgency)
-            .fold(false, |any, is_urgent| any | is_urgent);
-        while let Some(index) = self.imports.iter().position(ImportJob::has_ended) {
-            let job = self.imports.remove(index);
-            self.remember(below, job.facts());
+        let mut is_any = false;
+        for job in &mut self.jobs {
+            if is_meant(job) {
+                act(job, below, &mut self.drops);
+                is_any = true;
+            }
+            self.is_urgent |= job.take_urgency();
+        }
+        while let Some(index) = self.jobs.iter().position(ImportJob::has_ended) {
+            let job = self.jobs.remove(index);
+            past.add(below, job.facts());
             self.hide_slots(below);
         }
         is_any
@@ -195,7 +298,7 @@ impl Migrations {
     /// Hides the keys of slots that do not belong to this node yet, or not any more. Lists the imports for snapshots.
     pub(super) fn hide_slots(&self, base: &mut Base) {
         let mark = |facts: &JobFacts| (facts.name.to_string(), facts.slots.as_slice().to_vec());
-        base.dataset.set_imports(self.imports.iter().map(ImportJob::facts).map(mark).collect());
+        base.dataset.set_imports(self.jobs.iter().map(ImportJob::facts).map(mark).collect());
         if base.is_cluster() {
             let imported = base.dataset.imports().iter().flat_map(|(_, ranges)| ranges).copied();
             let ranges: Vec<_> = imported
@@ -203,5 +306,47 @@ impl Migrations {
                 .collect();
             base.dataset.hide_slots(&ranges);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Ground;
+
+    fn slots(slots: &[u16]) -> SlotRanges {
+        slots.iter().copied().collect()
+    }
+
+    #[test]
+    fn the_keys_of_a_running_import_are_not_dropped() {
+        let mut ground = Ground::new("cluster-enabled yes");
+        let below = &mut ground.below();
+        let (mut imports, name) = (Imports::default(), JobName::parse(&[b'a'; 40]).unwrap());
+        let job = ImportJob::begin(below, name, slots(&[7]), None);
+        imports.add(below, job);
+        assert_eq!(below.dataset.imports(), [(name.to_string(), vec![(7, 7)])]);
+        imports.drop_slots(below, &slots(&[7, 8]));
+        assert_eq!(imports.drops.slots().collect::<Vec<_>>(), [8]);
+
+        let past = &mut Archive::default();
+        let finished = ImportInput::Finished { is_success: true, message: String::new() };
+        imports.input(below, past, |_| true, &finished);
+        assert!(below.dataset.imports().is_empty() && !imports.may_get(7));
+        assert_eq!((imports.status(name), past.iter().count()), (None, 1));
+    }
+
+    #[test]
+    fn kept_slots_stay_until_the_order_to_drop_them() {
+        let mut ground = Ground::new("cluster-enabled yes");
+        let (below, past) = (&mut ground.below(), &mut Archive::default());
+        let mut imports = Imports::default();
+        imports.keep_hidden(below, &slots(&[7]));
+        imports.drop_all(below, past);
+        assert!(imports.keeps(7) && !imports.has_keys_to_drop());
+        imports.drop_slots(below, &slots(&[7]));
+        assert!(!imports.keeps(7) && imports.has_keys_to_drop());
+        imports.drop_some(below, past);
+        assert!(!imports.has_keys_to_drop());
     }
 }

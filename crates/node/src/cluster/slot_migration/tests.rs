@@ -183,7 +183,7 @@ impl Pair {
     }
 
     fn drop_keys(fixture: &mut Fixture) {
-        while fixture.node.cluster.migrations.has_keys_to_drop() {
+        while fixture.node.cluster.migrations.imports.has_keys_to_drop() {
             fixture.settle();
         }
         fixture.settle();
@@ -297,7 +297,7 @@ fn keys_that_stay_for_a_replica_cannot_be_trimmed() {
     let mut source = Pair::new().source;
     source.run("SET {a}key value");
     source.node.base.set_view(Arc::new(view(SOURCE, TARGET)));
-    source.node.cluster.migrations.keep_hidden(&mut source.node.base, &[SLOT].into_iter().collect());
+    source.node.cluster.migrations.imports.keep_hidden(&mut source.node.base, &[SLOT].into_iter().collect());
     source.check(TRIM, STILL_NEEDED);
 }
 
@@ -313,7 +313,12 @@ fn a_durable_primary_keeps_the_keys_that_its_successor_has_taken() {
             replaced.nodes[1].shard_id = replaced.nodes[0].shard_id;
         }
         source.node.base.set_view(Arc::new(replaced));
-        source.node.cluster.migrations.drop_slots(&mut source.node.base, &[SLOT].into_iter().collect());
+        source
+            .node
+            .cluster
+            .migrations
+            .imports
+            .drop_slots(&mut source.node.base, &[SLOT].into_iter().collect());
         Pair::drop_keys(&mut source);
         source.check(TRIM, if is_same_shard { STILL_NEEDED } else { "+OK" });
         assert_eq!(source.node.keyspace().len(), count);

@@ -75,7 +75,7 @@ fn divide_memory(
         replica_client_bytes: replica_output_bytes,
         uncounted_bytes: node.housekeeping().bytes(base),
         aof_bytes: base.changes.aof.waiting_bytes(),
-        export_bytes: node.cluster.migrations.export_bytes(base),
+        export_bytes: node.cluster.migrations.exports.buffered_bytes(base),
         script_bytes: base.dataset.scripts.bytes() as u64,
         function_bytes: base.dataset.libraries.bytes() as u64,
         process,

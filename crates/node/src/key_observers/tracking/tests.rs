@@ -484,7 +484,7 @@ fn keys_of_lost_slots_are_reported() {
     assert_eq!(fixture.received(client), outdated(&["moved"]));
     assert_eq!(fixture.received(broadcast), outdated(&["moved"]));
     show(&mut fixture, 1, vec![NodeOrder::DropSlots { slots: [moved].into_iter().collect() }]);
-    while fixture.node.cluster.migrations.has_keys_to_drop() {
+    while fixture.node.cluster.migrations.imports.has_keys_to_drop() {
         fixture.settle();
     }
     fixture.settle();
