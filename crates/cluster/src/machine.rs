@@ -51,7 +51,7 @@ mod vote;
 
 use crate::messages::{self, Body, Extensions, GossipEntry, Header, Message};
 use crate::nodes_conf::NodesConf;
-use crate::tables::Node;
+use crate::tables::{Capability, Node};
 use crate::view::{ClusterView, NodeKey, RestartStage};
 use crate::{
     ClusterConfig, Input, LinkId, LogLevel, MachineMessage, NodeFlags, NodeId, NodeMessage, NodeStatus,
@@ -701,19 +701,19 @@ impl ClusterMachine {
         if let Some(key) = target
             && let Some(node) = state.node(key)
         {
-            if node.takes_extensions {
+            if node.capabilities.has(Capability::Extensions) {
                 extensions.shard_id = Some(self.announcements.shard_id());
                 extensions.take_over = self.hand_over.asks(state, key);
                 extensions.claims = self.slot_claims.to_vote_on(state, key);
                 extensions.ratification = self.ratification.request_for(state, key);
                 extensions.key_moves = self.key_moves.for_receiver(state, key);
             }
-            extensions.wants_replacement = self.election.wants_replacement() && node.is_shoal;
-            extensions.is_provisional = node.is_shoal
+            extensions.wants_replacement = self.election.wants_replacement() && node.is_shoal();
+            extensions.is_provisional = node.is_shoal()
                 && (state.me().is_provisional || state.provisional_primary() == Some(state.myself()));
-            extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal);
+            extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal());
             extensions.copy =
-                self.health.own_copy().filter(|_| node.is_shoal && target == state.my_primary());
+                self.health.own_copy().filter(|_| node.is_shoal() && target == state.my_primary());
         }
         // Redis 7.2 sends its own extensions only to nodes that set this flag. Redis 7.0 understands the flag correctly.
         let mut header = Header { extensions_understood: true, ..self.header() };
@@ -727,7 +727,7 @@ impl ClusterMachine {
         let mut links = Vec::new();
         for &id in receivers {
             let Some(key) = self.state.nodes().find(&id) else { continue };
-            if self.state.node(key).is_some_and(|node| node.takes_sealed == Some(false)) {
+            if self.state.node(key).is_some_and(|node| node.capabilities.lacks(Capability::Sealed)) {
                 self.state.tell_executor(MachineMessage::Sealed { from: id, bytes: Arc::default() });
             } else {
                 links.extend(self.state.link_to(key));

@@ -150,7 +150,7 @@ pub(super) fn check_node(state: &mut State, key: NodeKey) -> Vec<Effect> {
     let ping_age_ms = node.ping_sent.map(|at| state.ms_since(at));
     let data_age_ms = state.ms_since(node.data_received);
     let pong_age_ms = state.ms_since(node.pong_received);
-    let is_shoal = node.is_shoal && state.config().announces_shoal;
+    let is_shoal = node.is_shoal() && state.config().announces_shoal;
     let mut is_link_open = node.is_link_open;
     if let Some(id) = node.link
         && ping_age_ms.is_some_and(|age_ms| is_link_dead(age_ms, data_age_ms, timeout_ms))

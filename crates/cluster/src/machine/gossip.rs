@@ -9,7 +9,7 @@ use super::state::State;
 use crate::config::DEFAULT_PRIORITY;
 use crate::messages::{Extensions, GossipEntry, Header};
 use crate::nodes_conf::MAX_NODES;
-use crate::tables::{Node, Ports};
+use crate::tables::{Capability, Node, Ports};
 use crate::view::NodeKey;
 use crate::{HostAddress, LinkId, LogLevel, NodeFlags, NodeId};
 use shoal_state_machine::{Monotonic, Rng};
@@ -149,10 +149,10 @@ impl Gossip {
         let mut extensions =
             Extensions { hostname: state.config().announce_hostname.clone(), ..Extensions::default() };
         let Some(node) = target.and_then(|key| state.node(key)) else { return extensions };
-        if node.takes_extensions {
+        if node.capabilities.has(Capability::Extensions) {
             extensions.human_name = state.config().announce_human_name.clone();
             // Redis would log a warning for each message. A node of Valkey shows itself by its own zone.
-            extensions.zone = state.config().zone.clone().filter(|_| node.is_shoal || node.zone.is_some());
+            extensions.zone = state.config().zone.clone().filter(|_| node.is_shoal() || node.zone.is_some());
             let now = state.now();
             // The random start gives every forgotten node a chance to be in a message.
             let surplus = self.forgotten.len().saturating_sub(MAX_FORGOTTEN_TOLD);
@@ -162,11 +162,11 @@ impl Gossip {
             extensions.forgotten =
                 told.map(|(&node, until)| (node, until.ms_since(now).div_ceil(1000))).collect();
             let priority = Some(state.config().replica_priority);
-            extensions.replica_priority = priority.filter(|&own| node.is_shoal && own != DEFAULT_PRIORITY);
-            extensions.is_durable = node.is_shoal && state.config().is_durable;
-            extensions.last_ratification = if node.is_shoal { state.last_ratification() } else { 0 };
+            extensions.replica_priority = priority.filter(|&own| node.is_shoal() && own != DEFAULT_PRIORITY);
+            extensions.is_durable = node.is_shoal() && state.config().is_durable;
+            extensions.last_ratification = if node.is_shoal() { state.last_ratification() } else { 0 };
         }
-        extensions.client = state.config().announce_client.clone().filter(|_| node.is_shoal);
+        extensions.client = state.config().announce_client.clone().filter(|_| node.is_shoal());
         extensions
     }
 
@@ -217,7 +217,7 @@ impl Gossip {
     fn usual_count(&self, state: &State, target: Option<NodeKey>) -> usize {
         // A peer that has sent nothing yet may run Shoal or Redis. If it runs Redis, the next message to it contains more
         // nodes.
-        let may_be_shoal = |node: &Node| node.is_shoal || node.data_received.is_none();
+        let may_be_shoal = |node: &Node| node.is_shoal() || node.data_received.is_none();
         let is_shoal = target.and_then(|key| state.node(key)).is_some_and(may_be_shoal);
         let is_growing = self.grown_at.is_some_and(|at| state.ms_since(at) <= GROWTH_MS);
         let is_brief = is_shoal && state.config().announces_shoal && !is_growing;
@@ -281,8 +281,11 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     let Some(node) = state.node_mut(sender) else { return };
     // The shard of a replica is always that of its primary.
     let shard_id = extensions.shard_id.filter(|_| node.primary.is_none());
-    node.takes_extensions = takes_extensions;
-    node.is_shoal = header.shoal_version > 0;
+    let before = node.capabilities;
+    node.capabilities.set(Capability::Extensions, takes_extensions);
+    for (capability, first_version) in crate::wire::CAPABILITY_VERSIONS {
+        node.capabilities.set(capability, header.shoal_version >= first_version);
+    }
     node.replica_priority = extensions.replica_priority.unwrap_or(DEFAULT_PRIORITY);
     node.is_durable = Some(extensions.is_durable);
     node.wants_replacement = extensions.wants_replacement;
@@ -290,16 +293,12 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
     // A node that has just started sends no extensions of Shoal yet.
     let knows_provisional_primaries = header.shoal_version >= crate::wire::PROVISIONAL_PRIMARY_VERSION;
     if !knows_provisional_primaries || extensions.shard_id.is_some() {
-        node.keeps_safe_slots = Some(knows_provisional_primaries && extensions.is_durable);
+        node.capabilities.set(Capability::SafeSlots, knows_provisional_primaries && extensions.is_durable);
     }
-    let takes_slots = header.shoal_version >= crate::wire::TAKES_SLOTS_VERSION;
-    let mut has_changed = node.hostname != extensions.hostname || node.takes_slots != takes_slots;
-    node.takes_slots = takes_slots;
-    let lacks_spans = header.shoal_version < crate::wire::SPANS_VERSION;
-    has_changed |= std::mem::replace(&mut node.lacks_spans, lacks_spans) != lacks_spans;
+    let mut has_changed = node.hostname != extensions.hostname
+        || node.capabilities.has(Capability::TakesSlots) != before.has(Capability::TakesSlots)
+        || node.capabilities.lacks(Capability::Spans) != before.lacks(Capability::Spans);
     node.has_named_shard |= extensions.shard_id.is_some();
-    node.votes_on_claims = Some(header.shoal_version >= crate::wire::VOTES_ON_CLAIMS_VERSION);
-    node.takes_sealed = Some(header.shoal_version >= crate::wire::SEALED_VERSION);
     node.hostname = extensions.hostname.clone();
     // A node that has just started does not know yet which extensions this node understands. It then omits the shard and the
     // facts below.

@@ -49,7 +49,7 @@ impl HandOver {
     /// Asks the fit replica with the most data to take over. The replica starts a manual failover, as with CLUSTER FAILOVER. Returns
     /// `None` if no replica is suitable.
     pub fn ask_best(&mut self, state: &mut State) -> Option<Effect> {
-        let can_follow = |node: &Node| node.is_shoal && node.may_take_over() && !node.is_suspected();
+        let can_follow = |node: &Node| node.is_shoal() && node.may_take_over() && !node.is_suspected();
         let replicas = || state.nodes().replicas_of(state.myself());
         // A replica without `durability` would end the promise to the other members.
         let has_members =
@@ -83,11 +83,12 @@ impl HandOver {
     /// Handles the request of a replica of this node to take over.
     pub fn on_request(&mut self, state: &mut State, replica: NodeKey) {
         let is_mine = |node: &&Node| node.primary == Some(state.myself()) && state.me().is_primary();
-        let Some(&Node { id, is_shoal, .. }) = state.node(replica).filter(is_mine) else { return };
-        self.ticket += 1;
+        let Some(node) = state.node(replica).filter(is_mine) else { return };
+        let id = node.id;
         // Other replicas do not learn of a shorter pause, and would take over after its end.
-        let timeout_ms =
-            state.config().manual_failover_timeout_ms.max(if is_shoal { 0 } else { USUAL_TIMEOUT_MS });
+        let least_ms = if node.is_shoal() { 0 } else { USUAL_TIMEOUT_MS };
+        self.ticket += 1;
+        let timeout_ms = state.config().manual_failover_timeout_ms.max(least_ms);
         self.pause =
             Some(Pause { until: state.now().plus_ms(timeout_ms), timeout_ms, replica, offset: None });
         state.tell_executor(MachineMessage::PauseWrites {

@@ -57,7 +57,7 @@ impl KeyMoves {
             own.iter().filter_map(|own| state.nodes().find(&own.other)).collect();
         sides.extend(own.first().map(|_| state.myself()));
         let replicas = sides.into_iter().flat_map(|side| state.nodes().replicas_of(side));
-        let receivers = replicas.filter(|(_, node)| node.is_shoal).map(|(key, _)| key).collect();
+        let receivers = replicas.filter(|(_, node)| node.is_shoal()).map(|(key, _)| key).collect();
         if own == *self.own && receivers == self.receivers {
             return Vec::new();
         }
@@ -77,7 +77,7 @@ impl KeyMoves {
 
     /// The moves for a message to this node.
     pub fn for_receiver(&self, state: &State, key: NodeKey) -> Vec<KeyMove> {
-        let receiver = state.node(key).filter(|node| node.is_shoal);
+        let receiver = state.node(key).filter(|node| node.is_shoal());
         let Some(primary) = receiver.and_then(|node| state.node(node.primary?)) else { return Vec::new() };
         self.own.iter().filter(|own| [state.me().id, own.other].contains(&primary.id)).copied().collect()
     }

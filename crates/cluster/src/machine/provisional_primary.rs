@@ -13,7 +13,7 @@ use super::effects::Effect;
 use super::links;
 use super::slots::{SHARD_IS_EMPTY, decide_to_follow};
 use super::state::State;
-use crate::tables::Node;
+use crate::tables::{Capability, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeStatus, SafeSlots, SlotSet};
 use shoal_state_machine::Monotonic;
@@ -112,7 +112,7 @@ pub(super) fn replaces_primaries(state: &State) -> bool {
     let can_vote = |node: &&Node| node.is_up() && !node.is_provisional && !node.wants_replacement;
     state.is_self_electing()
         && voters().filter(can_vote).count() < state.nodes().quorum()
-        && voters().all(|node| node.keeps_safe_slots != Some(false))
+        && voters().all(|node| !node.capabilities.lacks(Capability::SafeSlots))
 }
 
 /// Returns the slots that the elected provisional primary claims. `None` if the attempt is over, or its epoch is too old.

@@ -77,7 +77,7 @@ pub(super) fn failed_shards(state: &State, is_meant: impl Fn(&Node) -> bool) -> 
 /// Whether all nodes that take part in an election run Shoal, both replicas and voters. Redis does not vote again for a
 /// replica, so a quick retry would fail.
 pub(super) fn is_among_shoal(state: &State) -> bool {
-    let is_shoal = |node: &Node| node.is_shoal || node.is_failed() || node.flags.has(NodeFlags::MYSELF);
+    let is_shoal = |node: &Node| node.is_shoal() || node.is_failed() || node.flags.has(NodeFlags::MYSELF);
     are_siblings_shoal(state) && state.nodes().voters().all(|(_, node)| is_shoal(node))
 }
 
@@ -85,7 +85,7 @@ pub(super) fn is_among_shoal(state: &State) -> bool {
 /// Shoal, too.
 fn are_siblings_shoal(state: &State) -> bool {
     let Some(primary) = state.my_primary() else { return false };
-    let may_differ = |node: &Node| node.is_shoal || !node.may_take_over();
+    let may_differ = |node: &Node| node.is_shoal() || !node.may_take_over();
     state.config().announces_shoal && siblings(state, primary).all(may_differ)
 }
 

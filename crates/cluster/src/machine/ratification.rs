@@ -16,7 +16,7 @@ use super::slot_claims::is_contested;
 use super::state::State;
 use crate::messages::{Header, RatificationRequest};
 use crate::safe_slots::epoch_to_ratify;
-use crate::tables::Node;
+use crate::tables::{Capability, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeId, NodeStatus, SlotSet};
 use shoal_replication::quorum::Rule;
@@ -110,7 +110,7 @@ impl Ratification {
     /// The request for a message to this node.
     pub fn request_for(&self, state: &State, key: NodeKey) -> Option<RatificationRequest> {
         let request = self.request.as_ref().filter(|request| request.epoch <= state.saved_epoch())?;
-        let node = state.node(key).filter(|node| node.keeps_safe_slots == Some(true))?;
+        let node = state.node(key).filter(|node| node.capabilities.has(Capability::SafeSlots))?;
         let is_asked = match node.primary.and_then(|primary| state.node(primary)) {
             _ if state.is_of_my_shard(key) => node.is_replica() && !request.leftovers.is_empty(),
             Some(primary) => !primary.has_slots(),
@@ -253,7 +253,8 @@ fn is_complete(state: &State, leftovers: &SlotSet, answers: impl Fn(NodeKey, &No
     {
         let has_answered = answers(key, node);
         if state.is_of_my_shard(key) {
-            let is_awaited = node.is_replica() && node.is_up() && node.keeps_safe_slots == Some(true);
+            let is_awaited =
+                node.is_replica() && node.is_up() && node.capabilities.has(Capability::SafeSlots);
             if is_awaited && !has_answered && !leftovers.is_empty() {
                 return false;
             }
@@ -265,7 +266,7 @@ fn is_complete(state: &State, leftovers: &SlotSet, answers: impl Fn(NodeKey, &No
         let epoch = Some(node.config_epoch);
         tally.owner_epoch = tally.owner_epoch.max(epoch.filter(|_| node.has_slots()));
         tally.leader_epoch = tally.leader_epoch.max(epoch.filter(|_| has_answered && node.is_primary()));
-        tally.is_exempt |= node.is_primary() && node.keeps_safe_slots == Some(false);
+        tally.is_exempt |= node.is_primary() && node.capabilities.lacks(Capability::SafeSlots);
     }
     shards.values().all(|tally| {
         let is_empty = tally.owner_epoch.is_none() && (tally.nodes == 1 || 2 * tally.answers >= tally.nodes);

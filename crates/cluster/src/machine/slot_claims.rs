@@ -41,7 +41,7 @@ use super::state::State;
 use super::vote::vote_rest_ms;
 use crate::messages::{ClaimRequest, Header};
 use crate::slot_migration::AGREEMENT_MAX_MS;
-use crate::tables::Node;
+use crate::tables::{Capability, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, MachineMessage, NodeId, SlotRanges, SlotSet};
 use shoal_replication::quorum::Rule;
@@ -268,7 +268,9 @@ impl SlotClaims {
     /// increasing epochs.
     pub fn to_vote_on(&self, state: &State, key: NodeKey) -> Vec<ClaimRequest> {
         if self.claims.is_empty()
-            || !state.node(key).is_some_and(|node| node.votes() && node.votes_on_claims == Some(true))
+            || !state
+                .node(key)
+                .is_some_and(|node| node.votes() && node.capabilities.has(Capability::VotesOnClaims))
         {
             return Vec::new();
         }
@@ -376,7 +378,9 @@ impl SlotClaims {
         // A primary that has sent nothing since this node started may be able to vote, so this node waits for its vote. Without
         // any votes, another node could have the same epoch.
         let (myself, me) = (state.myself(), state.me());
-        let can_vote = |&(key, node): &(NodeKey, &Node)| key == myself || node.votes_on_claims != Some(false);
+        let can_vote = |&(key, node): &(NodeKey, &Node)| {
+            key == myself || !node.capabilities.lacks(Capability::VotesOnClaims)
+        };
         let voters = state.nodes().voters().filter(can_vote).count();
         let known = (voters < state.nodes().quorum()).then(|| epoch.saturating_add(1));
         let request = agreement.request(state, epoch);
@@ -524,7 +528,7 @@ fn check_confirmation(
     if state.node(claimant).is_none_or(|node| !slots.minus(node.slots()).is_empty()) {
         return Err((None, "it is not the owner of these slots".to_owned()));
     }
-    let can_renew = state.node(claimant).is_some_and(|node| node.keeps_safe_slots == Some(true));
+    let can_renew = state.node(claimant).is_some_and(|node| node.capabilities.has(Capability::SafeSlots));
     if can_renew && own_epoch < state.last_ratification() {
         return Err((None, "its claim is older than a ratification".to_owned()));
     }

@@ -15,7 +15,7 @@ use super::effects::{Action, Effect};
 use super::key_moves;
 use super::state::State;
 use crate::messages::Header;
-use crate::tables::{Claim, Node};
+use crate::tables::{Capability, Claim, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeFlags, NodeId, SlotSet};
 use std::sync::Arc;
@@ -288,7 +288,7 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
     let is_emptied = taken > 0 && reopened == 0 && state.nodes().slots(state.nodes().my_shard()).is_empty();
     // The members of a shard stay together, even if another shard has taken its last slots.
     // After a restart, the news can come before the first message of the successor.
-    let may_be_shoal = |node: &Node| node.is_shoal || node.votes_on_claims.is_none();
+    let may_be_shoal = |node: &Node| !node.capabilities.lacks(Capability::Shoal);
     let may_follow = |key: &NodeKey| state.config().is_durable || state.node(*key).is_some_and(may_be_shoal);
     let successor = is_emptied.then(|| primary_of_shard(state, state.nodes().my_shard())).flatten();
     if let Some(successor) = successor.filter(may_follow) {

@@ -253,7 +253,7 @@ impl State {
     /// As [`State::open_link`]. Without that link, a node of Shoal gets messages over its own. A firewall may allow only one direction.
     pub fn link_to(&self, key: NodeKey) -> Option<LinkId> {
         let accepted =
-            || self.node(key).filter(|node| node.is_shoal && self.config.announces_shoal)?.accepted_link;
+            || self.node(key).filter(|node| node.is_shoal() && self.config.announces_shoal)?.accepted_link;
         self.open_link(key).or_else(accepted)
     }
 

@@ -2,7 +2,7 @@
 
 use super::effects::{Check, Timer};
 use super::state::State;
-use crate::tables::Node;
+use crate::tables::{Capability, Node};
 use crate::view::{NodeFacts, NodeKey, ViewRole};
 use crate::{HostAddress, NodeFlags, NodeId, NodeOrder, SlotSet};
 use shoal_state_machine::Monotonic;
@@ -146,11 +146,11 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         slots: node.slots().clone(),
         replication_offset: if is_me { own_offset } else { node.replication_offset },
         failure_reports: node.failure_reports.len(),
-        takes_slots: node.takes_slots || is_me,
-        lacks_spans: node.lacks_spans,
+        takes_slots: node.capabilities.has(Capability::TakesSlots) || is_me,
+        lacks_spans: node.capabilities.lacks(Capability::Spans),
         withholds_slots: node.withholds_slots,
         has_named_shard: node.has_named_shard,
-        keeps_safe_slots: node.keeps_safe_slots,
+        keeps_safe_slots: node.capabilities.get(Capability::SafeSlots),
         link_to: None,
         link_from: None,
     }

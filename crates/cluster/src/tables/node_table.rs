@@ -1,5 +1,6 @@
 //! The table of the known nodes.
 
+use super::capabilities::{Capabilities, Capability};
 use crate::link_id::LinkId;
 use crate::name_index::NameIndex;
 use crate::view::NodeKey;
@@ -40,17 +41,7 @@ pub struct Node {
     /// Whether [`Self::link`] is open. This is a copy of the state in the links of the state machine, which are in another
     /// place in memory.
     pub is_link_open: bool,
-    /// Whether the node understands the extensions of Redis 7.2, or runs Shoal.
-    pub takes_extensions: bool,
-    pub is_shoal: bool,
-    /// Whether the node supports atomic slot migration as a target.
-    pub takes_slots: bool,
-    /// The node has shown that it does not know transactions across shards.
-    pub lacks_spans: bool,
-    /// Whether the node votes on claims of slots. `None` until its first message.
-    pub votes_on_claims: Option<bool>,
-    /// Whether the node answers sealed messages. `None` until its first message.
-    pub takes_sealed: Option<bool>,
+    pub capabilities: Capabilities,
 
     pub link: Option<LinkId>,
     /// The time of the last attempt to open a link to the node.
@@ -94,8 +85,6 @@ pub struct Node {
     pub is_durable: Option<bool>,
     /// The node wants another primary for its durable shard.
     pub wants_replacement: bool,
-    /// See [`crate::view::NodeFacts::keeps_safe_slots`].
-    pub keeps_safe_slots: Option<bool>,
     /// Only the members of its shard have elected this primary. For another replica: it asks them to.
     pub is_provisional: bool,
     /// See [`crate::messages::Header::process`].
@@ -142,20 +131,14 @@ impl Node {
             withholds_slots: false,
             replication_offset: 0,
             failure_reports: FailureReports::default(),
-            takes_extensions: false,
-            is_shoal: false,
+            capabilities: Capabilities::default(),
             is_durable: None,
             wants_replacement: false,
-            keeps_safe_slots: None,
             is_provisional: false,
             process: 0,
             is_sought: false,
             is_unfit: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
-            takes_slots: false,
-            lacks_spans: false,
-            votes_on_claims: None,
-            takes_sealed: None,
         }
     }
 
@@ -165,6 +148,10 @@ impl Node {
 
     pub const fn has_slots(&self) -> bool {
         self.has_slots
+    }
+
+    pub fn is_shoal(&self) -> bool {
+        self.capabilities.has(Capability::Shoal)
     }
 
     pub const fn is_primary(&self) -> bool {

@@ -11,6 +11,7 @@ mod light;
 mod tests;
 
 use crate::messages::{Header, Message};
+use crate::tables::Capability;
 use std::fmt;
 
 pub use decode::decode;
@@ -30,18 +31,18 @@ pub const SHOAL_BYTE: usize = 2245;
 /// Since version 5 a replica tells its primary which data it holds. Version 6 added sealed messages.
 /// Version 7 added provisional primaries, and version 8 transactions across shards.
 pub const SHOAL_VERSION: u8 = 8;
-/// The first version that takes part in transactions across shards.
-pub const SPANS_VERSION: u8 = 8;
-/// The first version that supports atomic slot migration as a target.
-pub const TAKES_SLOTS_VERSION: u8 = 2;
+/// The first version with each ability that depends only on the version.
+pub(crate) const CAPABILITY_VERSIONS: [(Capability, u8); 5] = [
+    (Capability::Shoal, 1),
+    (Capability::TakesSlots, 2),
+    (Capability::VotesOnClaims, 4),
+    (Capability::Sealed, 6),
+    (Capability::Spans, 8),
+];
 /// The first version that understands light messages.
 pub const LIGHT_VERSION: u8 = 3;
-/// The first version that votes on claims of slots.
-pub const VOTES_ON_CLAIMS_VERSION: u8 = 4;
 /// The first version whose replicas report their data.
 pub const REPORTS_COPY_VERSION: u8 = 5;
-/// The first version that answers sealed messages.
-pub const SEALED_VERSION: u8 = 6;
 /// The first version with [`crate::safe_slots`], provisional primaries and their ratification.
 pub const PROVISIONAL_PRIMARY_VERSION: u8 = 7;
 /// The module id of sealed messages.

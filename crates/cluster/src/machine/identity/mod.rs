@@ -122,7 +122,7 @@ impl Identity {
 
     /// Adds the facts by which a receiver recognises this cluster. Redis 7.0 would log a warning for each of them.
     pub fn sign(&self, extensions: &mut Extensions, receiver: Option<&Node>) {
-        if receiver.is_some_and(|node| !node.is_shoal && node.data_received.is_some()) {
+        if receiver.is_some_and(|node| !node.is_shoal() && node.data_received.is_some()) {
             return;
         }
         (extensions.cluster_id, extensions.cluster_name) =
