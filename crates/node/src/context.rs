@@ -91,7 +91,7 @@ impl NodeContext<'_> {
     /// The context for a command that needs no keys.
     pub fn connection(&mut self) -> ConnectionContext<'_> {
         ConnectionContext {
-            core: &mut self.node.base.core,
+            core: self.node.base.core_mut(),
             session: self.session,
             handle: self.handle,
             now: self.now,

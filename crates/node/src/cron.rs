@@ -1,6 +1,6 @@
 //! The regular timer, which runs `hz` times per second, and the samples that it takes for INFO.
 
-use crate::base::{Base, Below, Eviction};
+use crate::base::{Below, Eviction};
 use shoal_state_machine::{Monotonic, Now};
 
 /// The interval between samples of the rates.
@@ -53,15 +53,16 @@ impl Cron {
     }
 
     pub fn sample(&mut self, below: &mut Below<'_>, eviction: &mut Eviction) {
-        let (now, Base { core, stats, .. }) = (below.now.monotonic, &mut *below.base);
+        let now = below.now.monotonic;
         if now >= self.next_sample_at {
             self.next_sample_at = now.plus_ms(SAMPLE_INTERVAL_MS);
+            let stats = below.stats_mut();
             let (input, output) = (stats.replication_input_bytes, stats.replication_output_bytes);
-            core.stats.sample(now.as_ms(), input, output);
             stats.replication_input_rate.sample(input, now.as_ms());
             stats.replication_output_rate.sample(output, now.as_ms());
+            below.core_mut().stats.sample(now.as_ms(), input, output);
         }
-        if below.hot_keys.as_ref().is_some_and(|hot_keys| hot_keys.is_due(below.now)) {
+        if below.hot_keys().is_some_and(|hot_keys| hot_keys.is_due(below.now)) {
             below.stop_ranking_keys();
         }
         if now >= self.next_memory_sample_at {
@@ -97,7 +98,7 @@ mod tests {
         for (cgroup_limit_bytes, expected_bytes) in [(2400, 600), (1200, 300), (0, 1999), (9000, 1999)] {
             ground.host.facts.cgroup_limit_bytes = cgroup_limit_bytes;
             cron.sample(&mut ground.below(), &mut Eviction::default());
-            assert_eq!(ground.below().core.config.maxmemory_bytes, expected_bytes);
+            assert_eq!(ground.below().config().maxmemory_bytes, expected_bytes);
             ground.host.advance_us(1_000_000);
         }
     }

@@ -80,11 +80,10 @@ impl Running {
         let handler = shoal_store::commands::handler(self.command.id).expect("only data commands read long");
         let (began_us, before_bytes) = (below.host.stopwatch_us(), output.len());
         let (mut reply, slice_bytes) = (Reply::new(output, self.is_resp3), slice_bytes(below));
-        let progress =
-            self.read.step(below.dataset.keys(), (handler, &self.request), &mut reply, slice_bytes);
+        let progress = self.read.step(below.keys(), (handler, &self.request), &mut reply, slice_bytes);
         if let (_, Some(code)) = reply.errors() {
-            below.core.stats.count_error(code);
-            below.core.stats.command(self.command.id).failed_calls += 1;
+            below.core_mut().stats.count_error(code);
+            below.core_mut().stats.command(self.command.id).failed_calls += 1;
         }
         self.reply_bytes += output.len() - before_bytes;
         self.later_us += below.host.stopwatch_us().saturating_sub(began_us);
@@ -96,7 +95,7 @@ impl Running {
 
     /// Records the command with its whole cost, and frees its views.
     fn end(self, below: &mut Below<'_>, session: &Session) {
-        let (core, request) = (&mut below.base.core, self.request.as_request());
+        let (core, request) = (below.base.core_mut(), self.request.as_request());
         core.stats.command(self.command.id).duration_us += self.later_us;
         core.stats.command_us += self.later_us;
         core.record_if_slow(below.now, session, (self.command, &request), self.first_us + self.later_us);
@@ -152,7 +151,7 @@ impl LongReads {
             let window_bytes = if reader.is_hurried { usize::MAX } else { slice_bytes };
             let takes_slice =
                 |session: &Session| session.close != Close::Now && session.output.is_gap_within(window_bytes);
-            base.core.clients.session(**handle).is_some_and(takes_slice)
+            base.session(**handle).is_some_and(takes_slice)
                 && reader.reads.front().is_some_and(|running| running.read.is_ready())
         })?;
         Some(*handle)
@@ -160,7 +159,8 @@ impl LongReads {
 
     fn write_slice(&mut self, below: &mut Below<'_>, handle: Handle) {
         let Some(Reader { reads, .. }) = self.readers.get_mut(&handle) else { return };
-        let (Some(running), Some(mut session)) = (reads.front_mut(), below.core.clients.take(handle)) else {
+        let (Some(running), Some(mut session)) = (reads.front_mut(), below.core_mut().clients.take(handle))
+        else {
             return;
         };
         // A client that takes its reply, or waits for it, is not idle.
@@ -178,24 +178,22 @@ impl LongReads {
         if reads.is_empty() {
             self.forget(below, handle, &mut session);
         }
-        below.base.core.end_request(below.now, below.host, handle, session, true);
+        below.base.core_mut().end_request(below.now, below.host, handle, session, true);
         // A connection may have waited for the end of an empty rest.
-        below.core.clients.mark_pending(handle);
+        below.core_mut().clients.mark_pending(handle);
     }
 
     /// Measures what the reads hold, and hurries those that hold too much.
     fn review(&mut self, below: &mut Below<'_>) {
         self.reviewed_at = below.now.monotonic;
-        let view_bytes = below.dataset.keys().view_memory().bytes();
-        let limits = [below.core.client_limit_bytes(), below.budget.limit_bytes()];
+        let view_bytes = below.keys().view_memory().bytes();
+        let limits = [below.core().client_limit_bytes(), below.budget().limit_bytes()];
         let is_full = limits.into_iter().flatten().any(|limit| view_bytes > limit / 2);
         for (&handle, reader) in &mut self.readers {
-            let Some(limit) =
-                below.core.clients.session(handle).map(|session| below.core.output_limit(session))
-            else {
+            let Some(limit) = below.session(handle).map(|session| below.core().output_limit(session)) else {
                 continue;
             };
-            let Some(session) = below.core.clients.session_mut(handle) else { continue };
+            let Some(session) = below.session_mut(handle) else { continue };
             if reader.reads.front().is_some_and(|running| !running.read.is_ready()) {
                 session.last_input_at = self.reviewed_at;
             }
@@ -206,7 +204,7 @@ impl LongReads {
             let exceeds = |limit_bytes: u64| limit_bytes > 0 && held_bytes > limit_bytes;
             reader.is_hurried |=
                 exceeds(limit.hard_bytes) || exceeds(limit.soft_bytes) || is_full && exceeds(SMALL_BYTES);
-            below.core.record_client_memory(handle);
+            below.core_mut().record_client_memory(handle);
         }
     }
 
@@ -222,7 +220,7 @@ impl LongReads {
 fn slice_bytes(base: &Base) -> usize {
     /// The default of `reply-slice-size`.
     const USUAL_BYTES: usize = 128 * 1024;
-    match base.core.config.reply_slice_size_bytes {
+    match base.config().reply_slice_size_bytes {
         0 => USUAL_BYTES,
         bytes => bytes as usize,
     }

@@ -6,7 +6,7 @@ use crate::base::{
 use crate::clients::Own;
 use crate::cluster::ClusterState;
 use crate::cron::Cron;
-use crate::host::{Action, Host};
+use crate::host::Host;
 use crate::long_reads::LongReads;
 use crate::persistence::Persistence;
 use crate::replication::{PrimaryConnection, Replication};
@@ -60,15 +60,15 @@ pub(crate) struct Parts<'a> {
 impl Node {
     /// The configuration in force.
     pub fn config(&self) -> &Config {
-        &self.base.core.config
+        self.base.config()
     }
 
     pub fn stats(&self) -> &NodeStats {
-        &self.base.stats
+        self.base.stats()
     }
 
     pub fn keyspace(&self) -> &Keyspace {
-        self.base.dataset.keys()
+        self.base.keys()
     }
 
     /// Whether this node follows a primary.
@@ -113,13 +113,7 @@ impl Node {
             Some(Holder::Clients | Holder::Snapshot) | None => {}
         }
         primary.use_spool(below);
-        if let Some(link) = below
-            .budget
-            .pace
-            .release_stream(self.replication.connection().is_some_and(PrimaryConnection::is_delayed))
-        {
-            below.ask(Action::Resume(link));
-        }
+        below.release_stream(self.replication.connection().is_some_and(PrimaryConnection::is_delayed));
     }
 
     pub(crate) fn housekeeping(&self) -> Housekeeping {
@@ -130,7 +124,7 @@ impl Node {
                 + migrations.imports.link_bytes(&self.base),
             held_reply_bytes: self.replication.quorum.held_bytes() as u64,
             is_synchronising: self.replication.connection().is_some_and(PrimaryConnection::is_synchronising),
-            has_imported_keys: migrations.imports.can_make_room(self.base.dataset.keys()),
+            has_imported_keys: migrations.imports.can_make_room(self.base.keys()),
             is_dropping_keys: migrations.imports.has_keys_to_drop(),
         }
     }

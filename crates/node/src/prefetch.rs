@@ -10,8 +10,8 @@ use shoal_store::prefetch::{REQUESTS_MAX as PREFETCHED_REQUESTS, has_many_keys, 
 
 /// Prefetches the keys of the next [`PREFETCHED_REQUESTS`] requests of a client.
 pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut RequestReader) {
-    let Some(session) = base.core.clients.session(handle) else { return };
-    let database = base.dataset.keys().database(session.database);
+    let Some(session) = base.session(handle) else { return };
+    let database = base.keys().database(session.database);
     if session.last_command.is_some_and(|command| is_idle_after(database, command)) {
         return;
     }
@@ -36,7 +36,7 @@ pub(crate) fn prefetch_first_keys<'a>(
     let mut places = requests.iter_mut();
     let mut database = None;
     for (handle, reader) in clients {
-        let Some(session) = base.core.clients.session(handle) else { continue };
+        let Some(session) = base.session(handle) else { continue };
         if *database.get_or_insert(session.database) == session.database {
             reader.upcoming(1, |words| {
                 if let Some(place) = places.next() {
@@ -52,9 +52,9 @@ pub(crate) fn prefetch_first_keys<'a>(
 }
 
 fn prefetch_and_count(base: &mut Base, database: usize, requests: &[UpcomingWords<'_>]) {
-    if base.dataset.prefetch(database, requests) {
-        base.stats.prefetched_batches += 1;
-        base.stats.prefetched_requests += requests.len() as u64;
+    if base.dataset_mut().prefetch(database, requests) {
+        base.stats_mut().prefetched_batches += 1;
+        base.stats_mut().prefetched_requests += requests.len() as u64;
     }
 }
 

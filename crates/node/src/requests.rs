@@ -170,7 +170,7 @@ mod tests {
     fn the_fast_path_is_allowed_for_one_batch_of_one_client() {
         let mut requests = Requests::default();
         requests.set_batch(Some(Handle(1)));
-        requests.set_path(&Ground::new("").base.core, Path::Fast);
+        requests.set_path(Ground::new("").base.core(), Path::Fast);
         assert_eq!((requests.path(Handle(1)), requests.path(Handle(2))), (Path::Fast, Path::Full));
         requests.set_batch(Some(Handle(1)));
         assert_eq!(requests.path(Handle(1)), Path::Full);

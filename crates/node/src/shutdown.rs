@@ -76,17 +76,17 @@ impl Shutdown {
         mut request: ShutdownRequest,
         client: Option<Handle>,
     ) -> ShutdownProgress {
-        if below.dataset.is_loading() {
+        if below.is_loading() {
             // The incomplete dataset must not replace the complete file.
             request = ShutdownRequest { save: false, no_save: true, ..request };
         }
         if self.pending.is_none() {
             below.notice("User requested shutdown...");
-            below.base.changes.add_last_mark(below.now);
+            below.base.changes_mut().add_last_mark(below.now);
         }
-        let timeout_ms = u64::from(below.core.config.shutdown_timeout_seconds) * 1000;
+        let timeout_ms = u64::from(below.config().shutdown_timeout_seconds) * 1000;
         let may_hand_over = request.failover
-            || request.hand_over && !request.now && below.core.config.cluster_handover_on_shutdown;
+            || request.hand_over && !request.now && below.config().cluster_handover_on_shutdown;
         let is_handing_over = self.pending.is_none()
             && !below.is_replica()
             && timeout_ms > 0
@@ -109,10 +109,10 @@ impl Shutdown {
             below.now.monotonic.plus_ms(timeout_ms)
         };
         // The pause has no end of its own. So no client can write between the end of the wait and the last snapshot.
-        below.pauses.begin(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
+        below.begin_pause(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
         let (clients, aof_deadline) = (client.into_iter().collect(), below.now.monotonic.plus_ms(timeout_ms));
         self.pending = Some(PendingShutdown { request, deadline, aof_deadline, is_handing_over, clients });
-        below.changes.stream.ask_replicas();
+        below.stream_mut().ask_replicas();
         ShutdownProgress::Waiting
     }
 
@@ -154,7 +154,7 @@ impl Shutdown {
             self.finish(below, persistence, replication, request);
         } else if !pending.is_handing_over {
             // During a handover, this request could miss the new primary. This node would then need a full synchronisation.
-            below.changes.stream.ask_replicas();
+            below.stream_mut().ask_replicas();
         }
     }
 
@@ -200,7 +200,7 @@ impl Shutdown {
             below.cancel_snapshot();
         }
         persistence.aof.flush(below);
-        let is_configured = !below.core.config.save.0.is_empty();
+        let is_configured = !below.config().save.0.is_empty();
         let mut is_snapshot_saved = false;
         if request.save || is_configured && !request.no_save {
             below.notice("Saving the final RDB snapshot before exiting.");
@@ -235,13 +235,12 @@ impl Shutdown {
         let Some(pending) = self.pending.take() else { return };
         below.end_pause(PauseReason::Shutdown);
         for handle in pending.clients {
-            let Some(session) = below.core.clients.session_mut(handle).filter(|session| session.is_blocked)
-            else {
+            let Some(session) = below.session_mut(handle).filter(|session| session.is_blocked) else {
                 continue;
             };
             session.is_blocked = false;
             session.reply().error(&FAILED);
-            below.core.clients.mark_pending(handle);
+            below.core_mut().clients.mark_pending(handle);
             below.ask(Action::Resume(handle));
         }
     }
@@ -268,12 +267,12 @@ mod tests {
         let mut ground = Ground::new("save 60 1");
         let below = &mut ground.below();
         let (mut persistence, mut replication) =
-            (Persistence::new(below, below.now), Replication::new(below, below.now.monotonic));
+            (Persistence::new(below, below.now), Replication::new(below.base, below.now.monotonic));
         let (request, cluster) = (ShutdownRequest::default(), &mut ClusterState::default());
-        below.dataset.count_changes(1);
+        below.dataset_mut().count_changes(1);
         let progress =
             Shutdown::default().start(below, &mut persistence, &mut replication, cluster, request, None);
-        assert_eq!((progress, below.dataset.unsaved_changes()), (ShutdownProgress::Stopping, 0));
+        assert_eq!((progress, below.dataset().unsaved_changes()), (ShutdownProgress::Stopping, 0));
         assert_eq!(below.take_actions(), [Action::Shutdown(request)]);
     }
 

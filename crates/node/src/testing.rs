@@ -131,7 +131,7 @@ impl Fixture {
     /// If the configuration is not accepted.
     pub fn configure(&mut self, words: &[&str]) {
         let context = SetContext { is_loading: false, is_local_client: true };
-        self.node.base.core.config.set(words, context).expect("the test's configuration is valid");
+        self.node.base.core_mut().config.set(words, context).expect("the test's configuration is valid");
         self.node.base.configure();
     }
 
@@ -162,7 +162,7 @@ impl Fixture {
             descriptor: 8 + i32::try_from(self.clients.len()).unwrap_or(0),
             ..Identity::default()
         };
-        let handle = self.node.base.core.connect(self.host.clock, identity)?;
+        let handle = self.node.base.core_mut().connect(self.host.clock, identity)?;
         self.clients.insert(handle, TestClient::default());
         self.departed.remove(&handle);
         Ok(handle)

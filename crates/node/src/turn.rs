@@ -40,13 +40,13 @@ impl Service for Node {
         self.run_timers(now, host);
         let below = &mut self.base.below(now, host);
         self.expiry.run_slice(below);
-        if self.eviction.has_work() && !below.pauses.is_script_running() {
+        if self.eviction.has_work() && !below.is_script_running() {
             self.evict(now, host, None);
         }
         self.coordinate(now, host);
         let below = &mut self.base.below(now, host);
-        if below.core.client_memory_is_limited() {
-            below.base.core.evict_clients(now, below.host, None);
+        if below.core().client_memory_is_limited() {
+            below.base.core_mut().evict_clients(now, below.host, None);
         }
         self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below));
         self.cluster.migrations.drop_keys(below);
@@ -72,10 +72,10 @@ impl Service for Node {
     }
 
     fn commit(&mut self, host: &mut Self::Host) {
-        if !self.replication.quorum.is_idle(&self.base.core.config) {
+        if !self.replication.quorum.is_idle(self.base.config()) {
             self.advance_quorum(host);
         }
-        if !self.base.changes.aof.is_empty() {
+        if !self.base.changes().aof.is_empty() {
             self.flush_aof(host);
         }
     }
@@ -83,8 +83,12 @@ impl Service for Node {
     fn wake_at(&self) -> Option<Monotonic> {
         let forwarding_at = self.cluster.forwarding.as_ref().and_then(|forwarding| forwarding.wake_at());
         let spanning_at = self.spanning.as_ref().and_then(|spanning| spanning.wake_at());
-        let others =
-            [self.replication.quorum.wake_at(), forwarding_at, spanning_at, self.base.budget.pace.wake_at()];
+        let others = [
+            self.replication.quorum.wake_at(),
+            forwarding_at,
+            spanning_at,
+            self.base.budget().pace.wake_at(),
+        ];
         Some(others.into_iter().flatten().fold(self.timers_at(), Monotonic::min))
     }
 
@@ -97,8 +101,8 @@ impl Service for Node {
             || self.replication.primary.can_read_spool(&self.base)
             || self.cluster.migrations.imports.has_keys_to_drop()
             || self.has_piece_to_load()
-            || !self.base.changes.aof.is_empty()
-            || self.base.core.clients.has_pending()
+            || !self.base.changes().aof.is_empty()
+            || self.base.core().clients.has_pending()
             || self.base.has_actions()
             || self.base.has_events()
             || self.has_span_work()
@@ -113,12 +117,12 @@ impl ClientService for Node {
 
     #[inline]
     fn core(&self) -> &ClientCore {
-        &self.base.core
+        self.base.core()
     }
 
     #[inline]
     fn core_mut(&mut self) -> &mut ClientCore {
-        &mut self.base.core
+        self.base.core_mut()
     }
 
     #[inline]
@@ -138,7 +142,7 @@ impl ClientService for Node {
     }
 
     fn uses_tls(&self, link: NodeLink) -> bool {
-        let config = &self.base.core.config;
+        let config = self.base.config();
         match link {
             NodeLink::Primary(_) | NodeLink::SnapshotChannel(_) | NodeLink::Member(_) => {
                 config.tls_replication
@@ -149,8 +153,8 @@ impl ClientService for Node {
 
     #[inline]
     fn input_arrived(&mut self, now: Now, handle: Handle, count: usize, buffered: usize, free: usize) {
-        self.base.core.input_arrived(now, handle, count, buffered, free);
-        if self.base.core.clients.session(handle).is_some_and(|session| session.kind == ClientKind::Replica) {
+        self.base.core_mut().input_arrived(now, handle, count, buffered, free);
+        if self.base.session(handle).is_some_and(|session| session.kind == ClientKind::Replica) {
             self.replication.primary.heard_from(now.monotonic, handle);
         }
     }
@@ -173,7 +177,7 @@ impl ClientService for Node {
     #[inline]
     fn requests_end(&mut self, host: &mut Self::Host) {
         if let Some(handle) = self.requests.batch() {
-            self.base.core.record_client_memory(handle);
+            self.base.core_mut().record_client_memory(handle);
         }
         self.requests.set_batch(None);
         self.replication.primary.read_changes(&mut self.base);
@@ -194,9 +198,8 @@ impl ClientService for Node {
     }
 
     fn is_waiting(&self, handle: Handle) -> bool {
-        self.base.core.clients.session(handle).is_none_or(|session| {
-            let waits_for_script =
-                session.kind == ClientKind::Primary && self.base.pauses.is_script_running();
+        self.base.session(handle).is_none_or(|session| {
+            let waits_for_script = session.kind == ClientKind::Primary && self.base.is_script_running();
             session.is_blocked || session.is_deferred || session.close != Close::No || waits_for_script
         }) || self.holds_input(handle)
     }
@@ -204,13 +207,13 @@ impl ClientService for Node {
     fn protocol_error(&mut self, handle: Handle, error: ProtocolError) {
         match &mut self.cluster.forwarding {
             Some(forwarding) => forwarding.protocol_error(&mut self.base, handle, error),
-            None => self.base.core.protocol_error(handle, error),
+            None => self.base.core_mut().protocol_error(handle, error),
         }
     }
 
     fn has_deferred_request(&self, handle: Handle) -> bool {
-        let session = self.base.core.clients.session(handle);
-        session.is_some_and(|session| self.base.budget.pace.has_deferred(handle, session))
+        let session = self.base.session(handle);
+        session.is_some_and(|session| self.base.budget().pace.has_deferred(handle, session))
             || self
                 .cluster
                 .forwarding
@@ -219,16 +222,13 @@ impl ClientService for Node {
     }
 
     fn disconnected(&mut self, now: Now, host: &mut Self::Host, handle: Handle) {
-        let Some(mut session) = self.base.core.clients.remove(handle) else { return };
+        let Some(mut session) = self.base.core_mut().clients.remove(handle) else { return };
         self.long_reads.forget(&mut self.base.below(now, host), handle, &mut session);
-        self.base.core.forget(handle, &mut session);
-        self.base.observers.forget(&mut self.base.dataset, handle, &mut session);
-        self.base.pauses.forget(handle);
-        self.base.budget.pace.forget(handle, &session);
+        self.base.forget_client(handle, &mut session);
         self.replication.waits.forget(handle);
         self.shutdown.forget(handle);
         self.scripts.forget_client(handle);
-        self.base.dataset.spans.end_connection(handle.0);
+        self.base.dataset_mut().spans.end_connection(handle.0);
         self.spanning.iter_mut().for_each(|spanning| spanning.link_ended(handle));
         if let Some(forwarding) = &mut self.cluster.forwarding {
             forwarding.disconnected(&mut self.base.below(now, host), handle, &session);
@@ -249,7 +249,7 @@ impl ClientService for Node {
         if self.cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.input_ended(handle)) {
             return true;
         }
-        let session = self.base.core.clients.session(handle);
+        let session = self.base.session(handle);
         let is_holding = self.replication.quorum.holding().is_some();
         let must_wait = session.is_some_and(|session| {
             session.kind == ClientKind::Normal
@@ -257,7 +257,7 @@ impl ClientService for Node {
                 && (is_holding && !session.output.is_approved() || session.output.has_gap())
         });
         if must_wait {
-            self.base.core.close(handle, Close::AfterReply);
+            self.base.core_mut().close(handle, Close::AfterReply);
         }
         must_wait
     }
@@ -265,15 +265,15 @@ impl ClientService for Node {
     fn only_answers(&self, handle: Handle) -> bool {
         let is_simple = |session: &Session| session.only_answers() && !session.output.has_held();
         !self.is_waiting(handle)
-            && self.base.core.clients.session(handle).is_some_and(is_simple)
+            && self.base.session(handle).is_some_and(is_simple)
             && !self.is_forwarded(handle)
-            && !self.base.observers.remote_waiters.has(handle)
+            && !self.base.observers().remote_waiters.has(handle)
     }
 
     fn take_pending(&mut self, handles: &mut Vec<Handle>) {
-        let (observers, mut audience) = self.base.observers(None);
+        let (observers, mut audience) = self.base.observers_with(None);
         observers.tracking.end_turn(&mut audience);
-        self.base.core.clients.take_pending(handles);
+        self.base.core_mut().clients.take_pending(handles);
     }
 
     fn has_output(&self, handle: Handle) -> bool {
@@ -348,11 +348,11 @@ impl ClientService for Node {
 
     fn wants_link_input(&self, link: NodeLink, handle: Handle) -> bool {
         matches!(link, NodeLink::Target(_) | NodeLink::Member(_) | NodeLink::Peer(_) | NodeLink::Span(_))
-            || !self.holds_input(handle) && !self.base.pauses.is_script_running()
+            || !self.holds_input(handle) && !self.base.is_script_running()
     }
 
     fn link_input(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, handle: Handle, bytes: &[u8]) {
-        if let Some(session) = self.base.core.clients.session_mut(handle) {
+        if let Some(session) = self.base.session_mut(handle) {
             session.last_input_at = now.monotonic;
         }
         if let (NodeLink::Peer(link), Some(forwarding)) = (link, &mut self.cluster.forwarding) {
@@ -391,17 +391,18 @@ impl Node {
         }
         let mut base = Base::new(core, Rng::new(seed), Hasher::new(hash_key.0, hash_key.1));
         let mut cluster = ClusterState::default();
-        if base.core.config.shares_settings() {
-            cluster.shared = Some(Box::new(SharedSettings::new(&mut base.core, base.rng.next_u64())?));
+        if base.config().shares_settings() {
+            let seed = base.rng().next_u64();
+            cluster.shared = Some(Box::new(SharedSettings::new(base.core_mut(), seed)?));
         }
-        cluster.healing = Healing::new(&mut base.core.config);
-        cluster.forwarding = Forwarding::new(&base.core.config, now, seed);
+        cluster.healing = Healing::new(&mut base.core_mut().config);
+        cluster.forwarding = Forwarding::new(base.config(), now, seed);
         Ok(Self {
             expiry: Expiry::default(),
             eviction: Eviction::default(),
             defragmentation: Defragmentation::default(),
             persistence: Persistence::new(&base, now),
-            replication: Replication::new(&base, now.monotonic),
+            replication: Replication::new(&mut base, now.monotonic),
             cluster,
             shutdown: Shutdown::default(),
             cron: Cron::default(),
@@ -467,7 +468,7 @@ impl Node {
 
     /// Handles the waiting messages of the cluster state machine. They change the data, so they wait for the end of a slow script.
     pub fn take_cluster_messages(&mut self, host: &mut dyn Host) {
-        while !self.base.pauses.is_script_running()
+        while !self.base.is_script_running()
             && let Some(message) = host.cluster_bus().next_message()
         {
             self.cluster_message(host.now(), host, message);
@@ -506,26 +507,26 @@ impl Node {
 
     /// The list of clients, line by line. The client whose command is running is missing.
     pub fn describe_clients(&self, now: Now, write: &mut dyn FnMut(&str)) {
-        for (_, session) in self.base.core.clients.iter() {
+        for (_, session) in self.base.core().clients.iter() {
             let mut line = String::new();
-            shoal_server_core::write_line(&mut line, session, &self.base.core.users, now, None);
-            write(&if self.base.core.config.hide_user_data_from_log { without_name(&line) } else { line });
+            shoal_server_core::write_line(&mut line, session, &self.base.core().users, now, None);
+            write(&if self.base.config().hide_user_data_from_log { without_name(&line) } else { line });
         }
     }
 
     /// The time of the next tick, if it must be earlier than the regular one.
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        let Base { pauses, observers, .. } = &self.base;
+        let pauses = self.base.pauses();
         let is_paused = pauses.kind().is_some();
         let can_apply =
             !is_paused && self.replication.connection().is_some_and(PrimaryConnection::is_delayed);
-        let is_due = pauses.is_script_running() || self.shutdown.is_asked() && !self.cron.is_paused();
+        let is_due = self.base.is_script_running() || self.shutdown.is_asked() && !self.cron.is_paused();
         let deadlines = [
             is_due.then_some(Monotonic(0)),
-            can_apply.then(|| self.base.budget.pace.stream_at()),
+            can_apply.then(|| self.base.budget().pace.stream_at()),
             self.replication.waits.next_deadline(),
             if is_paused { pauses.next_deadline() } else { None },
-            observers.blocking.next_deadline(),
+            self.base.observers().blocking.next_deadline(),
             if self.base.is_cluster() { self.cluster.migrations.next_deadline() } else { None },
         ];
         deadlines.iter().filter_map(|deadline| *deadline).min()
@@ -537,7 +538,7 @@ impl Node {
 
     /// Whether a connection to the primary must not be read now.
     fn holds_input(&self, handle: Handle) -> bool {
-        self.replication.holds_input(handle) || self.base.budget.pace.holds_stream(handle)
+        self.replication.holds_input(handle) || self.base.budget().pace.holds_stream(handle)
     }
 
     fn timers_at(&self) -> Monotonic {
@@ -549,7 +550,7 @@ impl Node {
     /// for the next turn.
     #[inline(never)]
     fn advance_quorum(&mut self, host: &mut dyn Host) {
-        let (observers, mut audience) = self.base.observers(None);
+        let (observers, mut audience) = self.base.observers_with(None);
         observers.tracking.end_turn(&mut audience);
         let now = host.now();
         self.replication.advance_quorum(&mut self.base.below(now, host), &mut self.persistence.aof);
@@ -561,7 +562,7 @@ impl Node {
             return;
         }
         self.resume_script(host);
-        if self.base.pauses.is_script_running() {
+        if self.base.is_script_running() {
             self.tick_beside_script(now, host);
         } else {
             self.end_waits(now, host);
@@ -574,28 +575,26 @@ impl Node {
             let period_us = 1_000_000 / u64::from(self.config().hz.max(1));
             self.cron.run_at(Monotonic(now.monotonic.0 + period_us));
             self.eviction.tick(&mut self.base);
-            self.expiry.begin_period(&self.base.core.config, period_us);
+            self.expiry.begin_period(self.base.config(), period_us);
             self.defragmentation.begin_period(&mut self.base.below(now, host), period_us);
         }
     }
 
     /// Continues all that has waited for a time: pauses, migrations and blocked clients.
     fn end_waits(&mut self, now: Now, host: &mut dyn Host) {
-        if self.base.pauses.expire(now.monotonic) {
-            self.base.resume_deferred();
-        }
-        self.base.changes.set_time(&self.base.core.config, now);
+        self.base.expire_pauses(now.monotonic);
+        self.base.set_time(now);
         self.apply_stream(now, host);
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| {
             cluster.migrations.tick(below, |offset| replication.has_spread(offset));
             // The reply of a timeout would show that the keys are empty.
-            let refusal = below.pauses.gate().filter(|gate| gate.stops == Hold::All).map(|_| NO_MAJORITY);
-            while let Some(handle) = below.observers.blocking.first_expired(now.monotonic) {
+            let refusal = below.pauses().gate().filter(|gate| gate.stops == Hold::All).map(|_| NO_MAJORITY);
+            while let Some(handle) = below.observers().blocking.first_expired(now.monotonic) {
                 end_blocking(below, handle, refusal.clone());
             }
-            below.observers.blocking.record_due_retries(now.monotonic);
+            below.observers_mut().blocking.record_due_retries(now.monotonic);
         });
-        let (observers, mut audience) = self.base.observers(None);
+        let (observers, mut audience) = self.base.observers_with(None);
         observers.tracking.apply_limit(&mut audience);
     }
 
@@ -611,7 +610,7 @@ impl Node {
                 shutdown.start(below, persistence, replication, cluster, request, None);
             }
             shutdown.tick(below, persistence, replication);
-            if !below.dataset.is_loading() {
+            if !below.is_loading() {
                 replication.tick(below, persistence);
                 cluster.resume_orders(below, persistence, replication);
             }
@@ -637,8 +636,8 @@ impl Node {
 
     /// Closes idle and slow clients, and learns about syncs that clients wait for.
     fn look_after_clients(&mut self, now: Now, host: &mut dyn Host) {
-        self.base.core.close_idle_clients(now);
-        self.base.core.check_output_limits(now, host);
+        self.base.core_mut().close_idle_clients(now);
+        self.base.core_mut().check_output_limits(now, host);
         self.flush_aof(host);
     }
 }

@@ -153,9 +153,8 @@ impl Defragmentation {
     pub fn run_slice(&mut self, below: &mut Below<'_>) {
         let budget_us = std::mem::take(&mut self.budget_us);
         // A move would copy each page that a forked child shares.
-        let must_wait = below.dataset.keys().frozen_pages
-            || below.dataset.is_loading()
-            || below.pauses.is_script_running();
+        let must_wait =
+            below.dataset.keys().frozen_pages || below.dataset.is_loading() || below.is_script_running();
         let Some(run) = self.run.as_mut().filter(|_| budget_us > 0 && !must_wait) else { return };
         let (Some(pass), Some(heap)) = (&mut run.pass, below.host.process().heap()) else { return };
         let config = &below.core.config;

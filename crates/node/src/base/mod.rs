@@ -3,6 +3,7 @@
 //! A subsystem receives them as [`Below`], together with the shell and the time. It never calls a subsystem above itself. It
 //! raises an [`Event`] instead, or the other one reads the change log.
 
+mod access;
 mod budget;
 mod defragmentation;
 mod eviction;
@@ -26,11 +27,11 @@ pub use stats::NodeStats;
 pub(crate) use trial::{Trial, Withheld};
 pub(crate) use unblocking::{ROLE_CHANGED, UNBLOCKED_BY_CLIENT, end_blocking};
 
-use crate::change_log::ChangeLog;
+use crate::change_log::{ChangeLog, StreamLog};
 use crate::clients::{Own, session_of};
 use crate::dataset::Dataset;
 use crate::host::{Action, Host, SnapshotContext, SnapshotStart, SnapshotTarget};
-use crate::hot_keys::{HotKeys, Reading};
+use crate::hot_keys::{Cost, HotKeys, Reading};
 use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots};
 use budget::Budget;
@@ -39,8 +40,9 @@ use shoal_cluster::ClusterView;
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_formats::rdb::{FormatNeed, VERSION};
 use shoal_protocol::request::SharedBytes;
+use shoal_protocol::{Command, Request, keys};
 use shoal_replication::ReplicationId;
-use shoal_server_core::{ClientCore, Close, Handle, own_bytes};
+use shoal_server_core::{ClientCore, Close, Handle, Session, own_bytes};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::snapshot::Loaded;
 use shoal_store::snapshot::{AccessNotes, SnapshotOptions};
@@ -68,20 +70,20 @@ pub(crate) enum Event {
 }
 
 pub(crate) struct Base {
-    pub core: ClientCore,
-    pub dataset: Dataset,
-    pub changes: ChangeLog,
-    pub observers: KeyObservers,
+    core: ClientCore,
+    dataset: Dataset,
+    changes: ChangeLog,
+    observers: KeyObservers,
     snapshots: Snapshots,
-    pub hot_keys: Option<Box<HotKeys>>,
-    pub pauses: Pauses,
-    pub budget: Budget,
-    pub stats: NodeStats,
-    pub rng: Rng,
+    hot_keys: Option<Box<HotKeys>>,
+    pauses: Pauses,
+    budget: Budget,
+    stats: NodeStats,
+    rng: Rng,
     /// The effects of the running command, until [`Base::record`].
-    pub effects: Effects,
+    effects: Effects,
     /// The running script or transaction, if it may have to be undone.
-    pub trial: Option<Box<Trial>>,
+    trial: Option<Box<Trial>>,
     /// Reusable `Effects` for nested commands.
     spare_effects: Vec<Effects>,
     /// The newest view of the cluster, or `None` before the cluster state machine has started.
@@ -122,7 +124,7 @@ impl Base {
             rng,
         };
         base.configure();
-        base.set_gate((base.core.config.durability != Durability::Async).then_some(Gate::WAIT));
+        base.set_gate(base.is_durable().then_some(Gate::WAIT));
         base
     }
 
@@ -180,22 +182,38 @@ impl Base {
         let is_replica = self.is_replica();
         let spans = &mut self.dataset.spans;
         for handle in if is_replica { spans.step_down() } else { spans.wake() }.into_iter().map(Handle) {
-            if let Some(session) = self.core.clients.session_mut(handle) {
-                session.is_deferred = false;
-                self.ask(Action::Resume(handle));
-            }
+            self.resume(handle);
         }
     }
 
-    /// The running snapshot. Only the methods of [`Below`] begin, continue and end it.
-    #[inline]
-    pub fn snapshots(&self) -> &Snapshots {
-        &self.snapshots
+    /// Lets the shell run the deferred request of a client again.
+    fn resume(&mut self, handle: Handle) {
+        if let Some(session) = self.core.clients.session_mut(handle) {
+            session.is_deferred = false;
+            self.ask(Action::Resume(handle));
+        }
     }
 
     /// Whether HOTKEYS measures the commands.
     pub fn is_ranking_keys(&self) -> bool {
         self.hot_keys.as_ref().is_some_and(|hot_keys| hot_keys.is_running())
+    }
+
+    /// Begins a new measurement of HOTKEYS, or discards the last one.
+    pub fn set_hot_keys(&mut self, hot_keys: Option<HotKeys>) {
+        self.hot_keys = hot_keys.map(Box::new);
+    }
+
+    /// Shares the cost of a command among its keys, for HOTKEYS.
+    pub fn rank_keys(&mut self, command: &Command, request: &Request<'_>, slot: Option<u16>, cost: Cost) {
+        let mut key_count = 0;
+        keys::for_each(command, request, |_| key_count += 1);
+        if let Some(hot_keys) = self.hot_keys.as_mut().filter(|_| key_count > 0)
+            && hot_keys.count(cost, slot, &mut self.rng)
+        {
+            let hasher = self.dataset.keys().hasher();
+            keys::for_each(command, request, |key| hot_keys.rank(hasher, key, cost, key_count));
+        }
     }
 
     /// Whether a command on keys needs the checks of the guarded path.
@@ -216,9 +234,33 @@ impl Base {
         self.core.config.cluster_enabled
     }
 
+    /// Whether `durability` asks for more than `async`.
     #[inline]
-    pub fn view(&self) -> Option<&Arc<ClusterView>> {
-        self.view.as_ref()
+    pub fn is_durable(&self) -> bool {
+        self.core.config.durability != Durability::Async
+    }
+
+    pub fn repl_timeout_ms(&self) -> u64 {
+        u64::from(self.core.config.repl_timeout_seconds) * 1000
+    }
+
+    /// Gives the change log the time of the next changes.
+    #[inline]
+    pub fn set_time(&mut self, now: Now) {
+        self.changes.set_time(&self.core.config, now);
+    }
+
+    /// Calls a method of the stream that needs a new replication ID.
+    pub fn change_history(&mut self, change: fn(&mut StreamLog, &mut Rng)) {
+        change(&mut self.changes.stream, &mut self.rng);
+    }
+
+    /// Removes all references to a client that has disconnected.
+    pub fn forget_client(&mut self, handle: Handle, session: &mut Session) {
+        self.core.forget(handle, session);
+        self.observers.forget(&mut self.dataset, handle, session);
+        self.pauses.forget(handle);
+        self.budget.pace.forget(handle, session);
     }
 
     /// Returns the previous view.
@@ -263,7 +305,7 @@ impl Base {
 
     /// The observers of keys, with what they need. `own` is the client whose command is running.
     #[inline]
-    pub fn observers<'a>(&'a mut self, own: Own<'a>) -> (&'a mut KeyObservers, Audience<'a>) {
+    pub fn observers_with<'a>(&'a mut self, own: Own<'a>) -> (&'a mut KeyObservers, Audience<'a>) {
         let Self { observers, core, dataset, rng, .. } = self;
         (observers, Audience { core, own, dataset, rng })
     }
@@ -319,29 +361,6 @@ impl Base {
     /// The memory of the buffers of a link to another node. It is 0 while a command of this link runs.
     pub fn link_bytes(&self, handle: Handle) -> u64 {
         self.core.clients.session(handle).map_or(0, |session| own_bytes(session) as u64)
-    }
-
-    /// Resumes the clients whose command was deferred. If another pause still applies, their commands are deferred again.
-    pub fn resume_deferred(&mut self) {
-        for handle in self.pauses.take_deferred() {
-            if let Some(session) = self.core.clients.session_mut(handle) {
-                session.is_deferred = false;
-                self.ask(Action::Resume(handle));
-            }
-        }
-    }
-
-    /// Stops commands on data, or lets them run again.
-    pub fn set_gate(&mut self, gate: Option<Gate>) {
-        if self.pauses.set_gate(gate) {
-            self.resume_deferred();
-        }
-    }
-
-    pub fn end_pause(&mut self, reason: PauseReason) {
-        if self.pauses.end(reason) {
-            self.resume_deferred();
-        }
     }
 }
 
@@ -428,7 +447,7 @@ impl Below<'_> {
         target: SnapshotTarget,
         context: &SnapshotContext,
     ) -> Result<SnapshotStart, String> {
-        if self.pauses.is_script_running() {
+        if self.is_script_running() {
             return Err("a script has changed a part of the data".to_owned());
         }
         let start = self.base.snapshots.begin(

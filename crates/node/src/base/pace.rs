@@ -4,6 +4,8 @@
 //! price doubles with each small step of the memory. So the writers together settle at the speed of the disk or the receiver.
 //! A client that writes less than the others does not wait, and neither do reads.
 
+use super::Base;
+use crate::host::Action;
 use shoal_server_core::{ClientKind, Handle, Session};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
@@ -73,26 +75,9 @@ impl Pace {
         self.is_slowing() && session.memory.next_write_at.0 > now.0 + AHEAD_US
     }
 
-    /// Defers the request of a client until its time.
-    pub fn defer(&mut self, handle: Handle, session: &mut Session) {
-        session.is_deferred = true;
-        self.waiting.insert((session.memory.next_write_at, handle));
-    }
-
-    /// Records that the next command of the primary's stream waits.
-    pub fn defer_stream(&mut self, handle: Handle, session: &Session) {
-        self.stream = Some((handle, session.memory.next_write_at));
-    }
-
     #[inline]
     pub fn holds_stream(&self, handle: Handle) -> bool {
         self.stream.is_some_and(|(link, _)| link == handle)
-    }
-
-    /// Returns the link to the primary if it can be read again. `is_delayed` tells whether received commands still wait.
-    pub fn release_stream(&mut self, is_delayed: bool) -> Option<Handle> {
-        let is_over = !is_delayed || !self.is_slowing();
-        self.stream.take_if(|_| is_over).map(|(link, _)| link)
     }
 
     /// The time from which the stream of the primary can continue.
@@ -115,8 +100,29 @@ impl Pace {
     }
 
     /// Removes a client that has disconnected.
-    pub fn forget(&mut self, handle: Handle, session: &Session) {
+    pub(super) fn forget(&mut self, handle: Handle, session: &Session) {
         self.waiting.remove(&(session.memory.next_write_at, handle));
+    }
+}
+
+impl Base {
+    /// Defers a write until the time of its client. If that is the primary, the link is not read meanwhile.
+    pub fn slow_down(&mut self, handle: Handle, session: &mut Session) {
+        self.stats.slowed_writes += 1;
+        if session.kind == ClientKind::Primary {
+            self.budget.pace.stream = Some((handle, session.memory.next_write_at));
+        } else {
+            session.is_deferred = true;
+            self.budget.pace.waiting.insert((session.memory.next_write_at, handle));
+        }
+    }
+
+    /// Lets the shell read the link to the primary again, if possible. `is_delayed` tells whether received commands still wait.
+    pub fn release_stream(&mut self, is_delayed: bool) {
+        let is_over = !is_delayed || !self.budget.pace.is_slowing();
+        if let Some((link, _)) = self.budget.pace.stream.take_if(|_| is_over) {
+            self.ask(Action::Resume(link));
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Pauses that defer commands: CLIENT PAUSE, shutdown, manual failover, moving slots, slow scripts and a missing majority.
 
+use super::Base;
+use crate::clients::{Own, session_of};
 use shoal_cluster::SlotSet;
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
@@ -67,7 +69,7 @@ pub struct Pauses {
 
 impl Pauses {
     /// Starts or extends a pause. The new pause cannot shorten or narrow an existing pause with the same reason.
-    pub fn begin(&mut self, reason: PauseReason, kind: PauseKind, until: Monotonic) {
+    fn begin(&mut self, reason: PauseReason, kind: PauseKind, until: Monotonic) {
         let entry = &mut self.entries[reason as usize];
         let (kind, until) =
             entry.map_or((kind, until), |(old_kind, old)| (kind.max(old_kind), until.max(old)));
@@ -75,12 +77,12 @@ impl Pauses {
     }
 
     /// Ends a pause. Returns true if the pause existed.
-    pub fn end(&mut self, reason: PauseReason) -> bool {
+    fn end(&mut self, reason: PauseReason) -> bool {
         self.entries[reason as usize].take().is_some()
     }
 
     /// Ends the pauses whose time has passed. Returns true if there were any.
-    pub fn expire(&mut self, now: Monotonic) -> bool {
+    fn expire(&mut self, now: Monotonic) -> bool {
         let mut ended = false;
         for entry in &mut self.entries {
             if entry.is_some_and(|(_, until)| until <= now) {
@@ -123,16 +125,6 @@ impl Pauses {
         self.kind().is_some() || self.holds_slots() || self.is_script_running || self.gate.is_some()
     }
 
-    /// Whether a slow script is suspended. The data may be half changed, so other commands must not use it.
-    #[inline]
-    pub fn is_script_running(&self) -> bool {
-        self.is_script_running
-    }
-
-    pub fn set_script_running(&mut self, is_running: bool) {
-        self.is_script_running = is_running;
-    }
-
     /// Whether the commands on some slots must wait.
     #[inline]
     pub fn holds_slots(&self) -> bool {
@@ -149,37 +141,76 @@ impl Pauses {
         }
     }
 
-    pub fn hold_slots(&mut self, writes: Option<Box<SlotSet>>, all: Option<Box<SlotSet>>) {
-        (self.held_writes, self.held_all) = (writes, all);
-    }
-
-    /// Returns whether the slots have changed.
-    pub fn hold_unconfirmed(&mut self, slots: Option<Box<SlotSet>>) -> bool {
-        std::mem::replace(&mut self.unconfirmed, slots) != self.unconfirmed
-    }
-
     #[inline]
     pub fn gate(&self) -> Option<Gate> {
         self.gate
     }
 
-    /// Returns whether the gate has changed.
-    pub(super) fn set_gate(&mut self, gate: Option<Gate>) -> bool {
-        std::mem::replace(&mut self.gate, gate) != gate
-    }
-
-    pub fn defer(&mut self, handle: Handle, session: &mut Session) {
-        session.is_deferred = true;
-        self.deferred.push(handle);
-    }
-
-    pub(super) fn take_deferred(&mut self) -> Vec<Handle> {
-        std::mem::take(&mut self.deferred)
-    }
-
     /// Removes a client that has disconnected.
-    pub fn forget(&mut self, handle: Handle) {
+    pub(super) fn forget(&mut self, handle: Handle) {
         self.deferred.retain(|&other| other != handle);
+    }
+}
+
+impl Base {
+    /// See [`Pauses::begin`].
+    pub fn begin_pause(&mut self, reason: PauseReason, kind: PauseKind, until: Monotonic) {
+        self.pauses.begin(reason, kind, until);
+    }
+
+    pub fn end_pause(&mut self, reason: PauseReason) {
+        if self.pauses.end(reason) {
+            self.resume_deferred();
+        }
+    }
+
+    /// Ends the pauses whose time has passed.
+    pub fn expire_pauses(&mut self, now: Monotonic) {
+        if self.pauses.expire(now) {
+            self.resume_deferred();
+        }
+    }
+
+    /// Stops commands on data, or lets them run again.
+    pub fn set_gate(&mut self, gate: Option<Gate>) {
+        if std::mem::replace(&mut self.pauses.gate, gate) != gate {
+            self.resume_deferred();
+        }
+    }
+
+    /// Sets the moving slots for which writes must wait, and those for which all commands must wait.
+    pub fn hold_slots(&mut self, writes: Option<Box<SlotSet>>, all: Option<Box<SlotSet>>) {
+        (self.pauses.held_writes, self.pauses.held_all) = (writes, all);
+    }
+
+    /// Sets the own slots that the other primaries have not confirmed yet.
+    pub fn hold_unconfirmed(&mut self, slots: Option<Box<SlotSet>>) {
+        if std::mem::replace(&mut self.pauses.unconfirmed, slots) != self.pauses.unconfirmed {
+            self.resume_deferred();
+        }
+    }
+
+    /// Whether a slow script is suspended. The data may be half changed, so other commands must not use it.
+    #[inline]
+    pub fn is_script_running(&self) -> bool {
+        self.pauses.is_script_running
+    }
+
+    pub fn set_script_running(&mut self, is_running: bool) {
+        self.pauses.is_script_running = is_running;
+    }
+
+    /// Defers the request of a client until a pause ends. `own` is the client whose command is about to run.
+    pub fn defer(&mut self, handle: Handle, own: &mut Own<'_>) {
+        if let Some(session) = session_of(&mut self.core, own, handle) {
+            session.is_deferred = true;
+            self.pauses.deferred.push(handle);
+        }
+    }
+
+    /// Resumes the clients whose command was deferred. If another pause still applies, their commands are deferred again.
+    pub fn resume_deferred(&mut self) {
+        std::mem::take(&mut self.pauses.deferred).into_iter().for_each(|handle| self.resume(handle));
     }
 }
 

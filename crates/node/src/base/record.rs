@@ -168,7 +168,7 @@ impl Base {
 
     /// Tells waiting and tracking clients that all keys may have changed.
     pub fn record_all_keys(&mut self, own: Own<'_>) {
-        let (observers, mut audience) = self.observers(own);
+        let (observers, mut audience) = self.observers_with(own);
         observers.blocking.record_all();
         observers.tracking.invalidate_all(&mut audience);
     }

@@ -13,6 +13,7 @@ mod marks;
 mod stream;
 
 pub(crate) use failed_effect::FailedEffect;
+pub(crate) use stream::StreamLog;
 
 use aof_buffer::AofBuffer;
 use exported::ExportedChanges;
@@ -23,7 +24,6 @@ use shoal_replication::ReplicationId;
 use shoal_state_machine::Now;
 use shoal_store::Effects;
 use shoal_store::context::Propagation;
-use stream::StreamLog;
 
 /// The maximum capacity of the reusable buffer. A larger buffer is freed.
 const SCRATCH_KEPT_BYTES: usize = 64 * 1024;

@@ -162,7 +162,7 @@ fn the_acl_file_is_saved_and_loaded() {
     let mut fixture = Fixture::new();
     let no_file = "-ERR This Redis instance is not configured to use an ACL file.";
     fixture.check_start("ACL SAVE", no_file);
-    fixture.node.base.core.config.aclfile = "users.acl".to_owned();
+    fixture.node.base.core_mut().config.aclfile = "users.acl".to_owned();
     fixture.check("ACL LOAD", "-ERR Error loading ACLs, opening file 'users.acl': No such file or directory");
     let client = alice(&mut fixture, "+@all");
     fixture.check("ACL SAVE", "+OK");
@@ -183,7 +183,7 @@ fn the_acl_file_is_saved_and_loaded() {
 #[test]
 fn users_are_written_into_the_configuration_file() {
     let mut fixture = Fixture::new();
-    fixture.node.base.core.config.file.path = Some("shoal.conf".to_owned());
+    fixture.node.base.core_mut().config.file.path = Some("shoal.conf".to_owned());
     fixture.check("ACL SETUSER alice on \"~a\\\"b\" \"(~c +get)\"", "+OK");
     fixture.check("CONFIG REWRITE", "+OK");
     let text = String::from_utf8(fixture.host.files["shoal.conf"].clone()).unwrap();
@@ -196,24 +196,24 @@ fn users_are_written_into_the_configuration_file() {
 #[test]
 fn requirepass_acts_or_is_named_beside_an_acl_file() {
     let mut fixture = Fixture::new();
-    fixture.node.base.core.config.aclfile = "users.acl".to_owned();
+    fixture.node.base.core_mut().config.aclfile = "users.acl".to_owned();
     fixture.check("CONFIG SET requirepass secret", "+OK");
     assert!(fixture.host.has_logged("ACL SAVE"));
     for (text, is_open) in [("user bob on", false), ("user default on nopass +@all", true)] {
         fixture.host.files.insert("users.acl".to_owned(), text.into());
         fixture.check("ACL LOAD", "+OK");
-        assert_eq!(fixture.node.base.core.users.is_open(), is_open);
+        assert_eq!(fixture.node.base.core().users.is_open(), is_open);
         assert_eq!(fixture.host.has_logged("requirepass has no effect"), is_open);
     }
     fixture.check("CONFIG SET requirepass secret", "+OK");
-    assert!(!fixture.node.base.core.users.is_open());
+    assert!(!fixture.node.base.core().users.is_open());
 }
 
 #[test]
 fn a_rewrite_saves_a_password_that_the_acl_file_would_replace() {
     let mut fixture = Fixture::new();
-    fixture.node.base.core.config.aclfile = "users.acl".to_owned();
-    fixture.node.base.core.config.file.path = Some("shoal.conf".to_owned());
+    fixture.node.base.core_mut().config.aclfile = "users.acl".to_owned();
+    fixture.node.base.core_mut().config.file.path = Some("shoal.conf".to_owned());
     fixture.host.files.insert("users.acl".to_owned(), b"user bob on".into());
     fixture.check("CONFIG SET requirepass a", "+OK");
     fixture.check("CONFIG REWRITE", "+OK");
@@ -224,7 +224,7 @@ fn a_rewrite_saves_a_password_that_the_acl_file_would_replace() {
         fixture.check(&format!("CONFIG SET requirepass {password}"), "+OK");
         fixture.host.files.get_mut("users.acl").unwrap().extend(b"# kept\nuser bob on\n");
         fixture.check("CONFIG REWRITE", "+OK");
-        let default = fixture.node.base.core.users.lines().next().unwrap();
+        let default = fixture.node.base.core().users.lines().next().unwrap();
         assert_eq!(
             fixture.host.files["users.acl"],
             [&default[..], b"\n# kept\nuser bob on\n"].concat(),

@@ -22,7 +22,7 @@ fn the_largest_clients_are_evicted_first() {
     fixture.settle();
     let connected: Vec<_> = clients.iter().map(|client| fixture.is_connected(*client)).collect();
     assert_eq!(connected, [true, false, true, false, true]);
-    assert_eq!(fixture.node.base.core.stats.evicted_clients, 2);
+    assert_eq!(fixture.node.base.core().stats.evicted_clients, 2);
     assert!(fixture.host.has_logged("Evicting client: id="));
     assert!(fixture.text("INFO stats").contains("evicted_clients:2\r\n"));
 }

@@ -19,7 +19,7 @@ fn slow_subscribers_are_disconnected() {
     assert!(fixture.is_connected(soft));
     fixture.advance_ms(1000);
     assert!(!fixture.is_connected(soft));
-    assert_eq!(fixture.node.base.core.stats.output_limit_disconnections, 2);
+    assert_eq!(fixture.node.base.core().stats.output_limit_disconnections, 2);
 }
 
 #[test]

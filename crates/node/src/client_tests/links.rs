@@ -25,7 +25,7 @@ fn a_full_server_accepts_links_after_their_login() {
         fixture.check_as(link, line, "+OK");
         links.push(link);
     }
-    assert_eq!(fixture.node.base.core.stats.rejected_connections, 6);
+    assert_eq!(fixture.node.base.core().stats.rejected_connections, 6);
     fixture.advance_ms(3000);
     links.into_iter().for_each(|link| fixture.check_as(link, "PING", "+PONG"));
     // The idle client has left, and the links do not take its place.
@@ -41,12 +41,12 @@ fn silent_clients_do_not_keep_links_out() {
         fixture.connect();
         fixture.settle();
     }
-    assert!(fixture.node.base.core.clients.count() < 300);
+    assert!(fixture.node.base.core().clients.count() < 300);
     let link = fixture.connect();
     fixture.check_as(link, "PING", FULL);
     fixture.check_as(link, "REPLCONF listening-port 1", "+OK");
     fixture.advance_ms(2100);
-    assert_eq!(fixture.node.base.core.clients.count(), 2);
+    assert_eq!(fixture.node.base.core().clients.count(), 2);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn protected_mode_lets_only_the_secret_in() {
         assert!(!fixture.is_connected(client));
     }
     let [node, silent] = [(); 2].map(|()| fixture.connect_from("10.0.0.1:9", false).unwrap());
-    fixture.node.base.core.admit_node(node, 1);
+    fixture.node.base.core_mut().admit_node(node, 1);
     fixture.advance_ms(2100);
     assert!(!fixture.is_connected(silent));
     fixture.check("ACL SETUSER default reset", "+OK");

@@ -9,7 +9,6 @@ use crate::base::Below;
 use crate::replication::{Leading, Quorum};
 use shoal_cluster::view::{NodeFacts, ViewRole};
 use shoal_cluster::{ClusterView, MoveSide, NodeMessage, SafeSlots, SlotSet};
-use shoal_config::Durability;
 use shoal_replication::quorum::Rule;
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeSet;
@@ -43,7 +42,7 @@ impl Claims {
         let Some(view) = below.view().cloned() else { return };
         let Some(myself) = view.my_facts() else { return };
         let own = if view.role == ViewRole::Primary { &myself.slots } else { &SlotSet::empty() };
-        if below.core.config.durability == Durability::Async || !Rule::ConfirmClaims.applies() {
+        if !below.is_durable() || !Rule::ConfirmClaims.applies() {
             self.confirmed.clone_from(own);
         }
         let slots = own.minus(&self.confirmed).minus(&self.awaited);
@@ -61,7 +60,7 @@ impl Claims {
                 true
             }
             // After its election, this node will know its safe slots.
-            None => !slots.is_empty() && !below.dataset.is_loading() && quorum.safe_slots_status().is_none(),
+            None => !slots.is_empty() && !below.is_loading() && quorum.safe_slots_status().is_none(),
         };
         let now = below.now.monotonic;
         self.asked.take_if(|asked| asked.slots != slots || now.ms_since(asked.at) >= REPEAT_MS);
@@ -72,9 +71,7 @@ impl Claims {
             below.host.cluster_bus().notify(request);
             self.asked = Some(Request { ticket, slots: slots.clone(), at: now });
         }
-        if below.pauses.hold_unconfirmed((!slots.is_empty()).then(|| Box::new(slots))) {
-            below.resume_deferred();
-        }
+        below.hold_unconfirmed((!slots.is_empty()).then(|| Box::new(slots)));
     }
 
     /// Returns whether the ticket was that of the present request.

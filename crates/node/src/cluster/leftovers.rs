@@ -7,7 +7,6 @@ use super::slot_migration::Migrations;
 use crate::base::Below;
 use shoal_cluster::slot_migration::JobName;
 use shoal_cluster::{ClusterView, NodeFlags};
-use shoal_config::Durability;
 use shoal_state_machine::Monotonic;
 
 /// The time until each attempt. Usually the slots have other owners, and this node learns about them sooner.
@@ -28,7 +27,7 @@ impl Leftovers {
         view: &ClusterView,
     ) {
         let now = below.now.monotonic;
-        let is_async = below.core.config.durability == Durability::Async;
+        let is_async = !below.is_durable();
         let myself = view.my_facts().filter(|myself| is_async && !myself.slots.is_empty());
         let successor =
             view.rivals().filter(|node| !node.slots.is_empty()).max_by_key(|node| node.config_epoch);
@@ -47,7 +46,7 @@ impl Leftovers {
         if is_due
             && view.is_ok
             && successor.takes_slots
-            && !below.dataset.is_loading()
+            && !below.is_loading()
             && migrations.has_room(1)
             && !myself.slots.iter().any(is_moving)
         {
@@ -55,7 +54,7 @@ impl Leftovers {
                 "This node has been replaced. It moves its remaining slots to {}.",
                 successor.id
             ));
-            let name = JobName::random(&mut below.rng);
+            let name = JobName::random(below.rng());
             migrations.begin_export(below, view, name, myself.slots.ranges(), successor.id);
         }
     }

@@ -22,7 +22,8 @@ pub(crate) use slot_migration::{EpochBounds, JobFacts, propagate_deletions};
 pub(crate) use slot_stats::{SlotCost, SlotStats};
 pub use targets::TARGETS_MAX;
 
-use crate::base::{Base, Below, Event, PauseKind, PauseReason, end_blocking};
+use crate::base::{Below, Event, PauseKind, PauseReason, end_blocking};
+use crate::change_log::StreamLog;
 use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
 use crate::persistence::Persistence;
 use crate::replication::{Leading, Reason, Replication};
@@ -113,8 +114,8 @@ impl ClusterState {
     /// Sends the cluster state machine its part of the changed configuration.
     pub fn configure(&mut self, below: &mut Below<'_>) {
         if below.is_cluster() {
-            self.count_slots(&below.core.config);
-            let config = Arc::new(self.machine_config(&below.core.config));
+            self.count_slots(below.config());
+            let config = Arc::new(self.machine_config(below.config()));
             below.host.cluster_bus().notify(NodeMessage::ConfigChanged(config));
         }
     }
@@ -146,11 +147,11 @@ impl ClusterState {
             }
             MachineMessage::PauseWrites { ticket, for_ms } => {
                 let until = below.now.monotonic.plus_ms(for_ms);
-                below.pauses.begin(PauseReason::Failover, PauseKind::Writes, until);
+                below.begin_pause(PauseReason::Failover, PauseKind::Writes, until);
                 below
                     .host
                     .cluster_bus()
-                    .notify(NodeMessage::Paused { ticket, offset: below.base.changes.stream.offset() });
+                    .notify(NodeMessage::Paused { ticket, offset: below.base.stream().offset() });
             }
             MachineMessage::Unpause => below.end_pause(PauseReason::Failover),
             MachineMessage::EpochAgreed { ticket, epoch } => {
@@ -161,7 +162,7 @@ impl ClusterState {
             }
             MachineMessage::Reclaimed { slots } => self.migrations.slots_reclaimed(below, &slots),
             MachineMessage::DeliverPublish { publication, sharded } => {
-                below.core.deliver(&publication.channel, &publication.message, sharded, None);
+                below.core_mut().deliver(&publication.channel, &publication.message, sharded, None);
             }
             MachineMessage::Sealed { from, bytes } => match &mut self.shared {
                 Some(shared) => shared.receive(below, from, &bytes),
@@ -258,7 +259,7 @@ impl ClusterState {
         }
         let mut status = replication.status(below);
         status.is_leader &= self.claims.is_complete();
-        let interval_ms = STATUS_INTERVAL_MS.min(below.core.config.cluster_node_timeout_ms / 8);
+        let interval_ms = STATUS_INTERVAL_MS.min(below.config().cluster_node_timeout_ms / 8);
 
         let has_reached = self.report_at_offset.is_some_and(|offset| status.replication_offset >= offset);
         let is_wanted = match self.reported {
@@ -297,7 +298,7 @@ impl ClusterState {
         self.resume_orders(below, persistence, replication);
         self.migrations.after_loading(below);
         let mut slots = SlotSet::default();
-        let keys = below.dataset.keys();
+        let keys = below.keys();
         for slot in
             (0..SLOT_COUNT).filter(|&slot| keys.slot_len(slot) > 0 && !self.migrations.imports.contains(slot))
         {
@@ -349,7 +350,7 @@ impl ClusterState {
         view: Arc<ClusterView>,
         orders: Vec<NodeOrder>,
     ) {
-        self.count_slots(&below.core.config);
+        self.count_slots(below.config());
         self.router = Router::new(&view);
         if let Some(old) = below.set_view(Arc::clone(&view)) {
             self.events.record(below.now, &old, &view);
@@ -373,7 +374,7 @@ impl ClusterState {
             below.raise(Event::LeadChanged);
         }
         self.migrations.see_view(below, &view);
-        end_lost_subscriptions(&mut below.core, &view);
+        end_lost_subscriptions(below.core_mut(), &view);
         self.shared.iter_mut().for_each(|shared| shared.see_view(below, &view));
         below.host.cluster_bus().notify(NodeMessage::Applied { version: view.version });
         self.review_claims(below, replication);
@@ -387,7 +388,7 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
     ) {
-        if below.dataset.is_loading() || replication.must_finish_loading(&below.core.config) {
+        if below.is_loading() || replication.must_finish_loading(below.config()) {
             return;
         }
         for order in std::mem::take(&mut self.orders_after_load) {
@@ -408,15 +409,14 @@ impl ClusterState {
                 NodeOrder::DropSlots { slots } => self.migrations.imports.drop_slots(below, &slots),
                 NodeOrder::DropAllKeys => {
                     below.record_all_keys(None);
-                    below.dataset.clear_keys();
+                    below.dataset_mut().clear_keys();
                     // A durable candidate has no stream of its own yet, so no stream records this change.
-                    let Base { changes, rng, .. } = &mut *below.base;
-                    if changes.stream.is_following() {
-                        changes.stream.begin_history(rng);
-                        changes.stream.lose_offset();
+                    if below.is_replica() {
+                        below.change_history(StreamLog::begin_history);
+                        below.stream_mut().lose_offset();
                     }
                     // The files must not bring the keys back at the next start.
-                    below.changes.add_own(0, ["FLUSHALL"]);
+                    below.changes_mut().add_own(0, ["FLUSHALL"]);
                     persistence.save_emptiness(below);
                 }
             }
@@ -433,8 +433,8 @@ impl ClusterState {
 
 /// Redirects waiting clients if this node no longer serves the slots of their keys.
 fn redirect_blocked(below: &mut Below<'_>, view: &ClusterView) {
-    let lost = below.observers.blocking.iter().filter_map(|(handle, command, key)| {
-        let session = below.core.clients.session(handle)?;
+    let lost = below.observers().blocking.iter().filter_map(|(handle, command, key)| {
+        let session = below.session(handle)?;
         Some((handle, refusal_to_wait(view, below.now, session, command, key)?.reply(below, session)))
     });
     for (handle, error) in lost.collect::<Vec<_>>() {

@@ -24,7 +24,7 @@
 use crate::base::Base;
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
-use shoal_config::{Config, Durability};
+use shoal_config::Config;
 use shoal_protocol::address::host_of;
 use shoal_protocol::command::Flags;
 use shoal_protocol::command::Properties;
@@ -117,8 +117,7 @@ impl Router {
     ) -> Result<(), Misroute> {
         if has_one_key(keys.command, &keys.request)
             && let Some((slots, until)) = &self.0
-            && slots
-                .contains(base.dataset.keys().database(session.database).slot_of(keys.request.argument(1)))
+            && slots.contains(base.keys().database(session.database).slot_of(keys.request.argument(1)))
             && now.monotonic <= *until
         {
             return Ok(());
@@ -172,7 +171,7 @@ impl<'a> RequestKeys<'a> {
 
     fn summary(&self, base: &Base, session: &Session) -> &Summary {
         self.summary.get_or_init(|| {
-            let database = base.dataset.keys().database(session.database);
+            let database = base.keys().database(session.database);
             let (mut summary, mut first) = (Summary::default(), None);
             self.for_each(session, |key| summary.add(&mut first, key, database));
             summary
@@ -290,7 +289,7 @@ fn check_route(
     if summary.crosses_slots {
         return Err(Misroute::Split);
     }
-    check_view(&base.core.config, view, now, command, keys.writes(session, flags))?;
+    check_view(base.config(), view, now, command, keys.writes(session, flags))?;
     let target = route.migrating_to.filter(|_| route.is_mine);
     let is_importing = target.is_none() && route.importing_from.is_some();
     let is_open = target.is_some() || is_importing;
@@ -299,7 +298,7 @@ fn check_route(
         return Ok(());
     }
     let Presence { here, missing, selects, crosses_databases } =
-        if is_open { keys.presence(base.dataset.keys(), now, session) } else { Presence::default() };
+        if is_open { keys.presence(base.keys(), now, session) } else { Presence::default() };
     let is_asked = is_importing && (session.is_asking || command.flags.contains(Flags::ASKING));
     if crosses_databases && (target.is_some() || is_asked) {
         return Err(Misroute::HalfMoved);
@@ -329,7 +328,7 @@ fn check_route(
 fn asks_only_at_exec(base: &Base, session: &Session, command: &Command) -> bool {
     session.transaction.is_some()
         && command.id != CommandId::Exec
-        && (session.takes_trials() || base.core.config.durability != Durability::Async)
+        && (session.takes_trials() || base.is_durable())
 }
 
 /// The error for a client that waits for a key in a slot that this node no longer serves. Such a client also receives an

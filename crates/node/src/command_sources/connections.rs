@@ -31,10 +31,10 @@ impl Node {
         handle: Handle,
         request: Request<'_>,
     ) -> RequestStatus {
-        let Some(mut session) = self.base.core.clients.take(handle) else { return RequestStatus::Done };
+        let Some(mut session) = self.base.core_mut().clients.take(handle) else { return RequestStatus::Done };
         let path = self.requests.path(handle);
         let key_command = (path != Path::Full)
-            .then(|| self.requests.fast_path_command(&self.base.core.names, &request))
+            .then(|| self.requests.fast_path_command(&self.base.core().names, &request))
             .flatten();
         if let (Path::Fast, Some(command)) = (path, key_command) {
             return self.execute_on_fast_path(now, host, handle, session, command, request);
@@ -42,8 +42,8 @@ impl Node {
         if let Some(command) = key_command
             && self.run_guarded(now, host, (handle, &mut session), command, request)
         {
-            let is_closing = self.base.core.end_request(now, host, handle, session, false);
-            if is_closing || self.base.observers.blocking.has_ready() {
+            let is_closing = self.base.core_mut().end_request(now, host, handle, session, false);
+            if is_closing || self.base.observers().blocking.has_ready() {
                 self.settle(now, host);
                 self.check_fast_path(handle);
             }
@@ -65,7 +65,7 @@ impl Node {
         request: Request<'_>,
     ) -> RequestStatus {
         let mark = session.output.mark();
-        let grown_bytes = self.base.budget.pace.is_slowing().then(|| self.base.backlog_growth_bytes());
+        let grown_bytes = self.base.budget().pace.is_slowing().then(|| self.base.backlog_growth_bytes());
         let status = match session.kind {
             ClientKind::Normal => match self.replication.quorum.holding() {
                 None => self.dispatch(now, host, connection(handle, &mut session), request),
@@ -79,9 +79,9 @@ impl Node {
         // The entry of a deferred request has the present time of its client.
         if let Some(earlier_bytes) = grown_bytes.filter(|_| status != RequestStatus::Deferred) {
             let bytes = self.base.backlog_growth_bytes().saturating_sub(earlier_bytes);
-            self.base.budget.pace.charge(now.monotonic, &mut session, bytes);
+            self.base.budget().pace.charge(now.monotonic, &mut session, bytes);
         }
-        let is_closing = self.base.core.put_back(now, host, handle, session, mark);
+        let is_closing = self.base.core_mut().put_back(now, host, handle, session, mark);
         self.settle(now, host);
         self.check_fast_path(handle);
         if is_closing { RequestStatus::Blocked } else { status }
@@ -98,16 +98,16 @@ impl Node {
         request: Request<'_>,
         abdications: u64,
     ) -> RequestStatus {
-        let command = self.base.core.names.find(&request).ok();
+        let command = self.base.core().names.find(&request).ok();
         let is_free = session.output.is_approved()
             && command.is_none_or(|command| {
                 needed_access(session, command, command.flags).is_none() && !inspects_keys(command, &request)
             });
-        let changed_until = self.base.changes.stream.changed_until();
+        let changed_until = self.base.stream().changed_until();
         let status = self.dispatch(now, host, connection(handle, session), request);
         let quorum = &self.replication.quorum;
         // The open slots are a part of the shard's state.
-        let has_changed = self.base.changes.stream.changed_until() != changed_until
+        let has_changed = self.base.stream().changed_until() != changed_until
             || command.is_some_and(|command| command.id == CommandId::ClusterSetslot);
         if quorum.abdications() != abdications && !is_free {
             session.close = Close::Now;
@@ -139,13 +139,13 @@ impl Node {
         if kind != ClientKind::Replica && error.is_none() {
             return verdict;
         }
-        let command = self.base.core.names.find(&request).ok().map_or("<unknown>", |command| command.name);
+        let command = self.base.core().names.find(&request).ok().map_or("<unknown>", |command| command.name);
         if kind == ClientKind::Replica {
             session.output.truncate(mark);
             session.close = Close::Now;
             let text = format!(
                 "Replica generated a reply to command '{command}', disconnecting it: {}",
-                String::from_utf8_lossy(&self.base.core.line_for_log(now, session))
+                String::from_utf8_lossy(&self.base.core().line_for_log(now, session))
             );
             host.log(LogLevel::Warning, &text);
         }
@@ -167,9 +167,9 @@ impl Node {
         let mark = session.output.mark();
         let size_bytes = request.encoded_bytes() as u64;
         let is_library =
-            self.base.core.names.find(&request).is_ok_and(|command| command.id == CommandId::FunctionLoad);
+            self.base.core().names.find(&request).is_ok_and(|command| command.id == CommandId::FunctionLoad);
         if is_library
-            && has_own_library(&self.base.dataset.libraries, host, request.argument(request.len() - 1))
+            && has_own_library(&self.base.dataset().libraries, host, request.argument(request.len() - 1))
         {
             return RequestStatus::Done;
         }
@@ -177,7 +177,7 @@ impl Node {
         if status == RequestStatus::Deferred {
             return status;
         }
-        let stats = &mut self.base.stats;
+        let stats = self.base.stats_mut();
         stats.slot_import_bytes += size_bytes;
         stats.slot_import_peak_bytes = stats.slot_import_peak_bytes.max(held_bytes(session) as u64);
         let Some(facts) = self.cluster.migrations.imports.import_of(handle) else { return status };
@@ -225,17 +225,17 @@ fn has_own_library(libraries: &Libraries, host: &mut dyn Host, code: &[u8]) -> b
 /// Logs and counts the error of a command on a link.
 fn record_link_error(base: &mut Base, host: &mut dyn Host, kind: ClientKind, error: &str, command: &str) {
     let (from, to) = if kind == ClientKind::Primary { ("replica", "master") } else { ("master", "replica") };
-    base.stats.unexpected_errors += 1;
+    base.stats_mut().unexpected_errors += 1;
     let text = format!(
         "== CRITICAL == This {from} is sending an error to its {to}: '{error}' after processing the command \
              '{command}'"
     );
     host.log(LogLevel::Warning, &text);
     let gives_up = matches!(
-        base.core.config.propagation_error_behavior,
+        base.config().propagation_error_behavior,
         PropagationErrorBehavior::Panic | PropagationErrorBehavior::PanicOnReplicas
     );
-    if gives_up && kind == ClientKind::Primary && base.core.config.replica_read_only {
+    if gives_up && kind == ClientKind::Primary && base.config().replica_read_only {
         host.process().crash(Crash::Panic);
     }
 }

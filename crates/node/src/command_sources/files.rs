@@ -11,7 +11,7 @@ use shoal_store::snapshot::{LoadError, StartDecoder};
 impl Node {
     /// Lets all later loads decode large snapshots on a thread that this function starts.
     pub fn set_start_decoder(&mut self, start: StartDecoder) {
-        self.base.dataset.start_decoder = Some(start);
+        self.base.dataset_mut().start_decoder = Some(start);
     }
 
     /// Begins to load a snapshot of this size into the empty keyspace.
@@ -29,7 +29,7 @@ impl Node {
         self.persistence
             .startup_load()
             .as_mut()
-            .map_or(Ok(true), |load| load.feed(&mut self.base.dataset, bytes))
+            .map_or(Ok(true), |load| load.feed(self.base.dataset_mut(), bytes))
     }
 
     /// Starts to load the append-only file into the empty keyspace. Returns false if the files hold no data.
@@ -108,9 +108,9 @@ impl Node {
     pub fn open_aof(&mut self, now: Now, host: &mut dyn Host) -> Result<(), String> {
         let below = &mut self.base.below(now, host);
         self.persistence.aof.open(below)?;
-        let configured = below.core.config.durability;
+        let configured = below.config().durability;
         self.replication.open_quorum(below, &mut self.persistence.aof)?;
-        if below.core.config.durability != configured {
+        if below.config().durability != configured {
             self.cluster.configure(below);
         }
         Ok(())

@@ -1,6 +1,5 @@
 //! The requests on the forwarding port that the short paths have not served.
 
-use crate::base::Base;
 use crate::cluster::{Knowledge, Place, Question, UNINFORMED, has_one_key};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
@@ -29,7 +28,7 @@ impl Node {
         slot: Option<u16>,
     ) -> RequestStatus {
         self.requests.interrupt();
-        let core = &mut self.base.core;
+        let core = self.base.core_mut();
         let known = self.requests.fast_path_command(&core.names, &request);
         let needs_no_checks = self.cluster.knowledge() == Knowledge::Informed
             && session.place().is_granted()
@@ -58,16 +57,16 @@ impl Node {
         handle: Handle,
         (known, request): (Option<&'static Command>, Request<'_>),
     ) -> RequestStatus {
-        let (knowledge, Base { core, pauses, .. }) = (self.cluster.knowledge(), &mut self.base);
+        let knowledge = self.cluster.knowledge();
         let mut lacks_settings = false;
         // This node checks the rights, so it needs the current users even while it loads.
         if knowledge != Knowledge::Informed
             && let (Ok(command), Some(session)) =
-                (core.names.find(&request), core.clients.session_mut(handle))
+                (self.base.core().names.find(&request), self.base.session(handle))
         {
             lacks_settings = needs_shared_settings(session, command, &request);
             if lacks_settings && knowledge != Knowledge::Overdue {
-                pauses.defer(handle, session);
+                self.base.defer(handle, &mut None);
                 return RequestStatus::Deferred;
             }
         }
@@ -88,7 +87,7 @@ impl Node {
                 return status;
             }
         };
-        if let Some(question) = Question::of(&self.base.core.config, command, &request) {
+        if let Some(question) = Question::of(self.base.config(), command, &request) {
             return self.run_and_ask(now, host, handle, request, question);
         }
         let earlier_output = forwarding.begin_here(&mut self.base, handle);
@@ -126,9 +125,9 @@ impl Node {
         request: Request<'_>,
         question: Question,
     ) -> RequestStatus {
-        let earlier = self.base.core.output_mut(handle).map(std::mem::take).unwrap_or_default();
+        let earlier = self.base.core_mut().output_mut(handle).map(std::mem::take).unwrap_or_default();
         let status = self.run_here(now, host, handle, request);
-        if let Some(output) = self.base.core.output_mut(handle)
+        if let Some(output) = self.base.core_mut().output_mut(handle)
             && let Some(forwarding) = &mut self.cluster.forwarding
         {
             let own = std::mem::replace(output, earlier).to_vec();
@@ -145,15 +144,15 @@ impl Node {
         handle: Handle,
         request: Request<'_>,
     ) -> RequestStatus {
-        let Some(mut session) = self.base.core.clients.take(handle) else { return RequestStatus::Done };
+        let Some(mut session) = self.base.core_mut().clients.take(handle) else { return RequestStatus::Done };
         let is_fast = self.requests.is_in_batch(handle) && self.path_for(&session) == Path::Fast;
         let command =
-            is_fast.then(|| self.requests.fast_path_command(&self.base.core.names, &request)).flatten();
+            is_fast.then(|| self.requests.fast_path_command(&self.base.core().names, &request)).flatten();
         let Some(command) = command else {
             return self.execute_on_full_path(now, host, handle, session, request);
         };
         self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request);
-        let is_closing = self.base.core.end_request(now, host, handle, session, false);
+        let is_closing = self.base.core_mut().end_request(now, host, handle, session, false);
         if is_closing { RequestStatus::Blocked } else { RequestStatus::Done }
     }
 }

@@ -21,10 +21,10 @@ impl Node {
         if self.base.has_events() || self.base.is_cluster() {
             self.deliver_events(now, host);
         }
-        if self.base.core.take_change_of_users() {
+        if self.base.core_mut().take_change_of_users() {
             self.end_forbidden_waits(now, host);
         }
-        if self.base.observers.blocking.has_ready() {
+        if self.base.observers().blocking.has_ready() {
             self.serve_blocked(host);
         }
         let below = &mut self.base.below(now, host);
@@ -35,7 +35,7 @@ impl Node {
 
     #[inline(never)]
     fn deliver_events(&mut self, now: Now, host: &mut dyn Host) {
-        let spans = &self.base.dataset.spans;
+        let spans = &self.base.dataset().spans;
         if spans.can_wake() || !spans.is_idle() && self.base.is_replica() {
             self.base.resume_unlocked();
         }

@@ -87,7 +87,7 @@ impl Node {
 }
 
 fn is_between_transactions(base: &Base, handle: Handle) -> bool {
-    base.core.clients.session(handle).is_some_and(|session| session.transaction.is_none())
+    base.session(handle).is_some_and(|session| session.transaction.is_none())
 }
 
 /// Whether a request is `REPLCONF GETACK *`, which requires an acknowledgement.

@@ -12,12 +12,11 @@ use shoal_state_machine::Now;
 impl Node {
     #[cold]
     pub(super) fn apply_shared_settings(&mut self, now: Now, host: &mut dyn Host) {
-        let Some(shared) = self.cluster.shared.as_mut().filter(|_| !self.base.pauses.is_script_running())
-        else {
+        let Some(shared) = self.cluster.shared.as_mut().filter(|_| !self.base.is_script_running()) else {
             return;
         };
         // Some directives cannot change during a load.
-        let directives = if self.base.dataset.is_loading() { Vec::new() } else { shared.take_directives() };
+        let directives = if self.base.is_loading() { Vec::new() } else { shared.take_directives() };
         if !directives.is_empty() {
             let (session, command) =
                 (&mut Session::new(0, Identity::default(), now), CommandId::ConfigSet.row());

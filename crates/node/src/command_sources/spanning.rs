@@ -21,9 +21,9 @@ struct Coordinating<'a> {
 impl Node {
     pub(crate) fn has_span_work(&self) -> bool {
         let has_inputs =
-            || self.cluster.forwarding.as_ref().is_some_and(|own| own.has_span_inputs(&self.base.core));
+            || self.cluster.forwarding.as_ref().is_some_and(|own| own.has_span_inputs(self.base.core()));
         self.spanning.as_ref().is_some_and(|spanning| spanning.has_work() || has_inputs())
-            && !self.base.pauses.is_script_running()
+            && !self.base.is_script_running()
     }
 
     /// The data may be half changed while a script is suspended, so the coordinator waits for its end.
@@ -34,7 +34,7 @@ impl Node {
             .and_then(|spanning| spanning.wake_at())
             .is_some_and(|at| at <= now.monotonic);
         if (is_due || self.has_span_work())
-            && !self.base.pauses.is_script_running()
+            && !self.base.is_script_running()
             && let Some(mut spanning) = self.spanning.take()
         {
             spanning.work(&mut Coordinating { node: self, host, now });
@@ -54,7 +54,7 @@ impl Surroundings for Coordinating<'_> {
 
     fn run_here(&mut self, order: &Order, command: &'static Command, step: &SlotCommand) -> Vec<u8> {
         let Self { node, host, now } = self;
-        let clients = &mut node.base.core.clients;
+        let clients = &mut node.base.core_mut().clients;
         let is_connected = clients.session(order.client).is_some_and(|session| session.id == order.client_id);
         let handle = if is_connected { order.client } else { NOBODY };
         // The messages of a committed transaction go out also if its client has left.
@@ -62,17 +62,17 @@ impl Surroundings for Coordinating<'_> {
             clients.take(handle).unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), *now)));
         let is_resp3 = std::mem::replace(&mut session.is_resp3, step.is_resp3);
         let mark = session.output.mark();
-        let closes_transaction = node.base.changes.open_transaction();
+        let closes_transaction = node.base.changes_mut().open_transaction();
         node.requests.interrupt();
         let caller = Caller { handle, session: &mut session, source: Source::Transaction(command) };
         node.dispatch(*now, *host, caller, step.words.request());
         if closes_transaction {
-            node.base.changes.close_transaction();
+            node.base.changes_mut().close_transaction();
         }
         let reply = session.output.split_off(mark);
         session.is_resp3 = is_resp3;
         if is_connected {
-            node.base.core.end_request(*now, *host, handle, session, false);
+            node.base.core_mut().end_request(*now, *host, handle, session, false);
         }
         reply
     }

@@ -14,16 +14,16 @@ use std::sync::Arc;
 impl Node {
     /// Serves the clients that wait for changed keys.
     pub(super) fn serve_blocked(&mut self, host: &mut dyn Host) {
-        if self.base.pauses.is_script_running() {
+        if self.base.is_script_running() {
             return;
         }
         // The command that changed the keys may have taken some time.
         let now = host.now();
         // These keys have clients that cannot be served during a pause. The keys are processed again after the pause.
         let mut held: Vec<(usize, Vec<u8>)> = Vec::new();
-        while let Some((database, key)) = self.base.observers.blocking.take_ready() {
-            let (mut places, mut is_held) = (self.base.observers.blocking.places(), false);
-            while let Some(handle) = self.base.observers.blocking.next_to_serve(
+        while let Some((database, key)) = self.base.observers_mut().blocking.take_ready() {
+            let (mut places, mut is_held) = (self.base.observers().blocking.places(), false);
+            while let Some(handle) = self.base.observers().blocking.next_to_serve(
                 self.keyspace(),
                 now,
                 (database, &key),
@@ -33,15 +33,16 @@ impl Node {
             }
             held.extend(is_held.then_some((database, key)));
         }
-        held.into_iter().for_each(|(database, key)| self.base.observers.blocking.record(database, &key));
+        held.into_iter()
+            .for_each(|(database, key)| self.base.observers_mut().blocking.record(database, &key));
     }
 
     /// Refuses the waiting commands whose users have lost a right.
     #[cold]
     pub(super) fn end_forbidden_waits(&mut self, now: Now, host: &mut dyn Host) {
-        let core = &self.base.core;
+        let core = self.base.core();
         let forbidden = core.clients.iter().filter_map(|(handle, session)| {
-            let waiter = self.base.observers.blocking.waiter(handle)?;
+            let waiter = self.base.observers().blocking.waiter(handle)?;
             core.find_denial(session, waiter.command, &waiter.retry.as_request()).map(|_| handle)
         });
         for handle in forbidden.collect::<Vec<_>>() {
@@ -55,28 +56,28 @@ impl Node {
     /// Runs the command of a waiting client again. Returns false if a pause forbids it.
     fn retry(&mut self, now: Now, host: &mut dyn Host, handle: Handle) -> bool {
         let (Some(waiter), Some(session)) =
-            (self.base.observers.blocking.waiter(handle), self.base.core.clients.session(handle))
+            (self.base.observers().blocking.waiter(handle), self.base.session(handle))
         else {
             return true;
         };
         let (command, request, spent_us) = (waiter.command, Arc::clone(&waiter.retry), waiter.spent_us);
         let is_held =
-            self.base.pauses.kind().is_some_and(|kind| is_paused(kind, session, command, command.flags))
+            self.base.pauses().kind().is_some_and(|kind| is_paused(kind, session, command, command.flags))
                 || self.base.has_locks()
-                    && self.base.dataset.is_locked(key_of(command, &request.as_request()));
+                    && self.base.dataset().is_locked(key_of(command, &request.as_request()));
         if is_held || session.close != Close::No {
             return !is_held;
         }
-        let Some(mut session) = self.base.core.clients.take(handle) else { return true };
+        let Some(mut session) = self.base.core_mut().clients.take(handle) else { return true };
         let mark = session.output.mark();
         session.is_blocked = false;
         self.requests.interrupt();
         let caller = Caller { handle, session: &mut session, source: Source::Unblocked(command, spent_us) };
         if self.dispatch(now, host, caller, request.as_request()) != RequestStatus::Blocked {
-            self.base.observers.blocking.remove(handle);
+            self.base.observers_mut().blocking.remove(handle);
             self.base.ask(Action::Resume(handle));
         }
-        self.base.core.put_back(now, host, handle, session, mark);
+        self.base.core_mut().put_back(now, host, handle, session, mark);
         true
     }
 
@@ -84,7 +85,7 @@ impl Node {
     pub(crate) fn resume_script(&mut self, host: &mut dyn Host) {
         let Some(script) = self.scripts.resume(&mut self.base) else { return };
         let (handle, now, command) = (script.run.caller, script.run.now, script.command);
-        let taken = self.base.core.clients.take(handle);
+        let taken = self.base.core_mut().clients.take(handle);
         let mut session = taken.unwrap_or_else(|| Box::new(Session::new(0, Identity::default(), now)));
         let mark = session.output.mark();
         let forwarded = session.identity.is_forwarding.then(|| script.request.clone());
@@ -102,19 +103,19 @@ impl Node {
         if !has_ended {
             return if handle == NOBODY {
             } else {
-                base.core.clients.put_back(handle, session);
+                base.core_mut().clients.put_back(handle, session);
             };
         }
-        (session.last_write.offset, session.last_write.aof_position) = base.changes.positions();
+        (session.last_write.offset, session.last_write.aof_position) = base.changes().positions();
         end_asking(&mut session);
         if handle == NOBODY {
-            base.core.pushes_after_reply.clear();
+            base.core_mut().pushes_after_reply.clear();
         } else {
-            base.core.put_back(now, host, handle, session, mark);
+            base.core_mut().put_back(now, host, handle, session, mark);
             base.ask(Action::Resume(handle));
         }
         // The links to the primary and the deferred clients have waited for the end of the script.
-        let primaries = base.core.clients.iter().filter(|(_, session)| session.kind == ClientKind::Primary);
+        let primaries = base.core().clients.iter().filter(|(_, session)| session.kind == ClientKind::Primary);
         let resumed: Vec<_> = primaries.map(|(handle, _)| Action::Resume(handle)).collect();
         resumed.into_iter().for_each(|action| base.ask(action));
         base.resume_deferred();

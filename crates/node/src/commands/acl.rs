@@ -7,7 +7,7 @@ use shoal_server_core::{AclHost, ConnectionContext, commands};
 
 pub(super) fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let mut connection = ConnectionContext {
-        core: &mut context.node.base.core,
+        core: context.node.base.core_mut(),
         session: context.session,
         handle: context.handle,
         now: context.now,
@@ -15,7 +15,7 @@ pub(super) fn run(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
     };
     commands::acl_with_host(&mut connection, context.host, arguments)?;
     if let (CommandId::AclSave, Some(shared)) = (context.command.id, &mut context.node.cluster.shared) {
-        shared.users_saved(&context.node.base.core);
+        shared.users_saved(context.node.base.core());
     }
     Ok(())
 }

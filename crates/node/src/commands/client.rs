@@ -15,7 +15,7 @@ pub(super) fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     };
     arguments.finish()?;
     let timeout_ms = timeout_ms?;
-    context.node.base.pauses.begin(PauseReason::ByClient, kind, context.now.monotonic.plus_ms(timeout_ms));
+    context.node.base.begin_pause(PauseReason::ByClient, kind, context.now.monotonic.plus_ms(timeout_ms));
     context.reply().ok();
     Ok(())
 }
@@ -29,7 +29,7 @@ pub(super) fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
             return Err(ErrorReply::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
         }
     };
-    let found = context.node.base.core.clients.iter().find(|(_, session)| session.id.cast_signed() == id);
+    let found = context.node.base.core().clients.iter().find(|(_, session)| session.id.cast_signed() == id);
     let handle = found.map(|(handle, _)| handle);
     let error = with_error.then_some(UNBLOCKED_BY_CLIENT);
     let Parts { below, persistence, replication, .. } = &mut context.parts();

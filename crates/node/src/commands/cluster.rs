@@ -135,7 +135,7 @@ pub(super) fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         }
     }
     if matches!(action, SetSlotAction::Node(_) | SetSlotAction::Stable) {
-        context.node.cluster.fences.raise(slot, context.node.base.core.next_client_id());
+        context.node.cluster.fences.raise(slot, context.node.base.core().next_client_id());
     }
     let keys_in_slot = context.keys().slot_len(slot) as u64;
     run(context, ClusterCommand::SetSlot { slot, action, keys_in_slot })

@@ -36,7 +36,7 @@ const METRICS: &[(Metric, &str)] = &[
 const ALWAYS_KNOWN: usize = 2;
 
 fn metrics(context: &NodeContext<'_>) -> &'static [(Metric, &'static str)] {
-    match context.node.base.core.config.cluster_slot_stats_enabled {
+    match context.node.base.config().cluster_slot_stats_enabled {
         true => METRICS,
         false => METRICS.get(..ALWAYS_KNOWN).unwrap_or_default(),
     }

@@ -44,12 +44,12 @@ pub(super) fn set_here(context: &mut NodeContext<'_>, arguments: Arguments<'_>) 
 /// Changes directives, all of them or none. `words` has names and values in turn.
 pub(super) fn change(context: &mut NodeContext<'_>, words: &[&[u8]]) -> Outcome {
     let is_loading =
-        context.node.base.dataset.is_loading() || context.node.replication.load_kind() != LoadKind::Hidden;
+        context.node.base.is_loading() || context.node.replication.load_kind() != LoadKind::Hidden;
     let client = SetContext { is_loading, is_local_client: context.session.identity.is_local };
-    let change = context.node.base.core.config.set(words, client).map_err(as_reply)?;
+    let change = context.node.base.core_mut().config.set(words, client).map_err(as_reply)?;
     for (consequence, directive) in &change.consequences {
         if let Err(reason) = run(context, *consequence) {
-            context.node.base.core.config.restore(&change);
+            context.node.base.core_mut().config.restore(&change);
             // The failed consequence may have done a part of its work, so it runs again too.
             for (done, _) in change.consequences.range(..=consequence) {
                 let _ = run(context, *done);
@@ -62,7 +62,7 @@ pub(super) fn change(context: &mut NodeContext<'_>, words: &[&[u8]]) -> Outcome 
     replication.follow_durability(below, &mut persistence.aof);
     cluster.configure(below);
     replication.primary.count_good_replicas(below);
-    let core = &mut context.node.base.core;
+    let core = context.node.base.core_mut();
     let names_password = words.iter().step_by(2).any(|name| name.eq_ignore_ascii_case(b"requirepass"));
     // An unchanged password closes a server that rules have opened.
     let closes = names_password && core.users.needs_no_password();
@@ -81,7 +81,7 @@ pub(super) fn change(context: &mut NodeContext<'_>, words: &[&[u8]]) -> Outcome 
 
 /// Makes the shell and the node agree with the configuration in force.
 fn run(context: &mut NodeContext<'_>, consequence: Consequence) -> Reconfigured {
-    let config = context.node.base.core.config.clone();
+    let config = context.node.base.config().clone();
     context.host.configuration().reconfigure(consequence, &config)?;
     consequence.run(context, &config)
 }
@@ -109,7 +109,7 @@ impl Reconfigure for NodeContext<'_> {
     }
 
     fn shown_listeners(&mut self, config: &Config) -> Reconfigured {
-        let listeners = &mut self.node.base.core.identity.listeners;
+        let listeners = &mut self.node.base.core_mut().identity.listeners;
         listeners.retain(|listener| listener.starts_with("name=unix,"));
         let addresses = config.bind.0.join(",bind=");
         for (kind, port) in [("tls", config.tls_port), ("tcp", config.port)] {
@@ -121,7 +121,7 @@ impl Reconfigure for NodeContext<'_> {
     }
 
     fn password(&mut self, _: &Config) -> Reconfigured {
-        self.node.base.core.user_configuration_changed(true);
+        self.node.base.core_mut().user_configuration_changed(true);
         Ok(())
     }
 
@@ -145,13 +145,13 @@ fn as_reply(error: SetError) -> ErrorReply {
 }
 
 pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    if context.node.base.core.config.file.path.is_none() {
+    if context.node.base.config().file.path.is_none() {
         return Err(ErrorReply::new("ERR The server is running without a config file"));
     }
     let Parts { below, persistence, .. } = &mut context.parts();
     match persistence.config_file.rewrite(below, false).and_then(|()| save_password(context)) {
         Ok(()) => {
-            let core = &context.node.base.core;
+            let core = context.node.base.core();
             if let Some(shared) =
                 context.node.cluster.shared.as_mut().filter(|_| core.config.aclfile.is_empty())
             {
@@ -170,7 +170,7 @@ pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
 
 /// Makes the next start use the `requirepass` that was just written. The ACL file would override it.
 fn save_password(context: &mut NodeContext<'_>) -> Result<(), String> {
-    let core = &context.node.base.core;
+    let core = context.node.base.core();
     let path = &core.config.aclfile;
     if !path.is_empty()
         && let Ok(Some(content)) = context.host.configuration().read(path)
@@ -189,8 +189,8 @@ fn save_password(context: &mut NodeContext<'_>) -> Result<(), String> {
 }
 
 pub(super) fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.node.base.core.stats = Stats::default();
-    context.node.base.stats = NodeStats::default();
+    context.node.base.core_mut().stats = Stats::default();
+    *context.node.base.stats_mut() = NodeStats::default();
     if let Some(stats) = context.node.cluster.slot_stats_mut() {
         stats.reset(|_| true);
     }
@@ -303,7 +303,7 @@ mod tests {
     fn the_file_is_rewritten() {
         let mut fixture = Fixture::new();
         fixture.check("CONFIG REWRITE", "-ERR The server is running without a config file");
-        fixture.node.base.core.config.file.path = Some("/etc/shoal.conf".to_owned());
+        fixture.node.base.core_mut().config.file.path = Some("/etc/shoal.conf".to_owned());
         fixture.host.files.insert("/etc/shoal.conf".to_owned(), b"# mine\ntimeout 0\n".to_vec());
         fixture.check("CONFIG SET timeout 7", "+OK");
         fixture.check("CONFIG REWRITE", "+OK");
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn a_rewritten_file_has_the_current_password() {
         let mut fixture = Fixture::new();
-        fixture.node.base.core.config.file.path = Some("/etc/shoal.conf".to_owned());
+        fixture.node.base.core_mut().config.file.path = Some("/etc/shoal.conf".to_owned());
         let old = b"requirepass old\nuser default on >old ~* &* +@all\n".to_vec();
         fixture.host.files.insert("/etc/shoal.conf".to_owned(), old);
         fixture.check("CONFIG SET requirepass new", "+OK");
@@ -330,8 +330,8 @@ mod tests {
     fn counters_are_reset() {
         let mut fixture = Fixture::new();
         fixture.run("NOSUCH");
-        assert_eq!(fixture.node.base.core.stats.total_errors, 1);
+        assert_eq!(fixture.node.base.core().stats.total_errors, 1);
         fixture.check("CONFIG RESETSTAT", "+OK");
-        assert_eq!(fixture.node.base.core.stats.total_errors, 0);
+        assert_eq!(fixture.node.base.core().stats.total_errors, 0);
     }
 }

@@ -48,12 +48,12 @@ fn set_readonly(context: &mut NodeContext<'_>, is_readonly: bool) -> Outcome {
 
 pub(super) fn hello(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let is_replica = context.node.is_replica() && !context.session.identity.is_forwarding;
-    context.node.base.core.role = Some(if is_replica { "replica" } else { "master" });
+    context.node.base.core_mut().role = Some(if is_replica { "replica" } else { "master" });
     connection::hello(&mut context.connection(), arguments)
 }
 
 pub(super) fn reset(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
-    context.node.base.observers.watchers.forget(context.handle, context.session);
-    context.node.base.observers.tracking.end(context.handle, context.session);
+    context.node.base.observers_mut().watchers.forget(context.handle, context.session);
+    context.node.base.observers_mut().tracking.end(context.handle, context.session);
     connection::reset(&mut context.connection(), arguments)
 }

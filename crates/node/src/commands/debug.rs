@@ -121,13 +121,13 @@ fn set_active_expire(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
 }
 
 fn set_skip_checksum_validation(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.base.dataset.options_mut().skip_checksum = take_switch(&mut arguments)?;
+    context.node.base.dataset_mut().options_mut().skip_checksum = take_switch(&mut arguments)?;
     context.reply().ok();
     Ok(())
 }
 
 fn resize_tables(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.base.dataset.allow_shrinking(take_switch(&mut arguments)?);
+    context.node.base.dataset_mut().allow_shrinking(take_switch(&mut arguments)?);
     context.reply().ok();
     Ok(())
 }
@@ -155,7 +155,7 @@ fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         arguments.take_keyword("ALL");
     }
     let words: Vec<&[u8]> = arguments.rest().collect();
-    context.node.base.changes.add_own(context.session.database, words);
+    context.node.base.changes_mut().add_own(context.session.database, words);
     context.reply().ok();
     Ok(())
 }
@@ -165,13 +165,13 @@ fn client_eviction(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     /// The first group contains clients below 32 KiB. The last group begins at 4 GiB.
     const FIRST_BITS: u32 = 15;
     const GROUPS: usize = 19;
-    let config = &context.node.base.core.config;
+    let config = context.node.base.config();
     if config.maxmemory_clients.bytes(config.maxmemory_bytes) == 0 {
         return Err(ErrorReply::new("ERR maxmemory-clients is disabled."));
     }
     let mut groups = [(0u64, 0u32); GROUPS];
     for (_, session) in
-        shoal_server_core::all_clients(&context.node.base.core, context.handle, context.session)
+        shoal_server_core::all_clients(context.node.base.core(), context.handle, context.session)
     {
         let bytes = shoal_server_core::memory_bytes(session) as u64;
         let bits = (u64::BITS - bytes.leading_zeros()).saturating_sub(FIRST_BITS) as usize;
@@ -228,7 +228,7 @@ fn object(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
         "Value at:{:p} refcount:1 encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{}{}",
         entry.key().as_ptr(),
         entry.encoding(),
-        serialized_bytes(&entry, context.node.base.dataset.options()),
+        serialized_bytes(&entry, context.node.base.dataset().options()),
         entry.access(),
         access::lru_idle_s(entry.access(), context.now),
         quicklist_remarks(entry.value())
@@ -271,11 +271,11 @@ fn populate_database(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     if !arguments.is_empty() {
         return Err(context.subcommand_syntax(arguments.request().argument(1)));
     }
-    if size.is_some_and(|size| size > context.node.base.dataset.options().max_string_bytes) {
+    if size.is_some_and(|size| size > context.node.base.dataset().options().max_string_bytes) {
         return Err(errors::OUT_OF_RANGE);
     }
     let keys = Populate { count, prefix, value_bytes: size.unwrap_or(0) };
-    context.node.base.dataset.populate(context.now, context.session.database, keys);
+    context.node.base.dataset_mut().populate(context.now, context.session.database, keys);
     context.reply().ok();
     Ok(())
 }
@@ -290,7 +290,7 @@ fn error(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
 fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.host.log(LogLevel::Notice, "Changing replication IDs after receiving DEBUG change-repl-id");
     let base = &mut context.node.base;
-    base.changes.stream.set_id(ReplicationId::random(&mut base.rng));
+    base.change_history(|stream, rng| stream.set_id(ReplicationId::random(rng)));
     context.reply().ok();
     Ok(())
 }
@@ -298,11 +298,7 @@ fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Out
 /// Returns an error while the dataset is being loaded. An incomplete dataset cannot be saved, and two loads cannot run at
 /// the same time.
 fn refuse_while_loading(context: &NodeContext<'_>) -> Outcome {
-    if context.node.base.dataset.is_loading() || context.session.is_internal {
-        Err(errors::LOADING)
-    } else {
-        Ok(())
-    }
+    if context.node.base.is_loading() || context.session.is_internal { Err(errors::LOADING) } else { Ok(()) }
 }
 
 const RELOAD_FAILED: ErrorReply =
@@ -330,20 +326,20 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
         persistence.save_now(below).map_err(|_| ErrorReply::new("ERR"))?;
     }
     if flush {
-        let emptied: Vec<_> = (0..below.dataset.keys().database_count()).map(|index| (index, None)).collect();
+        let emptied: Vec<_> = (0..below.keys().database_count()).map(|index| (index, None)).collect();
         below.record_all_keys(Some((context.handle, context.session)));
-        let (observers, mut audience) = below.observers(Some((context.handle, context.session)));
+        let (observers, mut audience) = below.observers_with(Some((context.handle, context.session)));
         let changes = observers.watchers.foresee(&mut audience, context.now, &emptied);
         Watchers::apply(&mut audience, changes);
-        below.dataset.clear_keys();
-        below.dataset.libraries.flush();
+        below.dataset_mut().clear_keys();
+        below.dataset_mut().libraries.flush();
     }
     if let Err(reason) = load_again(below, merge) {
         below.warn(&format!("Cannot load the snapshot: {reason}"));
         return Err(RELOAD_FAILED);
     }
     cluster.migrations.read_changes(below);
-    below.dataset.count_saved(u64::MAX);
+    below.dataset_mut().count_saved(u64::MAX);
     below.warn("DB reloaded by DEBUG RELOAD");
     context.reply().ok();
     Ok(())
@@ -355,7 +351,7 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.node.parts(context.now, context.host);
     persistence.aof.flush(below);
     below.record_all_keys(Some((context.handle, context.session)));
-    below.dataset.clear_keys();
+    below.dataset_mut().clear_keys();
     if let Err(reason) = replay_all(context) {
         // The dataset in memory is incomplete. It must not replace the files.
         context.host.log(LogLevel::Warning, &reason);
@@ -364,7 +360,7 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     }
     context.host.log(LogLevel::Warning, "Append Only File loaded by DEBUG LOADAOF");
     // The append-only file already contains these effects.
-    context.node.base.effects.reset();
+    context.node.base.effects_mut().reset();
     context.reply().ok();
     Ok(())
 }
@@ -386,7 +382,7 @@ fn quicklist_packed_threshold(context: &mut NodeContext<'_>, mut arguments: Argu
     let size = shoal_config::parse_memory(arguments.take()?).filter(|size| *size <= THRESHOLD_MAX_BYTES);
     let size = size
         .ok_or(ErrorReply::new("ERR argument must be a memory value bigger than 1 and smaller than 4gb"))?;
-    context.node.base.dataset.options_mut().limits.quicklist_packed_threshold_bytes = size as usize;
+    context.node.base.dataset_mut().options_mut().limits.quicklist_packed_threshold_bytes = size as usize;
     context.reply().ok();
     Ok(())
 }
@@ -423,7 +419,7 @@ fn close_cluster_links(context: &mut NodeContext<'_>, mut arguments: Arguments<'
 }
 
 fn rewrite_all(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    if context.node.base.core.config.file.path.is_none() {
+    if context.node.base.config().file.path.is_none() {
         return Err(ErrorReply::new("ERR The server is running without a config file"));
     }
     let Parts { below, persistence, .. } = &mut context.parts();
@@ -484,7 +480,7 @@ fn protocol(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outc
                 return Err(ErrorReply::new("ERR RESP2 is not supported by this command"));
             }
             reply.bulk(b"Some real reply following the push reply");
-            let mut push = Reply::new(&mut node.base.core.pushes_after_reply, true);
+            let mut push = Reply::new(&mut node.base.core_mut().pushes_after_reply, true);
             push.push(2);
             push.bulk(b"server-cpu-usage");
             push.integer(42);
@@ -655,9 +651,9 @@ mod tests {
     #[test]
     fn the_replication_id_can_be_changed() {
         let mut fixture = Fixture::new();
-        let before = fixture.node.base.changes.stream.id();
+        let before = fixture.node.base.stream().id();
         fixture.check("DEBUG CHANGE-REPL-ID", "+OK");
-        assert_ne!(fixture.node.base.changes.stream.id().to_string(), before.to_string());
+        assert_ne!(fixture.node.base.stream().id().to_string(), before.to_string());
     }
 
     #[test]

@@ -13,7 +13,7 @@ use shoal_script::MemoryLimit;
 
 pub(super) fn fcall(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     show_to_monitors(context, &arguments);
-    let function = context.node.base.dataset.libraries.function(arguments.take()?);
+    let function = context.node.base.dataset().libraries.function(arguments.take()?);
     let name = function.ok_or(ErrorReply::new("ERR Function not found"))?.name.clone();
 
     run_script(context, ScriptName::Function(name), arguments)
@@ -30,28 +30,28 @@ pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     }
     let code = arguments.take()?;
     let limit = memory_limit(context);
-    let libraries = &mut context.node.base.dataset.libraries;
+    let libraries = &mut context.node.base.dataset_mut().libraries;
     if joining == Joining::Append {
         libraries.check_is_new(code)?;
     }
     let library = libraries.load(context.host, code, limit)?;
     let name = library.name.clone();
     libraries.join(vec![library], joining)?;
-    context.node.base.effects.dirty += 1;
+    context.node.base.effects_mut().dirty += 1;
     context.reply().bulk(&name);
     Ok(())
 }
 
 /// The memory for a library that this client loads. Then its time is limited too. What a primary or a file has accepted is accepted here.
 fn memory_limit(context: &NodeContext<'_>) -> Option<MemoryLimit> {
-    (!is_obeyed(context.session)).then(|| configured_limit(&context.node.base.core.config))
+    (!is_obeyed(context.session)).then(|| configured_limit(context.node.base.config()))
 }
 
 pub(super) fn delete(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    if !context.node.base.dataset.libraries.delete(arguments.take()?) {
+    if !context.node.base.dataset_mut().libraries.delete(arguments.take()?) {
         return Err(ErrorReply::new("ERR Library not found"));
     }
-    context.node.base.effects.dirty += 1;
+    context.node.base.effects_mut().dirty += 1;
     context.reply().ok();
     Ok(())
 }
@@ -64,14 +64,14 @@ pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     if !is_known {
         return Err(ErrorReply::new("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    context.node.base.dataset.libraries.flush();
-    context.node.base.effects.dirty += 1;
+    context.node.base.dataset_mut().libraries.flush();
+    context.node.base.effects_mut().dirty += 1;
     context.reply().ok();
     Ok(())
 }
 
 pub(super) fn dump(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let codes = context.node.base.dataset.libraries.codes();
+    let codes = context.node.base.dataset().libraries.codes();
     let payload = function_payload::write(&codes);
     context.reply().bulk(&payload);
     Ok(())
@@ -94,8 +94,8 @@ pub(super) fn restore(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     };
     let codes = function_payload::read(payload).map_err(|error| ErrorReply::from(format!("ERR {error}")))?;
     let limit = memory_limit(context);
-    context.node.base.dataset.libraries.restore(context.host, &codes, joining, limit)?;
-    context.node.base.effects.dirty += 1;
+    context.node.base.dataset_mut().libraries.restore(context.host, &codes, joining, limit)?;
+    context.node.base.effects_mut().dirty += 1;
     context.reply().ok();
     Ok(())
 }
@@ -130,7 +130,7 @@ pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
             reply.integer(running.duration_ms as i64);
         }
     }
-    let libraries = &node.base.dataset.libraries;
+    let libraries = &node.base.dataset().libraries;
     reply.bulk(b"engines");
     reply.map(1);
     reply.bulk(b"LUA");
@@ -155,7 +155,7 @@ pub(super) fn list(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
         }
     }
     let NodeContext { node, session, .. } = context;
-    let libraries = &node.base.dataset.libraries;
+    let libraries = &node.base.dataset().libraries;
     let is_wanted =
         |name: &[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name, Case::Insensitive));
     let found: Vec<_> = libraries.iter().filter(|(name, _)| is_wanted(name)).collect();

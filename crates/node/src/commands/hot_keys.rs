@@ -35,7 +35,7 @@ pub(super) fn start(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
         }
     }
     let start = context.parts().below.reading();
-    context.node.base.hot_keys = Some(Box::new(HotKeys::new(order, start)));
+    context.node.base.set_hot_keys(Some(HotKeys::new(order, start)));
     context.reply().ok();
     Ok(())
 }
@@ -110,7 +110,7 @@ pub(super) fn reset(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
     if context.node.base.is_ranking_keys() {
         return Err(ErrorReply::new("ERR hotkey tracking session in progress, stop tracking first"));
     }
-    context.node.base.hot_keys = None;
+    context.node.base.set_hot_keys(None);
     context.reply().ok();
     Ok(())
 }
@@ -118,7 +118,7 @@ pub(super) fn reset(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 pub(super) fn get(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let reading = context.parts().below.reading();
     let (base, mut reply) = (&context.node.base, context.session.reply());
-    let Some(hot_keys) = &base.hot_keys else {
+    let Some(hot_keys) = base.hot_keys() else {
         reply.null();
         return Ok(());
     };

@@ -25,7 +25,7 @@ pub(super) fn lolwut(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     };
     let width = size(WIDTH_STANDARD, WIDTH_MAX)?;
     let height = size(HEIGHT_STANDARD, HEIGHT_MAX)?;
-    let mut text = draw(&mut context.node.base.rng, width, height);
+    let mut text = draw(context.node.base.rng(), width, height);
     text.extend_from_slice(
         format!("\nRedis ver. {}\n", context.node.config().reported_redis_version).as_bytes(),
     );

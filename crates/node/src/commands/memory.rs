@@ -106,7 +106,7 @@ const CLIENT_BYTES: u64 = 200 * 1024;
 
 pub(super) fn doctor(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let found = memory_use(context.node, context.host, context.session);
-    let client_count = context.node.base.core.clients.count().max(1) as u64;
+    let client_count = context.node.base.core().clients.count().max(1) as u64;
     let text = diagnosis(&found, client_count);
     context.reply().verbatim("txt", text.as_bytes());
     Ok(())

@@ -169,7 +169,7 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
         }
         fences.raise(slot, session.id);
     }
-    let room_bytes = if is_from_client && context.node.base.core.config.maxmemory_bytes > 0 {
+    let room_bytes = if is_from_client && context.node.base.config().maxmemory_bytes > 0 {
         let (housekeeping, own) = (context.node.housekeeping(), (context.handle, &mut *context.session));
         let below = &mut context.node.base.below(context.now, context.host);
         housekeeping.room_bytes(below, Some(own))
@@ -181,7 +181,7 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
 
 /// A link with `cluster-secret` has all rights on the target. So this node applies the user's rule `db=`.
 fn check_database(context: &NodeContext<'_>, order: &Order<'_>) -> Outcome {
-    let core = &context.node.base.core;
+    let core = context.node.base.core();
     if core.config.link_secrets().is_empty() || !order.is_for_node(context) {
         return Ok(());
     }
@@ -196,7 +196,7 @@ fn check_database(context: &NodeContext<'_>, order: &Order<'_>) -> Outcome {
 
 /// The newest RDB versions of the payloads, in the order in which they are tried.
 fn versions_to_try(context: &NodeContext<'_>, order: &Order<'_>, keys: &[&[u8]]) -> Vec<u16> {
-    let usual = context.node.base.dataset.options().rdb_version;
+    let usual = context.node.base.dataset().options().rdb_version;
     if usual < VERSION {
         return vec![usual];
     }
@@ -388,7 +388,7 @@ fn put_together(
     }
     let restore: &[u8] = if is_clustered { b"RESTORE-ASKING" } else { b"RESTORE" };
     let (now_ms, options) =
-        (context.now.unix_ms(), StoreOptions { rdb_version, ..*context.node.base.dataset.options() });
+        (context.now.unix_ms(), StoreOptions { rdb_version, ..*context.node.base.dataset().options() });
     let database = context.keys().database(context.session.database);
     for &key in keys {
         let Some(found) = database.find(key) else { continue };

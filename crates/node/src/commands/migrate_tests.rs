@@ -160,12 +160,12 @@ fn moved_keys_are_deleted_for_replicas_and_watchers() {
     let listener = fixture.connect();
     fixture.send_as(listener, &["SUBSCRIBE", "__keyevent@0__:del"]);
     fixture.received(listener);
-    let before = fixture.node.base.changes.stream.offset();
+    let before = fixture.node.base.stream().offset();
     fixture.check("MIGRATE h 7 a 0 100 COPY", "+OK");
-    assert_eq!(fixture.node.base.changes.stream.offset(), before);
+    assert_eq!(fixture.node.base.stream().offset(), before);
     fixture.check("MIGRATE h 7 \"\" 0 100 KEYS a b", "+OK");
     let select_and_del = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nDEL\r\n$1\r\na\r\n$1\r\nb\r\n".len();
-    assert_eq!(fixture.node.base.changes.stream.offset() - before, select_and_del as u64);
+    assert_eq!(fixture.node.base.stream().offset() - before, select_and_del as u64);
     assert_eq!(fixture.received(listener).len(), 2);
     fixture.check_as(watcher, "MULTI", "+OK");
     fixture.check_as(watcher, "EXEC", "nil");

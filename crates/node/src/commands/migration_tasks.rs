@@ -64,7 +64,7 @@ fn import(context: &mut NodeContext<'_>, view: &ClusterView, slots: &SlotSet) ->
     if !cluster.migrations.has_room_to_invite() {
         return Err(ErrorReply::new("ERR another ASM task is already in progress"));
     }
-    let name = JobName::random(&mut below.rng);
+    let name = JobName::random(below.rng());
     cluster.migrations.invite(below, name, slots.ranges(), source.id);
     context.reply().bulk(name.as_bytes());
     Ok(())
@@ -82,8 +82,8 @@ fn owner_of<'a>(view: &'a ClusterView, slots: &SlotSet) -> Result<&'a NodeFacts,
 }
 
 fn status(context: &mut NodeContext<'_>, name: Option<&[u8]>) {
-    let past_max = context.node.base.core.config.cluster_slot_migration_max_archived_tasks;
-    let mut tasks = context.node.cluster.migrations.recent_facts(context.node.base.dataset.keys(), past_max);
+    let past_max = context.node.base.config().cluster_slot_migration_max_archived_tasks;
+    let mut tasks = context.node.cluster.migrations.recent_facts(context.node.base.keys(), past_max);
     // Replicas know the imports of their primary, but no source.
     tasks.retain(|task| task.source.is_some() && name.is_none_or(|name| task.name.as_bytes() == name));
     let mut reply = context.reply();

@@ -47,7 +47,7 @@ pub(super) fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
         Some(_) if below.snapshots().is_saving() => return Err(IN_PROGRESS),
         Some(_) if !may_wait => return Err(OTHER_CHILD),
         // A transaction is not interrupted by a fork.
-        None if !below.changes.is_collecting() => {
+        None if !below.changes().is_collecting() => {
             persistence.saves.save_in_background(below, &persistence.aof).map_err(|_| SEE_LOG)?;
             "Background saving started"
         }
@@ -276,7 +276,7 @@ mod tests {
         fixture.run("BGSAVE");
         fixture.check("FLUSHALL", "+OK");
         assert_eq!(fixture.host.saves, [0]);
-        assert_eq!(fixture.node.base.dataset.unsaved_changes(), 0);
+        assert_eq!(fixture.node.base.dataset().unsaved_changes(), 0);
         fixture.end_snapshot(Err("terminated by signal 10".to_owned()));
         fixture.check("SET c 1", "+OK");
         fixture.check("CONFIG SET save \"\"", "+OK");
@@ -362,7 +362,7 @@ mod tests {
         fixture.check_as(other, "SET k w", "");
         fixture.advance_ms(1000);
         assert_eq!(fixture.actions, []);
-        let end = fixture.node.base.changes.stream.offset().to_string();
+        let end = fixture.node.base.stream().offset().to_string();
         fixture.send_as(replica, &["REPLCONF", "ACK", &end]);
         fixture.advance_ms(100);
         assert_eq!(fixture.actions, [Action::Shutdown(ShutdownRequest::default())]);

@@ -18,14 +18,14 @@ pub(super) fn spublish(context: &mut NodeContext<'_>, arguments: Arguments<'_>) 
 fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>, is_sharded: bool) -> Outcome {
     let (channel, message) = (arguments.take()?, arguments.take()?);
     let base = &mut context.node.base;
-    let count = match &mut base.trial {
+    let count = match base.trial_mut() {
         Some(trial) => {
             trial.withheld.push(Withheld::Message {
                 channel: channel.into(),
                 message: message.into(),
                 is_sharded,
             });
-            base.core.count_receivers(channel, is_sharded)
+            base.core().count_receivers(channel, is_sharded)
         }
         None => send(context, channel, message, is_sharded),
     };
@@ -36,13 +36,13 @@ fn deliver(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>, is_shard
 /// Returns the number of receivers on this node.
 pub(super) fn send(context: &mut NodeContext<'_>, channel: &[u8], message: &[u8], is_sharded: bool) -> usize {
     let NodeContext { node, session, handle, host, .. } = context;
-    let count = node.base.core.deliver(channel, message, is_sharded, Some((*handle, &mut **session)));
+    let count = node.base.core_mut().deliver(channel, message, is_sharded, Some((*handle, &mut **session)));
     if node.base.is_cluster() {
         let publication = Publication { channel: channel.into(), message: message.into() };
         host.cluster_bus().notify(NodeMessage::Published { publication, sharded: is_sharded });
     } else if session.kind != ClientKind::Primary {
         let name: &[u8] = if is_sharded { b"SPUBLISH" } else { b"PUBLISH" };
-        node.base.changes.add_own(session.database, [name, channel, message]);
+        node.base.changes_mut().add_own(session.database, [name, channel, message]);
     }
     count
 }

@@ -127,7 +127,7 @@ fn describe(context: &NodeContext<'_>, words: usize) -> String {
     write_line(
         &mut line,
         context.session,
-        &context.node.base.core.users,
+        &context.node.base.core().users,
         context.now,
         Some((context.command, words)),
     );
@@ -140,7 +140,7 @@ pub(super) fn role(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         let mut reply = context.session.reply();
         reply.array(3);
         reply.bulk(b"master");
-        reply.integer(context.node.base.changes.stream.offset().cast_signed());
+        reply.integer(context.node.base.stream().offset().cast_signed());
         reply.array(0);
         return Ok(());
     }
@@ -164,18 +164,19 @@ pub(super) fn wait(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
 fn begin_wait(context: &mut NodeContext<'_>, count: usize, timeout_ms: u64, aof: Option<AofWait>) -> Outcome {
     let deadline = (timeout_ms > 0).then(|| context.now.monotonic.plus_ms(timeout_ms));
     // The effects of a transaction or a script reach the stream and the file only at its end.
-    let has_open_writes = context.node.base.changes.has_collected();
+    let has_open_writes = context.node.base.changes().has_collected();
     let offset = if has_open_writes { NEVER_CONFIRMED } else { context.session.last_write.offset };
     let wait = Wait { handle: context.handle, offset, count, deadline, aof };
     let progress = wait.progress(&context.node.replication.primary, &context.node.persistence.aof);
     // A transaction cannot wait.
-    if wait.is_satisfied(progress) || context.node.base.changes.is_collecting() || offset == NEVER_CONFIRMED {
+    if wait.is_satisfied(progress) || context.node.base.changes().is_collecting() || offset == NEVER_CONFIRMED
+    {
         progress.reply(&mut context.reply());
         return Ok(());
     }
     context.session.is_blocked = true;
     context.node.replication.waits.add(wait);
-    context.node.base.changes.stream.ask_replicas();
+    context.node.base.stream_mut().ask_replicas();
     Ok(())
 }
 
@@ -194,7 +195,7 @@ pub(super) fn waitaof(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
         ));
     }
     let is_local_wanted = local == 1;
-    if is_local_wanted && !context.node.base.core.config.appendonly {
+    if is_local_wanted && !context.node.base.config().appendonly {
         return Err(NO_AOF);
     }
     let aof = AofWait { position: context.session.last_write.aof_position, is_local_wanted };
@@ -291,7 +292,7 @@ fn begin_backup(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {
     let lease_s =
         parse_i64(value).and_then(|lease_s| u64::try_from(lease_s).ok()).ok_or(errors::NOT_AN_INTEGER)?;
     greeting(context).backup_lease_s = Some(lease_s);
-    context.node.base.changes.stream.marks.extend(context.now.monotonic, lease_s);
+    context.node.base.stream_mut().marks.extend(context.now.monotonic, lease_s);
     Ok(())
 }
 
@@ -367,7 +368,7 @@ fn take_over(context: &mut NodeContext<'_>, id: &[u8]) -> Outcome {
     if !context.node.is_replica() {
         return Err(ErrorReply::new("ERR PSYNC FAILOVER can't be sent to a master."));
     }
-    if !context.node.base.changes.stream.id().matches(id) {
+    if !context.node.base.stream().id().matches(id) {
         return Err(ErrorReply::new("ERR PSYNC FAILOVER replid must match my replid."));
     }
     become_primary(context);

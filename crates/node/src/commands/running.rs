@@ -31,16 +31,16 @@ pub(super) fn run_script(
 ) -> Outcome {
     let key_count = take_key_count(&name, &mut arguments)?;
     let flags = match &name {
-        ScriptName::Script(digest) => context.node.base.dataset.scripts.flags(digest),
+        ScriptName::Script(digest) => context.node.base.dataset().scripts.flags(digest),
         ScriptName::Function(name) => {
-            context.node.base.dataset.libraries.function(name).map(|function| function.flags)
+            context.node.base.dataset().libraries.function(name).map(|function| function.flags)
         }
     };
     let Some(flags) = flags else { return trials::miss_script(context) };
     let (mut run, mut interpreter) = begin_script(context, name, flags, key_count, &arguments)?;
-    let closes_transaction = context.node.base.changes.open_transaction();
+    let closes_transaction = context.node.base.changes_mut().open_transaction();
     if closes_transaction && context.session.takes_trials() && !flags.contains(ScriptFlags::NAMES_ALL_KEYS) {
-        trials::begin(&mut context.node.base);
+        context.node.base.begin_trial();
     }
     if drive(context, &mut interpreter, &mut run) == Progress::Ended {
         finish_script(context, interpreter, run, closes_transaction);
@@ -49,8 +49,10 @@ pub(super) fn run_script(
     let NodeContext { node, session, host, command, .. } = context;
     log_slowness(*host, &run.name, node.config().busy_reply_threshold_ms);
     session.is_blocked = true;
-    let (request, pushes) =
-        (OwnedRequest::copy(&arguments.request()), std::mem::take(&mut node.base.core.pushes_after_reply));
+    let (request, pushes) = (
+        OwnedRequest::copy(&arguments.request()),
+        std::mem::take(&mut node.base.core_mut().pushes_after_reply),
+    );
     node.scripts.suspend(
         &mut node.base,
         Box::new(Suspended { interpreter, run, command, request, pushes, closes_transaction, rest: None }),
@@ -61,12 +63,12 @@ pub(super) fn run_script(
 /// Continues a suspended script for a short time, and then the rest of its transaction. Returns false if a script is suspended
 /// again.
 pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Suspended>) -> bool {
-    context.node.base.core.pushes_after_reply.append(&mut script.pushes);
+    context.node.base.core_mut().pushes_after_reply.append(&mut script.pushes);
     // Other clients may have watched keys since the script was suspended.
     script.run.rules.allow_fast_path(false);
     script.run.deadline_us = context.host.stopwatch_us().saturating_add(SLICE_US);
     if drive(context, &mut script.interpreter, &mut script.run) == Progress::Waits {
-        std::mem::swap(&mut script.pushes, &mut context.node.base.core.pushes_after_reply);
+        std::mem::swap(&mut script.pushes, &mut context.node.base.core_mut().pushes_after_reply);
         context.node.scripts.suspend(&mut context.node.base, script);
         return false;
     }
@@ -76,8 +78,8 @@ pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Sus
     context.session.is_blocked = false;
     rest.iter_mut().for_each(|rest| context.session.output.extend(&std::mem::take(&mut rest.replies)));
     finish_script(context, interpreter, run, closes_transaction);
-    context.node.base.core.account(command, duration_us);
-    context.node.base.core.record_duration(
+    context.node.base.core_mut().account(command, duration_us);
+    context.node.base.core_mut().record_duration(
         context.now,
         context.session,
         command,
@@ -88,9 +90,9 @@ pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Sus
     let exec = rest.command;
     rest.replies = context.session.output.split_off(mark);
     run_transaction(context, rest);
-    context.session.is_blocked = context.node.base.pauses.is_script_running();
+    context.session.is_blocked = context.node.base.is_script_running();
     if !context.session.is_blocked {
-        context.node.base.core.account(exec, duration_us);
+        context.node.base.core_mut().account(exec, duration_us);
     }
     !context.session.is_blocked
 }
@@ -102,7 +104,7 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
     session.output.extend(&std::mem::take(&mut rest.replies));
     let outer = node.base.begin_nested();
     (session.is_in_exec, session.restriction) = (true, rest.restriction.clone());
-    while !node.base.pauses.is_script_running()
+    while !node.base.is_script_running()
         && !trials::has_failed(&node.base)
         && let Some((command, request)) = rest.queue.next()
     {
@@ -111,7 +113,7 @@ pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
     }
     (session.is_in_exec, session.restriction) = (false, None);
     node.base.end_nested(outer);
-    if node.base.pauses.is_script_running() {
+    if node.base.is_script_running() {
         rest.replies = session.output.split_off(mark);
         node.scripts.put_off(rest);
     } else if rest.closes_transaction {
@@ -141,13 +143,13 @@ fn begin_script(
         arguments: words.skip(key_count),
         is_resp3: session.is_resp3,
     };
-    let limit = if is_obeyed(session) { MemoryLimit::NONE } else { configured_limit(&base.core.config) };
+    let limit = if is_obeyed(session) { MemoryLimit::NONE } else { configured_limit(base.config()) };
     let begun = match &name {
-        ScriptName::Script(digest) => base.dataset.scripts.begin(digest, invocation, limit),
-        ScriptName::Function(name) => base.dataset.libraries.begin(name, invocation, limit),
+        ScriptName::Script(digest) => base.dataset_mut().scripts.begin(digest, invocation, limit),
+        ScriptName::Function(name) => base.dataset_mut().libraries.begin(name, invocation, limit),
     };
     let interpreter = begun.ok_or(errors::NO_SCRIPT)?;
-    let (began_us, threshold_ms) = (context.host.stopwatch_us(), base.core.config.busy_reply_threshold_ms);
+    let (began_us, threshold_ms) = (context.host.stopwatch_us(), base.config().busy_reply_threshold_ms);
     let must_end = threshold_ms == 0 || is_obeyed(session);
     let deadline_us =
         if must_end { u64::MAX } else { began_us.saturating_add(threshold_ms.saturating_mul(1000)) };
@@ -166,7 +168,7 @@ fn drive(context: &mut NodeContext<'_>, interpreter: &mut Interpreter, run: &mut
     let progress = interpreter.run(&mut ScriptServer { node, host: *host, run, dispatch: *dispatch });
     node.base.end_nested(outer);
     exchange_watches(session, &mut run.session);
-    node.base.changes.set_recipients(Recipients::ALL);
+    node.base.changes_mut().set_recipients(Recipients::ALL);
     progress
 }
 
@@ -182,14 +184,14 @@ fn finish_script(
     if let Some(failure) = interpreter.finish(|| run.name.text(), &mut context.session.output)
         && !trials::has_failed(base)
     {
-        base.core.stats.command(context.command.id).failed_calls += 1;
+        base.core_mut().stats.command(context.command.id).failed_calls += 1;
         if !failure.is_counted {
-            base.core.stats.count_error(&failure.code());
+            base.core_mut().stats.count_error(&failure.code());
         }
     }
     match run.name {
-        ScriptName::Script(_) => base.dataset.scripts.put_back(interpreter),
-        ScriptName::Function(_) => base.dataset.libraries.put_back(interpreter),
+        ScriptName::Script(_) => base.dataset_mut().scripts.put_back(interpreter),
+        ScriptName::Function(_) => base.dataset_mut().libraries.put_back(interpreter),
     }
     context.node.scripts.keep_session(run.session);
     if closes_transaction {
@@ -231,7 +233,9 @@ impl Server for ScriptServer<'_> {
         let session = &mut *run.session;
         std::mem::swap(&mut session.output, &mut asked.reply);
         session.is_resp3 = asked.is_resp3;
-        node.base.changes.set_recipients(Recipients { aof: asked.feeds_aof, replicas: asked.feeds_replicas });
+        node.base
+            .changes_mut()
+            .set_recipients(Recipients { aof: asked.feeds_aof, replicas: asked.feeds_replicas });
         // The time since the last command belongs to the script.
         node.requests.interrupt();
         let caller = Caller { handle: run.caller, session, source: Source::Script(&mut run.rules) };
@@ -246,11 +250,11 @@ impl Server for ScriptServer<'_> {
 
     fn may_run(&mut self, request: &Request<'_>) -> Option<bool> {
         // A wrong number of arguments is an error only when the command runs.
-        let command = match self.node.base.core.names.find(request) {
+        let command = match self.node.base.core().names.find(request) {
             Ok(command) | Err((Some(command), _)) => command,
             Err((None, _)) => return None,
         };
-        Some(self.node.base.core.find_denial(&self.run.session, command, request).is_none())
+        Some(self.node.base.core().find_denial(&self.run.session, command, request).is_none())
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {

@@ -19,7 +19,7 @@ pub(super) fn eval(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
 /// Compiles a script, unless it is known.
 fn add(context: &mut NodeContext<'_>, text: &[u8], is_loaded: bool) -> Result<Digest, ErrorReply> {
     let digest = digest_of(text);
-    context.node.base.dataset.scripts.add(digest, text, is_loaded)?;
+    context.node.base.dataset_mut().scripts.add(digest, text, is_loaded)?;
     Ok(digest)
 }
 
@@ -39,7 +39,7 @@ pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
 pub(super) fn show(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let digest = parse_digest(arguments.take()?);
     let NodeContext { node, session, .. } = context;
-    let text = digest.and_then(|digest| node.base.dataset.scripts.text(&digest));
+    let text = digest.and_then(|digest| node.base.dataset().scripts.text(&digest));
     session.reply().bulk(text.ok_or(UNKNOWN_SCRIPT)?);
     Ok(())
 }
@@ -50,7 +50,7 @@ pub(super) fn exists(context: &mut NodeContext<'_>, arguments: Arguments<'_>) ->
     reply.array(arguments.remaining());
     for text in arguments.rest() {
         let is_known =
-            parse_digest(text).is_some_and(|digest| node.base.dataset.scripts.flags(&digest).is_some());
+            parse_digest(text).is_some_and(|digest| node.base.dataset().scripts.flags(&digest).is_some());
         reply.integer(i64::from(is_known));
     }
     Ok(())
@@ -62,7 +62,7 @@ pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     if !is_known || !arguments.is_empty() {
         return Err(ErrorReply::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
-    context.node.base.dataset.scripts.flush();
+    context.node.base.dataset_mut().scripts.flush();
     context.reply().ok();
     Ok(())
 }
@@ -126,7 +126,7 @@ pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 pub(super) fn show_to_monitors(context: &mut NodeContext<'_>, arguments: &Arguments<'_>) {
     let NodeContext { node, session, handle, now, command, .. } = context;
     // A script in an append-only file was shown when its client sent it.
-    if !node.base.dataset.is_loading() {
-        node.base.core.show_to_monitors(*now, *handle, session, command, &arguments.request());
+    if !node.base.is_loading() {
+        node.base.core_mut().show_to_monitors(*now, *handle, session, command, &arguments.request());
     }
 }

@@ -91,7 +91,7 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
 /// A target asks for an export, or for the result of the export that it has asked for.
 fn export(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let name = take_name(&mut arguments)?;
-    match context.node.cluster.migrations.find(context.node.base.dataset.keys(), (name, false)) {
+    match context.node.cluster.migrations.find(context.node.base.keys(), (name, false)) {
         None => return begin_exports(context, arguments, Some(name)),
         Some(facts) if facts.state == JobOutcome::Failed.word() => return Err(error(&facts.message)),
         Some(facts) if facts.state == JobOutcome::Cancelled.word() => return Err(error(CANCELLED)),
@@ -145,7 +145,7 @@ fn begin_exports(
     }
     let Parts { below, cluster, .. } = &mut context.parts();
     for (slots, target) in wanted {
-        let name = name.take().unwrap_or_else(|| JobName::random(&mut below.rng));
+        let name = name.take().unwrap_or_else(|| JobName::random(below.rng()));
         cluster.migrations.begin_export(below, &view, name, slots, target);
     }
     context.reply().ok();
@@ -183,8 +183,8 @@ pub(super) fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
 pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.view()?;
 
-    let past_max = context.node.base.core.config.cluster_slot_migration_log_max_len;
-    let facts = context.node.cluster.migrations.recent_facts(context.node.base.dataset.keys(), past_max);
+    let past_max = context.node.base.config().cluster_slot_migration_log_max_len;
+    let facts = context.node.cluster.migrations.recent_facts(context.node.base.keys(), past_max);
     let now = context.now.monotonic;
     let mut reply = context.reply();
     reply.array(facts.len());
@@ -308,7 +308,7 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         }
     }
     let (Some(name), Some(source), Some(parsed)) = (name, source, slots) else { return Err(errors::SYNTAX) };
-    let known = context.node.cluster.migrations.find(context.node.base.dataset.keys(), (name, true));
+    let known = context.node.cluster.migrations.find(context.node.base.keys(), (name, true));
     if known.is_some_and(|facts| facts.ended_ms.is_some()) {
         return Err(error("The target node has given up this migration"));
     }

@@ -31,11 +31,11 @@ type Answered = Result<Answer, ErrorReply>;
 
 pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
-    if !context.node.base.core.is_unrestricted(context.session) {
+    if !context.node.base.core().is_unrestricted(context.session) {
         return Err(NEEDS_ALL_RIGHTS);
     }
     let Message { id, verb } = Message::parse(&arguments.request()).ok_or(errors::SYNTAX)?;
-    let remote_waiters = &mut context.node.base.observers.remote_waiters;
+    let remote_waiters = &mut context.node.base.observers_mut().remote_waiters;
     let ends_remote_waiter =
         remote_waiters.is_awaited(context.handle) || matches!(verb, Verb::Observe { .. } | Verb::Lock(_));
     if ends_remote_waiter && remote_waiters.remove(context.handle) {
@@ -48,7 +48,7 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
         return check_watches(context, id);
     }
     let answered = if context.node.base.is_replica() { Err(NOT_SERVED) } else { answer(context, id, verb) };
-    let spans = &mut context.node.base.dataset.spans;
+    let spans = &mut context.node.base.dataset_mut().spans;
     match &answered {
         Ok(_) => spans.heard(context.host.now().monotonic, context.handle.0, id),
         Err(_) => spans.leave(context.handle.0, id),
@@ -63,12 +63,12 @@ pub(super) fn echo(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     let base = &mut context.node.base;
     let is_of_stream = context.session.kind == ClientKind::Primary || context.session.is_internal;
     if let Some(mark) = StreamTimestamp::parse(text).filter(|_| is_of_stream) {
-        base.changes.stream.marks.follow(context.now.monotonic, &mark);
+        base.stream_mut().marks.follow(context.now.monotonic, &mark);
     }
     match (is_of_stream && base.is_cluster()).then(|| Record::parse(text)).flatten() {
         Some(record) => {
-            base.dataset.spans.apply(record);
-            base.effects.dirty += 1;
+            base.dataset_mut().spans.apply(record);
+            base.effects_mut().dirty += 1;
         }
         None => context.reply().bulk(text),
     }
@@ -82,7 +82,7 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     match verb {
         Verb::Lock(claim) => {
             check_new_slots(context.node, now, &claim.slots)?;
-            let spans = &mut context.node.base.dataset.spans;
+            let spans = &mut context.node.base.dataset_mut().spans;
             spans.lock(now.monotonic, connection, id, &claim, || Workspace::new(now))?;
         }
         Verb::Run(steps) => {
@@ -91,12 +91,12 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         }
         Verb::Queue(steps) => {
             steps.iter().try_for_each(|step| check_step(context, id, step).map(drop))?;
-            context.node.base.dataset.spans.branch(connection, id)?.add_queued(steps)?;
+            context.node.base.dataset_mut().spans.branch(connection, id)?.add_queued(steps)?;
         }
         Verb::Prepare { steps, home } => {
             check_branch(context, id, false)?;
             let base = &mut context.node.base;
-            let record = base.dataset.spans.prepare(connection, id, steps, home)?.cloned();
+            let record = base.dataset_mut().spans.prepare(connection, id, steps, home)?.cloned();
             let Some(record) = record else { return Ok(Answer::Released) };
             write_record(base, &record);
             return Ok(Answer::Prepared);
@@ -106,28 +106,28 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
             if !others.is_empty() {
                 check_replicas(&context.node.base)?;
             }
-            let commit = context.node.base.dataset.spans.decide(connection, id, steps, others)?;
+            let commit = context.node.base.dataset_mut().spans.decide(connection, id, steps, others)?;
             return Ok(apply(context, commit));
         }
         Verb::Commit(slot) => return commit(context, id, slot),
         Verb::Abort => {
-            base.dataset.spans.abort(id).into_iter().for_each(|end| write_record(base, &end));
+            base.dataset_mut().spans.abort(id).into_iter().for_each(|end| write_record(base, &end));
         }
         Verb::Forget => {
-            base.dataset.spans.forget(id).into_iter().for_each(|end| write_record(base, &end));
+            base.dataset_mut().spans.forget(id).into_iter().for_each(|end| write_record(base, &end));
         }
-        Verb::Leave => base.dataset.spans.leave(connection, id),
+        Verb::Leave => base.dataset_mut().spans.leave(connection, id),
         Verb::Ask(slot) => {
             check_owner(base, context.now, slot)?;
-            return Ok(if base.dataset.spans.ask(id) { Answer::Committed } else { Answer::Aborted });
+            return Ok(if base.dataset_mut().spans.ask(id) { Answer::Committed } else { Answer::Aborted });
         }
         Verb::Observe { database, takes, keys } => {
             if !keys.is_empty()
-                && base.dataset.spans.slots_of(id).is_some()
-                && database < base.dataset.keys().database_count()
+                && base.dataset().spans.slots_of(id).is_some()
+                && database < base.keys().database_count()
             {
                 let places = keys.into_iter().map(|key| (database, key)).collect();
-                base.observers.remote_waiters.add(context.handle, places, takes);
+                base.observers_mut().remote_waiters.add(context.handle, places, takes);
             }
         }
         Verb::Alive | Verb::Await | Verb::Watched => {}
@@ -141,7 +141,7 @@ fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
     // This node sees no changes of a key that has moved to another one.
     let has_all =
         |slots: &Slots| context.session.watches.keys.iter().all(|(_, key)| slots.contains(key_slot(key)));
-    if !context.node.base.dataset.spans.slots_of(id).is_some_and(has_all) || is_broken {
+    if !context.node.base.dataset().spans.slots_of(id).is_some_and(has_all) || is_broken {
         context.reply().integer(0);
     } else {
         context.reply().simple(&id.to_string());
@@ -156,10 +156,10 @@ fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
         let own_shard = view.my_facts().map(|myself| myself.shard_id);
         view.route(slot).owner.is_some_and(|owner| Some(owner.shard_id) != own_shard)
     });
-    if is_lost && let Some(end) = base.dataset.spans.abort(id) {
+    if is_lost && let Some(end) = base.dataset_mut().spans.abort(id) {
         write_record(base, &end);
     }
-    if let Some(commit) = base.dataset.spans.commit(id) {
+    if let Some(commit) = base.dataset_mut().spans.commit(id) {
         return Ok(apply(context, commit));
     }
     check_owner(base, context.now, slot)?;
@@ -171,18 +171,18 @@ fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
     // Copies share parts with the keys, so they must end before the keys change.
     let now = commit.work.map_or(context.now, |work| work.began);
     let is_queued = commit.changes.is_queued;
-    let closes_transaction = context.node.base.changes.open_transaction();
+    let closes_transaction = context.node.base.changes_mut().open_transaction();
     let kind = if is_queued { ClientKind::Normal } else { ClientKind::Import };
     let mut replies = Vec::new();
     for step in &commit.changes.steps {
         let is_valid = step.database < context.keys().database_count();
-        let command = find_command(&context.node.base.core, &step.words.request()).filter(|_| is_valid);
+        let command = find_command(context.node.base.core(), &step.words.request()).filter(|_| is_valid);
         let reply = command.map(|command| run_here(context, now, kind, command, step));
         replies.extend(is_queued.then(|| reply.unwrap_or_else(|| error_reply(&errors::DB_OUT_OF_RANGE))));
     }
     commit.record.iter().for_each(|record| write_record(&mut context.node.base, record));
     if closes_transaction {
-        context.node.base.changes.close_transaction();
+        context.node.base.changes_mut().close_transaction();
     }
     Answer::Replies(replies)
 }
@@ -192,7 +192,7 @@ fn run(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Result<V
     let command = check_step(context, id, &step)?;
     let connection = context.handle.0;
     let is_valid = step.database < context.keys().database_count();
-    let work = context.node.base.dataset.spans.branch(connection, id)?.work().ok_or(Refusal::Lost)?;
+    let work = context.node.base.dataset_mut().spans.branch(connection, id)?.work().ok_or(Refusal::Lost)?;
     let now = work.began;
     let is_private = is_valid
         && shoal_store::commands::handler(command.id).is_some()
@@ -203,15 +203,15 @@ fn run(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Result<V
         _ if !is_valid => Some(error_reply(&errors::DB_OUT_OF_RANGE)),
         CommandId::Spublish => Some(b":0\r\n".to_vec()),
         _ => {
-            let closes_transaction = context.node.base.changes.open_transaction();
+            let closes_transaction = context.node.base.changes_mut().open_transaction();
             let reply = run_here(context, now, ClientKind::Normal, command, &step);
             if closes_transaction {
-                context.node.base.changes.close_transaction();
+                context.node.base.changes_mut().close_transaction();
             }
             Some(reply)
         }
     };
-    let Base { dataset, rng, .. } = &mut context.node.base;
+    let (dataset, rng) = context.node.base.dataset_and_rng();
     let (spans, keys, options) = dataset.spans_and_keys();
     let branch = spans.branch(connection, id)?;
     let work = branch.work().ok_or(Refusal::Lost)?;
@@ -250,10 +250,10 @@ fn run_here(
 }
 
 fn write_record(base: &mut Base, record: &Record) {
-    if base.changes.has_consumers() {
-        base.changes.add_own(0, [b"ECHO".as_slice(), &record.encode()]);
+    if base.changes().has_consumers() {
+        base.changes_mut().add_own(0, [b"ECHO".as_slice(), &record.encode()]);
     }
-    base.dataset.count_changes(1);
+    base.dataset_mut().count_changes(1);
 }
 
 /// Checks that a command uses only the locked slots, and that this node can take its changes.
@@ -264,8 +264,8 @@ fn check_step(
 ) -> Result<&'static Command, ErrorReply> {
     let node = &mut *context.node;
     let request = step.words.request();
-    let command = find_command(&node.base.core, &request).ok_or(UNSUITABLE)?;
-    let locked = node.base.dataset.spans.branch(context.handle.0, id)?.slots();
+    let command = find_command(node.base.core(), &request).ok_or(UNSUITABLE)?;
+    let locked = node.base.dataset_mut().spans.branch(context.handle.0, id)?.slots();
     let mut slots = Slots::default();
     keys::for_each(command, &request, |key| slots.insert(key_slot(key)));
     let is_for_data = shoal_store::commands::handler(command.id).is_some()
@@ -286,7 +286,7 @@ fn check_step(
 
 /// Checks that this node still serves the slots of a branch, and that its replicas can keep a record of it.
 fn check_branch(context: &mut NodeContext<'_>, id: SpanId, is_home: bool) -> Outcome {
-    let branch = context.node.base.dataset.spans.branch(context.handle.0, id)?;
+    let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
     let (slots, needs_record) = (branch.slots().clone(), branch.has_changes() && !is_home);
     check_slots(&context.node.base, context.now, &slots)?;
     if needs_record { check_replicas(&context.node.base) } else { Ok(()) }
@@ -302,7 +302,7 @@ fn check_replicas(base: &Base) -> Outcome {
 fn check_owner(base: &Base, now: Now, slot: u16) -> Outcome {
     let is_owner =
         base.view().is_some_and(|view| view.is_ok && !view.is_stale(now.monotonic) && view.owns(slot));
-    if is_owner && base.pauses.hold_of(slot) != Some(Hold::All) { Ok(()) } else { Err(NOT_SERVED) }
+    if is_owner && base.pauses().hold_of(slot) != Some(Hold::All) { Ok(()) } else { Err(NOT_SERVED) }
 }
 
 fn check_new_slots(node: &Node, now: Now, slots: &Slots) -> Outcome {
@@ -317,6 +317,6 @@ fn check_slots(base: &Base, now: Now, slots: &Slots) -> Outcome {
     let view =
         base.view().filter(|view| view.is_ok && !view.is_stale(now.monotonic)).ok_or(errors::CLUSTER_DOWN)?;
     let is_open = |slot| view.migrating.contains_key(&slot) || view.importing.contains_key(&slot);
-    let is_stable = |slot| view.owns(slot) && !is_open(slot) && base.pauses.hold_of(slot).is_none();
+    let is_stable = |slot| view.owns(slot) && !is_open(slot) && base.pauses().hold_of(slot).is_none();
     if slots.iter().all(is_stable) { Ok(()) } else { Err(NOT_SERVED) }
 }

@@ -11,9 +11,9 @@ pub(super) fn tracking(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     let switch = arguments.take()?;
     let options = take_options(context, arguments)?;
     if switch.eq_ignore_ascii_case(b"on") {
-        context.node.base.observers.tracking.begin(context.handle, context.session, options)?;
+        context.node.base.observers_mut().tracking.begin(context.handle, context.session, options)?;
     } else if switch.eq_ignore_ascii_case(b"off") {
-        context.node.base.observers.tracking.end(context.handle, context.session);
+        context.node.base.observers_mut().tracking.end(context.handle, context.session);
     } else {
         return Err(errors::SYNTAX);
     }
@@ -51,7 +51,7 @@ fn find_client(context: &NodeContext<'_>, id: i64) -> Result<Redirect, ErrorRepl
     let found = context
         .node
         .base
-        .core
+        .core()
         .clients
         .iter()
         .chain([own])
@@ -62,13 +62,13 @@ fn find_client(context: &NodeContext<'_>, id: i64) -> Result<Redirect, ErrorRepl
 }
 
 pub(super) fn caching(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    context.node.base.observers.tracking.take_caching_word(context.handle, arguments.take()?)?;
+    context.node.base.observers_mut().tracking.take_caching_word(context.handle, arguments.take()?)?;
     context.reply().ok();
     Ok(())
 }
 
 pub(super) fn getredir(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let client = context.node.base.observers.tracking.client(context.session);
+    let client = context.node.base.observers().tracking.client(context.session);
     let id = client.map_or(NOT_TRACKING, |client| client.redirect_id().cast_signed());
     context.reply().integer(id);
     Ok(())
@@ -76,7 +76,7 @@ pub(super) fn getredir(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outco
 
 pub(super) fn trackinginfo(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let NodeContext { node, session, .. } = context;
-    let client = node.base.observers.tracking.client(session);
+    let client = node.base.observers().tracking.client(session);
     let flags = client.map_or(vec!["off"], |client| client.flags());
     let mut reply = session.reply();
     reply.map(3);

@@ -1,7 +1,6 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH, RESTRICT.
 
 use super::running::run_transaction;
-use super::trials;
 use crate::context::NodeContext;
 use crate::scripts::Rest;
 use shoal_acl::User;
@@ -40,7 +39,7 @@ pub(super) fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
     if context.session.transaction.take().is_none() {
         return Err(ErrorReply::new("ERR DISCARD without MULTI"));
     }
-    context.node.base.observers.watchers.forget(context.handle, context.session);
+    context.node.base.observers_mut().watchers.forget(context.handle, context.session);
     context.reply().ok();
     Ok(())
 }
@@ -50,7 +49,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Some(transaction) = context.session.transaction.take() else {
         return Err(ErrorReply::new("ERR EXEC without MULTI"));
     };
-    context.node.base.observers.watchers.forget(context.handle, context.session);
+    context.node.base.observers_mut().watchers.forget(context.handle, context.session);
     if transaction.is_spoilt {
         return Err(errors::EXEC_ABORT);
     }
@@ -60,7 +59,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     }
     let has_script = || transaction.queue.iter().any(|(command, _)| command.has(Properties::SCRIPT));
     if context.session.takes_trials() && has_script() {
-        trials::begin(&mut context.node.base);
+        context.node.base.begin_trial();
     }
     let mark = context.session.output.mark();
     context.reply().array(transaction.queue.len());
@@ -70,7 +69,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         replies: context.session.output.split_off(mark),
         command: context.command,
         restriction: transaction.restriction,
-        closes_transaction: context.node.base.changes.open_transaction(),
+        closes_transaction: context.node.base.changes_mut().open_transaction(),
     };
     run_transaction(context, rest);
     Ok(())
@@ -80,7 +79,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 pub(super) fn has_expired_watch(context: &NodeContext<'_>) -> bool {
     let now_ms = context.now.unix_ms();
     context.session.watches.keys.iter().any(|(database, key)| {
-        let expiry_ms = context.node.base.dataset.expiry_ms(*database, key);
+        let expiry_ms = context.node.base.dataset().expiry_ms(*database, key);
         expiry_ms.is_some_and(|at| at <= now_ms) && !context.session.watches.expired.contains(key)
     })
 }
@@ -92,9 +91,9 @@ pub(super) fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> 
     // The transaction will fail anyway, so it needs no further watches.
     if !context.session.watches.is_broken {
         for key in arguments.rest() {
-            let expiry_ms = context.node.base.dataset.expiry_ms(context.session.database, key);
+            let expiry_ms = context.node.base.dataset().expiry_ms(context.session.database, key);
             let is_expired = expiry_ms.is_some_and(|at| at <= context.now.unix_ms());
-            context.node.base.observers.watchers.add(context.handle, context.session, key, is_expired);
+            context.node.base.observers_mut().watchers.add(context.handle, context.session, key, is_expired);
         }
     }
     context.reply().ok();
@@ -102,7 +101,7 @@ pub(super) fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> 
 }
 
 pub(super) fn unwatch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.node.base.observers.watchers.forget(context.handle, context.session);
+    context.node.base.observers_mut().watchers.forget(context.handle, context.session);
     context.reply().ok();
     Ok(())
 }

@@ -8,21 +8,17 @@ use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Outcome, errors};
 use shoal_upstream::MISSING_SCRIPT;
 
-pub(super) fn begin(base: &mut Base) {
-    base.trial = base.is_cluster().then(Box::<Trial>::default);
-}
-
 /// Whether the running script or transaction must end, because it will be undone.
 #[inline]
 pub(super) fn has_failed(base: &Base) -> bool {
-    base.trial.as_ref().is_some_and(|trial| trial.verdict.is_some())
+    base.trial().is_some_and(|trial| trial.verdict.is_some())
 }
 
 /// Answers the call of an unknown script. A forwarding node can find it on another shard.
 pub(super) fn miss_script(context: &mut NodeContext<'_>) -> Outcome {
     let base = &mut context.node.base;
     let can_return = context.session.takes_trials() && base.is_cluster();
-    match &mut base.trial {
+    match base.trial_mut() {
         Some(trial) => trial.verdict = Some(MISSING_SCRIPT),
         None if can_return => give_back(context, MISSING_SCRIPT),
         None => return Err(errors::NO_SCRIPT),
@@ -33,16 +29,16 @@ pub(super) fn miss_script(context: &mut NodeContext<'_>) -> Outcome {
 /// Passes on the effects of a script or transaction, or undoes them. Its reply begins at `mark`.
 #[inline]
 pub(super) fn close_transaction(context: &mut NodeContext<'_>, mark: OutputPosition) {
-    if let Some(trial) = context.node.base.trial.take() {
+    if let Some(trial) = context.node.base.take_trial() {
         end(context, *trial, mark);
     }
-    context.node.base.changes.close_transaction();
+    context.node.base.changes_mut().close_transaction();
 }
 
 fn end(context: &mut NodeContext<'_>, trial: Trial, mark: OutputPosition) {
     if let Some(verdict) = trial.verdict {
-        trial.undo(&mut context.node.base.dataset);
-        context.node.base.changes.discard_collected();
+        trial.undo(context.node.base.dataset_mut());
+        context.node.base.changes_mut().discard_collected();
         context.session.output.truncate(mark);
         return give_back(context, verdict);
     }
@@ -51,7 +47,7 @@ fn end(context: &mut NodeContext<'_>, trial: Trial, mark: OutputPosition) {
             Withheld::Events(events) => {
                 let mut own = Some((context.handle, &mut *context.session));
                 let is_replica = context.node.base.is_replica();
-                publish_events(&mut context.node.base.core, &mut own, &events, is_replica);
+                publish_events(context.node.base.core_mut(), &mut own, &events, is_replica);
             }
             Withheld::Message { channel, message, is_sharded } => {
                 _ = pubsub::send(context, &channel, &message, is_sharded);

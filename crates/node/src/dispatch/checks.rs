@@ -32,7 +32,7 @@ impl Node {
             Source::File => return Ok(run_or_queue(session, command, command.flags)),
             Source::Unblocked(..) => self.check(now, session, keys, command.flags, false)?,
             Source::Transaction(_) => {
-                check_queued_rights(&mut self.base.core, now, session, command, &keys.request)?;
+                check_queued_rights(self.base.core_mut(), now, session, command, &keys.request)?;
             }
             Source::Script(rules) => {
                 let conditions = Conditions {
@@ -54,43 +54,43 @@ impl Node {
         keys: &RequestKeys<'_>,
     ) -> Result<Admission, Refusal> {
         let (command, base) = (keys.command, &mut self.base);
-        base.core.check_place(session, command, &keys.request)?;
+        base.core_mut().check_place(session, command, &keys.request)?;
         if !limit_clients(base, now, host, (handle, session), true) {
             return Ok(Admission::Closed);
         }
         // A load has its own error.
         if self.cluster.knowledge() != Knowledge::Informed
             && needs_shared_settings(session, command, &keys.request)
-            && !base.dataset.is_loading()
+            && !base.is_loading()
         {
             let is_overdue = self.cluster.knowledge() == Knowledge::Overdue;
             return if is_overdue { Err(UNINFORMED.into()) } else { Ok(Admission::Defer) };
         }
-        let may_evict = self.eviction.is_due(base, host) && !base.pauses.is_script_running();
+        let may_evict = self.eviction.is_due(base, host) && !base.is_script_running();
         let is_out_of_memory =
             may_evict && self.evict(now, host, Some((handle, session))) == Pressure::Failed;
         let base = &mut self.base;
         prepare_tracking(base, handle, session, command);
         self.scripts.set_out_of_memory(is_out_of_memory);
-        let flags = base.dataset.flags_of(command, &keys.request);
+        let flags = base.dataset().flags_of(command, &keys.request);
         match self.check(now, session, keys, flags, is_out_of_memory) {
-            Err(Refusal::Gate) if self.base.pauses.gate().is_some_and(|gate| !gate.refuses) => {
+            Err(Refusal::Gate) if self.base.pauses().gate().is_some_and(|gate| !gate.refuses) => {
                 return Ok(Admission::Defer);
             }
             // The target of a failover would send the client back until it is the primary.
             Err(Refusal::Redirect(_)) if self.replication.is_failing_over() => return Ok(Admission::Defer),
             checked => checked?,
         }
-        let pauses = &self.base.pauses;
+        let pauses = self.base.pauses();
         let must_wait = pauses.kind().is_some_and(|kind| {
             !matches!(session.kind, ClientKind::Replica | ClientKind::Member)
                 && is_paused(kind, session, command, flags)
-        }) || pauses.is_script_running() && session.kind == ClientKind::Import
+        }) || self.base.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
         Ok(if must_wait {
             Admission::Defer
-        } else if self.base.budget.pace.is_ahead(now.monotonic, session)
+        } else if self.base.budget().pace.is_ahead(now.monotonic, session)
             && writes_now(session, command, flags)
         {
             Admission::Slowed
@@ -113,9 +113,9 @@ impl Node {
         is_out_of_memory: bool,
     ) -> Result<(), Refusal> {
         let command = keys.command;
-        self.base.core.check_login(session, flags)?;
+        self.base.core().check_login(session, flags)?;
         check_protected(self.config(), session, command)?;
-        self.base.core.check_rights(now, session, command, &keys.request)?;
+        self.base.core_mut().check_rights(now, session, command, &keys.request)?;
         let lacks_memory = is_out_of_memory && wants_memory(session, command, flags);
         match session.kind {
             ClientKind::Import if lacks_memory => return Err(errors::OUT_OF_MEMORY.into()),
@@ -132,7 +132,7 @@ impl Node {
             self.base.is_cluster().then(|| self.cluster.router.check(&self.base, now, session, keys, flags));
         let misroute = route.and_then(Result::err);
         // ASK and TRYAGAIN show which keys exist.
-        if let Some(gate) = self.base.pauses.gate().filter(|_| !self.base.dataset.is_loading())
+        if let Some(gate) = self.base.pauses().gate().filter(|_| !self.base.is_loading())
             && matches!(misroute, None | Some(Misroute::HalfMoved | Misroute::Elsewhere { is_ask: true, .. }))
             && needed_access(session, command, flags)
                 .or(inspects_keys(command, &keys.request).then_some(Hold::All))
@@ -191,7 +191,7 @@ impl Node {
             }
         }
         let refuses_while_loading = match self.replication.load_kind() {
-            LoadKind::Hidden => self.base.dataset.is_loading() && !flags.contains(Flags::LOADING),
+            LoadKind::Hidden => self.base.is_loading() && !flags.contains(Flags::LOADING),
             LoadKind::Blocking => !flags.contains(Flags::LOADING),
             LoadKind::Async => flags.contains(Flags::NO_ASYNC_LOADING),
         };
@@ -285,13 +285,13 @@ pub(super) fn limit_clients(
     (handle, session): (Handle, &mut Session),
     is_measured: bool,
 ) -> bool {
-    if !base.core.client_memory_is_limited() {
+    if !base.core().client_memory_is_limited() {
         return true;
     }
     if is_measured {
-        base.core.record_own_memory(session);
+        base.core_mut().record_own_memory(session);
     }
-    base.core.evict_clients(now, host, Some((handle, session)));
+    base.core_mut().evict_clients(now, host, Some((handle, session)));
     session.close == Close::No
 }
 
@@ -299,16 +299,16 @@ pub(super) fn limit_clients(
 /// about keys that were removed by this step or by eviction precede the reply.
 #[inline]
 pub(super) fn prepare_tracking(base: &mut Base, handle: Handle, session: &mut Session, command: &Command) {
-    if base.observers.tracking.is_empty() {
+    if base.observers().tracking.is_empty() {
         return;
     }
-    let (observers, mut audience) = base.observers(Some((handle, session)));
+    let (observers, mut audience) = base.observers_with(Some((handle, session)));
     observers.tracking.apply_limit(&mut audience);
     // A suppressed reply takes all output since the beginning of the command with it. Then the messages follow later.
     let may_suppress_reply =
         session.reply_mode != ReplyMode::On || matches!(command.id, CommandId::ClientReply | CommandId::Exec);
-    if !base.core.pushes_after_reply.is_empty() && !may_suppress_reply {
-        session.output.append(&mut base.core.pushes_after_reply);
+    if !base.core().pushes_after_reply.is_empty() && !may_suppress_reply {
+        session.output.append(&mut base.core_mut().pushes_after_reply);
     }
 }
 
@@ -326,7 +326,7 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
     if session.transaction.is_some() && command.id != CommandId::Exec {
         return false;
     }
-    match keys.slot(base, session).and_then(|slot| base.pauses.hold_of(slot)) {
+    match keys.slot(base, session).and_then(|slot| base.pauses().hold_of(slot)) {
         Some(Hold::All) => true,
         Some(Hold::Writes) => is_paused(PauseKind::Writes, session, command, flags),
         None => false,

@@ -31,7 +31,7 @@ impl Node {
         if !self.requests.is_in_batch(handle) {
             return;
         }
-        let core = &self.base.core;
+        let core = self.base.core();
         let Some(session) = core.clients.session(handle) else {
             return self.requests.set_path(core, Path::Full);
         };
@@ -57,7 +57,7 @@ impl Node {
             scripts: _,
             spanning: _,
         } = self;
-        let config = &base.core.config;
+        let config = base.config();
         let is_redirected =
             session.choices.follows_redirects && replication.is_replica() && !base.is_cluster();
         let serves = !replication.is_stale(config)
@@ -67,10 +67,11 @@ impl Node {
             && replication.load_kind() == LoadKind::Hidden
             && !is_redirected;
         let is_ordinary =
-            session.is_idle() && session.tracking == TrackingSummary::OFF && base.core.is_admitted(session);
+            session.is_idle() && session.tracking == TrackingSummary::OFF && base.core().is_admitted(session);
         if !(is_ordinary && serves && base.is_idle() && persistence.is_idle(config) && cluster.is_idle()) {
             Path::Full
-        } else if base.needs_guards() || !base.core.is_unrestricted(session) || !replication.is_idle(config) {
+        } else if base.needs_guards() || !base.core().is_unrestricted(session) || !replication.is_idle(config)
+        {
             Path::Guarded
         } else {
             Path::Fast
@@ -104,11 +105,10 @@ impl Node {
         let base = &mut self.base;
         prepare_tracking(base, handle, session, command);
         let keys = RequestKeys::new(command, request);
-        let is_refused = base.core.find_denial(session, command, &request).is_some()
+        let is_refused = base.core().find_denial(session, command, &request).is_some()
             || base.is_cluster()
                 && self.cluster.router.check(base, now, session, &keys, command.flags).is_err()
-            || may_write(command, command.flags)
-                && self.replication.check_writable(&base.core.config).is_err();
+            || may_write(command, command.flags) && self.replication.check_writable(base.config()).is_err();
         if !is_refused {
             self.run_on_fast_path::<true>(now, host, (handle, session), command, request);
         }
@@ -149,7 +149,7 @@ impl Node {
         } else {
             self.run_on_fast_path::<false>(now, host, (handle, &mut session), command, request);
         }
-        if self.base.core.end_request(now, host, handle, session, false) {
+        if self.base.core_mut().end_request(now, host, handle, session, false) {
             self.requests.leave_short_paths();
             return RequestStatus::Blocked;
         }
@@ -168,21 +168,21 @@ impl Node {
     ) {
         let Some(handler) = shoal_store::commands::handler(command.id) else { return };
         let (began_us, base) = (self.requests.begin_command(host), &mut self.base);
-        let before = base.changes.has_consumers().then(|| {
-            base.changes.set_time(&base.core.config, now);
-            base.changes.positions()
+        let before = base.changes().has_consumers().then(|| {
+            base.set_time(now);
+            base.changes().positions()
         });
-        base.effects.reset();
-        base.effects.track_changed_keys = IS_GUARDED && base.needs_changed_keys(session);
+        base.effects_mut().reset();
+        base.effects_mut().track_changed_keys = IS_GUARDED && base.needs_changed_keys(session);
         let respects_no_touch = command.id != CommandId::Touch;
         let is_usual = respects_no_touch && !session.is_script;
         let access = if is_usual { self.requests.access() } else { base.access(session, respects_no_touch) };
         let waiting_bytes = session.output.len();
         self.run_on_keys(now, host, session, (command, request), handler, access);
         let duration_us = self.requests.end_command(host, began_us);
-        self.base.core.account(command, duration_us);
+        self.base.core_mut().account(command, duration_us);
         let reply_bytes = session.output.len().wrapping_sub(waiting_bytes);
-        if self.base.effects.long_read.is_some() {
+        if self.base.effects().long_read.is_some() {
             self.begin_long_read(
                 now,
                 host,
@@ -192,8 +192,8 @@ impl Node {
             );
         } else if self.requests.is_remarkable(duration_us, request.received_bytes().wrapping_add(reply_bytes))
         {
-            self.base.core.record_duration(now, session, command, &request, duration_us);
-            self.base.core.record_sizes(now, session, (command, &request), reply_bytes);
+            self.base.core_mut().record_duration(now, session, command, &request, duration_us);
+            self.base.core_mut().record_sizes(now, session, (command, &request), reply_bytes);
         }
         session.last_command = Some(command);
         self.record(handle, session, command, &request, before);

@@ -1,6 +1,7 @@
 //! Compares the fast and the guarded path with the full path. Two nodes run the same random commands, several in each batch.
 //! One of them always takes the full path.
 
+use crate::change_log::StreamLog;
 use crate::testing::Fixture;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::quoting::split_arguments;
@@ -123,26 +124,17 @@ fn observed_node(seed: u64) -> (Fixture, Handle) {
     let mut fixture = Fixture::with_configuration_and_seed(&directives, seed);
     let subscriber = fixture.connect();
     fixture.run_as(subscriber, "PSUBSCRIBE *");
-    fixture.node.base.changes.stream.begin_history(&mut fixture.node.base.rng);
+    fixture.node.base.change_history(StreamLog::begin_history);
     (fixture, subscriber)
 }
 
 fn stream_bytes(fixture: &Fixture) -> Vec<u8> {
-    fixture
-        .node
-        .base
-        .changes
-        .stream
-        .bytes()
-        .slices(1, usize::MAX)
-        .iter()
-        .flat_map(|part| part.to_vec())
-        .collect()
+    fixture.node.base.stream().bytes().slices(1, usize::MAX).iter().flat_map(|part| part.to_vec()).collect()
 }
 
 /// The statistics without times.
 fn counters(fixture: &Fixture) -> String {
-    let (stats, clients) = (&fixture.node.base.stats, &fixture.node.base.core.stats);
+    let (stats, clients) = (fixture.node.base.stats(), &fixture.node.base.core().stats);
     let commands: Vec<_> = clients
         .commands
         .0
@@ -156,7 +148,7 @@ fn counters(fixture: &Fixture) -> String {
         stats.keyspace_hits,
         stats.keyspace_misses,
         stats.expired_keys,
-        fixture.node.base.dataset.unsaved_changes()
+        fixture.node.base.dataset().unsaved_changes()
     )
 }
 

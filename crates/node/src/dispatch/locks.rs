@@ -41,7 +41,7 @@ pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys
             }
         }
     };
-    base.dataset.spans.must_wait(handle.0, need, slots)
+    base.dataset_mut().spans.must_wait(handle.0, need, slots)
 }
 
 fn add_slots(slots: &mut Slots, session: &Session, command: &Command, request: &Request<'_>) {

@@ -82,7 +82,7 @@ impl Node {
         if let Source::Unblocked(command, _) | Source::Transaction(command) = caller.source {
             return Ok(command);
         }
-        self.base.core.names.find(request).map_err(|(command, error)| {
+        self.base.core().names.find(request).map_err(|(command, error)| {
             self.requests.record_failed_effect(caller.session, command, request, &error);
             let is_of_script = matches!(caller.source, Source::Script(_));
             (command, if is_of_script { unknown_call(command.is_some()) } else { error })
@@ -99,13 +99,12 @@ impl Node {
     ) -> RequestStatus {
         match admission {
             Admission::Run => {
-                if let Some(trial) = &mut self.base.trial
+                if self.base.trial().is_some()
                     && !matches!(caller.source, Source::Connection)
                     && may_write(keys.command, keys.command.flags)
                     && !keys.command.has(Properties::SCRIPT)
                 {
-                    let database = caller.session.database;
-                    trial.keep_old_values(self.base.dataset.keys(), database, keys.command, &keys.request);
+                    self.base.keep_old_values(caller.session.database, keys.command, &keys.request);
                 }
                 let is_fast = if let Source::Script(rules) = &mut caller.source {
                     rules.keeps_fast_path(keys.command)
@@ -127,20 +126,16 @@ impl Node {
             Admission::Queue(flags) => {
                 let selected = selected_by(self.keyspace(), keys.command, &keys.request);
                 queue(caller.session, keys.command, flags, &keys.request, selected);
-                self.base.core.check_queue(now, host, caller.session);
+                self.base.core_mut().check_queue(now, host, caller.session);
             }
             // The reader of the primary's stream keeps the request and retries it.
             Admission::Defer if caller.session.kind == ClientKind::Primary => return RequestStatus::Deferred,
             Admission::Defer => {
-                self.base.pauses.defer(caller.handle, caller.session);
+                self.base.defer(caller.handle, &mut Some((caller.handle, caller.session)));
                 return RequestStatus::Deferred;
             }
             Admission::Slowed => {
-                self.base.stats.slowed_writes += 1;
-                match caller.session.kind {
-                    ClientKind::Primary => self.base.budget.pace.defer_stream(caller.handle, caller.session),
-                    _ => self.base.budget.pace.defer(caller.handle, caller.session),
-                }
+                self.base.slow_down(caller.handle, caller.session);
                 return RequestStatus::Deferred;
             }
             Admission::Locked => {
@@ -169,21 +164,21 @@ impl Node {
         if matches!(source, Source::File) {
             return;
         }
-        self.base.core.stats.count_error(&error.code());
+        self.base.core_mut().stats.count_error(&error.code());
         if matches!(source, Source::Transaction(_)) {
             return session.reply().error(&error);
         }
         session.spoil_transaction();
-        if !self.base.changes.is_collecting() {
-            self.base.observers.tracking.end_caching_word(handle, session, command);
+        if !self.base.changes().is_collecting() {
+            self.base.observers_mut().tracking.end_caching_word(handle, session, command);
         }
         if let Some(command) = command {
-            self.base.core.stats.command(command.id).rejected_calls += 1;
+            self.base.core_mut().stats.command(command.id).rejected_calls += 1;
         }
         // A refused EXEC ends the transaction. The reply says so, unless it is about the location of keys.
         if command.is_some_and(|command| command.id == CommandId::Exec) {
             session.transaction = None;
-            self.base.observers.watchers.forget(handle, session);
+            self.base.observers_mut().watchers.forget(handle, session);
             if !is_misroute {
                 // The error code is left out, because the reason is now a part of a sentence.
                 error = ErrorReply::with_words(

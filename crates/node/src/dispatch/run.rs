@@ -30,14 +30,14 @@ impl Node {
         let (command, request) = (keys.command, keys.request);
         let (handle, session): (Handle, &mut Session) = (caller.handle, caller.session);
         let began_us = self.requests.begin_command(host);
-        let (is_outermost, before) = (!self.base.changes.is_collecting(), self.base.changes.positions());
-        self.base.changes.set_time(&self.base.core.config, now);
-        self.base.effects.reset();
-        self.base.effects.track_changed_keys = self.base.needs_changed_keys(session);
-        let watch_changes = (!self.base.observers.watchers.is_empty()).then(|| {
+        let (is_outermost, before) = (!self.base.changes().is_collecting(), self.base.changes().positions());
+        self.base.set_time(now);
+        self.base.effects_mut().reset();
+        self.base.effects_mut().track_changed_keys = self.base.needs_changed_keys(session);
+        let watch_changes = (!self.base.observers().watchers.is_empty()).then(|| {
             let emptied =
                 databases_to_be_emptied(self.keyspace().database_count(), session, command.id, &request);
-            let (observers, mut audience) = self.base.observers(Some((handle, session)));
+            let (observers, mut audience) = self.base.observers_with(Some((handle, session)));
             observers.watchers.foresee(&mut audience, now, &emptied)
         });
         let is_counted =
@@ -48,7 +48,7 @@ impl Node {
             Some(handler) => {
                 let reads_other_keys = matches!(command.id, CommandId::Sort | CommandId::SortRo);
                 let denies_other_keys =
-                    reads_other_keys && !self.base.core.allows_every_key(session, command, &request);
+                    reads_other_keys && !self.base.core().allows_every_key(session, command, &request);
                 let access =
                     Access { denies_other_keys, ..self.base.access(session, command.id != CommandId::Touch) };
                 self.run_on_keys(now, host, session, (command, request), handler, access)
@@ -56,7 +56,7 @@ impl Node {
             None => self.run_on_node(now, host, (handle, session), command, request),
         };
         if let Some(changes) = watch_changes.filter(|_| is_good) {
-            Watchers::apply(&mut self.base.observers(Some((handle, session))).1, changes);
+            Watchers::apply(&mut self.base.observers_with(Some((handle, session))).1, changes);
         }
         let earlier_us =
             if let Source::Unblocked(_, spent_us) = caller.source { Some(spent_us) } else { None };
@@ -65,10 +65,10 @@ impl Node {
         if let (Some(slot), Some(stats)) = (slot, self.cluster.slot_stats_mut()) {
             stats.count(slot, SlotCost::of(&request, reply_bytes, duration_us));
         }
-        let is_complete = self.base.effects.long_read.is_none();
-        if !session.is_internal && !session.is_script && self.base.effects.block.is_none() {
+        let is_complete = self.base.effects().long_read.is_none();
+        if !session.is_internal && !session.is_script && self.base.effects().block.is_none() {
             if is_complete {
-                self.base.core.record_sizes(now, session, (command, &request), reply_bytes);
+                self.base.core_mut().record_sizes(now, session, (command, &request), reply_bytes);
             }
             rank_keys(&mut self.base, session, keys, duration_us, reply_bytes);
         }
@@ -89,7 +89,7 @@ impl Node {
         if is_good && command.has(Properties::FLUSH) {
             let Parts { below, persistence, cluster, .. } = &mut self.parts(now, host);
             let is_saved = command.id == CommandId::Flushall && !session.is_internal;
-            let (observers, mut audience) = below.observers(Some((handle, session)));
+            let (observers, mut audience) = below.observers_with(Some((handle, session)));
             observers.tracking.invalidate_all(&mut audience);
             if is_saved {
                 persistence.save_emptiness(below);
@@ -117,7 +117,7 @@ impl Node {
         if outcome.is_ok() && error_count == 0 {
             return true;
         }
-        code.into_iter().for_each(|code| self.base.core.stats.count_error(code));
+        code.into_iter().for_each(|code| self.base.core_mut().stats.count_error(code));
         self.record_failure(host, session, command, &request, outcome);
         false
     }
@@ -132,7 +132,7 @@ impl Node {
         call: (&'static Command, &Request<'_>),
         first: (u64, usize),
     ) {
-        let Some(read) = self.base.effects.long_read.take() else { return };
+        let Some(read) = self.base.effects_mut().long_read.take() else { return };
         let running = Running::new(*read, session, call, first);
         // A reply behind forwarded requests waits in their queue, which has no gaps.
         if self.cluster.forwarding.as_ref().is_some_and(|forwarding| forwarding.owes_replies(handle)) {
@@ -155,7 +155,7 @@ impl Node {
         session.traffic.commands += 1;
         self.base.record(Cause::Command(command, request), Some((handle, session)));
         // WAIT and WAITAOF need these positions. The effects of a transaction reach the change log only at its end.
-        let after = self.base.changes.positions();
+        let after = self.base.changes().positions();
         if let Some(before) = before.filter(|before| *before != after) {
             session.last_write.offset = after.0;
             if after.1 != before.1 {
@@ -197,13 +197,13 @@ impl Node {
     ) {
         if let Err(error) = outcome {
             session.reply().error(&error);
-            self.base.core.stats.count_error(&error.code());
+            self.base.core_mut().stats.count_error(&error.code());
             self.requests.record_failed_effect(session, Some(command), request, &error);
         }
-        if let Some(problem) = self.base.effects.refusal.take() {
+        if let Some(problem) = self.base.effects_mut().refusal.take() {
             host.log(LogLevel::Verbose, &format!("A payload was refused: {problem}"));
         }
-        self.base.core.stats.command(command.id).failed_calls += 1;
+        self.base.core_mut().stats.command(command.id).failed_calls += 1;
     }
 
     /// Updates the statistics of a command, or blocks the client if the command has to wait. Shows the command to the clients in
@@ -216,24 +216,30 @@ impl Node {
         duration_us: u64,
         has_waited: bool,
     ) {
-        let (command, request, Base { core, observers, effects, pauses, dataset, .. }) =
-            (keys.command, &keys.request, &mut self.base);
+        let (command, request, base) = (keys.command, &keys.request, &mut self.base);
         // A suspended script counts when it has finished.
-        if session.is_internal || pauses.is_script_running() && session.is_blocked {
+        if session.is_internal || base.is_script_running() && session.is_blocked {
             return;
         }
-        match effects.block.take() {
+        match base.effects_mut().block.take() {
             Some(block) => {
-                observers.blocking.begin(now, (handle, session), command, request, block, duration_us);
+                base.observers_mut().blocking.begin(
+                    now,
+                    (handle, session),
+                    command,
+                    request,
+                    block,
+                    duration_us,
+                );
             }
-            None => core.account(command, duration_us),
+            None => base.core_mut().account(command, duration_us),
         }
         let is_shown = !command.flags.intersects(Flags(Flags::SKIP_MONITOR.0 | Flags::ADMIN.0));
-        if is_shown && !has_waited && !dataset.is_loading() {
-            core.show_to_monitors(now, handle, session, command, request);
+        if is_shown && !has_waited && !base.is_loading() {
+            base.core_mut().show_to_monitors(now, handle, session, command, request);
         }
-        if !session.is_blocked && effects.long_read.is_none() {
-            core.record_duration(now, session, command, request, duration_us);
+        if !session.is_blocked && base.effects().long_read.is_none() {
+            base.core_mut().record_duration(now, session, command, request, duration_us);
         }
     }
 }
@@ -243,16 +249,9 @@ fn rank_keys(base: &mut Base, session: &Session, keys: &RequestKeys<'_>, cpu_us:
     if !base.is_ranking_keys() {
         return;
     }
-    let (command, request, mut key_count) = (keys.command, &keys.request, 0);
-    shoal_protocol::keys::for_each(command, request, |_| key_count += 1);
     let slot = base.is_cluster().then(|| keys.slot(base, session)).flatten();
-    let cost = Cost { cpu_us, network_bytes: (request.encoded_bytes() + reply_bytes) as u64 };
-    if let Some(hot_keys) = base.hot_keys.as_mut().filter(|_| key_count > 0)
-        && hot_keys.count(cost, slot, &mut base.rng)
-    {
-        let hasher = base.dataset.keys().hasher();
-        shoal_protocol::keys::for_each(command, request, |key| hot_keys.rank(hasher, key, cost, key_count));
-    }
+    let cost = Cost { cpu_us, network_bytes: (keys.request.encoded_bytes() + reply_bytes) as u64 };
+    base.rank_keys(keys.command, &keys.request, slot, cost);
 }
 
 #[inline]

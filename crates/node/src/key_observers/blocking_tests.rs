@@ -30,7 +30,7 @@ fn clients_are_served_in_the_order_they_came() {
     assert_eq!(fixture.received(clients[2]), ["[\"k\", \"d\"]"]);
     // Served clients can send further commands.
     fixture.check_as(clients[0], "PING", "+PONG");
-    assert!(fixture.node.base.observers.blocking.is_empty());
+    assert!(fixture.node.base.observers().blocking.is_empty());
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn disconnected_clients_stop_waiting() {
     assert!(!fixture.is_connected(clients[1]));
     fixture.check("RPUSH k x", ":1");
     assert_eq!(fixture.received(clients[2]), ["[\"k\", \"x\"]"]);
-    assert!(fixture.node.base.observers.blocking.is_empty() && fixture.node.next_deadline().is_none());
+    assert!(fixture.node.base.observers().blocking.is_empty() && fixture.node.next_deadline().is_none());
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn a_new_role_unblocks_and_disconnects_clients() {
         assert!(!fixture.is_connected(client));
     }
     assert!(
-        fixture.node.base.observers.blocking.is_empty() && fixture.node.replication.waits.count() == (0, 0)
+        fixture.node.base.observers().blocking.is_empty() && fixture.node.replication.waits.count() == (0, 0)
     );
     let text = fixture.text("INFO errorstats");
     assert!(text.contains("errorstat_UNBLOCKED:count=2"), "{text}");
@@ -303,5 +303,5 @@ fn claim_wakes_when_an_entry_is_idle_or_given_back() {
     fixture.run_as(waiter, "XREADGROUP GROUP g b BLOCK 0 CLAIM 1500 STREAMS s >");
     fixture.check("XNACK s g FAIL IDS 1 1", ":1");
     assert_eq!(fixture.received(waiter).len(), 1);
-    assert_eq!(fixture.node.base.observers.blocking.next_deadline(), None);
+    assert_eq!(fixture.node.base.observers().blocking.next_deadline(), None);
 }

@@ -19,19 +19,19 @@ impl ConfigFile {
     /// # Errors
     /// A description of the failure. The file is unchanged.
     pub fn rewrite(&mut self, below: &mut Below<'_>, all: bool) -> Result<(), String> {
-        let path = below.base.core.config.file.path.as_deref().ok_or("no file is open")?;
-        let users = below.base.core.user_lines()?;
+        let path = below.base.config().file.path.as_deref().ok_or("no file is open")?;
+        let users = below.base.core().user_lines()?;
         // Without a change, the `user` lines stay where they are.
-        let has_same_users = below.base.core.config.file.has_includes
-            && below.base.core.users.lines().eq(self.saved_users.iter().cloned());
+        let has_same_users = below.base.config().file.has_includes
+            && below.base.core().users.lines().eq(self.saved_users.iter().cloned());
         let users = if has_same_users { None } else { Some(users) };
         let old = below.host.configuration().read(path)?;
         let is_missing = old.is_none();
         let old = old.unwrap_or_default();
         let text = if all {
-            below.base.core.config.rewrite_all(&old, users.as_deref())
+            below.base.config().rewrite_all(&old, users.as_deref())
         } else {
-            below.base.core.config.rewrite(&old, users.as_deref())
+            below.base.config().rewrite(&old, users.as_deref())
         };
         // The mode of a file without a secret says nothing about who may read one.
         if is_missing || has_secret(&text) && !has_secret(&old) {
@@ -39,8 +39,8 @@ impl ConfigFile {
         } else {
             below.host.configuration().write(path, &text)?;
         }
-        below.base.core.config.rewritten();
-        self.saved_users = below.base.core.users.lines().collect();
+        below.core_mut().config.rewritten();
+        self.saved_users = below.base.core().users.lines().collect();
         Ok(())
     }
 }

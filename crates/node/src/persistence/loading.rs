@@ -126,7 +126,7 @@ impl StartupLoad {
                 ("disk", place.map(|place| (place, loaded.expired_names.clone())))
             }
         };
-        below.dataset.set_loading(false);
+        below.dataset_mut().set_loading(false);
         let seconds = below.now.monotonic.since(self.began.monotonic).as_secs_f64();
         below.notice(&format!("DB loaded from {origin}: {seconds:.3} seconds"));
         Ok(restored)
@@ -141,7 +141,7 @@ impl StartupLoad {
 pub(crate) fn load_again(below: &mut Below<'_>, replace: bool) -> Result<(), String> {
     let mut loader = Loader::new(LoadOptions { replace, ..load_options(below, below.now) });
     let mut feed =
-        |bytes: &[u8]| below.base.dataset.load(&mut loader, bytes).map_err(|error| error.to_string());
+        |bytes: &[u8]| below.base.dataset_mut().load(&mut loader, bytes).map_err(|error| error.to_string());
     below.host.snapshots().read(&mut feed)?;
     if !feed(&[])? {
         return Err("the file ends too early".to_owned());
@@ -149,7 +149,7 @@ pub(crate) fn load_again(below: &mut Below<'_>, replace: bool) -> Result<(), Str
     let loaded = loader.loaded();
     if !replace {
         let mut codes = loaded.functions.iter();
-        let result = codes.try_for_each(|code| below.dataset.libraries.check_is_new(code));
+        let result = codes.try_for_each(|code| below.dataset().libraries.check_is_new(code));
         result.map_err(|error| String::from_utf8_lossy(error.reason()).into_owned())?;
     }
     below.keep_beside_keys(loaded, true);
@@ -161,8 +161,8 @@ fn load_options(base: &Base, now: Now) -> LoadOptions {
     let drop_expired = !base.is_replica() && !base.is_cluster();
     LoadOptions {
         drop_expired,
-        check_checksum: base.core.config.rdbchecksum,
-        ..base.dataset.load_options(now)
+        check_checksum: base.config().rdbchecksum,
+        ..base.dataset().load_options(now)
     }
 }
 

@@ -34,7 +34,7 @@ impl Persistence {
         Self {
             saves: Saves::new(now),
             aof: Aof::default(),
-            config_file: ConfigFile::new(&base.core),
+            config_file: ConfigFile::new(base.core()),
             startup_load: None,
             kept_file: None,
         }
@@ -74,14 +74,14 @@ impl Persistence {
         if below.snapshots().is_saving() {
             below.cancel_snapshot();
         }
-        if !below.core.config.save.0.is_empty() && !below.dataset.is_loading() {
+        if !below.config().save.0.is_empty() && !below.is_loading() {
             // The failure is in the log. The next save point tries again.
             let _ = self.save_now(below);
         }
     }
 
     pub fn begin_load(&mut self, base: &mut Base, load: StartupLoad) {
-        base.dataset.set_loading(true);
+        base.dataset_mut().set_loading(true);
         self.startup_load = Some(load);
     }
 
@@ -90,20 +90,20 @@ impl Persistence {
     /// # Errors
     /// The snapshot cannot be renamed, so the next one would replace it.
     pub fn give_up_load(&mut self, below: &mut Below<'_>) -> Result<(), String> {
-        if below.core.config.appendonly {
+        if below.config().appendonly {
             self.aof.give_up();
         } else {
-            let name = below.core.config.dbfilename.clone();
+            let name = below.config().dbfilename.clone();
             let kept = damaged_name(&name, below.now);
             below.host.configuration().rename(&name, &kept)?;
             below.warn(&format!("The file {name} is kept as {kept}. Delete it when the shard is well."));
         }
         self.startup_load = None;
-        let empty = below.dataset.keys().empty_like();
-        drop(below.dataset.replace_keys(empty));
+        let empty = below.keys().empty_like();
+        drop(below.dataset_mut().replace_keys(empty));
         below.keep_beside_keys(&Loaded::default(), false);
-        below.dataset.count_saved(u64::MAX);
-        below.dataset.set_loading(false);
+        below.dataset_mut().count_saved(u64::MAX);
+        below.dataset_mut().set_loading(false);
         Ok(())
     }
 

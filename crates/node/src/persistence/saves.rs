@@ -75,11 +75,11 @@ impl Saves {
     /// A description of the failure. The log already contains it.
     pub fn save_now(&mut self, below: &mut Below<'_>, aof: &Aof) -> Result<(), String> {
         let context = aof.snapshot_context(below);
-        match below.host.snapshots().save(below.base.dataset.keys(), &context) {
+        match below.host.snapshots().save(below.base.keys(), &context) {
             Ok(_) => {
                 below.notice("DB saved on disk");
                 self.is_file_for_replicas = false;
-                below.dataset.count_saved(u64::MAX);
+                below.dataset_mut().count_saved(u64::MAX);
                 self.saved(below.now);
                 Ok(())
             }
@@ -98,7 +98,7 @@ impl Saves {
         self.is_scheduled = false;
         self.last_try_at = Some(below.now.monotonic);
         self.is_file_for_replicas = false;
-        self.begin(below, aof, SnapshotTarget::File, below.dataset.options().rdb_version).inspect_err(
+        self.begin(below, aof, SnapshotTarget::File, below.dataset().options().rdb_version).inspect_err(
             |reason| {
                 self.failures += 1;
                 below.warn(&format!("Can't save in background: {reason}"));
@@ -121,7 +121,7 @@ impl Saves {
         context.options.store.rdb_version = version;
         let start = below.begin_snapshot(target, &context)?;
         self.running_since = Some(below.now.monotonic);
-        self.changes_in_running = below.dataset.unsaved_changes();
+        self.changes_in_running = below.dataset().unsaved_changes();
         let what =
             if target == SnapshotTarget::File { "Background saving" } else { "Background RDB transfer" };
         below.notice(&format!("{what} started {}", start.writer()));
@@ -145,7 +145,7 @@ impl Saves {
             (SnapshotTarget::File, Ok(report)) => {
                 below.notice("DB saved on disk");
                 below.notice("Background saving terminated with success");
-                below.dataset.count_saved(self.changes_in_running);
+                below.dataset_mut().count_saved(self.changes_in_running);
                 self.last_copied_bytes = report.copied_bytes;
                 self.saved(below.now);
             }
@@ -167,8 +167,8 @@ impl Saves {
     /// with `rdb-del-sync-files`, and only if persistence is off.
     pub fn remove_sync_file(&mut self, below: &mut Below<'_>, aof: &Aof) {
         if !self.is_file_for_replicas
-            || !below.core.config.rdb_del_sync_files
-            || !below.core.config.save.0.is_empty()
+            || !below.config().rdb_del_sync_files
+            || !below.config().save.0.is_empty()
             || aof.is_enabled()
             || below.snapshots().running().is_some()
         {
@@ -184,7 +184,7 @@ impl Saves {
 
     /// Begins a snapshot if a save point is reached, or if one has been asked for.
     pub fn save_if_due(&mut self, below: &mut Below<'_>, aof: &Aof) {
-        if below.snapshots().running().is_some() || below.dataset.is_loading() {
+        if below.snapshots().running().is_some() || below.is_loading() {
             return;
         }
         let tried_ms_ago = self.last_try_at.map_or(u64::MAX, |at| below.now.monotonic.ms_since(at));
@@ -192,8 +192,8 @@ impl Saves {
             return;
         }
         let saved_ms_ago = below.now.monotonic.ms_since(self.last_save_at);
-        let due = below.core.config.save.0.iter().find(|point| {
-            below.dataset.unsaved_changes() >= point.changes
+        let due = below.config().save.0.iter().find(|point| {
+            below.dataset().unsaved_changes() >= point.changes
                 && saved_ms_ago > point.seconds.saturating_mul(1000)
         });
         if let Some(point) = due {
@@ -218,7 +218,7 @@ impl Saves {
         lines.field("current_fork_perc", Hundredths(percent, ""));
         lines.field("current_save_keys_processed", progress.keys);
         lines.field("current_save_keys_total", total);
-        lines.field("rdb_changes_since_last_save", below.dataset.unsaved_changes());
+        lines.field("rdb_changes_since_last_save", below.dataset().unsaved_changes());
         lines.field("rdb_bgsave_in_progress", u8::from(running_s.is_some()));
         lines.field("rdb_last_save_time", self.last_save_unix_s);
         lines.field("rdb_last_bgsave_status", status(!self.has_failed()));
@@ -248,7 +248,7 @@ mod tests {
     fn a_failed_snapshot_is_retried_later_and_keeps_its_changes() {
         let mut ground = Ground::new("save 1 1");
         let (mut saves, aof) = (Saves::new(ground.host.clock), Aof::default());
-        ground.base.dataset.count_changes(3);
+        ground.base.dataset_mut().count_changes(3);
         for (wait_ms, result, unsaved) in
             [(1001, Err("full".to_owned()), 3), (RETRY_AFTER_MS + 1, Ok(SnapshotReport::default()), 0)]
         {
@@ -260,7 +260,7 @@ mod tests {
             let snapshot = ground.end_snapshot();
             saves.snapshot_ended(&mut ground.below(), snapshot, &result);
             assert_eq!(
-                (saves.has_failed(), ground.base.dataset.unsaved_changes()),
+                (saves.has_failed(), ground.base.dataset().unsaved_changes()),
                 (result.is_err(), unsaved)
             );
         }

@@ -79,7 +79,7 @@ impl Failover {
             return Err(TARGET_NOT_ONLINE);
         }
         below.notice(&format!("FAILOVER requested to {}.", failover.goal()));
-        below.pauses.begin(PauseReason::Failover, PauseKind::Writes, Monotonic(u64::MAX));
+        below.begin_pause(PauseReason::Failover, PauseKind::Writes, Monotonic(u64::MAX));
         Ok(failover)
     }
 
@@ -111,9 +111,8 @@ impl Failover {
             return None;
         }
         if self.deadline.is_none_or(|deadline| deadline > below.now.monotonic) {
-            let is_synced = |replica: &Replica| {
-                replica.is_online() && replica.ack_offset == below.changes.stream.offset()
-            };
+            let is_synced =
+                |replica: &Replica| replica.is_online() && replica.ack_offset == below.stream().offset();
             let (address, replica) =
                 self.candidates(below, primary).find(|(_, replica)| is_synced(replica))?;
             self.target = Some((address.to_owned(), replica.port));
@@ -136,7 +135,7 @@ impl Failover {
         let all = primary
             .replicas()
             .iter()
-            .map(|(handle, replica)| (replica.address(base.core.clients.session(handle)), replica));
+            .map(|(handle, replica)| (replica.address(base.session(handle)), replica));
         all.filter(|(address, replica)| {
             self.target
                 .as_ref()

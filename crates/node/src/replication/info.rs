@@ -13,7 +13,7 @@ pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut Str
     for (index, (handle, replica)) in primary.replicas().iter().enumerate() {
         let Some(state) = replica.state() else { continue };
         let lag_s = if replica.is_online() { below.now.monotonic.ms_since(replica.ack_at) / 1000 } else { 0 };
-        let (address, port) = (replica.address(below.core.clients.session(handle)), replica.port);
+        let (address, port) = (replica.address(below.session(handle)), replica.port);
         let (offset, kind) = (replica.ack_offset, replica.channel_kind());
         let _ = write!(
             text,
@@ -28,9 +28,9 @@ pub(super) fn readers_info(below: &Below<'_>, primary: &Primary, text: &mut Stri
     if backups > 0 {
         let _ = write!(text, "connected_backups:{backups}\r\n");
     }
-    if wants_good_replicas(&below.core.config) {
+    if wants_good_replicas(below.config()) {
         let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.replicas().good_count());
-        let _ = write!(text, "min_replicas_to_write:{}\r\n", below.core.config.min_replicas_to_write);
+        let _ = write!(text, "min_replicas_to_write:{}\r\n", below.config().min_replicas_to_write);
     }
 }
 
@@ -46,7 +46,7 @@ pub(super) fn stream_info(base: &Base, primary: &Primary, failover_state: &str, 
          repl_backlog_size:{}\r\nrepl_backlog_first_byte_offset:{}\r\nrepl_backlog_histlen:{}\r\n",
         end - 1,
         i32::from(first.is_some()),
-        base.core.config.repl_backlog_size_bytes,
+        base.config().repl_backlog_size_bytes,
         first.unwrap_or(0),
         first.map_or(0, |first| end - first),
     );
@@ -55,12 +55,12 @@ pub(super) fn stream_info(base: &Base, primary: &Primary, failover_state: &str, 
 pub(super) fn reply_role(base: &Base, primary: &Primary, reply: &mut Reply<'_>) {
     reply.array(3);
     reply.bulk(b"master");
-    reply.integer(base.changes.stream.offset().cast_signed());
+    reply.integer(base.stream().offset().cast_signed());
     let online: Vec<_> = primary.replicas().iter().filter(|(_, replica)| replica.is_online()).collect();
     reply.array(online.len());
     for (handle, replica) in online {
         reply.array(3);
-        reply.bulk(replica.address(base.core.clients.session(handle)).as_bytes());
+        reply.bulk(replica.address(base.session(handle)).as_bytes());
         reply.bulk(replica.port.to_string().as_bytes());
         reply.bulk(replica.ack_offset.to_string().as_bytes());
     }

@@ -26,6 +26,7 @@ pub(crate) use replica::{LoadKind, PrimaryConnection, ReplicaLink, Stop};
 pub(crate) use waits::{AofWait, NEVER_CONFIRMED, NO_AOF, Wait};
 
 use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
+use crate::change_log::StreamLog;
 use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
 use quorum::Wiring;
@@ -67,8 +68,9 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    pub fn new(base: &Base, now: Monotonic) -> Self {
-        let (config, guard) = (&base.core.config, Guard::new(base.rng.clone().fork().next_u64()));
+    pub fn new(base: &mut Base, now: Monotonic) -> Self {
+        let guard = Guard::new(base.rng().clone().fork().next_u64());
+        let config = base.config();
         let permit = if config.durability == Durability::Async { Permit::Any } else { Permit::Nothing };
         Self {
             primary: Primary::new(now),
@@ -106,7 +108,7 @@ impl Replication {
 
     /// Begins or ends the promise after a change of `durability`. In a transaction, that waits for the end of the turn.
     pub fn follow_durability(&mut self, below: &mut Below<'_>, aof: &mut Aof) {
-        if !below.changes.is_collecting() {
+        if !below.changes().is_collecting() {
             let (quorum, mut wiring) = self.wiring(aof);
             quorum.follow_directive(below, &mut wiring);
         }
@@ -146,7 +148,7 @@ impl Replication {
     /// The reason why this node cannot serve its stream now. A voter serves it without a link, because its candidate may need it.
     pub fn refusal_to_synchronise(&self, base: &Base) -> Option<&'static str> {
         let is_voting = matches!(self.quorum.notice(), Some(Notice::Candidate(_)))
-            && base.changes.stream.known_offset().is_some();
+            && base.stream().known_offset().is_some();
         if self.is_failing_over() {
             Some("NOMASTERLINK Can't SYNC while failing over")
         } else if self.quorum.is_candidate() {
@@ -254,7 +256,7 @@ impl Replication {
         handle: Handle,
         bytes: &[u8],
     ) {
-        below.stats.replication_input_bytes += bytes.len() as u64;
+        below.stats_mut().replication_input_bytes += bytes.len() as u64;
         let Some(replica_link) = &mut self.replica_link else { return };
         let answer = replica_link.input(below, persistence, &mut self.guard, handle, bytes);
         let is_failover = self.failover.as_ref().is_some_and(Failover::is_in_progress);
@@ -279,7 +281,7 @@ impl Replication {
 
     /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered meanwhile.
     pub fn load_piece(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
-        if let Some(replica_link) = self.replica_link.as_mut().filter(|_| !below.pauses.is_script_running()) {
+        if let Some(replica_link) = self.replica_link.as_mut().filter(|_| !below.is_script_running()) {
             replica_link.load_piece(below, persistence, &mut self.guard);
         }
     }
@@ -301,11 +303,11 @@ impl Replication {
     pub fn tick(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.waits.expire(below, &self.primary, &persistence.aof);
         self.advance_failover(below);
-        let has_disk = persistence.check_disk(&below.core.config).is_ok();
+        let has_disk = persistence.check_disk(below.config()).is_ok();
         let (quorum, wiring) = self.wiring(&mut persistence.aof);
         quorum.review_outage(below.now.monotonic, &wiring, has_disk);
         self.primary.close_replicas_over_soft_limit(below);
-        let is_durable = below.core.config.durability != Durability::Async;
+        let is_durable = below.is_durable();
         let confirmed = is_durable.then(|| self.quorum.leading().and_then(Leading::confirmed).unwrap_or(0));
         primary::mark_stream(below, self.primary.replicas(), confirmed);
         if below.now.monotonic < self.next_cron_at {
@@ -320,19 +322,17 @@ impl Replication {
 
     /// Takes over the results of loading the files at the start.
     pub fn restore(&mut self, below: &mut Below<'_>, restored: Restored) {
-        self.guard
-            .record_start(!below.dataset.keys().is_empty(), restored.as_ref().map(|(place, _)| place.offset));
+        self.guard.record_start(!below.keys().is_empty(), restored.as_ref().map(|(place, _)| place.offset));
         let Some((place, expired)) = restored else { return };
         // Without its selected database, the stream cannot be continued.
-        let database = usize::try_from(place.database)
-            .ok()
-            .filter(|index| *index < below.dataset.keys().database_count());
+        let database =
+            usize::try_from(place.database).ok().filter(|index| *index < below.keys().database_count());
         if let (Some(id), Some(database)) = (ReplicationId::parse(&place.id), database) {
-            below.changes.stream.restore(id, place.offset, database);
+            below.stream_mut().restore(id, place.offset, database);
             self.primary.keep_backlog(below.now.monotonic);
         }
-        let word: &[u8] = if below.dataset.options().lazy_expire { b"UNLINK" } else { b"DEL" };
-        expired.iter().for_each(|(database, key)| below.changes.add_own(*database, [word, key]));
+        let word: &[u8] = if below.dataset().options().lazy_expire { b"UNLINK" } else { b"DEL" };
+        expired.iter().for_each(|(database, key)| below.changes_mut().add_own(*database, [word, key]));
     }
 
     /// Follows a primary, as the cluster state machine has ordered. Does nothing if this node follows it already.
@@ -382,13 +382,13 @@ impl Replication {
             begin_own_stream(below, &mut self.primary);
         }
         if reason == Reason::User {
-            below.core.config.replica_of.0 = None;
+            below.core_mut().config.replica_of.0 = None;
         }
     }
 
     /// The replication status for the cluster state machine.
     pub fn status(&self, below: &Below<'_>) -> NodeStatus {
-        let (now, started_at) = (below.now.monotonic, below.core.started_at.monotonic);
+        let (now, started_at) = (below.now.monotonic, below.core().started_at.monotonic);
         let connection = self.connection();
         let standing = connection.map(PrimaryConnection::standing);
         // During a full synchronisation, the node has no usable dataset. With offset 0, it receives no clients and cannot win
@@ -396,11 +396,10 @@ impl Replication {
         let is_filling = connection.is_some_and(PrimaryConnection::is_synchronising);
         let never_up = PrimaryLink::Down { since_ms: now.ms_since(started_at) };
         NodeStatus {
-            replication_offset: if is_filling { 0 } else { below.changes.stream.offset() },
+            replication_offset: if is_filling { 0 } else { below.stream().offset() },
             primary_link: connection.and_then(|connection| connection.link_status(now)).unwrap_or(never_up),
             has_caught_up: standing.is_some_and(|standing| standing != Standing::NeverUp),
-            is_without_data: below.dataset.is_loading()
-                || !below.changes.stream.has_backlog() && below.dataset.keys().is_empty(),
+            is_without_data: below.is_loading() || !below.stream().has_backlog() && below.keys().is_empty(),
             has_keys_of_shard: self.guard.has_keys_of_shard(below, standing),
             members: self.quorum.member_count(),
             is_unable: self.quorum.is_unable(),
@@ -466,7 +465,7 @@ impl Replication {
     }
 
     fn info_of_any_role(&self, below: &Below<'_>, text: &mut String) {
-        let has_started_empty = !self.guard.has_started_with_keys() && !below.dataset.is_loading();
+        let has_started_empty = !self.guard.has_started_with_keys() && !below.is_loading();
         let _ = write!(text, "started_empty:{}\r\n", i32::from(has_started_empty));
         self.quorum.info(below, text);
     }
@@ -502,15 +501,14 @@ impl Replication {
             (!self.is_replica(), self.primary.replicas().readers().next().is_some());
         self.replica_link.take().into_iter().for_each(|mut old| old.connection.drop_link(below));
         let permit = self.quorum.follow(below, &mut self.primary);
-        let blocked: Vec<Handle> = below.observers.blocking.iter().map(|(handle, ..)| handle).collect();
+        let blocked: Vec<Handle> = below.observers().blocking.iter().map(|(handle, ..)| handle).collect();
         for handle in blocked {
-            let follows =
-                below.core.clients.session(handle).is_some_and(|session| session.choices.follows_redirects);
+            let follows = below.session(handle).is_some_and(|session| session.choices.follows_redirects);
             if follows && !below.is_cluster() {
                 end_blocking(below, handle, Some(redirection_to((address, port))));
             } else {
                 end_blocking(below, handle, Some(ROLE_CHANGED));
-                below.core.close(handle, Close::AfterReply);
+                below.core_mut().close(handle, Close::AfterReply);
             }
         }
         self.waits.abort(below);
@@ -519,11 +517,11 @@ impl Replication {
                 "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be \
                  able to synchronize with the new master with just a partial transfer.",
             );
-            below.changes.stream.demote(has_replicas);
+            below.stream_mut().demote(has_replicas);
         }
         if reason == Reason::User {
             self.guard.consent(was_primary);
-            below.core.config.replica_of.0 = Some((address.to_owned(), port));
+            below.core_mut().config.replica_of.0 = Some((address.to_owned(), port));
         }
         self.replica_link
             .insert(ReplicaLink::new(address, port, below.now.monotonic, permit))
@@ -533,11 +531,10 @@ impl Replication {
 
 /// Continues the stream of another node under a new replication ID.
 fn begin_own_stream(below: &mut Below<'_>, primary: &mut Primary) {
-    below.dataset.own_keys().clear();
-    let stream = &mut below.base.changes.stream;
-    let (old, end) = (stream.id(), stream.end());
-    stream.promote(&mut below.base.rng);
-    let id = stream.id();
+    below.dataset_mut().own_keys().clear();
+    let (old, end) = (below.stream().id(), below.stream().end());
+    below.change_history(StreamLog::promote);
+    let id = below.stream().id();
     below.warn(&format!(
         "Setting secondary replication ID to {old}, valid up to offset: {end}. New replication ID is {id}"
     ));

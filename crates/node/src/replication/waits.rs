@@ -104,7 +104,7 @@ impl Waits {
 
     /// Ends the waits of clients whose writes have reached enough replicas.
     pub fn serve(&mut self, base: &mut Base, primary: &Primary, aof: &Aof) {
-        let has_aof = base.core.config.appendonly;
+        let has_aof = base.config().appendonly;
         self.end_some(base, |wait| {
             if wait.aof.is_some_and(|aof| aof.is_local_wanted) && !has_aof {
                 return Some(Err(NO_AOF));
@@ -143,7 +143,7 @@ impl Waits {
 
     /// Ends all waits with an error and closes their connections, because the role of this node changes.
     pub(super) fn abort(&mut self, base: &mut Base) {
-        self.waits.iter().for_each(|wait| base.core.close(wait.handle, Close::AfterReply));
+        self.waits.iter().for_each(|wait| base.core_mut().close(wait.handle, Close::AfterReply));
         self.end_some(base, |_| Some(Err(ROLE_CHANGED)));
     }
 
@@ -157,15 +157,15 @@ impl Waits {
 }
 
 fn unblock(base: &mut Base, handle: Handle, outcome: &Result<WaitProgress, ErrorReply>) {
-    let Some(session) = base.core.clients.session_mut(handle) else { return };
+    let Some(session) = base.session_mut(handle) else { return };
     session.is_blocked = false;
     match outcome {
         Ok(progress) => progress.reply(&mut session.reply()),
         Err(error) => {
             session.reply().error(error);
-            base.core.stats.count_error(&error.code());
+            base.core_mut().stats.count_error(&error.code());
         }
     }
-    base.core.clients.mark_pending(handle);
+    base.core_mut().clients.mark_pending(handle);
     base.ask(Action::Resume(handle));
 }

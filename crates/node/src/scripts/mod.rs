@@ -169,12 +169,12 @@ impl Scripts {
 
     pub fn suspend(&mut self, base: &mut Base, script: Box<Suspended>) {
         self.suspended = Some(script);
-        base.pauses.set_script_running(true);
+        base.set_script_running(true);
     }
 
     /// Takes the suspended script out to continue it.
     pub fn resume(&mut self, base: &mut Base) -> Option<Box<Suspended>> {
-        base.pauses.set_script_running(false);
+        base.set_script_running(false);
         self.suspended.take()
     }
 

@@ -62,7 +62,7 @@ impl Rules {
         (session, keys): (&Session, &RequestKeys<'_>),
         flags: ScriptFlags,
     ) -> Result<Self, ErrorReply> {
-        let (config, is_read_only) = (&below.core.config, keys.command.flags.contains(Flags::READONLY));
+        let (config, is_read_only) = (below.config(), keys.command.flags.contains(Flags::READONLY));
         let has_declared = !flags.contains(ScriptFlags::UNDECLARED);
         let (is_obeyed, is_stale) = (is_obeyed(session), conditions.replication.is_stale(config));
         let writes = !flags.contains(ScriptFlags::NO_WRITES);
@@ -99,10 +99,10 @@ impl Rules {
             arrived_keys: session.is_asking.then(|| named_keys(keys)),
             has_written: false,
             may_call_all: scripts.may_call_all,
-            caller_line: if below.core.is_unrestricted(session) {
+            caller_line: if below.core().is_unrestricted(session) {
                 Vec::new()
             } else {
-                below.core.line_for_log(below.now, session)
+                below.core().line_for_log(below.now, session)
             },
             uses_fast_path: false,
         })
@@ -135,18 +135,18 @@ impl Rules {
         if flags.contains(Flags::NOSCRIPT) && !self.may_call_all {
             return Err(NOT_IN_SCRIPTS);
         }
-        if !flags.contains(Flags::STALE) && conditions.replication.is_stale(&base.core.config) {
+        if !flags.contains(Flags::STALE) && conditions.replication.is_stale(base.config()) {
             return Err(ErrorReply::new("ERR Can not execute the command on a stale replica"));
         }
-        check_permission(&mut base.core, now, session, keys, self.is_read_only, &self.caller_line)?;
+        check_permission(base.core_mut(), now, session, keys, self.is_read_only, &self.caller_line)?;
         let is_obeyed = is_obeyed(session);
         if !self.has_written {
             if flags.contains(Flags::WRITE) && !is_obeyed {
-                if base.is_replica() && base.core.config.replica_read_only {
+                if base.is_replica() && base.config().replica_read_only {
                     return Err(errors::READ_ONLY);
                 }
-                conditions.persistence.check_disk(&base.core.config)?;
-                conditions.replication.check_writable(&base.core.config)?;
+                conditions.persistence.check_disk(base.config())?;
+                conditions.replication.check_writable(base.config())?;
             }
             if self.denies_memory && flags.contains(Flags::DENYOOM) {
                 return Err(errors::OUT_OF_MEMORY);
@@ -155,7 +155,7 @@ impl Rules {
         }
         if base.is_cluster() && !is_obeyed {
             let checked = self.check_slot(base, conditions.cluster, now, session, keys);
-            if let Some(trial) = base.trial.as_mut().filter(|_| checked.is_err()) {
+            if let Some(trial) = base.trial_mut().filter(|_| checked.is_err()) {
                 trial.verdict = Some(CROSS_SHARD);
             }
             return checked;
@@ -181,7 +181,7 @@ impl Rules {
                 "ERR Script attempted to access keys that do not hash to the same slot",
             ));
         }
-        let is_trial = base.trial.is_some();
+        let is_trial = base.trial().is_some();
         if is_trial
             && (uses_all_keys(command)
                 || reads_other_keys(command, &keys.request)
@@ -189,13 +189,13 @@ impl Rules {
         {
             return Err(misroute_error(Misroute::Split));
         }
-        if base.has_locks() || is_trial && base.pauses.holds_slots() {
+        if base.has_locks() || is_trial && base.pauses().holds_slots() {
             // The script has waited for the slot of its declared keys.
             let is_taken = match keys.slot(base, session).filter(|slot| Some(*slot) != self.slot) {
                 Some(slot) => {
-                    base.dataset.spans.is_locked(slot) || is_trial && base.pauses.hold_of(slot).is_some()
+                    base.dataset().spans.is_locked(slot) || is_trial && base.pauses().hold_of(slot).is_some()
                 }
-                None => command.has(Properties::FLUSH) && !base.dataset.spans.locked().is_empty(),
+                None => command.has(Properties::FLUSH) && !base.dataset().spans.locked().is_empty(),
             };
             if is_taken {
                 return Err(ErrorReply::new(
@@ -248,10 +248,10 @@ fn check_writing_script(
     is_read_only: bool,
 ) -> Result<(), ErrorReply> {
     if !is_obeyed {
-        if base.is_replica() && base.core.config.replica_read_only {
+        if base.is_replica() && base.config().replica_read_only {
             return Err(ErrorReply::new("READONLY Can not run script with write flag on readonly replica"));
         }
-        if let Err(error) = conditions.persistence.check_disk(&base.core.config) {
+        if let Err(error) = conditions.persistence.check_disk(base.config()) {
             let hint = "Writable scripts are blocked. Use 'no-writes' flag for read only scripts.";
             return Err(ErrorReply::from(format!("{error} {hint}")));
         }
@@ -259,7 +259,7 @@ fn check_writing_script(
     if is_read_only {
         return Err(ErrorReply::new("ERR Can not execute a script with write flag using *_ro command."));
     }
-    if is_obeyed { Ok(()) } else { conditions.replication.check_writable(&base.core.config) }
+    if is_obeyed { Ok(()) } else { conditions.replication.check_writable(base.config()) }
 }
 
 fn misroute_error(misroute: Misroute) -> ErrorReply {

@@ -281,7 +281,7 @@ fn a_snapshot_can_hold_functions_alone() {
         let tool = fixture.connect();
         fixture.check_as(tool, &format!("REPLCONF rdb-only 1 rdb-filter-only {filter}"), "+OK");
         fixture.send_as(tool, &["SYNC"]);
-        let bytes = fixture.node.base.core.output_mut(tool).unwrap().to_vec();
+        let bytes = fixture.node.base.core_mut().output_mut(tool).unwrap().to_vec();
         let start = bytes.iter().position(|&byte| byte == b'\n').unwrap() + 1;
         assert_eq!(bytes[..start], *format!("${}\r\n", bytes.len() - start).as_bytes());
         let mut reader = shoal_formats::rdb::RdbReader::new(true);

@@ -11,9 +11,9 @@ fn one_child_runs_and_freezes_the_pages_until_its_end() {
     below.begin_snapshot(SnapshotTarget::AofBase, &context).unwrap();
     assert!(below.begin_snapshot(SnapshotTarget::File, &context).is_err());
     below.cancel_snapshot();
-    assert!(below.dataset.keys().frozen_pages && !below.snapshots().is_saving());
+    assert!(below.keys().frozen_pages && !below.snapshots().is_saving());
     assert!(below.end_snapshot().unwrap().is_cancelled);
-    assert!(!below.dataset.keys().frozen_pages && below.end_snapshot().is_none());
+    assert!(!below.keys().frozen_pages && below.end_snapshot().is_none());
 }
 
 /// A node whose snapshot has begun, and whose thread writes nothing. It has 40 strings of 1 MB and a large list.

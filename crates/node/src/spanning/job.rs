@@ -129,7 +129,7 @@ impl Job {
     }
 
     fn session<'a>(&self, below: &'a Below<'_>) -> Option<&'a Session> {
-        below.core.clients.session(self.order.client).filter(|session| session.id == self.order.client_id)
+        below.session(self.order.client).filter(|session| session.id == self.order.client_id)
     }
 
     fn begin(&mut self, below: &mut Below<'_>, tools: &mut Tools) -> State {
@@ -151,7 +151,7 @@ impl Job {
             .filter(|(command, _)| matches!(command.id, CommandId::Evalsha | CommandId::EvalshaRo));
         let mut digests: BTreeSet<Digest> =
             calls.filter_map(|(_, words)| parse_digest(words.get(1))).collect();
-        digests.retain(|digest| self.order.lacks_script || below.dataset.scripts.text(digest).is_none());
+        digests.retain(|digest| self.order.lacks_script || below.dataset().scripts.text(digest).is_none());
         if digests.is_empty() {
             return State::Due;
         }
@@ -211,11 +211,12 @@ impl Job {
         }
         for text in questions.iter().filter_map(|(_, _, reply)| bulk(reply.as_ref()?)) {
             // A text with errors stays unknown.
-            _ = below.dataset.scripts.add(digest_of(text), text, false);
+            _ = below.dataset_mut().scripts.add(digest_of(text), text, false);
         }
         for (link, digest, reply) in &questions {
             let is_missing = reply.as_ref().is_some_and(|reply| reply.starts_with(b"-NOSCRIPT"));
-            if let Some(text) = below.dataset.scripts.text(digest).filter(|_| is_missing).map(<[u8]>::to_vec)
+            if let Some(text) =
+                below.dataset().scripts.text(digest).filter(|_| is_missing).map(<[u8]>::to_vec)
             {
                 links.send_words(below, *link, None, &[b"SCRIPT".as_slice(), b"LOAD", &text]);
             }
@@ -265,7 +266,7 @@ impl Job {
         if is_gone {
             run.attempt.abort(Failure::Refused(Vec::new()));
         }
-        let limit_ms = node.below().core.config.cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS);
+        let limit_ms = node.below().config().cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS);
         let Some(result) = run.advance(node, tools, &self.order, limit_ms) else {
             self.wake_at = run.wake_at;
             return (State::Running(run), false);
@@ -343,7 +344,7 @@ impl Job {
             Failure::Refused(text) => return self.refuse(node, &text),
             Failure::Unknown | Failure::RepliesLost => return self.end(node, &error_reply(&UNKNOWN), &[]),
         };
-        node.below().stats.span_retries += 1;
+        node.below().stats_mut().span_retries += 1;
         self.wake_at = now.plus_ms(delay_ms);
         State::Due
     }
@@ -377,11 +378,11 @@ impl Job {
 
     /// Counts the span, and adds it to the slow log with its keys and its number of shards.
     fn record(&self, below: &mut Below<'_>, run: &Run) {
-        below.stats.span_commits += 1;
+        below.stats_mut().span_commits += 1;
         let since = if run.wait.is_some() { run.began_at } else { self.began_at };
         let duration_us = below.now.monotonic.0.saturating_sub(since.0);
-        let is_slow = u64::try_from(below.core.config.slowlog_log_slower_than_us)
-            .is_ok_and(|limit| duration_us >= limit);
+        let is_slow =
+            u64::try_from(below.config().slowlog_log_slower_than_us).is_ok_and(|limit| duration_us >= limit);
         let (command, mut words) = match self.order.requests.as_slice() {
             _ if !is_slow => return,
             [(command, words)] if !self.order.is_transaction() => {
@@ -401,14 +402,14 @@ impl Job {
         };
         words.truncate(LOGGED_KEYS_MAX);
         words.push(format!("... (across {} shards)", run.attempt.participants().count()).into_bytes());
-        let Some(session) = below.core.clients.take(self.order.client) else { return };
-        below.base.core.record_if_slow(
+        let Some(session) = below.core_mut().clients.take(self.order.client) else { return };
+        below.base.core_mut().record_if_slow(
             below.now,
             &session,
             (command, &OwnedRequest::new(words).as_request()),
             duration_us,
         );
-        below.core.clients.put_back(self.order.client, session);
+        below.core_mut().clients.put_back(self.order.client, session);
     }
 
     /// Ends with an error for a span that was not applied.
@@ -416,7 +417,7 @@ impl Job {
         let is_discarded =
             self.order.is_transaction() && (text.starts_with(b"NOPERM") || text.starts_with(b"OOM"));
         let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
-        node.below().stats.forwarding_errors += 1;
+        node.below().stats_mut().forwarding_errors += 1;
         self.end(node, &[start, text, b"\r\n"].concat(), &[])
     }
 

@@ -110,7 +110,7 @@ impl Links {
 
     fn open(&mut self, below: &mut Below<'_>, peer: Peer, usage: Usage) -> LinkId {
         let ticket = below.new_ticket();
-        let config = &below.core.config;
+        let config = below.config();
         let address =
             below.view().and_then(|view| Some(address_of(view, config, view.node_by_name(&peer.0)?)));
         let greeting =
@@ -227,10 +227,10 @@ impl Links {
 
     pub fn opened(&mut self, below: &mut Below<'_>, id: LinkId, identity: Identity) -> Option<Handle> {
         let link = self.links.get_mut(&id)?;
-        let mut session = below.base.core.new_session(below.now, identity);
+        let mut session = below.base.core_mut().new_session(below.now, identity);
         session.kind = ClientKind::Server;
         session.is_authenticated = true;
-        let handle = *link.handle.insert(below.core.clients.insert(session));
+        let handle = *link.handle.insert(below.core_mut().clients.insert(session));
         self.flush(below, id);
         Some(handle)
     }
@@ -297,13 +297,8 @@ impl Links {
         if let Some(link) = self.links.get_mut(&id).filter(|link| !link.unsent.is_empty())
             && let Some(handle) = link.handle
         {
-            below
-                .core
-                .clients
-                .session_mut(handle)
-                .into_iter()
-                .for_each(|session| session.output.append(&mut link.unsent));
-            below.core.clients.mark_pending(handle);
+            below.session_mut(handle).into_iter().for_each(|session| session.output.append(&mut link.unsent));
+            below.core_mut().clients.mark_pending(handle);
         }
     }
 }

@@ -88,7 +88,7 @@ impl Spanning {
     /// Begins new jobs, and continues those with replies or a timeout.
     pub fn work(&mut self, node: &mut dyn Surroundings) {
         let mut due = self.tools.links.take_news();
-        let inputs = node.forwarding().map(|(forwarding, below)| forwarding.take_span_inputs(&below.core));
+        let inputs = node.forwarding().map(|(forwarding, below)| forwarding.take_span_inputs(below.core()));
         for input in inputs.into_iter().flatten() {
             due.extend(self.take_input(&mut node.below(), input).map(Owner::Job));
         }
@@ -104,9 +104,9 @@ impl Spanning {
 
     /// Ends silent branches, and looks after the records that they leave.
     pub fn tick(&mut self, below: &mut Below<'_>) {
-        if !below.dataset.spans.is_idle() {
+        if !below.dataset().spans.is_idle() {
             let now = below.now.monotonic;
-            below.dataset.spans.tick(now);
+            below.dataset_mut().spans.tick(now);
         }
         self.recoveries.tick(below, &mut self.tools.links);
         self.tools.links.tick(below);
@@ -175,9 +175,9 @@ impl Spanning {
 }
 
 pub(crate) fn info(base: &Base, lines: &mut Lines) {
-    let spans = &base.dataset.spans;
-    lines.field("span_commits", base.stats.span_commits);
-    lines.field("span_retries", base.stats.span_retries);
+    let spans = &base.dataset().spans;
+    lines.field("span_commits", base.stats().span_commits);
+    lines.field("span_retries", base.stats().span_retries);
     lines.field("span_locked_slots", spans.locked().len());
     lines.field("span_prepared", spans.ledger().prepared().count());
     lines.field("span_decisions", spans.ledger().decided().count());

@@ -84,13 +84,12 @@ impl Program {
         let mut items = Vec::new();
         for (command, words) in &order.requests {
             let request = words.request();
-            below.base.core.check_rights(below.now, &session, command, &request)?;
+            below.base.core_mut().check_rights(below.now, &session, command, &request)?;
             let step = SlotCommand {
                 is_resp3: session.is_resp3,
                 ..SlotCommand::of(session.database, words.clone())
             };
-            session.database =
-                selected_by(below.dataset.keys(), command, &request).unwrap_or(session.database);
+            session.database = selected_by(below.keys(), command, &request).unwrap_or(session.database);
             items.push(if command.has(Properties::SCRIPT) {
                 keys::for_each(command, &request, |key| slots.insert(key_slot(key)));
                 Item::Script(command, step)
@@ -265,10 +264,10 @@ impl Scratch for EmptyKeys<'_> {
     }
 
     fn run(&mut self, step: &SlotCommand) -> Scratched {
-        let Base { core, dataset, rng, .. } = self.base;
+        let core = self.base.core();
         let request = step.words.request();
         let Some(command) = find_command(core, &request) else { return Scratched::default() };
-        let own = dataset.keys();
+        let own = self.base.keys();
         let keys = self
             .keys
             .get_or_insert_with(|| Keyspace::new(own.database_count(), Layout::Single, own.hasher()));
@@ -279,6 +278,7 @@ impl Scratch for EmptyKeys<'_> {
         effects.skip_propagation = true;
         effects.track_changed_keys = true;
         effects.track_events = reads_other_keys;
+        let (dataset, rng) = self.base.dataset_and_rng();
         let conditions = Conditions { now: self.now, options: dataset.options(), rng, access };
         let reply = run_privately(keys, conditions, &mut effects, command, step);
         let misses = effects.events.into_iter().filter(|event| event.class == EventClass::KeyMiss);

@@ -31,10 +31,10 @@ impl Recoveries {
         for (_, running) in self.0.extract_if(.., |_, running| is_late(running)).collect::<Vec<_>>() {
             links.close(below, running.link);
         }
-        if !below.has_locks() || below.dataset.is_loading() {
+        if !below.has_locks() || below.is_loading() {
             return;
         }
-        let new = below.dataset.spans.orphans().filter(|recovery| !self.0.contains_key(&recovery.id()));
+        let new = below.dataset().spans.orphans().filter(|recovery| !self.0.contains_key(&recovery.id()));
         for recovery in new.take(RUNNING_MAX.saturating_sub(self.0.len())).collect::<Vec<_>>() {
             self.send(below, links, recovery);
         }

@@ -225,7 +225,7 @@ impl Run {
         if !self.program.only_reply().map_or(!wait.takes, is_null) {
             return;
         }
-        let database = below.core.clients.session(order.client).map_or(0, |session| session.database);
+        let database = below.session(order.client).map_or(0, |session| session.database);
         for (peer, slots) in self.attempt.participants() {
             let keys: Vec<Vec<u8>> =
                 wait.keys.iter().filter(|key| slots.contains(key_slot(key))).cloned().collect();

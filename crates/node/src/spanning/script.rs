@@ -88,7 +88,7 @@ impl Script {
         step: &SlotCommand,
         place: usize,
     ) -> Result<Box<Self>, ErrorReply> {
-        let version = || below.core.config.reported_redis_version.clone();
+        let version = || below.config().reported_redis_version.clone();
         let new = || Compiler { scripts: ScriptCache::new(version()), libraries: Libraries::new(version()) };
         let mut compiler = interpreters.spare.pop().unwrap_or_else(new);
         interpreters.running += 1;
@@ -184,7 +184,7 @@ impl Compiler {
             arguments: words.skip(key_count),
             is_resp3: step.is_resp3,
         };
-        let limit = configured_limit(&below.core.config);
+        let limit = configured_limit(below.config());
         let begun = match &name {
             ScriptName::Script(digest) => self.scripts.begin(digest, invocation, limit),
             ScriptName::Function(name) => self.libraries.begin(name, invocation, limit),
@@ -199,19 +199,19 @@ impl Compiler {
         command: &Command,
         source: &[u8],
     ) -> Result<(ScriptName, ScriptFlags), ErrorReply> {
-        let dataset = &mut below.base.dataset;
         let digest = match command.id {
             CommandId::Eval | CommandId::EvalRo => {
                 let digest = digest_of(source);
-                dataset.scripts.add(digest, source, false)?;
+                below.dataset_mut().scripts.add(digest, source, false)?;
                 digest
             }
             CommandId::Evalsha | CommandId::EvalshaRo => parse_digest(source).ok_or(errors::NO_SCRIPT)?,
             _ => {
-                let function = dataset.libraries.function(source).ok_or(NO_FUNCTION)?;
-                let code = dataset.libraries.code_of(function).ok_or(NO_FUNCTION)?;
+                let shared = &below.base.dataset().libraries;
+                let function = shared.function(source).ok_or(NO_FUNCTION)?;
+                let code = shared.code_of(function).ok_or(NO_FUNCTION)?;
                 if self.libraries.function(source).and_then(|own| self.libraries.code_of(own)) != Some(code) {
-                    let limit = Some(configured_limit(&below.base.core.config));
+                    let limit = Some(configured_limit(below.base.config()));
                     let codes = [code.to_vec()];
                     // An older library can have a function of the same name.
                     if self.libraries.restore(below.host, &codes, Joining::Replace, limit).is_err() {
@@ -221,7 +221,11 @@ impl Compiler {
                 return Ok((ScriptName::Function(function.name.clone()), function.flags));
             }
         };
-        self.scripts.add(digest, dataset.scripts.use_text(&digest).ok_or(errors::NO_SCRIPT)?, false)?;
+        self.scripts.add(
+            digest,
+            below.dataset_mut().scripts.use_text(&digest).ok_or(errors::NO_SCRIPT)?,
+            false,
+        )?;
         Ok((ScriptName::Script(digest), self.scripts.flags(&digest).ok_or(errors::NO_SCRIPT)?))
     }
 }
@@ -243,7 +247,7 @@ impl Serving<'_> {
     fn begin_command(&mut self, request: Request<'_>, is_resp3: bool) -> Result<Option<Vec<u8>>, ErrorReply> {
         let Below { base, now, .. } = self.node.below();
         let command =
-            base.core.names.find(&request).map_err(|(command, _)| unknown_call(command.is_some()))?;
+            base.core().names.find(&request).map_err(|(command, _)| unknown_call(command.is_some()))?;
         // Other writes without keys would change only this node.
         let is_for_node =
             command.flags.contains(Flags::WRITE) && command.key_specs.is_empty() && !uses_all_keys(command);
@@ -251,22 +255,22 @@ impl Serving<'_> {
             return Err(NOT_IN_SCRIPTS);
         }
         self.client.session.database = self.state.database;
-        let line = if base.core.is_unrestricted(&self.client.session) {
+        let line = if base.core().is_unrestricted(&self.client.session) {
             Vec::new()
         } else {
-            base.core.line_for_log(now, &self.client.session)
+            base.core().line_for_log(now, &self.client.session)
         };
         let keys = RequestKeys::new(command, request);
-        check_permission(&mut base.core, now, &self.client.session, &keys, self.state.is_read_only, &line)?;
+        check_permission(base.core_mut(), now, &self.client.session, &keys, self.state.is_read_only, &line)?;
         let ignores_memory = self.state.ignores_memory;
         let step = SlotCommand { is_resp3, ignores_memory, ..SlotCommand::of(self.state.database, request) };
-        if let Some(database) = selected_by(base.dataset.keys(), command, &request) {
+        if let Some(database) = selected_by(base.keys(), command, &request) {
             self.state.database = database;
             return Ok(Some(b"+OK\r\n".to_vec()));
         }
         if command.id == CommandId::Publish {
             self.results.messages.push((self.state.place, step));
-            return Ok(Some(integer_reply(base.core.count_receivers(request.argument(1), false) as i64)));
+            return Ok(Some(integer_reply(base.core().count_receivers(request.argument(1), false) as i64)));
         }
         self.state.plan = Plan::new(command, step.clone());
         let Some(plan) = &self.state.plan else {
@@ -312,8 +316,8 @@ impl Server for Serving<'_> {
 
     fn may_run(&mut self, request: &Request<'_>) -> Option<bool> {
         let below = self.node.below();
-        let command = below.core.names.find(request).map_or_else(|(command, _)| command, Some)?;
-        Some(below.core.find_denial(&self.client.session, command, request).is_none())
+        let command = below.core().names.find(request).map_or_else(|(command, _)| command, Some)?;
+        Some(below.core().find_denial(&self.client.session, command, request).is_none())
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {

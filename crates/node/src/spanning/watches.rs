@@ -34,7 +34,7 @@ impl Watches {
         keys: impl Iterator<Item = &'a [u8]>,
     ) -> Vec<LinkId> {
         let watch = self.0.entry(client).or_default();
-        let database = below.core.clients.session(client).map_or(0, |session| session.database).to_string();
+        let database = below.session(client).map_or(0, |session| session.database).to_string();
         let mut awaited = Vec::new();
         for key in keys {
             let slot = key_slot(key);

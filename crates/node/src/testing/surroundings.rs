@@ -56,7 +56,7 @@ impl Io<Node> for Surroundings<'_> {
             if !self.clients.contains_key(&client) {
                 continue;
             }
-            let close = node.base.core.close_of(client);
+            let close = node.base.core().close_of(client);
             if close == Close::AfterReply {
                 self.collect(node, client);
             }
@@ -81,7 +81,11 @@ impl Surroundings<'_> {
     pub fn execute(&mut self, node: &mut Node, client: Handle, request: OwnedRequest) {
         /// The counters that each recorded change increases.
         fn recorded_changes(node: &Node) -> [u64; 3] {
-            [node.base.dataset.unsaved_changes(), node.base.stats.expired_keys, node.base.stats.evicted_keys]
+            [
+                node.base.dataset().unsaved_changes(),
+                node.base.stats().expired_keys,
+                node.base.stats().evicted_keys,
+            ]
         }
 
         self.measure_memory(node);
@@ -108,7 +112,7 @@ impl Surroundings<'_> {
 
     /// Moves the output of the node to the client.
     pub fn collect(&mut self, node: &mut Node, client: Handle) {
-        let Some(output) = node.base.core.output_mut(client) else { return };
+        let Some(output) = node.base.core_mut().output_mut(client) else { return };
         let bytes = output.to_vec();
         output.consume(bytes.len());
         if let Some(client_side) = self.clients.get_mut(&client) {
@@ -124,7 +128,7 @@ impl Surroundings<'_> {
                 database.for_each(|entry| key_bytes += entry.size_bytes(0));
             }
             let client_bytes: usize =
-                node.base.core.clients.iter().map(|(_, session)| own_bytes(session)).sum();
+                node.base.core().clients.iter().map(|(_, session)| own_bytes(session)).sum();
             self.host.facts.used_memory_bytes = base_bytes + (key_bytes + client_bytes) as u64;
         }
     }

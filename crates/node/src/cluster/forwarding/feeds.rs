@@ -55,7 +55,7 @@ impl Feeds {
             self.topics.insert(topic.clone(), now.plus_ms(WAIT_MS));
             for feed in &mut self.feeds {
                 feed.unconfirmed.insert(topic.clone());
-                feed.send(&mut below.core, upstream, &request(&topic, true));
+                feed.send(below.core_mut(), upstream, &request(&topic, true));
             }
             self.connect(below, upstream);
         }
@@ -85,7 +85,7 @@ impl Feeds {
         let is_complete = self.feeds.iter().all(|feed| feed.unconfirmed.is_empty());
         let now = below.now.monotonic;
         while let Some((expected, _)) = self.waiting.pop_front_if(|(_, until)| is_complete || *until <= now) {
-            upstream.answer(&mut below.core, &expected, Answer::Reply(b""));
+            upstream.answer(below.core_mut(), &expected, Answer::Reply(b""));
         }
     }
 
@@ -133,12 +133,12 @@ impl Feeds {
                 });
             }
             for link in former.into_iter().filter_map(|feed| feed.link) {
-                upstream.close_aside(&mut below.core, link);
+                upstream.close_aside(below.core_mut(), link);
             }
         }
         for feed in &mut self.feeds {
             if feed.retry_at.take_if(|at| *at <= now).is_some() {
-                feed.subscribe(&mut below.core, upstream);
+                feed.subscribe(below.core_mut(), upstream);
             }
         }
     }
@@ -147,12 +147,12 @@ impl Feeds {
         let now = below.now.monotonic;
         self.sweep_at = now.plus_ms(SWEEP_MS);
         let is_unused = |(kind, name): &Topic, since: &mut Monotonic| {
-            now.ms_since(*since) >= SWEEP_MS && subscribers(&below.core, *kind, name).is_empty()
+            now.ms_since(*since) >= SWEEP_MS && subscribers(below.core(), *kind, name).is_empty()
         };
         for (topic, _) in Vec::from_iter(self.topics.extract_if(.., is_unused)) {
             for feed in &mut self.feeds {
                 feed.unconfirmed.remove(&topic);
-                feed.send(&mut below.core, upstream, &request(&topic, false));
+                feed.send(below.core_mut(), upstream, &request(&topic, false));
             }
         }
     }
@@ -196,8 +196,8 @@ fn subscribers(core: &ClientCore, kind: Channel, name: &[u8]) -> Vec<Handle> {
 }
 
 fn deliver(below: &mut Below<'_>, kind: Channel, name: &[u8], words: &[&[u8]]) {
-    for client in subscribers(&below.core, kind, name) {
-        below.core.push_to(client, None, |reply| {
+    for client in subscribers(below.core(), kind, name) {
+        below.core_mut().push_to(client, None, |reply| {
             reply.push(words.len());
             words.iter().for_each(|word| reply.bulk(word));
         });

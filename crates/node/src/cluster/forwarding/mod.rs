@@ -101,21 +101,21 @@ impl Forwarding {
 
     pub fn has_work(&self, base: &Base) -> bool {
         self.relay
-            .can_resume(&base.core, &self.upstream, |client| self.upstream.clients().has_enough(client, 2))
+            .can_resume(base.core(), &self.upstream, |client| self.upstream.clients().has_enough(client, 2))
     }
 
     /// Follows the cluster, sends held requests, and resumes clients.
     pub fn work(&mut self, below: &mut Below<'_>) {
         let now = below.now;
         self.follow_view(below, false);
-        self.context(&mut below.core).work(now);
-        self.upstream.send_due(&mut below.core, now);
+        self.context(below.core_mut()).work(now);
+        self.upstream.send_due(below.core_mut(), now);
         self.feeds.work(below, &mut self.upstream);
         self.surveys.work(below, &mut self.upstream);
         self.settle(below);
         let (upstream, mut resumed) = (&self.upstream, Vec::new());
         self.relay.resume(
-            &mut below.core,
+            below.core_mut(),
             upstream,
             |_, client| upstream.clients().has_enough(client, 2),
             |client| resumed.push(client),
@@ -124,9 +124,9 @@ impl Forwarding {
         if std::mem::take(&mut self.has_new_output) {
             check_output_limits(below);
         }
-        if below.core.config.timeout_seconds > 0 && self.awake_at <= now.monotonic {
+        if below.config().timeout_seconds > 0 && self.awake_at <= now.monotonic {
             self.awake_at = now.monotonic.plus_ms(AWAKE_MS);
-            self.keep_awake(&mut below.core, now);
+            self.keep_awake(below.core_mut(), now);
         }
     }
 
@@ -137,13 +137,13 @@ impl Forwarding {
     }
 
     pub fn link_opened(&mut self, below: &mut Below<'_>, link: LinkId, identity: Identity) -> Option<Handle> {
-        self.upstream.set_greeting(peers::greeting(&below.core.config));
-        self.upstream.open_link(&mut below.base.core, below.now, link, identity)
+        self.upstream.set_greeting(peers::greeting(below.config()));
+        self.upstream.open_link(below.base.core_mut(), below.now, link, identity)
     }
 
     /// Ends the forwarded commands that wait without the right to do so.
     pub fn users_changed(&mut self, below: &mut Below<'_>) {
-        self.upstream.end_forbidden_waits(&mut below.base.core, below.now);
+        self.upstream.end_forbidden_waits(below.base.core_mut(), below.now);
         self.settle(below);
     }
 
@@ -152,12 +152,12 @@ impl Forwarding {
     }
 
     pub fn link_failed(&mut self, below: &mut Below<'_>, link: LinkId, reason: &str) {
-        self.upstream.link_failed(&mut below.base.core, below.now, link, reason);
+        self.upstream.link_failed(below.base.core_mut(), below.now, link, reason);
         self.settle(below);
     }
 
     pub fn link_input(&mut self, below: &mut Below<'_>, link: LinkId, bytes: &[u8]) {
-        self.context(&mut below.base.core).link_input(below.now, link, bytes, |_, _| {});
+        self.context(below.base.core_mut()).link_input(below.now, link, bytes, |_, _| {});
         self.has_new_output = true;
         self.settle(below);
     }
@@ -165,22 +165,22 @@ impl Forwarding {
     /// Handles the end of any connection. Its session has left the table of clients.
     pub fn disconnected(&mut self, below: &mut Below<'_>, handle: Handle, session: &Session) {
         if session.kind == ClientKind::Server {
-            self.upstream.link_ended(&mut below.base.core, below.now, handle);
+            self.upstream.link_ended(below.base.core_mut(), below.now, handle);
         } else if session.identity.is_forwarding {
-            self.context(&mut below.core).forget(handle);
+            self.context(below.core_mut()).forget(handle);
             self.end_watch(handle);
         }
         self.settle(below);
     }
 
     pub fn protocol_error(&mut self, base: &mut Base, client: Handle, error: ProtocolError) {
-        self.context(&mut base.core).protocol_error(client, error);
+        self.context(base.core_mut()).protocol_error(client, error);
     }
 
     /// Whether a request of a client waits for forwarded ones. It runs even if the client sends no more input.
     pub fn has_deferred_request(&self, base: &Base, client: Handle) -> bool {
-        base.core.clients.session(client).is_some_and(|session| session.identity.is_forwarding)
-            && self.upstream.clients().has_deferred_request(&base.core, client)
+        base.session(client).is_some_and(|session| session.identity.is_forwarding)
+            && self.upstream.clients().has_deferred_request(base.core(), client)
     }
 
     /// Returns true if a client without further input still gets forwarded replies.
@@ -190,8 +190,8 @@ impl Forwarding {
 
     pub fn info(&self, base: &Base, lines: &mut Lines) {
         let connections: u64 = self.upstream.server_reports().iter().map(|report| report.connections).sum();
-        lines.field("forwarded_requests", base.stats.forwarded_requests);
-        lines.field("forwarding_errors", base.stats.forwarding_errors);
+        lines.field("forwarded_requests", base.stats().forwarded_requests);
+        lines.field("forwarding_errors", base.stats().forwarding_errors);
         lines.field("forwarding_open_requests", self.upstream.clients().open_requests());
         lines.field("forwarding_connections", connections);
     }
@@ -204,9 +204,9 @@ impl Forwarding {
     /// Gives the upstream the owners of the slots, if they have changed.
     #[inline]
     fn follow_view(&mut self, below: &mut Below<'_>, is_urgent: bool) {
-        let changed = below.view().and_then(|view| self.peers.follow(view, &below.core.config, is_urgent));
+        let changed = below.view().and_then(|view| self.peers.follow(view, below.config(), is_urgent));
         if let Some(view) = changed {
-            self.context(&mut below.base.core).apply_view(below.now, view);
+            self.context(below.base.core_mut()).apply_view(below.now, view);
             self.settle(below);
         }
     }
@@ -214,19 +214,19 @@ impl Forwarding {
     /// Handles the events of the upstream. It must follow each input.
     #[inline]
     fn settle(&mut self, below: &mut Below<'_>) {
-        while let Some(event) = self.context(&mut below.core).take_event() {
+        while let Some(event) = self.context(below.core_mut()).take_event() {
             self.handle(below, event);
         }
-        below.stats.forwarding_errors += self.upstream.take_refused();
+        below.stats_mut().forwarding_errors += self.upstream.take_refused();
     }
 
     fn handle(&mut self, below: &mut Below<'_>, event: Event) {
         match event {
             Event::Connect { link, address } => {
-                match below.view().and_then(|view| peers::find(view, &below.core.config, &address)) {
+                match below.view().and_then(|view| peers::find(view, below.config(), &address)) {
                     Some((host, port)) => below.ask(Action::ConnectPeer { link, host, port }),
                     None => self.upstream.link_failed(
-                        &mut below.base.core,
+                        below.base.core_mut(),
                         below.now,
                         link,
                         "is not a known node of the cluster",
@@ -234,11 +234,11 @@ impl Forwarding {
                 }
             }
             Event::Disconnect(link) => below.ask(Action::DisconnectPeer(link)),
-            Event::Handover(handover) => self.take_handover(&mut below.core, *handover),
+            Event::Handover(handover) => self.take_handover(below.core_mut(), *handover),
             Event::WatchChecked { client, reply } => self.spans.take_watch_reply(client, reply),
             Event::Aside { link, frame } => {
                 self.feeds.hear(below, link, &frame);
-                self.surveys.hear(&mut below.core, &mut self.upstream, link, &frame);
+                self.surveys.hear(below.core_mut(), &mut self.upstream, link, &frame);
             }
             Event::AsideEnded(link) => {
                 self.feeds.lose(below.now.monotonic, link);
@@ -269,13 +269,13 @@ impl Forwarding {
 /// Applies `client-output-buffer-limit` to forwarded replies.
 fn check_output_limits(below: &mut Below<'_>) {
     let mut large = Vec::new();
-    below.core.clients.for_each_pending(|client, session| {
+    below.core_mut().clients.for_each_pending(|client, session| {
         if session.identity.is_forwarding && session.output.len() > UNCHECKED_OUTPUT_BYTES {
             large.push((client, session.output.len()));
         }
     });
     if !large.is_empty() {
-        large.into_iter().for_each(|(client, bytes)| below.core.record_output(client, bytes));
-        below.base.core.check_output_limits(below.now, below.host);
+        large.into_iter().for_each(|(client, bytes)| below.core_mut().record_output(client, bytes));
+        below.base.core_mut().check_output_limits(below.now, below.host);
     }
 }

@@ -87,7 +87,7 @@ impl ClusterPeers {
     pub fn follow(&mut self, base: &Base) -> bool {
         let Some(view) = base.view().filter(|view| self.version != Some(view.version)) else { return false };
         let member = |node: &NodeFacts| {
-            let (host, port) = address_of(view, &base.core.config, node);
+            let (host, port) = address_of(view, base.config(), node);
             ClusterPeer {
                 key: node.key,
                 address: Address::Tcp { host, port },

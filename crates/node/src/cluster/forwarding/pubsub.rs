@@ -27,7 +27,7 @@ impl Forwarding {
             _ => self.upstream.clients().owes_replies(client),
         };
         if must_wait {
-            return Place::Elsewhere(self.context(&mut below.core).pause(client, PauseCause::Replies));
+            return Place::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies));
         }
         let kind = match command.id {
             CommandId::Subscribe => Channel::Plain,
@@ -42,8 +42,8 @@ impl Forwarding {
             return Place::Here(command);
         }
         // The confirmation promises the events of all later writes, so the request waits for the feeds.
-        let expected = self.upstream.expect(&below.core, now, client, None, Shape::Whole);
+        let expected = self.upstream.expect(below.core(), now, client, None, Shape::Whole);
         self.feeds.wait(now.monotonic, expected);
-        Place::Elsewhere(self.context(&mut below.core).pause(client, PauseCause::Replies))
+        Place::Elsewhere(self.context(below.core_mut()).pause(client, PauseCause::Replies))
     }
 }

@@ -8,7 +8,6 @@ use crate::change_log::encoded;
 use crate::cluster::RequestKeys;
 use crate::cluster::routing::{Router, has_one_key};
 use shoal_cluster::command::CLUSTER_DISABLED;
-use shoal_config::Durability;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
@@ -84,11 +83,11 @@ impl Forwarding {
         below.view().filter(|view| !view.owns(slot) && self.peers.has_followed(view))?;
         let route = self.routes.find(command, &request).filter(|route| *route == Route::Keys)?;
         let (now, is_read) = (below.now, command.flags.contains(Flags::READONLY));
-        let mut context = self.context(&mut below.base.core);
+        let mut context = self.context(below.base.core_mut());
         context.is_clear_for(client).then_some(())?;
         let call = Call { now, client, command: Some(command), is_read, route, request, restriction: &[] };
         let status = context.run_at(call, slot.into());
-        below.stats.forwarded_requests += u64::from(status != RequestStatus::Deferred);
+        below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
         self.has_new_output = true;
         self.settle(below);
         Some(status)
@@ -103,8 +102,8 @@ impl Forwarding {
         error: &ErrorReply,
     ) -> RequestStatus {
         let now = below.now;
-        below.core.stats.count_error(&error.code());
-        let mut context = self.context(&mut below.core);
+        below.core_mut().stats.count_error(&error.code());
+        let mut context = self.context(below.core_mut());
         context.admit_client(client);
         let status = context.refuse_request(now, client, request, error);
         self.settle(below);
@@ -113,7 +112,8 @@ impl Forwarding {
 
     /// Takes the output of a client aside if the next reply must wait for earlier ones.
     pub fn begin_here(&mut self, base: &mut Base, client: Handle) -> Option<OutputBuffer> {
-        let output = base.core.output_mut(client).filter(|_| self.upstream.clients().owes_replies(client))?;
+        let output =
+            base.core_mut().output_mut(client).filter(|_| self.upstream.clients().owes_replies(client))?;
         Some(std::mem::replace(output, std::mem::take(&mut self.spare_output)))
     }
 
@@ -130,28 +130,26 @@ impl Forwarding {
         command: &Command,
         earlier: Option<OutputBuffer>,
     ) {
-        if let (Some(earlier), Some(output)) = (earlier, below.core.output_mut(client)) {
+        if let (Some(earlier), Some(output)) = (earlier, below.core_mut().output_mut(client)) {
             let mut reply = std::mem::replace(output, earlier);
             // A deferred request has no reply yet.
             if !reply.is_empty() {
                 let copy = (!reply.is_contiguous()).then(|| reply.to_vec());
-                self.upstream.enqueue(&mut below.core, client, copy.as_deref().unwrap_or(reply.front()));
+                self.upstream.enqueue(below.core_mut(), client, copy.as_deref().unwrap_or(reply.front()));
             }
             reply.recycle();
             self.spare_output = reply;
         }
-        if let (CommandId::Hello | CommandId::Select, Some(session)) =
-            (command.id, below.core.clients.session(client))
-        {
+        if let (CommandId::Hello | CommandId::Select, Some(session)) = (command.id, below.session(client)) {
             self.upstream.client_mut(client).select(session.database as u32);
-            self.upstream.follow_session(&mut below.base.core, below.now, client);
+            self.upstream.follow_session(below.base.core_mut(), below.now, client);
         }
         self.settle(below);
     }
 
     /// Counts the transaction of a client for the limit of all clients. Returns false if this client is disconnected.
     fn limit_transaction(&self, below: &mut Below<'_>, client: Handle) -> bool {
-        let (core, bytes) = (&mut below.base.core, self.relay.queued_bytes(client));
+        let (core, bytes) = (below.base.core_mut(), self.relay.queued_bytes(client));
         let session = core.clients.session_mut(client);
         if session.is_none_or(|session| std::mem::replace(&mut session.memory.relayed_bytes, bytes) == bytes)
         {
@@ -172,7 +170,7 @@ impl Forwarding {
         (known, request): (Option<&'static Command>, Request<'_>),
     ) -> Place {
         let now = below.now;
-        let mut context = self.context(&mut below.core);
+        let mut context = self.context(below.core_mut());
         context.admit_client(client);
         if context.upstream.clients().has_enough(client, 1) {
             return Place::Elsewhere(context.pause(client, PauseCause::Client));
@@ -180,7 +178,7 @@ impl Forwarding {
         if let Some(status) = context.await_confirmation(client) {
             return Place::Elsewhere(status);
         }
-        let (command, route, restriction) = match self.check(&mut below.core, now, client, (known, &request))
+        let (command, route, restriction) = match self.check(below.core_mut(), now, client, (known, &request))
         {
             Ok(found) => found,
             Err(error) => return Place::Elsewhere(self.refuse(below, client, &request, &error)),
@@ -190,13 +188,13 @@ impl Forwarding {
         let is_read = command.flags.contains(Flags::READONLY);
         let call =
             Call { now, client, command: Some(command), is_read, route, request, restriction: &restriction };
-        let mut context = self.context(&mut below.core);
+        let mut context = self.context(below.core_mut());
         if let Some(status) = context.check_order(call) {
             return Place::Elsewhere(status);
         }
         let is_for_transaction = context.is_for_transaction(&call);
         let ordered = self.order(below, &call, command);
-        let mut context = self.context(&mut below.core);
+        let mut context = self.context(below.core_mut());
         let status = if let Some(status) = ordered {
             status
         } else if is_for_transaction {
@@ -221,14 +219,14 @@ impl Forwarding {
         } else {
             let keys = RequestKeys::new(command, request);
             let has_keys = matches!(route, Route::Keys | Route::Split(_));
-            let session = below.core.clients.session(client).filter(|_| has_keys);
+            let session = below.session(client).filter(|_| has_keys);
             let slot = session.and_then(|session| keys.slot(below, session));
             if slot.is_some_and(|slot| self.is_local(below, conditions, client, &keys, slot)) {
                 return Place::Here(command);
             }
             self.send(below, call, slot.filter(|_| has_one_key(command, &request)))
         };
-        below.stats.forwarded_requests += u64::from(status != RequestStatus::Deferred);
+        below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
         if command.id == CommandId::ScriptFlush && !is_for_transaction && status != RequestStatus::Deferred {
             self.flush_other_scripts(below, &request);
         }
@@ -239,9 +237,9 @@ impl Forwarding {
     /// of slots.
     fn flush_other_scripts(&mut self, below: &mut Below<'_>, request: &Request<'_>) {
         if below.view().and_then(|view| view.my_facts()).is_some_and(|myself| myself.slots.is_empty())
-            && !below.pauses.is_script_running()
+            && !below.is_script_running()
         {
-            below.dataset.scripts.flush();
+            below.dataset_mut().scripts.flush();
         }
         self.surveys.tell_nodes_without_slots(
             below,
@@ -254,7 +252,7 @@ impl Forwarding {
     fn send(&mut self, base: &mut Base, call: Call<'_>, slot: Option<u16>) -> RequestStatus {
         let is_by_slots = call.route == Route::Scan && !has_older_nodes(base);
         let cursor = is_by_slots.then(|| SlotCursor::parse(call.request.argument(1))).flatten();
-        let mut context = self.context(&mut base.core);
+        let mut context = self.context(base.core_mut());
         let status = match (slot, cursor) {
             (Some(slot), _) => context.run_at(call, slot.into()),
             (None, Some(cursor)) => {
@@ -308,12 +306,11 @@ impl Forwarding {
     ) -> bool {
         let is_stable =
             below.view().is_some_and(|view| view.owns(slot) && !view.migrating.contains_key(&slot));
-        let session = below.core.clients.session(client).filter(|_| is_stable && !below.dataset.is_loading());
+        let session = below.session(client).filter(|_| is_stable && !below.is_loading());
         let Some(session) = session else { return false };
         // A reply in the queue would escape the hold if this node lost its lead meanwhile. A script can be suspended.
-        let can_be_queued = !is_holding
-            && below.core.config.durability == Durability::Async
-            && shoal_store::commands::handler(keys.command.id).is_some();
+        let can_be_queued =
+            !is_holding && !below.is_durable() && shoal_store::commands::handler(keys.command.id).is_some();
         (can_be_queued || !self.upstream.clients().owes_replies(client))
             && self.upstream.may_bypass(client, slot.into())
             && router.check(below, below.now, session, keys, keys.command.flags).is_ok()

@@ -91,28 +91,28 @@ impl Forwarding {
     /// Asks the node of [`Order::watched_slot`] whether the keys are unchanged.
     pub fn check_watch(&mut self, below: &mut Below<'_>, client: Handle, request: &[u8]) -> WatchCheck {
         let now = below.now;
-        self.context(&mut below.core).check_watch(now, client, request)
+        self.context(below.core_mut()).check_watch(now, client, request)
     }
 
     /// Gives a client the reply to its order. No node tracks the keys that it has read, so it must not cache them.
     pub fn end_order(&mut self, below: &mut Below<'_>, order: &Order, reply: &[u8], read_keys: &[Vec<u8>]) {
         let (client, now) = (order.client, below.now);
-        let session = below.core.clients.session(client).filter(|session| session.id == order.client_id);
+        let session = below.session(client).filter(|session| session.id == order.client_id);
         let Some(session) = session else { return };
         let (database, is_resp3) = (session.database, session.is_resp3);
-        self.upstream.answer(&mut below.core, &order.expected, Answer::Reply(reply));
+        self.upstream.answer(below.core_mut(), &order.expected, Answer::Reply(reply));
         if is_resp3 && !read_keys.is_empty() {
             let mut message = OutputBuffer::new();
             let mut push = Reply::new(&mut message, true);
             push.push(2);
             push.bulk(b"invalidate");
             push.bulks(read_keys);
-            self.upstream.enqueue(&mut below.core, client, &message.to_vec());
+            self.upstream.enqueue(below.core_mut(), client, &message.to_vec());
         }
         if order.kind == OrderKind::Transaction {
-            self.context(&mut below.core).discard(now, client);
+            self.context(below.core_mut()).discard(now, client);
             self.upstream.client_mut(client).select(database as u32);
-            self.upstream.follow_session(&mut below.core, now, client);
+            self.upstream.follow_session(below.core_mut(), now, client);
             self.end_watch(client);
         }
         self.has_new_output = true;
@@ -128,7 +128,7 @@ impl Forwarding {
         request: &Request<'_>,
         verdict: &[u8],
     ) {
-        self.order_request(below.now, &mut below.base.core, client, OrderKind::Command, command, request);
+        self.order_request(below.now, below.base.core_mut(), client, OrderKind::Command, command, request);
         self.spans
             .waiting
             .last_mut()
@@ -151,7 +151,7 @@ impl Forwarding {
         if !is_watch && !matches!(route, Route::Keys | Route::Waiting | Route::Split(_)) {
             return None;
         }
-        let context = self.context(&mut base.core);
+        let context = self.context(base.core_mut());
         if context.relay.is_collecting(client) || !is_watch && has_one_key(command, &request) {
             return None;
         }
@@ -169,7 +169,7 @@ impl Forwarding {
             self.spans.watchers.insert(client);
         }
         let kind = if is_watch { OrderKind::Watch } else { OrderKind::Command };
-        self.order_request(now, &mut base.core, client, kind, command, &request);
+        self.order_request(now, base.core_mut(), client, kind, command, &request);
         Some(RequestStatus::Done)
     }
 
@@ -209,7 +209,7 @@ impl Forwarding {
         command: &Command,
         request: &Request<'_>,
     ) {
-        let context = self.context(&mut base.core);
+        let context = self.context(base.core_mut());
         let is_watched = context.relay.watched_home(client).is_some() && context.relay.is_collecting(client);
         if is_watched && can_return(base, command, request) && !has_older_nodes(base) {
             self.relay.keep_for_owner(client);
@@ -218,7 +218,7 @@ impl Forwarding {
 
     /// Whether MGET and similar commands are split without locks.
     fn splits(&self, base: &Base, client: Handle) -> bool {
-        base.core.config.cluster_forwarding_split
+        base.config().cluster_forwarding_split
             || self.upstream.clients().is_tracking(client)
             || has_older_nodes(base)
     }
@@ -276,7 +276,7 @@ pub(super) fn can_return(base: &Base, command: &Command, request: &Request<'_>) 
         _ if !command.has(Properties::SCRIPT) => true,
         CommandId::Eval | CommandId::EvalRo => names_all_keys(source),
         CommandId::Evalsha | CommandId::EvalshaRo => parse_digest(source)
-            .and_then(|digest| base.dataset.scripts.flags(&digest))
+            .and_then(|digest| base.dataset().scripts.flags(&digest))
             .is_some_and(|flags| flags.contains(ScriptFlags::NAMES_ALL_KEYS)),
         _ => false,
     };

@@ -68,7 +68,7 @@ impl Surveys {
         let (own, pushes) = split_pushes(output);
         // A deferred request has no reply yet.
         if own.is_empty() || question.is_answered_by(own) {
-            return upstream.enqueue(&mut below.core, client, output);
+            return upstream.enqueue(below.core_mut(), client, output);
         }
         self.follow_view(below, upstream);
         self.last_number += 1;
@@ -79,20 +79,20 @@ impl Surveys {
             if !question.concerns(member) {
                 continue;
             }
-            let link = line.usable_link(&mut below.core, upstream, now.monotonic, member);
+            let link = line.usable_link(below.core_mut(), upstream, now.monotonic, member);
             if let Some(link) = link {
-                upstream.send_aside(&mut below.core, link, question.request());
+                upstream.send_aside(below.core_mut(), link, question.request());
                 line.asked.push_back((self.last_number, now.monotonic));
                 awaited.push(member.clone());
             } else {
                 answers.others.push((member.clone(), None));
             }
         }
-        let expected = upstream.expect(&below.core, now, client, None, Shape::Whole);
+        let expected = upstream.expect(below.core(), now, client, None, Shape::Whole);
         let deadline = now.monotonic.plus_ms(WAIT_MS);
         let survey = Survey { client, expected, question, answers, pushes, awaited, deadline };
         if survey.awaited.is_empty() {
-            survey.end(&mut below.core, upstream);
+            survey.end(below.core_mut(), upstream);
         } else {
             self.open.insert(self.last_number, survey);
         }
@@ -114,8 +114,8 @@ impl Surveys {
             .zip(&mut self.lines)
             .filter(|(member, _)| !member.has_slots && !member.is_myself)
         {
-            if let Some(link) = line.usable_link(&mut below.core, upstream, now, member) {
-                upstream.send_aside(&mut below.core, link, request);
+            if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
+                upstream.send_aside(below.core_mut(), link, request);
                 line.asked.push_back((self.last_number, now));
             }
         }
@@ -130,7 +130,7 @@ impl Surveys {
         while let Some(oldest) = self.open.first_entry()
             && oldest.get().deadline <= below.now.monotonic
         {
-            oldest.remove().end(&mut below.core, upstream);
+            oldest.remove().end(below.core_mut(), upstream);
         }
     }
 
@@ -152,7 +152,7 @@ impl Surveys {
             line.retry_at = below.now.monotonic.plus_ms(RETRY_MS);
         }
         for (number, _) in std::mem::take(&mut line.asked) {
-            self.record(&mut below.core, upstream, number, &address, None);
+            self.record(below.core_mut(), upstream, number, &address, None);
         }
     }
 
@@ -193,7 +193,7 @@ impl Surveys {
             });
         }
         for link in former.into_iter().filter_map(|line| line.link) {
-            upstream.close_aside(&mut below.core, link);
+            upstream.close_aside(below.core_mut(), link);
         }
     }
 }

@@ -43,7 +43,7 @@ impl ConditionWatch {
         view: &ClusterView,
     ) -> Condition {
         let (now, used_bytes) = (below.now.monotonic, below.host.used_memory_bytes());
-        let config = &below.core.config;
+        let config = below.config();
         let level = match config.durability {
             Durability::Async => Level::Async,
             Durability::Replicated => Level::Replicated,
@@ -55,9 +55,9 @@ impl ConditionWatch {
         let limit_bytes = config.maxmemory_bytes;
         let evicts = config.maxmemory_policy != MaxmemoryPolicy::NoEviction;
         let sync_ms = persistence.aof.sync_ms(now);
-        let used = (1..).zip(below.dataset.keys().databases()).filter(|(_, database)| !database.is_empty());
+        let used = (1..).zip(below.keys().databases()).filter(|(_, database)| !database.is_empty());
         self.logins.take_if(|(_, at)| now.ms_since(*at) >= LOGINS_VALID_MS);
-        let (logins, _) = *self.logins.get_or_insert_with(|| (digest_of_logins(&below.core.users), now));
+        let (logins, _) = *self.logins.get_or_insert_with(|| (digest_of_logins(&below.core().users), now));
         let replace_after_ms = u64::from(config.cluster_replace_after_seconds) * 1000;
         let is_cut_off = self.see_link(below, replication, view, (3 * replace_after_ms).max(CUT_OFF_MIN_MS));
         let uptime_ms = now.ms_since(*self.started_at.get_or_insert(now));
@@ -66,7 +66,7 @@ impl ConditionWatch {
             has_disk,
             is_cut_off,
             is_steady: now.ms_since(since) >= replace_after_ms,
-            is_protected: below.core.is_protected(),
+            is_protected: below.core().is_protected(),
             has_new_name: config.cluster_preferred_endpoint_type == EndpointType::Hostname
                 && uptime_ms < NAME_CACHE_MS.min(3 * replace_after_ms),
             limit_bytes: if limit_bytes == 0 { config.available_memory_bytes } else { limit_bytes },
@@ -89,10 +89,7 @@ impl ConditionWatch {
     ) -> bool {
         let now = below.now.monotonic;
         let is_served = replication.connection().is_some_and(|connection| connection.is_accepted());
-        if is_served
-            || !below.dataset.keys().is_empty()
-            || view.my_facts().is_some_and(|me| !me.slots.is_empty())
-        {
+        if is_served || !below.keys().is_empty() || view.my_facts().is_some_and(|me| !me.slots.is_empty()) {
             (self.unlinked, self.cut_off_until) = (None, now);
             return false;
         }

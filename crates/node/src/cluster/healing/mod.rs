@@ -82,7 +82,7 @@ impl Healing {
         input: impl FnOnce(&mut Coordination, &mut Turn<'_>) -> R,
     ) -> Option<(R, Vec<Output>)> {
         let view = below.view()?.clone();
-        let config = &below.base.core.config;
+        let config = below.base.config();
         let path = config.goal_file();
         let settings = Settings {
             line: line_size(config),
@@ -96,7 +96,7 @@ impl Healing {
             settings,
             work,
             checkup,
-            rng: &mut below.base.rng,
+            rng: below.base.rng(),
             disk: &mut |text| below.host.configuration().write(&path, text.as_bytes()),
             outputs: Vec::new(),
         };
@@ -167,8 +167,8 @@ impl Healing {
             && view.role == ViewRole::Primary
             && view.shard_slots().is_empty()
             && view.rivals().all(|rival| rival.slots.is_empty())
-            && !below.dataset.is_loading()
-            && (below.dataset.keys().is_empty() || has_only_old_keys(below, view));
+            && !below.is_loading()
+            && (below.keys().is_empty() || has_only_old_keys(below, view));
         self.lacks_members_since = lacks_members.then(|| self.lacks_members_since.unwrap_or(now));
         if self.lacks_members_since.take_if(|since| now.ms_since(*since) >= EMPTY_SHARD_WAIT_MS).is_some() {
             replication.quorum.start_again(now);
@@ -191,16 +191,16 @@ pub(crate) fn heal(
     }
     let is_departing = cluster.healing.as_ref().is_some_and(|healing| healing.departure.is_some());
     let work = Work {
-        has_keys: !below.dataset.keys().is_empty() || below.dataset.is_loading(),
+        has_keys: !below.keys().is_empty() || below.is_loading(),
         is_busy: is_stopping || is_departing || is_busy(below, cluster, replication, &view),
         has_open_slots: has_open_slots(&view),
         is_down: !view.is_ok,
-        quorum: replication.quorum.standing(&below.core.config),
+        quorum: replication.quorum.standing(below.config()),
     };
     let Some(healing) = &mut cluster.healing else { return };
     healing.report_membership(below, replication.quorum.is_member());
     healing.review_empty_shard(below, replication, &view);
-    let export = healing.export.and_then(|name| cluster.migrations.find(below.dataset.keys(), (name, false)));
+    let export = healing.export.and_then(|name| cluster.migrations.find(below.keys(), (name, false)));
     if let Some(facts) = export.filter(|facts| facts.state == Outcome::Failed.word()) {
         healing.coordination.record_trouble(&facts.message);
         healing.export = None;
@@ -209,7 +209,7 @@ pub(crate) fn heal(
     let checkup = healing.check_up(below, persistence, replication, &view);
     // A member that confirms nothing only makes the majority larger.
     let is_replaced = !checkup.condition.has_disk
-        && replication.quorum.fellow_count() > usize::from(healing.size(&below.core.config).replicas);
+        && replication.quorum.fellow_count() > usize::from(healing.size(below.config()).replicas);
     let outputs = healing.turn(below, (work, Some(checkup)), Coordination::tick).map(|((), outputs)| outputs);
     let departure = healing.review_departure(below.now.monotonic, replication, &view);
     replication.quorum.set_resigning(is_replaced || healing.departure.is_some() || departure.is_some());
@@ -264,21 +264,20 @@ fn carry_out(
 /// Prepares a shard for its first slots. Its libraries are from an earlier shard, and the present ones come
 /// with the slots.
 pub(crate) fn drop_old_libraries(below: &mut Below<'_>) {
-    if below.core.config.shares_settings() {
+    if below.config().shares_settings() {
         return;
     }
-    let names: Vec<Vec<u8>> = below.dataset.libraries.iter().map(|(name, _)| name.to_vec()).collect();
+    let names: Vec<Vec<u8>> = below.dataset().libraries.iter().map(|(name, _)| name.to_vec()).collect();
     for name in names {
-        below.dataset.libraries.delete(&name);
-        below.changes.add_own(0, [b"FUNCTION", &b"DELETE"[..], &name]);
+        below.dataset_mut().libraries.delete(&name);
+        below.changes_mut().add_own(0, [b"FUNCTION", &b"DELETE"[..], &name]);
     }
 }
 
 /// Leaves out the IPv4 addresses of a name with both kinds, if the nodes listen only on IPv6.
 fn usable_addresses(below: &mut Below<'_>, name: &str) -> Option<Vec<IpAddr>> {
     let mut addresses = below.host.remote().addresses(name)?;
-    if below.core.config.bind.0.iter().all(|bound| bound.contains(':'))
-        && addresses.iter().any(IpAddr::is_ipv6)
+    if below.config().bind.0.iter().all(|bound| bound.contains(':')) && addresses.iter().any(IpAddr::is_ipv6)
     {
         addresses.retain(IpAddr::is_ipv6);
     }
@@ -308,7 +307,7 @@ fn has_only_old_keys(below: &Below<'_>, view: &ClusterView) -> bool {
     };
     view.is_ok
         && !has_open_slots(view)
-        && (0..SLOT_COUNT).all(|slot| below.dataset.keys().slot_len(slot) == 0 || is_served(slot))
+        && (0..SLOT_COUNT).all(|slot| below.keys().slot_len(slot) == 0 || is_served(slot))
 }
 
 fn has_open_slots(view: &ClusterView) -> bool {
@@ -316,7 +315,7 @@ fn has_open_slots(view: &ClusterView) -> bool {
 }
 
 fn is_busy(below: &Below<'_>, cluster: &ClusterState, replication: &Replication, view: &ClusterView) -> bool {
-    below.dataset.is_loading()
+    below.is_loading()
         || view.manual_failover
         || view.restart == RestartStage::Comparing
         || cluster.migrations.running_count() > 0
@@ -331,7 +330,7 @@ fn act(
     replication: &mut Replication,
     action: Action,
 ) -> Result<(), String> {
-    let database_is_empty = below.dataset.keys().is_empty() && !below.dataset.is_loading();
+    let database_is_empty = below.keys().is_empty() && !below.is_loading();
     let command = match action {
         Action::Replicate(primary) => {
             ClusterCommand::Replicate { node: primary.as_bytes()[..].into(), database_is_empty }
@@ -364,7 +363,7 @@ fn move_slots(
     if has_open_slots(&view) || is_busy(below, cluster, replication, &view) {
         return Ok(());
     }
-    let name = JobName::random(&mut below.rng);
+    let name = JobName::random(below.rng());
     cluster.migrations.begin_export(below, &view, name, slots, target);
     cluster.healing.iter_mut().for_each(|healing| healing.export = Some(name));
     Ok(())

@@ -22,7 +22,7 @@ pub(super) fn apply(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>)]) -
 /// Returns false if a library was refused.
 pub(super) fn apply_some(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>)]) -> bool {
     for &(name, code) in entries {
-        if below.dataset.libraries.code(name) != code {
+        if below.dataset().libraries.code(name) != code {
             delete(below, name);
         }
     }
@@ -30,8 +30,8 @@ pub(super) fn apply_some(below: &mut Below<'_>, entries: &[(&[u8], Option<&[u8]>
 }
 
 fn delete(below: &mut Below<'_>, name: &[u8]) {
-    if below.dataset.libraries.delete(name) {
-        below.changes.add_own(0, [b"FUNCTION", &b"DELETE"[..], name]);
+    if below.dataset_mut().libraries.delete(name) {
+        below.changes_mut().add_own(0, [b"FUNCTION", &b"DELETE"[..], name]);
     }
 }
 
@@ -41,11 +41,11 @@ fn load_missing<'a>(
     entries: &[(&'a [u8], Option<&[u8]>)],
 ) -> Vec<(&'a [u8], ErrorReply)> {
     let load = |&(name, code): &(&'a [u8], Option<&[u8]>)| {
-        let libraries = &mut below.base.dataset.libraries;
+        let libraries = &mut below.base.dataset_mut().libraries;
         let code = code.filter(|_| libraries.code(name).is_none())?;
         let result = libraries.restore(below.host, &[code.to_vec()], Joining::Replace, None);
         if result.is_ok() {
-            below.changes.add_own(0, [b"FUNCTION", &b"LOAD"[..], b"REPLACE", code]);
+            below.changes_mut().add_own(0, [b"FUNCTION", &b"LOAD"[..], b"REPLACE", code]);
         }
         Some((name, result.err()?))
     };

@@ -82,7 +82,7 @@ impl ExportJob {
         target: NodeId,
     ) -> Self {
         let mut facts = JobFacts::new(below.now, name, slots, false);
-        let (mut outputs, config) = (Vec::new(), &below.core.config);
+        let (mut outputs, config) = (Vec::new(), below.config());
         let of_valkey = u64::try_from(config.slot_migration_max_failover_repl_bytes).unwrap_or(u64::MAX);
         let pause = PauseLimits {
             unsent_bytes: config.cluster_slot_migration_handoff_max_lag_bytes.max(of_valkey),
@@ -109,7 +109,7 @@ impl ExportJob {
             decoder: Decoder::new(),
             changes: VecDeque::new(),
             changes_bytes: 0,
-            database: (below.dataset.keys().database_count() == 1).then_some(0),
+            database: (below.keys().database_count() == 1).then_some(0),
             is_over_limit: false,
             has_snapshot: false,
             slowed_until: None,
@@ -186,7 +186,7 @@ impl ExportJob {
 
     pub fn connected(&mut self, below: &mut Below<'_>, handle: Handle) {
         self.handle = Some(handle);
-        self.input(below, ExportInput::Connected { sends_auth: !below.core.config.primary_auth.is_empty() });
+        self.input(below, ExportInput::Connected { sends_auth: !below.config().primary_auth.is_empty() });
     }
 
     pub fn link_lost(&mut self, below: &mut Below<'_>) {
@@ -198,7 +198,7 @@ impl ExportJob {
         self.decoder.feed(bytes);
         while let Some(next) = self.decoder.next_value().transpose().filter(|_| !self.has_ended) {
             let Ok(value) = next else {
-                return self.handle.into_iter().for_each(|handle| below.core.close(handle, Close::Now));
+                return self.handle.into_iter().for_each(|handle| below.core_mut().close(handle, Close::Now));
             };
             self.facts.acknowledged_s = below.now.unix_s();
             self.input(
@@ -220,12 +220,12 @@ impl ExportJob {
         if self.is_over_limit {
             self.input(below, ExportInput::Abort(TOO_MANY_CHANGES));
         } else if self.waits_for_output()
-            && below.dataset.spans.pinned().iter().any(|slot| self.facts.set.contains(slot))
+            && below.dataset().spans.pinned().iter().any(|slot| self.facts.set.contains(slot))
         {
             let now = below.now.monotonic;
             let since = self.draining.map_or(now, |(since, _)| since);
             self.draining = Some((since, now.plus_ms(DRAIN_LOOK_MS)));
-            if now.ms_since(since) > below.core.config.cluster_slot_migration_write_pause_timeout_ms {
+            if now.ms_since(since) > below.config().cluster_slot_migration_write_pause_timeout_ms {
                 self.input(below, ExportInput::Abort(SLOTS_ARE_LOCKED));
             }
         } else {
@@ -238,7 +238,7 @@ impl ExportJob {
         let input = ExportInput::View {
             slots_of: owner_of(view, &self.facts.slots, self.target),
             epoch: view.current_epoch,
-            is_target_gone: is_gone(view, self.target, below.core.config.durability),
+            is_target_gone: is_gone(view, self.target, below.config().durability),
             is_primary: view.role == ViewRole::Primary,
         };
         self.input(below, input);
@@ -267,7 +267,7 @@ impl ExportJob {
 
     /// Sends bytes of the keys to the target.
     pub fn send_chunk(&mut self, below: &mut Below<'_>, bytes: &[u8]) {
-        let rate = below.core.config.cluster_slot_migration_max_rate_bytes;
+        let rate = below.config().cluster_slot_migration_max_rate_bytes;
 
         let progress = &mut self.facts.progress;
         progress.bytes += bytes.len() as u64;
@@ -308,9 +308,10 @@ impl ExportJob {
         self.facts.progress.bytes += bytes.len() as u64;
         if let Some(handle) = self.handle.filter(|_| self.machine.state() != ExportState::Snapshotting) {
             base.write_to(handle, &mut None, bytes);
-            base.core.record_output(handle, self.waiting_bytes(base).unwrap_or(0));
+            let waiting_bytes = self.waiting_bytes(base).unwrap_or(0);
+base.core_mut().record_output(handle, waiting_bytes);
         } else {
-            let limit = base.core.config.client_output_buffer_limit.replica.hard_bytes;
+            let limit = base.config().client_output_buffer_limit.replica.hard_bytes;
             self.add_changes(bytes);
             self.is_over_limit |=
                 self.changes_bytes > if limit == 0 { UNLIMITED_CHANGES_MAX_BYTES } else { limit };
@@ -325,7 +326,7 @@ impl ExportJob {
             match output {
                 ExportOutput::Connect => self.connect(below),
                 ExportOutput::SendAuth => {
-                    let words = login(&below.core.config);
+                    let words = login(below.config());
                     self.send(below, &words);
                 }
                 ExportOutput::SendEstablish => {
@@ -354,8 +355,7 @@ impl ExportJob {
                     (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()));
                 }
                 ExportOutput::PauseAll => {
-                    (self.hold, self.wants_grant) =
-                        (Some(Hold::All), Some(below.changes.stream.changed_until()));
+                    (self.hold, self.wants_grant) = (Some(Hold::All), Some(below.stream().changed_until()));
                 }
                 ExportOutput::Release => {
                     self.reclaim(below, None);
@@ -369,7 +369,10 @@ impl ExportJob {
                     self.reclaim(below, was_made.then_some(epoch_max));
                 }
                 ExportOutput::Close => {
-                    self.handle.take().into_iter().for_each(|handle| below.core.close(handle, Close::Now));
+                    self.handle
+                        .take()
+                        .into_iter()
+                        .for_each(|handle| below.core_mut().close(handle, Close::Now));
                 }
                 ExportOutput::Ended(outcome, message) => {
                     self.facts.record_end(below, outcome, message);
@@ -411,7 +414,7 @@ impl ExportJob {
         if message == LinkMessage::Paused {
             // The libraries go last, so that those of the meantime are included.
             for code in
-                below.dataset.libraries.iter().map(|(_, library)| library.code.clone()).collect::<Vec<_>>()
+                below.dataset().libraries.iter().map(|(_, library)| library.code.clone()).collect::<Vec<_>>()
             {
                 self.send(below, &[b"FUNCTION".as_slice(), b"LOAD", b"REPLACE", &code]);
             }
@@ -448,11 +451,11 @@ impl ExportJob {
     }
 
     fn begin_snapshot(&mut self, below: &mut Below<'_>) {
-        if below.snapshots().running().is_some() || below.dataset.is_loading() {
+        if below.snapshots().running().is_some() || below.is_loading() {
             return;
         }
 
-        let keys = below.dataset.keys();
+        let keys = below.keys();
         let keys_total = self.facts.slots.iter().map(|slot| keys.slot_len(slot) as u64).sum();
         self.facts.progress.keys_total = keys_total;
         self.facts.progress.began = Some(below.now.monotonic);

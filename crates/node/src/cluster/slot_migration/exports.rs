@@ -63,7 +63,7 @@ impl Exports {
     #[inline]
     pub fn record_sent(&mut self, base: &mut Base, handle: Handle, bytes: usize) {
         if let Some(job) = self.jobs.iter().find(|job| job.has_link(handle)) {
-            base.stats.slot_export_bytes += bytes as u64;
+            base.stats_mut().slot_export_bytes += bytes as u64;
             self.is_urgent |= job.waits_for_output();
         }
     }
@@ -120,7 +120,7 @@ impl Exports {
 
     #[inline(never)]
     pub(super) fn pass_on_changes(&mut self, base: &mut Base) {
-        for change in base.changes.exported.take() {
+        for change in base.changes_mut().exported.take() {
             let is_meant = |job: &ExportJob| job.takes_changes() && job.facts().set.contains(change.slot);
             if let Some(job) = self.jobs.iter_mut().find(|job| is_meant(job)) {
                 self.is_urgent |= !job.send_change(base, change.database, &change.bytes);
@@ -164,9 +164,9 @@ impl Exports {
             let mut slots = ranges.chain(more).flat_map(SlotRanges::iter).peekable();
             slots.peek().is_some().then(|| Box::new(slots.collect::<SlotSet>()))
         };
-        base.changes.exported.set_slots(slots_of(&ExportJob::takes_changes, &[]));
+        base.changes_mut().exported.set_slots(slots_of(&ExportJob::takes_changes, &[]));
         let writes = slots_of(&|job| job.hold() == Some(Hold::Writes), &[]);
-        base.pauses.hold_slots(writes, slots_of(&|job| job.hold() == Some(Hold::All), &self.reclaiming));
+        base.hold_slots(writes, slots_of(&|job| job.hold() == Some(Hold::All), &self.reclaiming));
     }
 }
 
@@ -221,9 +221,9 @@ mod tests {
         let slots: SlotRanges = [7].into_iter().collect();
         let mut exports = Exports { reclaiming: vec![slots.clone()], ..Exports::default() };
         exports.refresh(base, past);
-        assert_eq!(base.pauses.hold_of(7), Some(Hold::All));
+        assert_eq!(base.pauses().hold_of(7), Some(Hold::All));
         assert!(exports.leaving_slots().contains(7));
         exports.reclaimed(base, past, &slots);
-        assert!(!base.pauses.holds_slots());
+        assert!(!base.pauses().holds_slots());
     }
 }

@@ -151,7 +151,7 @@ pub(super) struct Archive(VecDeque<JobFacts>);
 
 impl Archive {
     pub fn add(&mut self, base: &Base, facts: &JobFacts) {
-        let config = &base.core.config;
+        let config = base.config();
         let count =
             config.cluster_slot_migration_max_archived_tasks.max(config.cluster_slot_migration_log_max_len);
         self.0.push_front(facts.clone());

@@ -60,8 +60,7 @@ impl ImportJob {
         slots: SlotRanges,
         source: Option<(NodeId, Handle)>,
     ) -> Self {
-        let (now, timeout_ms) =
-            (below.now.monotonic, u64::from(below.core.config.repl_timeout_seconds) * 1000);
+        let (now, timeout_ms) = (below.now.monotonic, below.repl_timeout_ms());
         let machine =
             if source.is_some() { Import::new(now, timeout_ms) } else { Import::elsewhere(now, timeout_ms) };
         let mut facts = JobFacts::new(below.now, name, slots, true);
@@ -73,7 +72,7 @@ impl ImportJob {
         below.notice(&format!("New slot import job created: {}.", facts.describe()));
         // On a replica, this command is only for the append-only file. The stream already has it from the primary.
         let words = ["CLUSTER", "SYNCSLOTS", "ESTABLISH", "NAME", name.as_str(), "SLOTSRANGE"];
-        below.changes.add_own(0, words.map(str::to_owned).into_iter().chain(facts.range_words()));
+        below.changes_mut().add_own(0, words.map(str::to_owned).into_iter().chain(facts.range_words()));
         let handle = source.map(|(_, handle)| handle);
         Self {
             facts,
@@ -198,7 +197,7 @@ impl ImportJob {
         bounds: Option<EpochBounds>,
     ) {
         let message = message_of(word, bounds);
-        self.count_keys(below.dataset.keys());
+        self.count_keys(below.keys());
         self.facts.acknowledged_s = below.now.unix_s();
         if message == Some(LinkMessage::SnapshotEof) {
             self.facts.progress.complete();
@@ -213,7 +212,7 @@ impl ImportJob {
     }
 
     pub fn tick(&mut self, below: &mut Below<'_>, drops: &mut Drops, has_acknowledged: impl Fn(u64) -> bool) {
-        if let Some(session) = self.handle.and_then(|handle| below.core.clients.session(handle)) {
+        if let Some(session) = self.handle.and_then(|handle| below.session(handle)) {
             self.machine.heard(session.last_input_at);
         }
         // The replicas count before their time limit, because this node may have been late itself.
@@ -274,8 +273,8 @@ impl ImportJob {
                 // After a failover to a replica, the data that it lacks would be lost. A replica of the source may have had this
                 // data, and clients may have a confirmation for it.
                 ImportOutput::WaitForReplicas => {
-                    (self.wanted_offset, self.is_urgent) = (Some(below.changes.stream.offset()), true);
-                    below.changes.stream.ask_replicas();
+                    (self.wanted_offset, self.is_urgent) = (Some(below.stream().offset()), true);
+                    below.stream_mut().ask_replicas();
                 }
                 ImportOutput::AgreeOnEpoch { above } => {
                     let Some(source) = self.facts.source else { continue };
@@ -315,7 +314,7 @@ impl ImportJob {
                         self.facts.name.as_str(),
                     ];
                     let reason = ["MESSAGE", &message].into_iter().filter(|_| !message.is_empty());
-                    below.changes.add_own(0, words.into_iter().chain(reason));
+                    below.changes_mut().add_own(0, words.into_iter().chain(reason));
                     self.facts.record_end(below, outcome, message);
                     self.has_ended = true;
                 }

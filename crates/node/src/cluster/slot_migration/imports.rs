@@ -7,7 +7,6 @@ use super::spared::Spared;
 use crate::base::{Base, Below};
 use shoal_cluster::slot_migration::{ImportInput, JobName, Outcome};
 use shoal_cluster::{ClusterCommand, ClusterView, SlotRanges, SlotSet};
-use shoal_config::Durability;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
@@ -122,14 +121,14 @@ impl Imports {
     }
 
     pub(super) fn see_view(&mut self, below: &mut Below<'_>, past: &mut Archive, view: &ClusterView) {
-        if !below.dataset.is_loading() {
+        if !below.is_loading() {
             self.decide_spared(below, past);
             self.show_view(below, past, view);
         }
     }
 
     pub(super) fn drop_some(&mut self, below: &mut Below<'_>, past: &mut Archive) {
-        if self.drops.is_empty() || below.pauses.is_script_running() {
+        if self.drops.is_empty() || below.is_script_running() {
             return;
         }
         if below.is_replica() {
@@ -162,7 +161,7 @@ impl Imports {
     /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
     /// emptied before their first key arrived. So are those of a successor with `durability`, which can still copy this node's stream.
     pub fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {
-        let view = base.view().filter(|_| base.core.config.durability != Durability::Async);
+        let view = base.view().filter(|_| base.is_durable());
         let shard = view.and_then(|view| Some(view.my_facts()?.shard_id));
         let is_successors = |slot| {
             view.and_then(|view| view.route(slot).owner).is_some_and(|owner| Some(owner.shard_id) == shard)
@@ -181,7 +180,7 @@ impl Imports {
             view.owners.get(*slot).is_some_and(|owner| owner != view.myself)
                 && !view.importing.contains_key(slot)
         };
-        let slots = (0..SLOT_COUNT).filter(|&slot| base.dataset.keys().slot_len(slot) > 0);
+        let slots = (0..SLOT_COUNT).filter(|&slot| base.keys().slot_len(slot) > 0);
         self.drop_slots(base, &slots.filter(is_anothers).collect());
     }
 
@@ -189,7 +188,7 @@ impl Imports {
     /// The moves of the `open` slots are about to continue.
     pub fn spare_keys_of_others(&mut self, below: &mut Below<'_>, open: &SlotSet) {
         let Some(view) = below.view() else { return };
-        let has_keys = |slot| below.dataset.keys().slot_len(slot) > 0 || self.contains(slot);
+        let has_keys = |slot| below.keys().slot_len(slot) > 0 || self.contains(slot);
         let slots = (0..SLOT_COUNT)
             .filter(|&slot| !view.owns(slot) && !view.importing.contains_key(&slot) && has_keys(slot));
         let slots = slots.filter(|slot| {
@@ -298,13 +297,13 @@ impl Imports {
     /// Hides the keys of slots that do not belong to this node yet, or not any more. Lists the imports for snapshots.
     pub(super) fn hide_slots(&self, base: &mut Base) {
         let mark = |facts: &JobFacts| (facts.name.to_string(), facts.slots.as_slice().to_vec());
-        base.dataset.set_imports(self.jobs.iter().map(ImportJob::facts).map(mark).collect());
+        base.dataset_mut().set_imports(self.jobs.iter().map(ImportJob::facts).map(mark).collect());
         if base.is_cluster() {
-            let imported = base.dataset.imports().iter().flat_map(|(_, ranges)| ranges).copied();
+            let imported = base.dataset().imports().iter().flat_map(|(_, ranges)| ranges).copied();
             let ranges: Vec<_> = imported
                 .chain(self.drops.hidden().chain(self.spared.slots().iter()).map(|slot| (slot, slot)))
                 .collect();
-            base.dataset.hide_slots(&ranges);
+            base.dataset_mut().hide_slots(&ranges);
         }
     }
 }
@@ -325,14 +324,14 @@ mod tests {
         let (mut imports, name) = (Imports::default(), JobName::parse(&[b'a'; 40]).unwrap());
         let job = ImportJob::begin(below, name, slots(&[7]), None);
         imports.add(below, job);
-        assert_eq!(below.dataset.imports(), [(name.to_string(), vec![(7, 7)])]);
+        assert_eq!(below.dataset().imports(), [(name.to_string(), vec![(7, 7)])]);
         imports.drop_slots(below, &slots(&[7, 8]));
         assert_eq!(imports.drops.slots().collect::<Vec<_>>(), [8]);
 
         let past = &mut Archive::default();
         let finished = ImportInput::Finished { is_success: true, message: String::new() };
         imports.input(below, past, |_| true, &finished);
-        assert!(below.dataset.imports().is_empty() && !imports.may_get(7));
+        assert!(below.dataset().imports().is_empty() && !imports.may_get(7));
         assert_eq!((imports.status(name), past.iter().count()), (None, 1));
     }
 

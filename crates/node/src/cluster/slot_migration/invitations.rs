@@ -50,7 +50,7 @@ impl Invitations {
         let myself = below.view().and_then(|view| view.my_facts()).map(|node| node.id);
         (facts.source, facts.target, facts.state) = (Some(source), myself, "connecting");
         let (ticket, now) = (below.new_ticket(), below.now.monotonic);
-        let until = now.plus_ms(u64::from(below.core.config.repl_timeout_seconds) * 1000);
+        let until = now.plus_ms(below.repl_timeout_ms());
         self.open.push(Invitation {
             facts,
             ticket,
@@ -70,8 +70,8 @@ impl Invitations {
         let Some(invitation) = self.open.iter_mut().find(|open| open.ticket == ticket) else { return false };
         invitation.handle = Some(handle);
         invitation.facts.record_state(below, "reading-establish-response");
-        if !below.core.config.primary_auth.is_empty() {
-            let words = login(&below.core.config);
+        if !below.config().primary_auth.is_empty() {
+            let words = login(below.config());
             invitation.send(below, &words);
         }
         invitation.ask(below);
@@ -171,7 +171,7 @@ impl Invitation {
     }
 
     fn close(self, below: &mut Below<'_>) -> JobFacts {
-        self.handle.into_iter().for_each(|handle| below.core.close(handle, Close::Now));
+        self.handle.into_iter().for_each(|handle| below.core_mut().close(handle, Close::Now));
         self.facts
     }
 }

@@ -89,7 +89,7 @@ impl Drops {
             let count = delete_keys(below, slot, left);
             left -= count.min(left);
             self.counters.keys += count as u64;
-            if below.dataset.keys().slot_len(slot) == 0 {
+            if below.keys().slot_len(slot) == 0 {
                 self.remove(slot);
                 has_emptied = true;
             }
@@ -119,7 +119,7 @@ impl Drops {
 
 /// Reports the keys of slots that this node no longer serves to tracking clients.
 pub(super) fn invalidate_slots(base: &mut Base, slots: &SlotRanges) {
-    let (observers, mut audience) = base.observers(None);
+    let (observers, mut audience) = base.observers_with(None);
     observers.tracking.invalidate_slots(&mut audience, slots);
 }
 

@@ -82,7 +82,7 @@ impl Migrations {
 
     /// Gives up an import, because the node would have to evict keys or refuse writes.
     pub fn refuse_newest_import(&mut self, below: &mut Below<'_>) {
-        let newest = self.imports.jobs().iter().rfind(|job| job.can_make_room(below.dataset.keys()));
+        let newest = self.imports.jobs().iter().rfind(|job| job.can_make_room(below.keys()));
         let name = newest.map(|job| job.facts().name);
         self.imports.each(below, &mut self.past, |job| Some(job.facts().name) == name, ImportJob::refuse);
     }
@@ -132,10 +132,10 @@ impl Migrations {
     /// Takes the changes of exported slots from the change log, and the imports of a snapshot that was loaded.
     #[inline]
     pub fn read_changes(&mut self, below: &mut Below<'_>) {
-        if !below.changes.exported.is_empty() {
+        if !below.changes().exported.is_empty() {
             self.exports.pass_on_changes(below);
         }
-        if let Some((marks, joins)) = below.dataset.take_loaded_imports() {
+        if let Some((marks, joins)) = below.dataset_mut().take_loaded_imports() {
             self.follow_imports(below, marks, joins);
         }
     }
@@ -188,14 +188,14 @@ impl Migrations {
 
     /// Accepts the connection that [`Action::ConnectTarget`] asked for.
     pub fn target_connected(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Handle {
-        let mut session = below.base.core.new_session(below.now, identity);
+        let mut session = below.base.core_mut().new_session(below.now, identity);
         (session.kind, session.is_authenticated, session.no_evict) = (ClientKind::Export, true, true);
-        let handle = below.core.clients.insert(session);
+        let handle = below.core_mut().clients.insert(session);
         let is_meant = |job: &ExportJob| job.has_ticket(ticket);
         if !self.exports.each(below, &mut self.past, is_meant, |job, below| job.connected(below, handle))
             && !self.invitations.connected(below, ticket, handle)
         {
-            below.core.close(handle, Close::Now);
+            below.core_mut().close(handle, Close::Now);
         }
         handle
     }

@@ -6,7 +6,6 @@
 use crate::base::Below;
 use shoal_cluster::slot_migration::PAUSE_MAX_MS;
 use shoal_cluster::{NodeFlags, NodeMessage, SlotRanges, SlotSet};
-use shoal_config::Durability;
 use shoal_state_machine::Monotonic;
 
 #[derive(Debug, Default)]
@@ -19,8 +18,8 @@ pub(super) struct Spared {
 impl Spared {
     pub fn new(below: &Below<'_>, slots: SlotSet) -> Self {
         // With `async`, a predecessor that gets a late grant moves the keys here again.
-        let pause_ms = if below.core.config.durability == Durability::Async { 0 } else { PAUSE_MAX_MS };
-        let wait_ms = pause_ms.saturating_add(below.core.config.cluster_node_timeout_ms);
+        let pause_ms = if !below.is_durable() { 0 } else { PAUSE_MAX_MS };
+        let wait_ms = pause_ms.saturating_add(below.config().cluster_node_timeout_ms);
         Self { slots, decided_at: below.now.monotonic.plus_ms(wait_ms) }
     }
 
@@ -43,8 +42,8 @@ impl Spared {
         {
             below.host.cluster_bus().notify(NodeMessage::InheritSlots);
         }
-        let is_due = below.now.monotonic >= self.decided_at
-            || below.core.config.durability == Durability::Async && view.rivals().next().is_none();
+        let is_due =
+            below.now.monotonic >= self.decided_at || !below.is_durable() && view.rivals().next().is_none();
         let shard = view.my_facts().map(|myself| myself.shard_id);
         let is_decided = |slot: &u16| {
             let stays_foreign = is_due

@@ -86,7 +86,7 @@ impl Pair {
     /// Carries the waiting bytes of the source to the target. Returns false if there were none.
     fn forth(&mut self) -> bool {
         let Some((mine, theirs)) = self.ends else { return false };
-        let Some(output) = self.source.node.base.core.output_mut(mine) else { return false };
+        let Some(output) = self.source.node.base.core_mut().output_mut(mine) else { return false };
         let bytes = output.to_vec();
         output.consume(bytes.len());
         self.reader.feed(&bytes);
@@ -104,7 +104,7 @@ impl Pair {
     /// Carries the waiting bytes of the target to the source. Returns false if there were none.
     fn back(&mut self) -> bool {
         let Some((mine, theirs)) = self.ends else { return false };
-        let Some(output) = self.target.node.base.core.output_mut(theirs) else { return false };
+        let Some(output) = self.target.node.base.core_mut().output_mut(theirs) else { return false };
         let bytes = output.to_vec();
         output.consume(bytes.len());
         let Fixture { node, host, .. } = &mut self.source;
@@ -307,7 +307,7 @@ fn a_durable_primary_keeps_the_keys_that_its_successor_has_taken() {
     for (is_same_shard, count) in [(true, 1), (false, 0)] {
         let mut source = Pair::new().source;
         source.run("SET {a}key value");
-        source.node.base.core.config.durability = shoal_config::Durability::Replicated;
+        source.node.base.core_mut().config.durability = shoal_config::Durability::Replicated;
         let mut replaced = view(SOURCE, TARGET);
         if is_same_shard {
             replaced.nodes[1].shard_id = replaced.nodes[0].shard_id;
@@ -487,7 +487,7 @@ fn failed_and_cancelled_migrations_leave_no_keys() {
         pair.notice_end();
         if let Some((mine, theirs)) = pair.ends {
             pair.back();
-            if !pair.source.node.base.core.close_of(mine).eq(&shoal_server_core::Close::No) {
+            if !pair.source.node.base.core().close_of(mine).eq(&shoal_server_core::Close::No) {
                 pair.target.disconnect(theirs);
             }
         }
@@ -549,7 +549,7 @@ fn a_node_promoted_during_an_import_deletes_the_keys() {
          CLUSTER SYNCSLOTS FINISH STATE failed NAME {name} MESSAGE x"
     );
     let client = fixture.connect();
-    fixture.node.base.core.clients.session_mut(client).unwrap().kind = shoal_server_core::ClientKind::Primary;
+    fixture.node.base.session_mut(client).unwrap().kind = shoal_server_core::ClientKind::Primary;
     for (line, state_after) in lines.lines().zip(["occurring-on-primary", "occurring-on-primary", "failed"]) {
         let words: Vec<&str> = line.split(' ').collect();
         fixture.send_as(client, &words);
@@ -566,7 +566,7 @@ fn a_promoted_replica_keeps_the_keys_of_its_remaining_slots() {
     replica.role = ViewRole::Replica(Some(SOURCE));
     show(&mut fixture, replica, Vec::new());
     let client = fixture.connect();
-    fixture.node.base.core.clients.session_mut(client).unwrap().kind = shoal_server_core::ClientKind::Primary;
+    fixture.node.base.session_mut(client).unwrap().kind = shoal_server_core::ClientKind::Primary;
     let (name, gone) = ("f".repeat(40), key_slot(b"b"));
     let begin = format!("CLUSTER SYNCSLOTS ESTABLISH NAME {name} SLOTSRANGE {SLOT} {SLOT} {gone} {gone}");
     for line in [begin.as_str(), "SET {a}k v", "SET {b}k v"] {

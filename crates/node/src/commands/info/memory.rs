@@ -50,7 +50,7 @@ impl MemoryUse {
 
 /// Measures the memory in use. `own` is the client whose command is running.
 pub(crate) fn memory_use(node: &mut Node, host: &mut dyn Host, own: &Session) -> MemoryUse {
-    let table_bytes = node.base.dataset.table_bytes();
+    let table_bytes = node.base.dataset().table_bytes();
     divide_memory(node, host.now(), host.process().stats(), table_bytes, own)
 }
 
@@ -65,23 +65,23 @@ fn divide_memory(
         (node.cron.record_memory(now, process.used_memory_bytes), &node.base);
     // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
     let has_replicas =
-        !node.replication.primary.replicas().online().is_empty() || base.changes.stream.marks.are_on();
+        !node.replication.primary.replicas().online().is_empty() || base.stream().marks.are_on();
     let replica_output_bytes = if has_replicas { base.replica_output_bytes() } else { 0 };
     let mut found = MemoryUse {
         peak_bytes,
         startup_bytes,
         table_bytes,
-        backlog_bytes: base.changes.stream.bytes().size_bytes() as u64 - replica_output_bytes,
+        backlog_bytes: base.stream().bytes().size_bytes() as u64 - replica_output_bytes,
         replica_client_bytes: replica_output_bytes,
         uncounted_bytes: node.housekeeping().bytes(base),
-        aof_bytes: base.changes.aof.waiting_bytes(),
+        aof_bytes: base.changes().aof.waiting_bytes(),
         export_bytes: node.cluster.migrations.exports.buffered_bytes(base),
-        script_bytes: base.dataset.scripts.bytes() as u64,
-        function_bytes: base.dataset.libraries.bytes() as u64,
+        script_bytes: base.dataset().scripts.bytes() as u64,
+        function_bytes: base.dataset().libraries.bytes() as u64,
         process,
         ..MemoryUse::default()
     };
-    for session in base.core.clients.iter().map(|(_, session)| session).chain(std::iter::once(own)) {
+    for session in base.core().clients.iter().map(|(_, session)| session).chain(std::iter::once(own)) {
         // The output for replicas is a part of the replication stream, and counts there.
         if ClientType::of(session) != ClientType::Replica {
             found.normal_client_bytes += held_bytes(session) as u64;
@@ -97,7 +97,7 @@ fn divide_memory(
         + found.normal_client_bytes
         + found.replica_client_bytes
         + found.aof_bytes
-        + base.dataset.keys().accounted_bytes()
+        + base.keys().accounted_bytes()
         + found.script_bytes
         + found.function_bytes;
     found.dataset_bytes = found.process.used_memory_bytes.saturating_sub(found.overhead_bytes);
@@ -117,7 +117,7 @@ fn ratio(lines: &mut Lines, name: &str, part: u64, whole: u64) {
 pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     let process = facts.process().clone();
     let Facts { node, session, now, .. } = facts;
-    let table_bytes = node.base.dataset.recent_table_bytes(now.monotonic);
+    let table_bytes = node.base.dataset_mut().recent_table_bytes(now.monotonic);
     let found = divide_memory(node, *now, process, table_bytes, session);
     let process = &found.process;
     let used = process.used_memory_bytes;
@@ -136,16 +136,16 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("allocator_muzzy", process.allocator_muzzy_bytes);
     lines.bytes("total_system_memory", process.system_memory_bytes);
     lines.bytes("cgroup_memory_limit", process.cgroup_limit_bytes);
-    write_scripts(&node.base.dataset, lines);
-    lines.bytes("maxmemory", node.base.core.config.maxmemory_bytes);
-    lines.field("maxmemory_policy", node.base.core.config.maxmemory_policy.name());
+    write_scripts(node.base.dataset(), lines);
+    lines.bytes("maxmemory", node.base.config().maxmemory_bytes);
+    lines.field("maxmemory_policy", node.base.config().maxmemory_policy.name());
     ratio(lines, "allocator_frag", process.allocator_active_bytes, used);
     ratio(lines, "allocator_rss", process.allocator_resident_bytes, process.allocator_active_bytes);
     ratio(lines, "rss_overhead", process.resident_bytes, process.allocator_resident_bytes);
     ratio(lines, "mem_fragmentation", process.resident_bytes, used);
     lines.field("mem_not_counted_for_evict", found.uncounted_bytes);
     lines.field("mem_replication_backlog", found.backlog_bytes);
-    lines.field("mem_total_replication_buffers", node.base.changes.stream.bytes().size_bytes());
+    lines.field("mem_total_replication_buffers", node.base.stream().bytes().size_bytes());
     let kept_bytes = node.replication.connection().map_or(0, PrimaryConnection::kept_bytes);
     lines.field("mem_replica_full_sync_buffer", kept_bytes);
     lines.field("mem_replicas_repl_buffer", kept_bytes);
@@ -161,15 +161,15 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("mem_cluster_slot_export", found.export_bytes);
     lines.field("mem_cluster_slot_migration_output_buffer", found.export_bytes);
     lines.field("mem_cluster_slot_migration_input_buffer", found.import_bytes);
-    let import_peak_bytes = node.base.stats.slot_import_peak_bytes.max(found.import_bytes);
+    let import_peak_bytes = node.base.stats().slot_import_peak_bytes.max(found.import_bytes);
     lines.field("mem_cluster_slot_migration_input_buffer_peak", import_peak_bytes);
     lines.field("mem_aof_buffer", found.aof_bytes);
-    lines.field("mem_snapshot", node.base.dataset.keys().snapshot_memory().bytes());
-    lines.field("mem_long_reads", node.base.dataset.keys().view_memory().bytes());
+    lines.field("mem_snapshot", node.base.keys().snapshot_memory().bytes());
+    lines.field("mem_long_reads", node.base.keys().view_memory().bytes());
     lines.field("mem_sync_buffers", node.synchronisation_bytes());
     lines.field("mem_held_replies", node.replication.quorum.held_bytes());
-    lines.field("mem_lazyfree_pending", node.base.dataset.keys().garbage_memory().bytes());
-    let budget = &node.base.budget;
+    lines.field("mem_lazyfree_pending", node.base.keys().garbage_memory().bytes());
+    let budget = node.base.budget();
     lines.field("mem_extra_budget", budget.limit_bytes().unwrap_or(0));
     lines.field("mem_extra_used", budget.used_bytes());
     lines.field("mem_extra_on_disk", budget.spooled_bytes() + node.replication.primary.spool().file_bytes());
@@ -180,7 +180,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("lazyfree_pending_objects", process.pending_objects);
     lines.field(
         "lazyfreed_objects",
-        node.base.stats.lazily_freed_objects.saturating_sub(process.pending_objects),
+        node.base.stats().lazily_freed_objects.saturating_sub(process.pending_objects),
     );
 }
 

@@ -15,7 +15,7 @@ const EXPIRY_SAMPLES: usize = 32;
 
 pub(super) fn server(facts: &mut Facts<'_>, lines: &mut Lines) {
     let remaining_ms = facts.node.shutdown.remaining_ms(facts.now);
-    let core = &facts.node.base.core;
+    let core = facts.node.base.core();
     core.server_info(facts.now, core.mode_for(facts.session), remaining_ms, lines);
 }
 
@@ -24,25 +24,25 @@ pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
     let (_, with_deadline) = node.replication.waits.count();
     let links =
         |node: &NodeFacts| usize::from(node.link_to.is_some()) + usize::from(node.link_from.is_some());
-    let (keys, keys_until_gone) = node.base.observers.blocking.key_counts();
+    let (keys, keys_until_gone) = node.base.observers().blocking.key_counts();
     let waiting = WaitingClients {
         cluster_connections: node.base.view().map_or(0, |view| view.nodes.iter().map(links).sum()),
-        tracking_clients: node.base.observers.tracking.client_count(),
+        tracking_clients: node.base.observers().tracking.client_count(),
         blocked_elsewhere: node.spanning.as_ref().map_or(0, |spanning| spanning.blocked_clients()),
-        with_deadline: with_deadline + node.base.observers.blocking.deadline_count(),
+        with_deadline: with_deadline + node.base.observers().blocking.deadline_count(),
         keys,
         keys_until_gone,
-        watched_keys: node.base.observers.watchers.key_count(),
+        watched_keys: node.base.observers().watchers.key_count(),
     };
-    node.base.core.client_info(facts.now, facts.session, &waiting, lines);
-    let pause = node.base.pauses.reason();
+    node.base.core().client_info(facts.now, facts.session, &waiting, lines);
+    let pause = node.base.pauses().reason();
     let reason = pause.map_or("none", |(reason, _)| match reason {
         PauseReason::ByClient => "client_pause",
         PauseReason::Shutdown => "shutdown_in_progress",
         PauseReason::Failover => "failover_in_progress",
     });
     lines.field("paused_reason", reason);
-    let actions = node.base.pauses.kind().map(|kind| if kind == PauseKind::All { "all" } else { "write" });
+    let actions = node.base.pauses().kind().map(|kind| if kind == PauseKind::All { "all" } else { "write" });
     lines.field("paused_actions", actions.unwrap_or("none"));
     lines.field(
         "paused_timeout_milliseconds",
@@ -53,17 +53,17 @@ pub(super) fn clients(facts: &mut Facts<'_>, lines: &mut Lines) {
 pub(super) fn cpu(facts: &mut Facts<'_>, lines: &mut Lines) {
     let process = facts.process();
     cpu_info(process.system_cpu_us, process.user_cpu_us, lines);
-    lines.field("used_active_time_main_thread", Seconds(facts.node.base.core.stats.loop_us));
+    lines.field("used_active_time_main_thread", Seconds(facts.node.base.core().stats.loop_us));
 }
 
 pub(super) fn hot_keys(facts: &mut Facts<'_>, lines: &mut Lines) {
-    if let Some(hot_keys) = &facts.node.base.hot_keys {
+    if let Some(hot_keys) = facts.node.base.hot_keys() {
         lines.field("hotkeys-tracking-active", u8::from(hot_keys.is_running()));
     }
 }
 
 pub(super) fn engines(facts: &mut Facts<'_>, lines: &mut Lines) {
-    let Dataset { scripts, libraries, .. } = &facts.node.base.dataset;
+    let Dataset { scripts, libraries, .. } = facts.node.base.dataset();
     let used_bytes = scripts.interpreter_bytes() + libraries.interpreter_bytes();
     let overhead_bytes = scripts.bytes() + libraries.bytes();
     lines.field("engines_count", 1);
@@ -120,7 +120,7 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
 
 pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {
     let Facts { node, now, .. } = facts;
-    let mut rng = node.base.rng.fork();
+    let mut rng = node.base.rng().fork();
     for (index, database) in node.keyspace().databases().enumerate() {
         if database.visible_len().0 == 0 {
             continue;

@@ -10,7 +10,7 @@ use shoal_server_core::info::{Hundredths, Lines, PeerTraffic};
 pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     let Facts { node, host, now, .. } = facts;
     let load_kind = node.replication.load_kind();
-    lines.field("loading", u8::from(node.base.dataset.is_loading() || load_kind == LoadKind::Blocking));
+    lines.field("loading", u8::from(node.base.is_loading() || load_kind == LoadKind::Blocking));
     lines.field("async_loading", u8::from(load_kind == LoadKind::Async));
     node.persistence.info(&mut node.base.below(*now, *host), lines);
     lines.field(
@@ -53,18 +53,18 @@ fn write_refusals(facts: &Facts<'_>) -> String {
 
 pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     let exchange_connections = facts.process().exchange_connections;
-    let own_keys = facts.node.base.dataset.own_keys().len();
+    let own_keys = facts.node.base.dataset_mut().own_keys().len();
     let (exceeded_us, now_exceeded_us) =
         facts.node.eviction.exceeded_us(&facts.node.base.below(facts.now, facts.host));
     let node = &facts.node;
-    let (stats, clients) = (&node.base.stats, &node.base.core.stats);
+    let (stats, clients) = (node.base.stats(), &node.base.core().stats);
     let peers = PeerTraffic {
         input_bytes: stats.replication_input_bytes,
         output_bytes: stats.replication_output_bytes,
         input_rate: stats.replication_input_rate,
         output_rate: stats.replication_output_rate,
     };
-    node.base.core.traffic_info(&peers, lines);
+    node.base.core().traffic_info(&peers, lines);
     lines.field("total_net_cluster_slot_import_bytes", stats.slot_import_bytes);
     lines.field("total_net_cluster_slot_export_bytes", stats.slot_export_bytes);
     lines.field("rejected_connections", clients.rejected_connections);
@@ -81,16 +81,16 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("expire_cycle_cpu_milliseconds", stats.expire_cycle_us / 1000);
     lines.field("evicted_keys", stats.evicted_keys);
     lines.field("evicted_clients", clients.evicted_clients);
-    lines.field("evicted_scripts", node.base.dataset.scripts.evicted);
+    lines.field("evicted_scripts", node.base.dataset().scripts.evicted);
     lines.field("total_eviction_exceeded_time", exceeded_us / 1000);
     lines.field("current_eviction_exceeded_time", now_exceeded_us / 1000);
     lines.field("slowed_writes", stats.slowed_writes);
     lines.field("write_refusals", write_refusals(facts));
     lines.field("keyspace_hits", stats.keyspace_hits);
     lines.field("keyspace_misses", stats.keyspace_misses);
-    lines.field("pubsub_channels", node.base.core.subscribers.name_count(Channel::Plain));
-    lines.field("pubsub_patterns", node.base.core.subscribers.name_count(Channel::Pattern));
-    lines.field("pubsubshard_channels", node.base.core.subscribers.name_count(Channel::Shard));
+    lines.field("pubsub_channels", node.base.core().subscribers.name_count(Channel::Plain));
+    lines.field("pubsub_patterns", node.base.core().subscribers.name_count(Channel::Pattern));
+    lines.field("pubsubshard_channels", node.base.core().subscribers.name_count(Channel::Shard));
     lines.field("latest_fork_usec", stats.last_fork_us);
     lines.field("total_forks", stats.forks);
     lines.field("migrate_cached_sockets", exchange_connections);
@@ -102,14 +102,14 @@ pub(super) fn stats(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.field("active_defrag_key_misses", stats.kept_keys);
     lines.field("total_active_defrag_time", (stats.defragmentation_us + defragmenting_us) / 1000);
     lines.field("current_active_defrag_time", defragmenting_us / 1000);
-    let (keys, items, prefixes) = node.base.observers.tracking.counts();
+    let (keys, items, prefixes) = node.base.observers().tracking.counts();
     lines.field("tracking_total_keys", keys);
     lines.field("tracking_total_items", items);
     lines.field("tracking_total_prefixes", prefixes);
     lines.field("unexpected_error_replies", stats.unexpected_errors);
     lines.field("total_error_replies", clients.total_errors);
     lines.field("dump_payload_sanitizations", 0);
-    node.base.core.work_info(lines);
+    node.base.core().work_info(lines);
     lines.field("io_threaded_total_prefetch_batches", stats.prefetched_batches);
     lines.field("io_threaded_total_prefetch_entries", stats.prefetched_requests);
 }

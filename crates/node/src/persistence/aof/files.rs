@@ -69,7 +69,7 @@ impl AofFiles {
 
     /// Deletes files that were replaced. Files that remain do no harm.
     pub fn delete_history(&mut self, below: &mut Below<'_>) {
-        if below.core.config.aof_disable_auto_gc || self.manifest.history.is_empty() {
+        if below.config().aof_disable_auto_gc || self.manifest.history.is_empty() {
             return;
         }
         let mut manifest = self.manifest.clone();
@@ -101,15 +101,14 @@ impl AofFiles {
     fn refuse_files_without_manifest(&self, below: &mut Below<'_>, manifest: &str) -> Result<(), String> {
         let names = own_names(below)?;
         // A crash in `take_over_snapshot` can leave this file.
-        let leftover =
-            Manifest::default().next_base_name(&below.core.config.appendfilename, BaseForm::Snapshot);
+        let leftover = Manifest::default().next_base_name(&below.config().appendfilename, BaseForm::Snapshot);
         if names.is_empty() || names == [leftover] {
             return Ok(());
         }
         Err(format!(
             "The directory {} has append-only files without their manifest {manifest}: {}. Put the manifest back, or move the \
              directory away to start without these data.",
-            below.core.config.appenddirname,
+            below.config().appenddirname,
             names.join(", ")
         ))
     }
@@ -132,8 +131,8 @@ impl AofFiles {
         let text = format!(
             "The append-only file is outdated: the snapshot {} was saved later, while appendonly was off. The snapshot is used. \
              These old files stay in {}: {}",
-            below.core.config.dbfilename,
-            below.core.config.appenddirname,
+            below.config().dbfilename,
+            below.config().appenddirname,
             names.join(", ")
         );
         below.warn(&text);
@@ -147,7 +146,7 @@ impl AofFiles {
         if !self.manifest.is_empty() {
             return Ok(());
         }
-        let prefix = below.core.config.appendfilename.clone();
+        let prefix = below.config().appendfilename.clone();
         let mut manifest = self.manifest.clone();
         let name = manifest.next_base_name(&prefix, BaseForm::Snapshot);
         if !below.host.aof_files().copy_snapshot(&name)? {
@@ -155,7 +154,7 @@ impl AofFiles {
         }
         manifest.replace_base(&prefix, BaseForm::Snapshot, 0);
         self.save(below, manifest)?;
-        let snapshot = below.core.config.dbfilename.clone();
+        let snapshot = below.config().dbfilename.clone();
         let text = format!("The new append-only file begins with a copy of the snapshot {snapshot}.");
         below.notice(&text);
         Ok(())
@@ -164,7 +163,7 @@ impl AofFiles {
     /// Moves an append-only file of Redis 6 or earlier into the directory, where it becomes the base. Such a file is next to
     /// the directory.
     fn take_over_old_file(&mut self, below: &mut Below<'_>) -> Result<(), String> {
-        let name = below.core.config.appendfilename.clone();
+        let name = below.config().appendfilename.clone();
         let manifest = &self.manifest;
         let was_interrupted = manifest.increments.is_empty()
             && manifest.base.as_ref().is_some_and(|base| base.name == name)
@@ -194,7 +193,7 @@ pub(super) fn files_identity(below: &mut Below<'_>) -> u64 {
 
 /// The sorted names of the files of this server. Other servers may share the directory.
 fn own_names(below: &mut Below<'_>) -> Result<Vec<String>, String> {
-    let prefix = format!("{}.", below.core.config.appendfilename);
+    let prefix = format!("{}.", below.config().appendfilename);
     let mut names = below.host.aof_files().list()?;
     names.retain(|name| name.starts_with(&prefix));
     names.sort();
@@ -202,5 +201,5 @@ fn own_names(below: &mut Below<'_>) -> Result<Vec<String>, String> {
 }
 
 fn manifest_name(base: &Base) -> String {
-    format!("{}.manifest", base.core.config.appendfilename)
+    format!("{}.manifest", base.config().appendfilename)
 }

@@ -6,7 +6,6 @@ use crate::base::{Base, Below};
 use crate::change_log::FailedEffect;
 use crate::persistence::FileRefusal;
 use crate::persistence::saves::Saves;
-use shoal_config::Durability;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{CommandReader, Flaw, MalformedCommand, Manifest, ShortBlock};
 use shoal_formats::rdb::is_snapshot;
@@ -208,14 +207,14 @@ impl AofLoad {
     /// Resets the change counter and records the file sizes after all files are loaded. Returns the position in the replication
     /// stream.
     pub fn finish(self, base: &mut Base, saves: &mut Saves, aof: &mut Aof) -> Option<ReplicationPlace> {
-        base.dataset.count_saved(u64::MAX);
-        if let Some(block) = self.short_block.filter(|_| base.core.config.appendonly) {
-            base.changes.aof.append_again(&block.bytes);
+        base.dataset_mut().count_saved(u64::MAX);
+        if let Some(block) = self.short_block.filter(|_| base.config().appendonly) {
+            base.changes_mut().aof.append_again(&block.bytes);
         }
-        base.changes.aof.set_old_place(self.reached_offset.is_some());
+        base.changes_mut().aof.set_old_place(self.reached_offset.is_some());
         // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas with more data.
         if let (None, Some(offset)) = (self.place, self.reached_offset) {
-            let stream = &mut base.changes.stream;
+            let stream = base.stream_mut();
             stream.adopt(stream.id(), offset, 0);
             stream.leave_history();
         }
@@ -250,9 +249,7 @@ impl AofLoad {
 
     /// Continues behind the valid bytes of the current file.
     fn commands(&self, base: &Base) -> Part {
-        Part::Commands(
-            CommandReader::new(self.valid_bytes, self.place).checking(base.core.config.aof_checksums),
-        )
+        Part::Commands(CommandReader::new(self.valid_bytes, self.place).checking(base.config().aof_checksums))
     }
 
     fn begin_file(&mut self, now: Monotonic) {
@@ -276,8 +273,9 @@ impl AofLoad {
                     self.part = if is_snapshot {
                         below.notice("Reading RDB base file on AOF loading...");
                         // A later command in the files deletes the expired keys.
-                        let check_checksum = below.core.config.rdbchecksum || is_member(below);
-                        let options = LoadOptions { check_checksum, ..below.dataset.load_options(below.now) };
+                        let check_checksum = below.config().rdbchecksum || is_member(below);
+                        let options =
+                            LoadOptions { check_checksum, ..below.dataset().load_options(below.now) };
                         Part::Base(Box::new(Loader::new(options)))
                     } else {
                         self.commands(below)
@@ -285,7 +283,7 @@ impl AofLoad {
                     bytes = &rest;
                 }
                 Part::Base(loader) => {
-                    let is_done = below.dataset.load(loader, bytes).map_err(|error| {
+                    let is_done = below.dataset_mut().load(loader, bytes).map_err(|error| {
                         let text =
                             format!("Error reading the RDB base file {name}, AOF loading aborted: {error}");
                         FileRefusal::of_snapshot(&error, text)
@@ -329,7 +327,7 @@ impl AofLoad {
         if !is_whole {
             self.cut_torn_file(below, name)?;
         }
-        if let Some(block) = self.short_block.as_mut().filter(|_| below.core.config.appendonly) {
+        if let Some(block) = self.short_block.as_mut().filter(|_| below.config().appendonly) {
             below.warn(&format!(
                 "The AOF file {name} lacks the end of the write at offset {}.",
                 block.head_offset
@@ -363,7 +361,7 @@ impl AofLoad {
             let text = format!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
             below.warn(&text);
         }
-        if !below.core.config.aof_load_truncated {
+        if !below.config().aof_load_truncated {
             return Err(format!(
                 "Unexpected end of file reading the append only file {name}. You can: 1) Make a backup of your AOF file, \
                  then use ./redis-check-aof --fix <filename.manifest>. 2) Alternatively you can set the \
@@ -412,7 +410,7 @@ impl AofLoad {
         let size = below.host.aof_files().size(name)?;
         let is_last = self.files.len() == 1 && self.last_increment.as_deref() == Some(name);
         let lost_bytes = size.saturating_sub(self.valid_bytes);
-        if is_last && lost_bytes <= below.core.config.aof_load_corrupt_tail_max_size_bytes {
+        if is_last && lost_bytes <= below.config().aof_load_corrupt_tail_max_size_bytes {
             below.warn(&format!(
                 "The last {lost_bytes} bytes of the AOF file {name} cannot be read ({error})"
             ));
@@ -421,7 +419,7 @@ impl AofLoad {
             return Ok(());
         }
         if !is_last
-            || !below.core.config.aof_load_truncated
+            || !below.config().aof_load_truncated
             || !is_torn(below.host.aof_files(), name, size, error)?
         {
             return Err(refused);
@@ -440,7 +438,7 @@ impl AofLoad {
 }
 
 fn is_member(base: &Base) -> bool {
-    base.core.config.durability != Durability::Async
+    base.is_durable()
 }
 
 /// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last position that it

@@ -162,15 +162,15 @@ impl Aof {
     /// # Errors
     /// Returns the reason if the files cannot be opened or created. The server must not start then.
     pub fn open(&mut self, below: &mut Below<'_>) -> Result<(), String> {
-        if !below.core.config.appendonly || self.is_damaged {
+        if !below.config().appendonly || self.is_damaged {
             return Ok(());
         }
-        let prefix = below.core.config.appendfilename.clone();
+        let prefix = below.config().appendfilename.clone();
         let mut manifest = self.files.manifest().clone();
         if manifest.is_empty() {
             let (context, form) = self.base_context(below);
             let name = manifest.next_base_name(&prefix, form);
-            let size = below.host.aof_files().write_base(below.base.dataset.keys(), &context, &name)?;
+            let size = below.host.aof_files().write_base(below.base.keys(), &context, &name)?;
             below.notice(&format!("Creating AOF base file {name} on server start"));
             manifest.replace_base(&prefix, form, 0);
             self.current_size = size;
@@ -190,8 +190,8 @@ impl Aof {
         self.files.save(below, manifest)?;
         below.notice(&format!("{verb} AOF incr file {name} on server start"));
         self.state = AofState::On;
-        below.changes.aof.open();
-        if !below.changes.aof.is_empty() {
+        below.changes_mut().aof.open();
+        if !below.changes().aof.is_empty() {
             self.sync(below);
         }
         self.delete_history(below);
@@ -200,31 +200,31 @@ impl Aof {
 
     /// Gives the buffer to the shell. Returns when the data is as safe as `appendfsync` requires.
     pub fn flush(&mut self, below: &mut Below<'_>) {
-        if !below.changes.aof.is_empty() {
-            below.changes.note_place();
+        if !below.changes().aof.is_empty() {
+            below.changes_mut().note_place();
         }
-        let is_put_off = below.core.config.no_appendfsync_on_rewrite && below.snapshots().running().is_some();
-        self.write(below, if is_put_off { AppendFsync::No } else { below.core.config.appendfsync });
+        let is_put_off = below.config().no_appendfsync_on_rewrite && below.snapshots().running().is_some();
+        self.write(below, if is_put_off { AppendFsync::No } else { below.config().appendfsync });
     }
 
     /// Returns when all effects and the offset after them are on the disk, whatever `appendfsync` says.
     pub fn sync(&mut self, below: &mut Below<'_>) {
-        below.changes.note_place();
+        below.changes_mut().note_place();
         self.write(below, AppendFsync::Always);
     }
 
     fn write(&mut self, below: &mut Below<'_>, policy: AppendFsync) {
-        if !below.changes.aof.is_open() {
+        if !below.changes().aof.is_open() {
             return;
         }
-        if !below.changes.aof.is_empty() && has_checksums(&below.core.config) {
-            below.changes.aof.seal(self.synced_bytes);
+        if !below.changes().aof.is_empty() && has_checksums(below.config()) {
+            below.changes_mut().aof.seal(self.synced_bytes);
         }
         self.pass_on(below, policy);
     }
 
     fn pass_on(&mut self, below: &mut Below<'_>, policy: AppendFsync) {
-        let bytes = below.changes.aof.take();
+        let bytes = below.changes_mut().aof.take();
         let began_at = (policy == AppendFsync::Always).then(|| below.host.now().monotonic);
         let health = below.host.aof_files().append(&bytes, policy);
         if let Some(began_at) = began_at {
@@ -232,7 +232,7 @@ impl Aof {
         }
         self.current_size += bytes.len() as u64;
         self.increment_size += bytes.len() as u64;
-        below.changes.aof.written(bytes, &health);
+        below.changes_mut().aof.written(bytes, &health);
         self.delayed_syncs = health.delayed_syncs;
         self.is_sync_pending = health.is_sync_pending;
 
@@ -241,7 +241,7 @@ impl Aof {
             if health.error.is_none() || health.synced_bytes != self.synced_bytes {
                 below.raise(Event::Synced);
             }
-            self.record_synced(health.synced_bytes, below.changes.positions());
+            self.record_synced(health.synced_bytes, below.changes().positions());
         }
         if let Some(reason) = health.sync_error {
             self.record_lost_sync(below, &reason);
@@ -265,7 +265,7 @@ impl Aof {
     /// # Errors
     /// Returns the reason if the append-only file cannot be started. Its state stays as it was.
     pub fn follow_directive(&mut self, below: &mut Below<'_>) -> Result<(), String> {
-        match (below.core.config.appendonly, self.state) {
+        match (below.config().appendonly, self.state) {
             (true, AofState::Off) => self.start(below),
             (false, AofState::Starting | AofState::On) => {
                 self.stop(below);
@@ -290,12 +290,12 @@ impl Aof {
 
     /// Writes and syncs all effects before the process ends.
     pub fn finish(&mut self, below: &mut Below<'_>) {
-        if below.changes.aof.is_open() {
+        if below.changes().aof.is_open() {
             below.notice("Calling fsync() on the AOF file.");
             self.sync(below);
-            if self.is_synced(0) && self.increment_size > 0 && has_checksums(&below.core.config) {
+            if self.is_synced(0) && self.increment_size > 0 && has_checksums(below.config()) {
                 // An empty block states that no power cut can explain damage before it.
-                below.changes.aof.seal(self.synced_bytes);
+                below.changes_mut().aof.seal(self.synced_bytes);
                 self.pass_on(below, AppendFsync::No);
             }
             self.close_file(below);
@@ -311,7 +311,7 @@ impl Aof {
         if self.is_damaged {
             return RewriteAnswer::Scheduled;
         }
-        if below.snapshots().running().is_some() || below.changes.is_collecting() {
+        if below.snapshots().running().is_some() || below.changes().is_collecting() {
             self.rewrites.schedule(true);
             self.rewrites.forget_failures();
             return RewriteAnswer::Scheduled;
@@ -324,7 +324,7 @@ impl Aof {
 
     /// Replaces files that were deleted under a node of a durable or healing shard. Writes to them would still succeed.
     pub fn replace_deleted(&mut self, below: &mut Below<'_>) {
-        let config = &below.core.config;
+        let config = below.config();
         let is_watched = config.durability != Durability::Async || !config.cluster_join.is_empty();
         if is_watched
             && self.state == AofState::On
@@ -339,18 +339,15 @@ impl Aof {
 
     /// Starts a rewrite if one is scheduled, or if the file has grown enough.
     pub fn rewrite_if_due(&mut self, below: &mut Below<'_>) {
-        if below.snapshots().running().is_some()
-            || below.dataset.is_loading()
-            || below.changes.is_collecting()
-        {
+        if below.snapshots().running().is_some() || below.is_loading() || below.changes().is_collecting() {
             return;
         }
         let (size, base) = (self.current_size, self.base_size.max(1));
-        let percentage = u64::from(below.core.config.auto_aof_rewrite_percentage);
+        let percentage = u64::from(below.config().auto_aof_rewrite_percentage);
         let growth = (u128::from(size) * 100 / u128::from(base)).saturating_sub(100);
         let has_grown = self.state == AofState::On
             && percentage > 0
-            && size > below.core.config.auto_aof_rewrite_min_size_bytes
+            && size > below.config().auto_aof_rewrite_min_size_bytes
             && growth >= u128::from(percentage);
         if !self.rewrites.is_due(below, has_grown) {
             return;
@@ -396,7 +393,7 @@ impl Aof {
             // WAITAOF counts the buffered bytes.
             self.flush(below);
             // Without a base, the recorded commands are useless. The base of the next attempt includes their effects.
-            if below.changes.aof.close() {
+            if below.changes_mut().aof.close() {
                 below.host.aof_files().close();
                 remove_temporary(below);
             }
@@ -416,7 +413,7 @@ impl Aof {
             lines.field("aof_current_size", self.current_size);
             lines.field("aof_base_size", self.base_size);
             lines.field("aof_pending_rewrite", 0);
-            lines.field("aof_buffer_length", below.changes.aof.waiting_bytes());
+            lines.field("aof_buffer_length", below.changes().aof.waiting_bytes());
             lines.field("aof_pending_bio_fsync", u8::from(self.is_sync_pending));
             lines.field("aof_delayed_fsync", self.delayed_syncs);
         }
@@ -447,7 +444,7 @@ impl Aof {
     /// it must not send any more replies. Otherwise the file stays as it is, client writes are refused, and a rewrite creates a
     /// new base, as after `CONFIG SET appendonly yes`. The manifest must not list another file after one that may be torn.
     fn record_lost_sync(&mut self, below: &mut Below<'_>, reason: &str) {
-        if below.core.config.appendfsync == AppendFsync::Always {
+        if below.config().appendfsync == AppendFsync::Always {
             let text = format!(
                 "Can't persist AOF for fsync error when the AOF fsync policy is 'always': {reason}. Exiting..."
             );
@@ -463,7 +460,7 @@ impl Aof {
         self.write_error = Some(reason);
         self.leave_files(AofState::Starting);
         self.rewrites.schedule(true);
-        below.changes.aof.close();
+        below.changes_mut().aof.close();
         below.host.aof_files().close();
         self.cancel_rewrite(below);
     }
@@ -473,7 +470,7 @@ impl Aof {
             return;
         }
         below.warn(&format!("Error writing to the AOF file: {error}"));
-        if below.core.config.appendfsync == AppendFsync::Always {
+        if below.config().appendfsync == AppendFsync::Always {
             // Replies confirm writes. They must not be sent if the writes are not on disk.
             let text = "Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...";
             below.warn(text);
@@ -491,7 +488,7 @@ impl Aof {
             below.warn(text);
             self.cancel_rewrite(below);
             self.rewrites.schedule(true);
-        } else if below.snapshots().running().is_some() || below.changes.is_collecting() {
+        } else if below.snapshots().running().is_some() || below.changes().is_collecting() {
             let obstacle = match below.snapshots().running() {
                 Some(_) => "but there is already another background operation",
                 None => "during a transaction",
@@ -524,7 +521,7 @@ impl Aof {
 
     fn close_file(&mut self, below: &mut Below<'_>) {
         self.flush(below);
-        if below.changes.aof.close() {
+        if below.changes_mut().aof.close() {
             below.host.aof_files().close();
         }
 
@@ -534,7 +531,7 @@ impl Aof {
     /// The settings and the format of a new base.
     fn base_context(&self, below: &mut Below<'_>) -> (SnapshotContext, BaseForm) {
         let mut context = self.snapshot_context(below);
-        let (options, config) = (&mut context.options, &below.core.config);
+        let (options, config) = (&mut context.options, below.config());
         options.aof_base = true;
         options.checksum |= config.durability != Durability::Async;
         // A snapshot also keeps libraries that cannot be loaded here, and the offset that a member needs.
@@ -582,7 +579,7 @@ impl Aof {
             }
             AofState::On => {
                 let mut manifest = self.files.manifest().clone();
-                let name = manifest.add_increment(&below.core.config.appendfilename);
+                let name = manifest.add_increment(&below.config().appendfilename);
                 below.host.aof_files().open(&name, true)?;
                 below.notice(&format!("Creating AOF incr file {name} on background rewrite"));
                 if let Err(reason) = self.files.save(below, manifest) {
@@ -596,7 +593,7 @@ impl Aof {
             }
         }
         let previous_size = last.and_then(|file| below.host.aof_files().size(&file.name).ok());
-        below.changes.aof.open_empty(previous_size);
+        below.changes_mut().aof.open_empty(previous_size);
         self.increment_size = 0;
         Ok(())
     }
@@ -606,11 +603,11 @@ impl Aof {
         if rewrite.form == BaseForm::Commands {
             // Such a base states no offset, so the commands behind it must.
             self.sync(below);
-            if self.state != AofState::Off && !below.changes.aof.is_open() {
+            if self.state != AofState::Off && !below.changes().aof.is_open() {
                 return Err("The commands behind the new base cannot be synced".to_owned());
             }
         }
-        let prefix = below.core.config.appendfilename.clone();
+        let prefix = below.config().appendfilename.clone();
         let mut manifest = self.files.manifest().clone();
         let name = manifest.next_base_name(&prefix, rewrite.form);
         let base_size = below.host.aof_files().adopt_base(rewrite.start.process_id, &name)?;
@@ -655,5 +652,5 @@ fn remove_temporary(below: &mut Below<'_>) {
 
 /// The name of the file of commands that is used until the first base exists.
 fn temporary_name(base: &Base) -> String {
-    format!("temp-{}.incr", base.core.config.appendfilename)
+    format!("temp-{}.incr", base.config().appendfilename)
 }

@@ -83,7 +83,7 @@ fn effects_go_into_the_file() {
         ]
     );
     assert!(fixture.host.aof.policies.iter().all(|policy| *policy == AppendFsync::EverySecond));
-    assert!(fixture.node.base.changes.aof.is_empty());
+    assert!(fixture.node.base.changes().aof.is_empty());
     let mut again = restarted(&fixture, &[]);
     again.check_all(&[("GET a", "\"1\""), ("SELECT 3", "+OK"), ("GET n", "\"6\""), ("TTL e", ":100")]);
     assert!(again.text("INFO commandstats").lines().all(|line| !line.contains("cmdstat_set:")));
@@ -160,7 +160,7 @@ fn switching_on_and_off() {
     assert_eq!(commands(&mut fixture, FIRST).last().unwrap(), "SET d 4");
     assert_eq!(fixture.host.aof.open, None);
     fixture.run("SET e 5");
-    assert!(fixture.node.base.changes.aof.is_empty());
+    assert!(fixture.node.base.changes().aof.is_empty());
     // The files on disk are obsolete now. They must not be loaded together with later commands.
     fixture.run("DEL a");
     fixture.run("CONFIG SET appendonly yes");
@@ -607,8 +607,8 @@ fn a_reset_replica_stays_empty_after_a_restart() {
 fn the_change_log_reaches_the_file_at_the_next_flush() {
     let (mut ground, mut aof) = (Ground::new("appendonly yes"), super::Aof::default());
     aof.open(&mut ground.below()).unwrap();
-    ground.base.changes.add_own(0, ["DEL", "gone"]);
-    let position = ground.base.changes.positions().1;
+    ground.base.changes_mut().add_own(0, ["DEL", "gone"]);
+    let position = ground.base.changes().positions().1;
     assert!(!aof.is_synced(position));
     aof.flush(&mut ground.below());
     let file = &ground.host.aof.files["appendonly.aof.1.incr.aof"];

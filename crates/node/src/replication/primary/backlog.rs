@@ -3,7 +3,7 @@
 use super::replicas::ReplicaTable;
 use super::spool::StreamSpool;
 use crate::base::{Base, Below};
-use shoal_config::Durability;
+use crate::change_log::StreamLog;
 use shoal_replication::{Continuable, ReplicationId};
 use shoal_state_machine::Monotonic;
 
@@ -52,7 +52,7 @@ impl Backlog {
     /// Describes the available part of the stream. This part has the size of the backlog, and older bytes that a slow replica
     /// still needs.
     pub fn history(&self, base: &Base, replicas: &ReplicaTable) -> Continuable {
-        let stream = &base.changes.stream;
+        let stream = base.stream();
         let first = stream.bytes().kept_from().max(self.first_needed(base, replicas));
         Continuable {
             id: stream.id(),
@@ -75,7 +75,7 @@ impl Backlog {
         self.spool.work(below, replicas, until);
         if self.spool.file_bytes() > 0 {
             let first = self.first_needed(below, replicas);
-            below.changes.stream.trim(first);
+            below.stream_mut().trim(first);
         }
     }
 
@@ -86,26 +86,27 @@ impl Backlog {
     }
 
     pub fn trim(&mut self, base: &mut Base, replicas: &ReplicaTable) {
-        self.next_check_at = base.changes.stream.end() + FEED_CHECK_BYTES;
-        base.changes.stream.trim(self.first_needed(base, replicas).max(1));
+        self.next_check_at = base.stream().end() + FEED_CHECK_BYTES;
+        let first = self.first_needed(base, replicas).max(1);
+base.stream_mut().trim(first);
     }
 
     /// Frees the backlog after `repl-backlog-ttl` seconds without replicas. Later writes are not recorded, so a new history
     /// begins.
     pub fn free_if_due(&mut self, below: &mut Below<'_>, replicas: &ReplicaTable) {
-        let limit_seconds = below.core.config.repl_backlog_ttl_seconds;
+        let limit_seconds = below.config().repl_backlog_ttl_seconds;
 
         if limit_seconds == 0
-            || !below.changes.stream.has_backlog()
+            || !below.stream().has_backlog()
             || below.is_replica()
-            || below.core.config.durability != Durability::Async
+            || below.is_durable()
             || replicas.count() > 0
-            || below.changes.stream.marks.are_on()
+            || below.stream().marks.are_on()
             || below.now.monotonic.ms_since(self.no_replicas_since) <= limit_seconds.saturating_mul(1000)
         {
             return;
         }
-        below.base.changes.stream.free_backlog(&mut below.base.rng);
+        below.change_history(StreamLog::free_backlog);
         let text =
             format!("Replication backlog freed after {limit_seconds} seconds without connected replicas.");
         below.notice(&text);
@@ -114,20 +115,20 @@ impl Backlog {
 
 /// Starts to record the stream.
 pub(super) fn ensure_backlog(below: &mut Below<'_>) {
-    if below.changes.stream.has_backlog() {
+    if below.stream().has_backlog() {
         return;
     }
-    below.base.changes.stream.begin_history(&mut below.base.rng);
+    below.change_history(StreamLog::begin_history);
     let text = format!(
         "Replication backlog created, my new replication IDs are '{}' and '{}'",
-        below.changes.stream.id(),
+        below.stream().id(),
         ReplicationId::NONE
     );
     below.notice(&text);
 }
 
 fn backlog_start(base: &Base) -> u64 {
-    base.changes.stream.end().saturating_sub(base.backlog_bytes())
+    base.stream().end().saturating_sub(base.backlog_bytes())
 }
 
 #[cfg(test)]
@@ -150,8 +151,8 @@ mod tests {
         let below = &mut ground.below();
         let mut backlog = Backlog::new(below.now.monotonic);
         ensure_backlog(below);
-        below.changes.add_own(0, ["SET", "k", &"v".repeat(100_000)]);
-        let end = below.changes.stream.end();
+        below.changes_mut().add_own(0, ["SET", "k", &"v".repeat(100_000)]);
+        let end = below.stream().end();
 
         let slow = one_replica(1);
         assert!(backlog.needs_trim(end));
@@ -178,7 +179,7 @@ mod tests {
         for (time_ms, is_kept) in [(10_000, true), (1, false)] {
             ground.pass_ms(time_ms);
             backlog.free_if_due(&mut ground.below(), &none);
-            assert_eq!(ground.base.changes.stream.has_backlog(), is_kept);
+            assert_eq!(ground.base.stream().has_backlog(), is_kept);
         }
     }
 }

@@ -16,9 +16,9 @@ pub(in crate::replication) fn mark_stream(
 ) {
     let now = below.now;
     // The stream must not grow while a failover or a shutdown waits for a replica to reach its end.
-    let is_held = below.pauses.awaits_replica();
-    let idle_ms = if below.pauses.kind().is_some() { PAUSED_IDLE_MS } else { IDLE_MS };
-    let changes = &mut below.base.changes;
+    let is_held = below.pauses().awaits_replica();
+    let idle_ms = if below.pauses().kind().is_some() { PAUSED_IDLE_MS } else { IDLE_MS };
+    let changes = below.base.changes_mut();
     for lease_s in replicas.readers().filter_map(|(_, reader)| reader.backup_lease_s) {
         changes.stream.marks.extend(now.monotonic, lease_s);
     }

@@ -48,7 +48,7 @@ impl FullSyncs {
             match (result, target) {
                 (Err(_), _) => {
                     below.warn("SYNC failed. BGSAVE child returned an error");
-                    below.core.close(handle, Close::Now);
+                    below.core_mut().close(handle, Close::Now);
                 }
                 (Ok(_), SnapshotTarget::Stream | SnapshotTarget::AofBase | SnapshotTarget::Slots) => {
                     self.finish_stream(below, replicas, handle);
@@ -93,9 +93,9 @@ impl FullSyncs {
                 "No BGSAVE in progress, but another BG operation is active. BGSAVE for replication delayed"
             }
             None => {
-                let waits_for_others = below.core.config.repl_diskless_sync
+                let waits_for_others = below.config().repl_diskless_sync
                     && has_eof
-                    && below.core.config.repl_diskless_sync_delay_seconds > 0
+                    && below.config().repl_diskless_sync_delay_seconds > 0
                     && !is_enough_for_snapshot(replicas, below);
                 if waits_for_others || self.refused.is_pausing(below.now.monotonic) {
                     "Delay next BGSAVE for diskless SYNC"
@@ -126,8 +126,8 @@ impl FullSyncs {
         else {
             return;
         };
-        let delay_ms = u64::from(below.core.config.repl_diskless_sync_delay_seconds) * 1000;
-        if !below.core.config.repl_diskless_sync
+        let delay_ms = u64::from(below.config().repl_diskless_sync_delay_seconds) * 1000;
+        if !below.config().repl_diskless_sync
             || is_enough_for_snapshot(replicas, below)
             || longest_ms >= delay_ms
         {
@@ -149,11 +149,11 @@ impl FullSyncs {
         let version = waiting
             .first()
             .and_then(|&first| version_of(first))
-            .unwrap_or(below.dataset.options().rdb_version);
+            .unwrap_or(below.dataset().options().rdb_version);
         waiting.retain(|&handle| version_of(handle) == Some(version));
         let all_have_eof =
             waiting.iter().all(|&handle| replicas.get(handle).is_some_and(|replica| replica.has_eof));
-        let target = if below.core.config.repl_diskless_sync && all_have_eof {
+        let target = if below.config().repl_diskless_sync && all_have_eof {
             SnapshotTarget::Stream
         } else {
             SnapshotTarget::File
@@ -172,8 +172,8 @@ impl FullSyncs {
         if target == SnapshotTarget::File {
             persistence.saves.mark_file_for_replicas();
         }
-        self.mark = below.rng.hex_id();
-        let origin = below.changes.stream.offset();
+        self.mark = below.rng().hex_id();
+        let origin = below.stream().offset();
         for handle in waiting {
             self.enter_snapshot(below, replicas, handle, origin, target, &mut own);
             if let Some(replica) = replicas.get_mut(handle) {
@@ -193,15 +193,15 @@ impl FullSyncs {
         target: SnapshotTarget,
         own: &mut Own<'_>,
     ) {
-        below.changes.stream.select_again();
-        let id = below.changes.stream.id();
-        let database = below.changes.stream.database() as u64;
-        let client_id = session_of(&mut below.core, own, handle).map_or(0, |session| session.id);
+        below.stream_mut().select_again();
+        let id = below.stream().id();
+        let database = below.stream().database() as u64;
+        let client_id = session_of(below.core_mut(), own, handle).map_or(0, |session| session.id);
         let Some(replica) = replicas.get_mut(handle) else { return };
         replica.position = origin + 1;
         if let Some(lease_s) = replica.backup_lease_s {
-            below.base.changes.stream.marks.extend(below.now.monotonic, lease_s);
-            below.changes.stream.marks.repeat_slots();
+            below.base.stream_mut().marks.extend(below.now.monotonic, lease_s);
+            below.stream_mut().marks.repeat_slots();
         }
         let mut bytes = Vec::new();
         if replica.is_snapshot_channel {
@@ -237,7 +237,7 @@ pub(super) fn cancel_useless_snapshot(below: &mut Below<'_>, replicas: &ReplicaT
     if target == SnapshotTarget::File {
         let others = replicas.in_stage(|replica| matches!(replica.stage, Stage::InSnapshot { .. }));
         // With save points, the file is also needed for persistence.
-        if below.snapshots().is_writing(target) && others.is_empty() && below.core.config.save.0.is_empty() {
+        if below.snapshots().is_writing(target) && others.is_empty() && below.config().save.0.is_empty() {
             below
                 .notice("Background saving, persistence disabled, last replica dropped, killing fork child.");
             below.cancel_snapshot();
@@ -275,12 +275,12 @@ mod tests {
 
         fn ask(&mut self, has_eof: bool) -> Handle {
             let below = &mut self.ground.below();
-            let handle = below.base.core.clients.insert(Session::new(1, Default::default(), below.now));
-            let mut session = below.core.clients.take(handle).unwrap();
+            let handle = below.base.core_mut().clients.insert(Session::new(1, Default::default(), below.now));
+            let mut session = below.core_mut().clients.take(handle).unwrap();
             self.replicas.entry(handle).has_eof = has_eof;
             self.replicas.set_stage(handle, Stage::AwaitSnapshot { since: below.now.monotonic });
             self.syncs.find_snapshot(below, &mut self.persistence, &mut self.replicas, handle, &mut session);
-            below.core.clients.put_back(handle, session);
+            below.core_mut().clients.put_back(handle, session);
             handle
         }
 
@@ -290,7 +290,7 @@ mod tests {
         }
 
         fn output(&self, handle: Handle) -> Vec<u8> {
-            self.ground.base.core.clients.session(handle).unwrap().output.to_vec()
+            self.ground.base.session(handle).unwrap().output.to_vec()
         }
     }
 

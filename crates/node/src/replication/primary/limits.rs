@@ -31,7 +31,7 @@ impl ReplicaTable {
     }
 
     pub fn close_silent(&mut self, below: &mut Below<'_>) {
-        let timeout_ms = u64::from(below.core.config.repl_timeout_seconds) * 1000;
+        let timeout_ms = below.repl_timeout_ms();
         for handle in self.in_stage(|_| true) {
             let has_output = self.has_output(below, handle);
             let Some(replica) = self.get_mut(handle) else { continue };
@@ -53,36 +53,34 @@ impl ReplicaTable {
                 }
                 _ => continue,
             };
-            let text = format!(
-                "Disconnecting timedout replica ({kind}): {}",
-                replica.name(below.core.clients.session(handle))
-            );
+            let text =
+                format!("Disconnecting timedout replica ({kind}): {}", replica.name(below.session(handle)));
             below.warn(&text);
-            below.core.close(handle, Close::Now);
+            below.core_mut().close(handle, Close::Now);
         }
     }
 
     /// Whether output is waiting for a client.
     pub fn has_output(&self, base: &Base, handle: Handle) -> bool {
-        let Some(session) = base.core.clients.session(handle) else { return false };
+        let Some(session) = base.session(handle) else { return false };
 
         !session.output.is_empty()
-            || self.stream_position(handle).is_some_and(|offset| offset < base.changes.stream.end())
+            || self.stream_position(handle).is_some_and(|offset| offset < base.stream().end())
     }
 
     /// Returns the number of bytes that wait in memory for a replica, and its output limits. The limits are at least the backlog
     /// size, so that a replica stays connected while the backlog can still serve it.
     fn replica_output(&self, base: &Base, handle: Handle) -> (u64, shoal_config::OutputBufferLimit) {
-        let mut limit = base.core.config.client_output_buffer_limit.replica;
-        let backlog_bytes = base.core.config.repl_backlog_size_bytes;
+        let mut limit = base.config().client_output_buffer_limit.replica;
+        let backlog_bytes = base.config().repl_backlog_size_bytes;
         for bytes in [&mut limit.hard_bytes, &mut limit.soft_bytes] {
             if *bytes > 0 {
                 *bytes = (*bytes).max(backlog_bytes);
             }
         }
-        let own = base.core.clients.session(handle).map_or(0, |session| session.output.len() as u64);
+        let own = base.session(handle).map_or(0, |session| session.output.len() as u64);
         let replica = self.get(handle).filter(|replica| replica.needs_stream());
-        let stream = base.changes.stream.bytes();
+        let stream = base.stream().bytes();
         let of_stream = replica
             .map_or(0, |replica| stream.end().saturating_sub(replica.position.max(stream.kept_from())));
         (own + of_stream, limit)
@@ -93,10 +91,10 @@ impl ReplicaTable {
             && !replica.is_over_limit
         {
             replica.is_over_limit = true;
-            base.core.stats.output_limit_disconnections += 1;
+            base.core_mut().stats.output_limit_disconnections += 1;
             // The stream must not be kept for this replica any longer.
             self.set_stage(handle, Stage::Served);
-            base.core.close(handle, Close::Now);
+            base.core_mut().close(handle, Close::Now);
         }
     }
 }

@@ -118,11 +118,11 @@ impl Primary {
     /// Marks the replicas as having output, if the stream has grown.
     #[inline]
     pub fn read_changes(&mut self, base: &mut Base) {
-        let end = base.changes.stream.end();
+        let end = base.stream().end();
         if std::mem::replace(&mut self.read_until, end) == end {
             return;
         }
-        self.replicas.online().iter().for_each(|&handle| base.core.clients.mark_pending(handle));
+        self.replicas.online().iter().for_each(|&handle| base.core_mut().clients.mark_pending(handle));
         if self.backlog.needs_trim(end) {
             self.backlog.trim(base, &self.replicas);
             self.replicas.close_over_hard_limit(base);
@@ -132,9 +132,9 @@ impl Primary {
     /// Returns the waiting output of a client as at most `limit` slices, for one vectored write. Bytes of the stream are not
     /// copied.
     pub fn output_slices<'a>(&'a self, base: &'a Base, handle: Handle, limit: usize) -> Vec<IoSlice<'a>> {
-        let Some(session) = base.core.clients.session(handle) else { return Vec::new() };
+        let Some(session) = base.session(handle) else { return Vec::new() };
         let position = self.replicas.stream_position(handle);
-        let stream = base.changes.stream.bytes();
+        let stream = base.stream().bytes();
         if session.output.is_empty() {
             return position.map(|offset| stream.slices(offset, limit)).unwrap_or_default();
         }
@@ -150,16 +150,16 @@ impl Primary {
 
     /// Records that the first `count` bytes of [`Primary::output_slices`] were sent.
     pub fn output_sent(&mut self, base: &mut Base, handle: Handle, count: usize) {
-        let Some(session) = base.core.clients.session_mut(handle) else { return };
+        let Some(session) = base.session_mut(handle) else { return };
         let own = session.output.len().min(count);
         session.output.consume(own);
         session.traffic.output_bytes += count as u64;
-        base.core.stats.writes += 1;
+        base.core_mut().stats.writes += 1;
 
         if self.replicas.sent(handle, count as u64, (count - own) as u64) {
-            base.stats.replication_output_bytes += count as u64;
+            base.stats_mut().replication_output_bytes += count as u64;
         } else {
-            base.core.stats.output_bytes += count as u64;
+            base.core_mut().stats.output_bytes += count as u64;
         }
     }
 
@@ -183,7 +183,7 @@ impl Primary {
                 return;
             }
             if id.first() != Some(&b'?') {
-                below.stats.refused_partial_syncs += 1;
+                below.stats_mut().refused_partial_syncs += 1;
             }
             if self.offers_dual_channel(below, handle) {
                 let text = format!(
@@ -195,7 +195,7 @@ impl Primary {
                 return;
             }
         }
-        below.stats.full_syncs += 1;
+        below.stats_mut().full_syncs += 1;
         session.kind = ClientKind::Replica;
         let replica = self.replicas.entry(handle);
         replica.is_pre_psync = asked.is_none();
@@ -226,9 +226,9 @@ impl Primary {
         }
         let mut options = aof.snapshot_context(below).options;
         options.functions.retain(|_| replica.without_keys == Some(WithoutKeys::Functions));
-        let image = Snapshot::new(&Keyspace::new(1, Layout::Single, below.dataset.keys().hasher()), &options)
-            .to_vec();
-        let stream = &mut below.base.changes.stream;
+        let image =
+            Snapshot::new(&Keyspace::new(1, Layout::Single, below.keys().hasher()), &options).to_vec();
+        let stream = below.base.stream_mut();
         if is_psync {
             session.output.extend(format!("+FULLRESYNC {} {}\r\n", stream.id(), stream.offset()).as_bytes());
         }
@@ -251,7 +251,7 @@ impl Primary {
         let found = self.replicas.in_stage(|replica| replica.is_snapshot_channel);
         let channel = found
             .into_iter()
-            .find(|&other| base.core.clients.session(other).is_some_and(|session| session.id == client_id));
+            .find(|&other| base.session(other).is_some_and(|session| session.id == client_id));
         self.replicas.entry(handle).snapshot_channel = channel;
         channel.is_some()
     }
@@ -292,7 +292,7 @@ impl Primary {
             Ok(()) => self.replicas.put_online(below, handle, Stage::Online),
             Err(reason) => {
                 below.warn(&format!("Read error sending DB to replica: {reason}"));
-                below.core.close(handle, Close::Now);
+                below.core_mut().close(handle, Close::Now);
             }
         }
     }
@@ -310,7 +310,7 @@ impl Primary {
         if let Some(reason) = replica.unfit_for_data(below) {
             below.warn(&format!("Disconnecting replica {}. {reason}", replica.name(Some(session))));
             session.close = Close::Now;
-            return below.core.clients.mark_running_pending(handle, session);
+            return below.core_mut().clients.mark_running_pending(handle, session);
         }
         replica.ack_offset = replica.ack_offset.max(offset);
         replica.synced_offset = synced_offset;
@@ -318,7 +318,7 @@ impl Primary {
         replica.ack_at = below.now.monotonic;
         if matches!(replica.stage, Stage::AwaitAck | Stage::BesideSnapshot) {
             self.replicas.set_stage(handle, Stage::Online);
-            below.core.clients.mark_running_pending(handle, session);
+            below.core_mut().clients.mark_running_pending(handle, session);
         }
         below.raise(Event::Acknowledged);
     }
@@ -358,7 +358,7 @@ impl Primary {
     pub fn disconnect_replicas(&mut self, below: &mut Below<'_>) {
         for handle in self.replicas.in_stage(|_| true) {
             self.replicas.remove(handle);
-            below.core.close(handle, Close::Now);
+            below.core_mut().close(handle, Close::Now);
         }
         self.backlog.record_loss(below, &self.replicas);
         self.replicas.count_good(below);
@@ -367,12 +367,12 @@ impl Primary {
     /// Whether all replicas that can acknowledge have the whole stream.
     pub fn are_up_to_date(&self, base: &Base) -> bool {
         let has_all =
-            |replica: &Replica| replica.is_pre_psync || replica.ack_offset >= base.changes.stream.offset();
+            |replica: &Replica| replica.is_pre_psync || replica.ack_offset >= base.stream().offset();
         self.replicas.iter().all(|(_, replica)| !replica.is_online() || has_all(replica))
     }
 
     pub fn log_lagging_replicas(&self, below: &mut Below<'_>) {
-        let end = below.changes.stream.offset();
+        let end = below.stream().offset();
         let mut lagging = Vec::new();
         let mut count = 0;
         for (handle, replica) in self.replicas.iter() {
@@ -413,14 +413,14 @@ impl Primary {
     /// Sends PING through the stream. Replicas that wait for a snapshot get empty lines instead, because they do not receive
     /// the stream yet.
     fn ping_replicas(&mut self, below: &mut Below<'_>) {
-        let period = u64::from(below.core.config.repl_ping_replica_period_seconds.max(1));
+        let period = u64::from(below.config().repl_ping_replica_period_seconds.max(1));
         let is_due = self.seconds.is_multiple_of(period);
         // The stream must not grow while a failover waits for a replica to reach its end.
-        let is_held = below.pauses.reason().is_some_and(|(reason, _)| reason == PauseReason::Failover);
-        if is_due && !is_held && below.changes.stream.takes_effects() && self.replicas.count() > 0 {
-            below.changes.stream.append_words(&["PING"]);
+        let is_held = below.pauses().reason().is_some_and(|(reason, _)| reason == PauseReason::Failover);
+        if is_due && !is_held && below.stream().takes_effects() && self.replicas.count() > 0 {
+            below.stream_mut().append_words(&["PING"]);
             // The replicas of a primary can continue after its restart only if it knows the exact end of the stream.
-            below.changes.note_place();
+            below.changes_mut().note_place();
         }
         let waits_in_silence = |replica: &Replica| match replica.stage {
             Stage::AwaitSnapshot { .. } => true,
@@ -454,7 +454,7 @@ impl Primary {
         replica.position = start;
         replica.ack_at = below.now.monotonic;
         let answer = if replica.has_psync2 {
-            format!("+CONTINUE {}\r\n", below.changes.stream.id())
+            format!("+CONTINUE {}\r\n", below.stream().id())
         } else {
             "+CONTINUE\r\n".to_owned()
         };
@@ -465,7 +465,7 @@ impl Primary {
         let stage = if is_beside { Stage::BesideSnapshot } else { Stage::Online };
         self.replicas.set_stage(handle, stage);
         delay_small_packets(below, handle);
-        below.stats.partial_syncs += 1;
+        below.stats_mut().partial_syncs += 1;
         let count = history.end - start;
         let text = format!(
             "Partial resynchronization request from {name} accepted. Sending {count} bytes of backlog starting from \
@@ -478,7 +478,7 @@ impl Primary {
 
     /// Whether a replica should request its snapshot on a separate connection.
     fn offers_dual_channel(&self, base: &Base, handle: Handle) -> bool {
-        let config = &base.core.config;
+        let config = base.config();
         config.dual_channel_replication_enabled
             && config.repl_diskless_sync
             && self.replicas.get(handle).is_some_and(|replica| replica.has_dual_channel)
@@ -487,7 +487,7 @@ impl Primary {
 
 /// Applies `repl-disable-tcp-nodelay`.
 fn delay_small_packets(below: &mut Below<'_>, handle: Handle) {
-    if below.core.config.repl_disable_tcp_nodelay {
+    if below.config().repl_disable_tcp_nodelay {
         below.ask(Action::DelaySmallPackets(handle));
     }
 }

@@ -11,8 +11,8 @@ pub(super) fn log_refusal(below: &mut Below<'_>, refusal: Refusal, name: &str, i
     let text = match refusal {
         Refusal::Wanted => format!("Full resync requested by replica {name}"),
         Refusal::OtherHistory => {
-            let own = below.changes.stream.id();
-            let second = below.changes.stream.second_id().map_or(ReplicationId::NONE, |(id, _)| id);
+            let own = below.stream().id();
+            let second = below.stream().second_id().map_or(ReplicationId::NONE, |(id, _)| id);
             format!(
                 "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{asked_id}', my \
                      replication IDs are '{own}' and '{second}')"

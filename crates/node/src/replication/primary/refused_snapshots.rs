@@ -40,14 +40,14 @@ impl RefusedSnapshots {
         if !was_sent || replica.is_snapshot_only || session.close != Close::No {
             return;
         }
-        let need = below.dataset.keys().format_need();
+        let need = below.keys().format_need();
         if need == FormatNeed::Redis88 {
             self.last = Some(below.now.monotonic);
             return below.warn(&format!(
                 "Replica {name} disconnected before it had loaded the snapshot. {NEEDS_REDIS_8_8}"
             ));
         }
-        if replica.valkey_version.is_some() || below.core.config.rdb_version_compat < VERSION {
+        if replica.valkey_version.is_some() || below.config().rdb_version_compat < VERSION {
             return;
         }
 

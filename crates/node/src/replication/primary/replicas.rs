@@ -115,13 +115,13 @@ impl Replica {
         };
         let has_one_database = self.valkey_version.is_none_or(|version| version < 9);
         // The keys cannot decide this. After a failed SELECT, even FLUSHDB of an empty database would delete database 0.
-        if has_one_database && base.core.config.database_count() > 1 && base.view().is_some_and(is_node) {
+        if has_one_database && base.config().database_count() > 1 && base.view().is_some_and(is_node) {
             return Some(
                 "'cluster-databases' is above 1, but a cluster node of Redis or of Valkey 8 has only database 0.",
             );
         }
         let is_older = self.valkey_version.is_some() || self.needs_old_version;
-        (is_older && base.dataset.keys().format_need() == FormatNeed::Redis88).then_some(NEEDS_REDIS_8_8)
+        (is_older && base.keys().format_need() == FormatNeed::Redis88).then_some(NEEDS_REDIS_8_8)
     }
 
     /// The address without the port. If the replica has not announced one, this is the address of its connection.
@@ -345,7 +345,7 @@ impl ReplicaTable {
 
     /// Counts the replicas that have responded within `min-replicas-max-lag`.
     pub(super) fn count_good(&mut self, below: &Below<'_>) {
-        let lag_ms = u64::from(below.core.config.min_replicas_max_lag_seconds).saturating_mul(1000);
+        let lag_ms = u64::from(below.config().min_replicas_max_lag_seconds).saturating_mul(1000);
         // The lag is counted in whole seconds, as INFO shows it.
         let oldest =
             Monotonic(below.now.monotonic.0.saturating_sub(lag_ms.saturating_add(999).saturating_mul(1000)));
@@ -355,7 +355,7 @@ impl ReplicaTable {
 
     /// The name of a replica in the log.
     pub(super) fn name(&self, base: &Base, handle: Handle) -> String {
-        let name = |replica: &Replica| replica.name(base.core.clients.session(handle));
+        let name = |replica: &Replica| replica.name(base.session(handle));
         self.get(handle).map_or_else(|| "client".to_owned(), name)
     }
 
@@ -377,13 +377,13 @@ impl ReplicaTable {
             self.set_stage(handle, Stage::Served);
             // A replica with two connections closes this one itself, after it has requested the stream on the other.
             if !is_channel {
-                below.core.close(handle, Close::AfterReply);
+                below.core_mut().close(handle, Close::AfterReply);
             }
             return;
         }
         self.set_stage(handle, stage);
         self.count_good(below);
         below.notice(&format!("Synchronization with replica {name} succeeded"));
-        below.core.clients.mark_pending(handle);
+        below.core_mut().clients.mark_pending(handle);
     }
 }

@@ -31,12 +31,12 @@ pub(super) fn joinable_origin(replicas: &ReplicaTable, base: &Base, handle: Hand
 
 /// Whether no further replicas are expected, so that the snapshot need not wait for `repl-diskless-sync-delay`.
 pub(super) fn is_enough_for_snapshot(replicas: &ReplicaTable, base: &Base) -> bool {
-    let wanted = base.core.config.repl_diskless_sync_max_replicas as usize;
+    let wanted = base.config().repl_diskless_sync_max_replicas as usize;
     let waiting =
         replicas.iter().filter(|(_, replica)| matches!(replica.stage, Stage::AwaitSnapshot { .. })).count();
     let connected = replicas.count();
     // A shard with `durability` is weaker while a replica waits.
-    base.core.config.durability != shoal_config::Durability::Async
+    base.is_durable()
         || wanted > 0 && waiting >= wanted
         // Only a backup waits.
         || waiting == 0
@@ -46,13 +46,11 @@ pub(super) fn is_enough_for_snapshot(replicas: &ReplicaTable, base: &Base) -> bo
 /// The RDB version of a snapshot for this replica. Valkey announces its version, Redis does not.
 pub(super) fn rdb_version_for(replicas: &ReplicaTable, base: &Base, replica: &Replica) -> u16 {
     let newest = match replicas.valkey_version(replica) {
-        _ if base.core.config.rdb_version_compat < VERSION || replica.needs_old_version => {
-            VERSION_OF_REDIS_7_0
-        }
+        _ if base.config().rdb_version_compat < VERSION || replica.needs_old_version => VERSION_OF_REDIS_7_0,
         Some(FIRST_VALKEY_WITH_OWN_FORMAT..) => VALKEY_VERSION_MIN,
         _ => VERSION_OF_REDIS_7_4,
     };
-    version_to_write(newest, base.dataset.keys().format_need())
+    version_to_write(newest, base.keys().format_need())
 }
 
 /// Returns the number of working replicas that this node has according to the cluster. Returns `None` outside a cluster.

@@ -84,10 +84,10 @@ impl StreamSpool {
 
     /// Takes the answers of the shell, and gives it new orders. The stream before `until` may go to disk.
     pub(super) fn work(&mut self, below: &mut Below<'_>, replicas: &mut ReplicaTable, until: u64) {
-        let is_allowed = below.core.config.maxmemory_extra_spool;
+        let is_allowed = below.config().maxmemory_extra_spool;
         if self.file.is_none() {
             let is_wanted =
-                is_allowed && below.budget.lacks_room_for_stream() && below.now.monotonic >= self.retry_at;
+                is_allowed && below.budget().lacks_room_for_stream() && below.now.monotonic >= self.retry_at;
             let first = is_wanted.then(|| replicas.oldest_position()).flatten();
             let file = first.map(|first| File::new(below, first));
             self.file = file.filter(|file| file.first + file.piece_bytes <= until);
@@ -128,8 +128,8 @@ impl StreamSpool {
 
 impl File {
     fn new(below: &mut Below<'_>, first: u64) -> Self {
-        let hard_bytes = below.core.config.client_output_buffer_limit.replica.hard_bytes;
-        let share_bytes = below.budget.limit_bytes().unwrap_or(u64::MAX) / PIECE_SHARE;
+        let hard_bytes = below.config().client_output_buffer_limit.replica.hard_bytes;
+        let share_bytes = below.budget().limit_bytes().unwrap_or(u64::MAX) / PIECE_SHARE;
         Self {
             origin: first,
             capacity_bytes: (below.host.used_memory_bytes() * CAPACITY_FACTOR)
@@ -164,7 +164,7 @@ impl File {
                 return;
             }
             let mut bytes = Vec::with_capacity(count as usize);
-            while let [slice] = below.changes.stream.bytes().slices(offset + bytes.len() as u64, 1)[..]
+            while let [slice] = below.stream().bytes().slices(offset + bytes.len() as u64, 1)[..]
                 && bytes.len() < count as usize
             {
                 bytes.extend_from_slice(&slice[..slice.len().min(count as usize - bytes.len())]);
@@ -179,11 +179,11 @@ impl File {
     }
 
     fn next_read(&self, base: &Base, replicas: &ReplicaTable) -> Option<Order> {
-        let kept_from = base.changes.stream.bytes().kept_from();
+        let kept_from = base.stream().bytes().kept_from();
         replicas.online().iter().find_map(|&handle| {
             let is_in_file = |offset: &u64| (self.first..self.stored.min(kept_from)).contains(offset);
             let offset = replicas.stream_position(handle).filter(is_in_file)?;
-            let session = base.core.clients.session(handle).filter(|session| session.close == Close::No)?;
+            let session = base.session(handle).filter(|session| session.close == Close::No)?;
             let is_ready = session.output.len() as u64 <= 2 * self.piece_bytes
                 && self.orders.iter().all(|order| order.reader != Some(handle));
             is_ready.then(|| Order {
@@ -221,7 +221,7 @@ impl File {
                 }
                 (Some(handle), Err(reason)) => {
                     below.warn(&format!("The temporary file with the stream cannot be read: {reason}. Disconnecting a replica."));
-                    below.core.close(handle, Close::Now);
+                    below.core_mut().close(handle, Close::Now);
                 }
             }
         }

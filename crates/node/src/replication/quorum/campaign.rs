@@ -4,6 +4,7 @@ use super::info::DAMAGED_MAJORITY;
 use super::peers::{Peers, address_of};
 use super::{Own, PATIENCE_MS, Wiring, facts_of, sync_files};
 use crate::base::{Base, Below};
+use crate::change_log::StreamLog;
 use crate::replication::replica::{Permit, ReplicaLink};
 use shoal_config::{Durability, ProtectData};
 use shoal_replication::quorum::{
@@ -201,14 +202,14 @@ impl Campaign {
     }
 
     fn may_found(&self, below: &Below<'_>, peers: &Peers) -> bool {
-        let has_keys = !below.dataset.keys().is_empty();
+        let has_keys = !below.keys().is_empty();
         let wait_ms = if has_keys { PATIENCE_MS } else { DISCOVERY_MS };
         let has_waited = below.now.monotonic.ms_since(self.began_at) >= wait_ms;
         let reports = peers.reports().len();
         let seems_new = match below.is_cluster() {
             true => has_keys,
             false => {
-                (below.core.config.replica_protect_data != ProtectData::Yes || reports > 0)
+                (below.config().replica_protect_data != ProtectData::Yes || reports > 0)
                     && (has_keys || reports >= self.known_replicas)
             }
         };
@@ -221,7 +222,7 @@ impl Campaign {
 /// Shoal's Sentinels state this number as the version of their library.
 fn replicas_known_to_sentinels(base: &Base) -> usize {
     let count = |text: &[u8]| std::str::from_utf8(text).ok()?.strip_prefix("replicas-")?.parse().ok();
-    base.core.clients.iter().filter_map(|(_, session)| count(&session.library.version)).max().unwrap_or(0)
+    base.core().clients.iter().filter_map(|(_, session)| count(&session.library.version)).max().unwrap_or(0)
 }
 
 fn has_heard_whole_shard(base: &Base, peers: &Peers) -> bool {
@@ -264,8 +265,8 @@ fn begin_epoch(
     wiring: &mut Wiring<'_>,
     mut victory: Victory,
 ) -> Option<Leader> {
-    victory.members.needs_disk &= below.core.config.durability == Durability::Disk;
-    below.base.changes.stream.take_as_own(&mut below.base.rng);
+    victory.members.needs_disk &= below.config().durability == Durability::Disk;
+    below.change_history(StreamLog::take_as_own);
     if wiring.aof.is_damaged() {
         wiring.aof.restart(below);
     }
@@ -274,7 +275,7 @@ fn begin_epoch(
     }
     let facts = facts_of(below, wiring.aof);
     let leader = own.with_disk(below, |voter, disk| Leader::begin(&victory, voter, facts, disk))?;
-    let (epoch, offset) = (victory.members.epoch.number, below.changes.stream.offset());
+    let (epoch, offset) = (victory.members.epoch.number, below.stream().offset());
     below.notice(&format!("The members have elected this node for epoch {epoch}, at offset {offset}."));
     if !victory.is_certain {
         below.warn("Most members are forgotten, or have restarted without proof of their data. The shard continues with the newest \

@@ -32,7 +32,7 @@ impl MembersFile {
 
     /// Reads the files of the last process, also if that had another port. The state is `None` without a file.
     pub fn open(below: &mut Below<'_>) -> Result<(Self, Option<Saved>), String> {
-        let mut file = Self::new(&below.core.config);
+        let mut file = Self::new(below.config());
         if !below.is_cluster() {
             file.follow_data(below)?;
         }
@@ -61,7 +61,7 @@ impl MembersFile {
     pub fn write(&mut self, below: &mut Below<'_>, saved: &Saved) -> bool {
         let is_alone = saved.members.as_ref().is_some_and(|members| members.all().count() == 1);
         let is_presumed = self.is_presumed && is_alone;
-        let stored = Stored { saved: saved.clone(), owner: owner_of(&below.core.config), is_presumed };
+        let stored = Stored { saved: saved.clone(), owner: owner_of(below.config()), is_presumed };
         let error = below.host.configuration().write(&self.name, stored.to_string().as_bytes()).err();
         match &error {
             None => self.is_presumed = is_presumed,
@@ -94,7 +94,7 @@ impl MembersFile {
 
     /// Takes the file that belongs to the data of this server, whatever port its name has.
     fn follow_data(&mut self, below: &mut Below<'_>) -> Result<(), String> {
-        let config = &below.base.core.config;
+        let config = below.base.config();
         let files = below.host.configuration();
         let mut names = files.names()?;
         names.retain(|name| {
@@ -102,7 +102,7 @@ impl MembersFile {
             port.is_some_and(|port| port.parse::<u16>().is_ok())
         });
         names.sort_by_key(|name| (*name != self.name, name.clone()));
-        let is_only_choice = names.len() == 1 && below.base.changes.stream.known_offset().is_some();
+        let is_only_choice = names.len() == 1 && below.base.stream().known_offset().is_some();
         let is_own = |name: &&String| match read(files, name).ok().flatten().map_or(0, |stored| stored.owner)
         {
             0 => is_only_choice || [config.port, config.tls_port].map(name_at).contains(name),

@@ -7,7 +7,6 @@ use super::{Own, facts_of};
 use crate::base::{Base, Below};
 use crate::persistence::Aof;
 use crate::replication::replica::{Permit, ReplicaLink};
-use shoal_config::Durability;
 use shoal_replication::quorum::{Facts, Lead, Notice, Report};
 use shoal_state_machine::Monotonic;
 
@@ -38,7 +37,7 @@ pub(super) struct Following {
 impl Following {
     /// `safe` is what the node knows about its present data.
     pub fn new(base: &Base, safe: Safe) -> Self {
-        let reads = Reads::new(safe, base.changes.stream.offset());
+        let reads = Reads::new(safe, base.stream().offset());
         Self {
             link: Uplink::new(),
             reads,
@@ -73,7 +72,7 @@ impl Following {
     ) {
         self.link.keep_open(below, replica_link.address());
         let facts = facts_of(below, aof);
-        let is_leaving = below.core.config.durability == Durability::Async;
+        let is_leaving = !below.is_durable();
         if facts.offset.is_none() && replica_link.is_synchronising()
             || !own.with_disk(below, |voter, disk| voter.check_data(facts, disk))
         {
@@ -83,8 +82,7 @@ impl Following {
         replica_link.set_permit(below, aof, permit);
         let heard =
             self.link.heard().and_then(|(notice, at)| Some((notice.lead()?, at))).filter(|_| !is_leaving);
-        let followed =
-            heard.filter(|(lead, _)| replica_link.is_up() && below.changes.stream.id() == lead.stream);
+        let followed = heard.filter(|(lead, _)| replica_link.is_up() && below.stream().id() == lead.stream);
         let ack = followed.and_then(|(lead, _)| acknowledge(below, own, lead, facts));
         if self.link.is_report_due() || ack.is_some() != self.ack.is_some() {
             let granted = heard.and_then(|(lead, at)| own.voter.grant(lead, at));
@@ -119,8 +117,8 @@ impl Following {
             return Some(Safe::All);
         }
         match self.notice().filter(|_| replica_link.is_up())? {
-            Notice::Leading(lead) if base.changes.stream.id() == lead.stream => {
-                let has_acknowledged = self.ack == Some(base.changes.stream.offset());
+            Notice::Leading(lead) if base.stream().id() == lead.stream => {
+                let has_acknowledged = self.ack == Some(base.stream().offset());
                 let confirms_itself = has_acknowledged && own.voter.is_majority_with_leader();
                 Some(lead.confirmed.filter(|_| !confirms_itself).map_or(Safe::All, Safe::Until))
             }
@@ -143,11 +141,11 @@ impl Following {
         match notice {
             Notice::Leading(lead) if own.voter.may_follow(lead) => {
                 self.follows_async = false;
-                let gap_bytes = lead.target.saturating_sub(below.changes.stream.offset());
-                let is_far = gap_bytes > below.core.config.repl_backlog_size_bytes;
+                let gap_bytes = lead.target.saturating_sub(below.stream().offset());
+                let is_far = gap_bytes > below.config().repl_backlog_size_bytes;
                 let is_stalled = gap_bytes > 0
                     && self.silent_beats >= if is_far { STALLED_FAR_BEATS } else { STALLED_BEATS };
-                if replica_link.is_up() && (is_stalled || below.changes.stream.id() != lead.stream) {
+                if replica_link.is_up() && (is_stalled || below.stream().id() != lead.stream) {
                     replica_link.reconnect(below);
                 }
                 Permit::Process {

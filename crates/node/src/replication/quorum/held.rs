@@ -50,7 +50,7 @@ impl HeldReplies {
     /// Holds the new output of all clients. Without a need, output is only held behind earlier output.
     pub fn hold(&mut self, base: &mut Base, need: Option<Need>, held_at: Monotonic) {
         let need = need.filter(|_| Rule::HoldReplies.applies());
-        base.core.clients.for_each_pending(|handle, session| {
+        base.core_mut().clients.for_each_pending(|handle, session| {
             let behind = || self.marks.back().filter(|_| session.output.has_held()).map(|mark| mark.need);
             match need.or_else(behind).filter(|_| session.kind == ClientKind::Normal) {
                 Some(need) => {
@@ -73,9 +73,9 @@ impl HeldReplies {
     pub fn release(&mut self, below: &mut Below<'_>, is_met: impl Fn(Need) -> bool) {
         for mark in self.marks.iter().take_while(|mark| is_met(mark.need)) {
             let wait_us = below.now.monotonic.0.saturating_sub(mark.held_at.0);
-            below.stats.durability_waits.record_us(wait_us);
-            below.stats.durability_wait_us += wait_us;
-            below.base.core.record_latency(below.now, "durability-wait", wait_us);
+            below.stats_mut().durability_waits.record_us(wait_us);
+            below.stats_mut().durability_wait_us += wait_us;
+            below.base.core_mut().record_latency(below.now, "durability-wait", wait_us);
         }
         self.take_while(below, is_met, |session, bytes| session.output.release(bytes));
     }
@@ -97,11 +97,9 @@ impl HeldReplies {
     ) {
         while let Some(mark) = self.marks.front().filter(|mark| is_meant(mark.need)) {
             self.bytes -= mark.bytes;
-            if let Some(session) =
-                base.core.clients.session_mut(mark.handle).filter(|session| session.id == mark.client)
-            {
+            if let Some(session) = base.session_mut(mark.handle).filter(|session| session.id == mark.client) {
                 act(session, mark.bytes);
-                base.core.clients.mark_pending(mark.handle);
+                base.core_mut().clients.mark_pending(mark.handle);
             }
             self.marks.pop_front();
         }

@@ -28,7 +28,7 @@ pub(super) const DAMAGED_MAJORITY: &str = "Most members have damaged files, and 
 pub(super) fn write(below: &Below<'_>, quorum: &Quorum, text: &mut String) {
     let Quorum { role, own, peers, .. } = quorum;
     let own = own.as_ref();
-    let level = below.core.config.durability;
+    let level = below.config().durability;
     let members = own.and_then(|own| own.voter.members());
     let is_member = own.is_some_and(|own| own.voter.is_complete_member());
     let (word, reason) = match (role, members) {
@@ -100,16 +100,16 @@ fn write_primary(
         lines.iter().filter(|(_, state)| *state == "in_step").count(),
         leading.and_then(|leading| leading.confirmed()).unwrap_or(0),
         leading.map_or(0, |leading| leading.held_bytes()),
-        base.stats.unknown_outcomes,
+        base.stats().unknown_outcomes,
     );
-    let waits = &base.stats.durability_waits;
+    let waits = &base.stats().durability_waits;
     let steps: Vec<_> =
         waits.cumulative().iter().map(|(up_to_us, count)| format!("{up_to_us}={count}")).collect();
     let _ = write!(
         text,
         "durability_waits:{}\r\ndurability_wait_usec:{}\r\n",
         waits.total(),
-        base.stats.durability_wait_us
+        base.stats().durability_wait_us
     );
     text.extend(
         (!steps.is_empty()).then(|| format!("durability_wait_histogram_usec:{}\r\n", steps.join(","))),

@@ -165,13 +165,13 @@ impl Leading {
         }
         self.confirmed().into_iter().for_each(|offset| own.vouch(below, offset, facts));
         self.sort_output(below, facts.now, ran_at);
-        self.excuse_stall(Need { offset: below.changes.stream.changed_until(), at: facts.now });
-        let timeout_ms = u64::from(below.core.config.durability_timeout_ms);
+        self.excuse_stall(Need { offset: below.stream().changed_until(), at: facts.now });
+        let timeout_ms = u64::from(below.config().durability_timeout_ms);
         self.is_stuck = self.has_majority && self.stalled_ms() > (2 * timeout_ms).max(STUCK_MIN_MS);
         let is_overdue = |at: Monotonic| facts.now.ms_since(at.max(self.excused_until)) >= timeout_ms;
         if self.held.oldest().is_some_and(is_overdue) {
             let count = self.held.give_up(below, |need| is_overdue(need.at));
-            below.stats.unknown_outcomes += count;
+            below.stats_mut().unknown_outcomes += count;
             if count > 0 {
                 below.warn(&format!(
                     "{count} clients are disconnected, because no majority confirmed their replies in time."
@@ -179,7 +179,7 @@ impl Leading {
             }
         }
         let Some(members) = own.voter.members() else { return };
-        let (stream, resigned, process) = (below.changes.stream.id(), self.leader.resigned(), own.process);
+        let (stream, resigned, process) = (below.stream().id(), self.leader.resigned(), own.process);
         peers.notify(below, facts.now, is_revised, |target| {
             Notice::Leading(Box::new(Lead {
                 members: members.clone(),
@@ -195,7 +195,7 @@ impl Leading {
             peers.announce_confirmed(below, offset);
         }
         // The output of a script must not appear behind a closed gate.
-        if !below.pauses.is_script_running() {
+        if !below.is_script_running() {
             let is_caught_up = |id| {
                 if id == own.voter.id() {
                     own.voter.own_ack(facts).is_some()
@@ -222,7 +222,7 @@ impl Leading {
         }
         let now = below.host.now().monotonic;
         self.sort_output(below, now, now);
-        below.stats.unknown_outcomes += self.held.give_up(below, |_| true);
+        below.stats_mut().unknown_outcomes += self.held.give_up(below, |_| true);
     }
 
     fn stalled_ms(&self) -> u64 {
@@ -250,8 +250,8 @@ impl Leading {
         let is_met =
             |need: Need| confirmed >= Some(need.offset) && (need.at < lease_until || !Rule::Lease.applies());
         self.held.release(below, is_met);
-        let has_shown_data = below.pauses.gate().is_none_or(|gate| gate.stops != Hold::All);
-        let need = Need { offset: below.changes.stream.changed_until(), at: now };
+        let has_shown_data = below.pauses().gate().is_none_or(|gate| gate.stops != Hold::All);
+        let need = Need { offset: below.stream().changed_until(), at: now };
         self.held.hold(below, Some(need).filter(|need| has_shown_data && !is_met(*need)), ran_at);
     }
 
@@ -269,7 +269,7 @@ impl Leading {
         open_slots.extend(self.safe_slots.as_ref().map(|(_, word)| word.clone()));
         let wishes = Wishes {
             name: peers.own_name(below),
-            needs_disk: below.core.config.durability == Durability::Disk,
+            needs_disk: below.config().durability == Durability::Disk,
             open_slots,
             is_settled: facts.now.ms_since(self.began_at) >= PATIENCE_MS,
         };
@@ -308,8 +308,8 @@ impl Leading {
             return below.set_gate(Some(Gate::WAIT));
         }
         let unconfirmed_bytes =
-            self.confirmed().map(|confirmed| below.changes.stream.changed_until().saturating_sub(confirmed));
-        let held_max_bytes = below.core.client_limit_bytes().unwrap_or(u64::MAX) / HELD_SHARE;
+            self.confirmed().map(|confirmed| below.stream().changed_until().saturating_sub(confirmed));
+        let held_max_bytes = below.core().client_limit_bytes().unwrap_or(u64::MAX) / HELD_SHARE;
         let is_full = unconfirmed_bytes > Some(HELD_MAX_BYTES)
             || self.held_bytes() as u64 > held_max_bytes.min(HELD_MAX_BYTES);
         if self.has_majority && !is_full {
@@ -319,7 +319,7 @@ impl Leading {
         let is_unrivalled = members.is_blocking(is_caught_up) && !reads_need_majority(below);
         let can_read = !is_full && unconfirmed_bytes == Some(0) && self.has_slots && is_unrivalled;
         let patience_ms =
-            if self.has_majority { below.core.config.durability_timeout_ms.into() } else { PATIENCE_MS };
+            if self.has_majority { below.config().durability_timeout_ms.into() } else { PATIENCE_MS };
         let refuses =
             now.ms_since(self.excused_until.max(*self.stopped_since.get_or_insert(now))) >= patience_ms;
         below.set_gate(Some(Gate { stops: if can_read { Hold::Writes } else { Hold::All }, refuses }));
@@ -328,7 +328,7 @@ impl Leading {
 
 /// A cluster that heals forgets an absent leader without an operator. Half of the members can then confirm new writes.
 fn reads_need_majority(below: &Below<'_>) -> bool {
-    below.core.config.joins_cluster()
+    below.config().joins_cluster()
 }
 
 /// Whether another member answers, and acknowledges the stream.

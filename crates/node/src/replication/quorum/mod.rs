@@ -299,7 +299,7 @@ impl Quorum {
         }
         let Some(own) = &mut self.own else { return Permit::Any };
         // A shard in which nothing has happened must not elect this node later.
-        if below.changes.stream.offset() == 0 && own.is_alone() {
+        if below.stream().offset() == 0 && own.is_alone() {
             own.leave(below, "it follows another node");
         }
         self.was_replaced = matches!(self.role, Role::Candidate(_) | Role::Leader(_));
@@ -382,7 +382,7 @@ impl Quorum {
     /// Records that the process ends. With `is_saved`, its files have all data.
     pub fn stop(&mut self, below: &mut Below<'_>, is_saved: bool) {
         let Some(own) = &mut self.own else { return };
-        if let Some(offset) = below.changes.stream.known_offset().filter(|_| is_saved) {
+        if let Some(offset) = below.stream().known_offset().filter(|_| is_saved) {
             own.with_disk(below, |voter, disk| voter.stop(offset, disk));
         }
         if is_on(below) {
@@ -431,8 +431,8 @@ impl Quorum {
     }
 
     fn act(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
-        let is_between_commands = !below.changes.is_collecting() && !below.pauses.is_script_running();
-        if matches!(self.role, Role::Starting | Role::Stopped) || below.dataset.is_loading() {
+        let is_between_commands = !below.changes().is_collecting() && !below.is_script_running();
+        if matches!(self.role, Role::Starting | Role::Stopped) || below.is_loading() {
             return;
         }
         if is_between_commands {
@@ -440,9 +440,9 @@ impl Quorum {
             self.apply_force(below, wiring);
             self.check_lead(below, wiring);
         }
-        if self.must_sync(&below.core.config) && Rule::SyncFirst.applies() {
+        if self.must_sync(below.config()) && Rule::SyncFirst.applies() {
             sync_files(below, wiring.aof);
-        } else if !below.changes.aof.is_empty() {
+        } else if !below.changes().aof.is_empty() {
             wiring.aof.flush(below);
         }
         // A sync takes time, and the lease is measured from the moment after it.
@@ -551,7 +551,7 @@ impl Quorum {
     /// Makes a leader, or a primary with `async`, a candidate.
     fn step_back(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>, founding: Founding) {
         self.campaign(below, founding);
-        below.changes.stream.demote(true);
+        below.stream_mut().demote(true);
         wiring.primary.disconnect_replicas(below);
         below.raise(Event::LeadChanged);
     }
@@ -587,7 +587,7 @@ impl Quorum {
                 below.set_gate(None);
             }
         } else if matches!(self.role, Role::Off) {
-            let file = MembersFile::new(&below.core.config);
+            let file = MembersFile::new(below.config());
             let own = self.own.get_or_insert_with(|| Own::new(below, file, self.process));
             if wiring.replica_link.is_some() {
                 return self.enter(below, Role::Follower(Box::new(Following::new(below, Safe::All))));
@@ -610,7 +610,7 @@ impl Quorum {
             below.warn(&format!(
                 "Forced promotion: this node continues at offset {} without a majority of the members {}. Confirmed writes \
                  after that offset are given up, and those members may still serve their own clients.",
-                below.changes.stream.offset(),
+                below.stream().offset(),
                 own.describe_members(),
             ));
         }
@@ -667,13 +667,13 @@ impl Quorum {
 /// Turns `durability` on in a member that starts without it. As a primary, it would replace the data of the other members.
 fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool) {
     let level =
-        if needs_disk && below.core.config.appendonly { Durability::Disk } else { Durability::Replicated };
+        if needs_disk && below.config().appendonly { Durability::Disk } else { Durability::Replicated };
     below.warn(&format!(
         "This node is a member of a durable shard, so it uses 'durability {}' although its configuration says 'async'. \
          CONFIG REWRITE saves that. CONFIG SET durability async ends the membership.",
         level.name()
     ));
-    below.core.config.durability = level;
+    below.core_mut().config.durability = level;
     if let Some(replica_link) = wiring.replica_link {
         replica_link.connection.drop_link(below);
         replica_link.set_permit(below, wiring.aof, Permit::Nothing);
@@ -681,24 +681,20 @@ fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool
 }
 
 fn is_on(base: &Base) -> bool {
-    base.core.config.durability != Durability::Async
+    base.is_durable()
 }
 
 fn facts_of(below: &Below<'_>, aof: &Aof) -> Facts {
-    Facts {
-        now: below.now.monotonic,
-        offset: below.changes.stream.known_offset(),
-        synced: aof.synced_offset(),
-    }
+    Facts { now: below.now.monotonic, offset: below.stream().known_offset(), synced: aof.synced_offset() }
 }
 
 /// Brings all changes and the offset after them to the disk.
 fn sync_files(below: &mut Below<'_>, aof: &mut Aof) {
     // Messages advance the offset without a command in the file, and a restart must find each acknowledged offset.
-    if below.changes.stream.has_backlog() {
-        below.changes.note_place();
+    if below.stream().has_backlog() {
+        below.changes_mut().note_place();
     }
-    if !below.changes.aof.is_empty() || aof.synced_offset() != Some(below.changes.stream.offset()) {
+    if !below.changes().aof.is_empty() || aof.synced_offset() != Some(below.stream().offset()) {
         aof.sync(below);
     }
 }

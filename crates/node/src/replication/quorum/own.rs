@@ -4,6 +4,7 @@ use super::facts_of;
 use super::file::MembersFile;
 use super::peers::Peers;
 use crate::base::{Base, Below};
+use crate::change_log::StreamLog;
 use crate::persistence::Aof;
 use shoal_cluster::view::NodeFacts;
 use shoal_cluster::{ClusterView, NodeFlags};
@@ -27,7 +28,7 @@ pub(super) struct Own {
 impl Own {
     /// Creates a node without a shard.
     pub fn new(base: &mut Base, file: MembersFile, process: u64) -> Self {
-        let voter = Voter::new(base.rng.next_u64());
+        let voter = Voter::new(base.rng().next_u64());
         Self { voter, file, process, forgotten: Vec::new(), is_restarted: false, relied_on: None }
     }
 
@@ -54,7 +55,7 @@ impl Own {
             if self.is_alone() {
                 return Err(format!(
                     "{loss} Restore the files in {}, or delete {} to start without these writes.",
-                    below.core.config.appenddirname,
+                    below.config().appenddirname,
                     self.file.receipt_name()
                 ));
             }
@@ -101,7 +102,7 @@ impl Own {
 
     /// Gives up the membership. The node can join a shard again as a new member.
     pub fn leave(&mut self, below: &mut Below<'_>, reason: &str) {
-        let id = below.rng.next_u64();
+        let id = below.rng().next_u64();
         if self.with_disk(below, |voter, disk| voter.leave(id, disk)) {
             self.file.write_receipt(below.host, Receipt::default());
             below.notice(&format!("This node has left the members of its shard, because {reason}."));
@@ -117,9 +118,9 @@ impl Own {
         aof: &Aof,
         is_presumed: bool,
     ) -> Option<Leader> {
-        below.base.changes.stream.take_as_own(&mut below.base.rng);
-        let shard = below.rng.next_u64();
-        let mut voter = Voter::new(below.rng.next_u64());
+        below.change_history(StreamLog::take_as_own);
+        let shard = below.rng().next_u64();
+        let mut voter = Voter::new(below.rng().next_u64());
         let facts = facts_of(below, aof);
         self.file.is_presumed = is_presumed;
         let leader =
@@ -159,7 +160,7 @@ impl Own {
             myself.flags.has(NodeFlags::PRIMARY) && myself.slots.is_empty() && shard.count() == 1
         };
         self.voter.members().is_some()
-            && base.dataset.keys().is_empty()
+            && base.keys().is_empty()
             && base.view().is_some_and(|view| view.my_facts().is_some_and(|myself| is_spare(view, myself)))
     }
 }

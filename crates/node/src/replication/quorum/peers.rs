@@ -115,7 +115,7 @@ impl Peers {
             self.reports.iter().position(|report| report.id == id).map(|index| self.links[index].handle)
         {
             self.forget(handle);
-            base.core.close(handle, Close::Now);
+            base.core_mut().close(handle, Close::Now);
         }
     }
 
@@ -165,18 +165,15 @@ impl Peers {
         if is_beat {
             self.next_beat_at = now.plus_ms(BEAT_MS);
         }
-        let offset = base.changes.stream.offset();
+        let offset = base.stream().offset();
         for link in &mut self.links {
             link.unanswered = link.unanswered.saturating_add(u32::from(is_beat));
             // A notice replaces all earlier ones, so a node that does not read gets no further ones.
-            if let Some(session) = base
-                .core
-                .clients
-                .session_mut(link.handle)
-                .filter(|session| has_changed || session.output.is_empty())
+            if let Some(session) =
+                base.session_mut(link.handle).filter(|session| has_changed || session.output.is_empty())
             {
                 write(session, &notice(*link.target.get_or_insert(offset)));
-                base.core.clients.mark_pending(link.handle);
+                base.core_mut().clients.mark_pending(link.handle);
             }
         }
     }
@@ -185,10 +182,10 @@ impl Peers {
     pub fn announce_confirmed(&self, base: &mut Base, offset: u64) {
         let waiting = self.links.iter().zip(&self.reports).filter(|(_, report)| report.awaits_confirmations);
         for (link, _) in waiting {
-            let session = base.core.clients.session_mut(link.handle);
+            let session = base.session_mut(link.handle);
             if let Some(session) = session.filter(|session| session.output.is_empty()) {
                 session.output.extend(format!("{CONFIRMED}{offset}\r\n").as_bytes());
-                base.core.clients.mark_pending(link.handle);
+                base.core_mut().clients.mark_pending(link.handle);
             }
         }
     }
@@ -200,7 +197,7 @@ impl Peers {
 
 /// The name that this node reports: its ID in a cluster, otherwise its port, behind the announced host if there is one.
 pub(super) fn announced_name(base: &Base) -> String {
-    let config = &base.core.config;
+    let config = base.config();
     let port =
         if config.replica_announce_port == 0 { config.link_port() } else { config.replica_announce_port };
     match base.view().and_then(|view| view.my_facts()) {

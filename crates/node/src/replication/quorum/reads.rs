@@ -52,7 +52,7 @@ impl Reads {
     /// Runs at the end of each turn, before output is sent. `news` is `None` while no primary feeds this replica. Returns true
     /// if replies were dropped.
     pub fn advance(&mut self, below: &mut Below<'_>, news: Option<Safe>) -> bool {
-        let (now, offset) = (below.now.monotonic, below.changes.stream.offset());
+        let (now, offset) = (below.now.monotonic, below.stream().offset());
         if let Some(safe) = news.filter(|safe| *safe != self.safe) {
             (self.safe, self.waiting_since) = (safe, None);
         }
@@ -62,7 +62,7 @@ impl Reads {
         self.held.hold(below, (is_ahead && !self.is_in_doubt).then_some(Need { offset, at: now }), now);
 
         self.waiting_since = is_ahead.then(|| self.waiting_since.unwrap_or(now));
-        let timeout_ms = u64::from(below.core.config.durability_timeout_ms);
+        let timeout_ms = u64::from(below.config().durability_timeout_ms);
         let is_overdue = self.waiting_since.is_some_and(|since| now.ms_since(since) >= timeout_ms);
         let is_full = self.held_bytes() as u64 > HELD_MAX_BYTES;
         self.is_in_doubt = is_ahead && (news.is_none() || is_overdue || is_full);

@@ -75,7 +75,7 @@ impl Uplink {
 
     pub fn close(&mut self, below: &mut Below<'_>) {
         if let State::Open(handle) | State::Idle(handle) = self.state {
-            below.core.close(handle, Close::Now);
+            below.core_mut().close(handle, Close::Now);
         }
         (self.state, self.due_at) = (State::Closed, below.now.monotonic.plus_ms(RETRY_MS));
         (self.input, self.heard, self.is_report_due) = (Vec::new(), None, false);
@@ -84,10 +84,10 @@ impl Uplink {
     /// Returns `None` if this attempt was given up.
     pub fn opened(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Option<Handle> {
         (self.state == State::Connecting { ticket }).then_some(())?;
-        let mut session = below.base.core.new_session(below.now, identity);
+        let mut session = below.base.core_mut().new_session(below.now, identity);
         (session.kind, session.no_evict) = (ClientKind::Server, true);
-        let handle = below.core.clients.insert(session);
-        let (user, password) = (&below.core.config.primary_user, &below.core.config.primary_auth);
+        let handle = below.core_mut().clients.insert(session);
+        let (user, password) = (&below.config().primary_user, &below.config().primary_auth);
         if !password.is_empty() {
             let words: Vec<&[u8]> =
                 [b"AUTH", &user[..], password].into_iter().filter(|word| !word.is_empty()).collect();

@@ -195,13 +195,13 @@ impl PrimaryConnection {
         handle: Handle,
         id: Option<ReplicationId>,
     ) {
-        let id = id.unwrap_or(below.changes.stream.id());
-        if id != below.changes.stream.id() {
+        let id = id.unwrap_or(below.stream().id());
+        if id != below.stream().id() {
             below.warn(&format!("Master replication ID changed to {id}"));
             below.raise(Event::HistoryChanged);
         }
-        below.changes.stream.continue_as(id);
-        below.changes.stream.set_resumable(true);
+        below.stream_mut().continue_as(id);
+        below.stream_mut().set_resumable(true);
         self.link_is_up(below, guard, Incoming::new(handle, false, VecDeque::new()));
         below.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
     }
@@ -249,7 +249,7 @@ impl PrimaryConnection {
     /// [`Self::applied`], and ends with [`super::ReplicaLink::return_reader`].
     pub fn lend_reader(&mut self, below: &mut Below<'_>, aof: &Aof) -> Option<(Handle, RequestReader)> {
         let Link::Up(incoming) = &mut self.link else { return None };
-        let lent = (incoming.handle(), incoming.lend_reader(below.pauses.kind().is_some())?);
+        let lent = (incoming.handle(), incoming.lend_reader(below.pauses().kind().is_some())?);
         if is_stopped_by_disk(below, aof) {
             below.warn(
                 "This replica cannot write to its append-only file, so it has closed the link to its primary. It \
@@ -302,8 +302,7 @@ impl PrimaryConnection {
 
     /// Returns a text for the log if the link has been silent for too long.
     pub(super) fn timeout(&self, below: &Below<'_>) -> Option<&'static str> {
-        let (now, timeout_ms) =
-            (below.now.monotonic, u64::from(below.core.config.repl_timeout_seconds) * 1000);
+        let (now, timeout_ms) = (below.now.monotonic, below.repl_timeout_ms());
         // The silence of a connection that the node does not read is not a timeout.
         let last_io = self.held_input.is_none().then_some(self.last_io);
         let is_silent = match &self.link {
@@ -334,12 +333,11 @@ impl PrimaryConnection {
                 dual.forget_channel(below).into_iter().for_each(|receiver| receiver.discard(below.host));
             }
             Link::Up(incoming) => {
-                let killed_at =
-                    below.core.clients.session(incoming.handle()).and_then(|session| session.killed_at);
+                let killed_at = below.session(incoming.handle()).and_then(|session| session.killed_at);
                 self.record_lost_link(below, killed_at);
             }
         }
-        handle.and_then(|handle| below.core.clients.remove(handle));
+        handle.and_then(|handle| below.core_mut().clients.remove(handle));
         below.ask(Action::DisconnectPrimary);
     }
 
@@ -396,8 +394,8 @@ impl PrimaryConnection {
         let seconds_since = |point| below.now.monotonic.ms_since(point) / 1000;
         let is_up = self.is_up();
         let last_io = if is_up { seconds_since(self.last_io).cast_signed() } else { -1 };
-        let has_offset = is_up || below.changes.stream.resume().is_some();
-        let applied = if has_offset { below.changes.stream.offset() } else { 1 };
+        let has_offset = is_up || below.stream().resume().is_some();
+        let applied = if has_offset { below.stream().offset() } else { 1 };
         let waiting = if let Link::Up(up) = &self.link { up.unapplied_bytes() } else { 0 };
         let _ = write!(
             text,
@@ -505,7 +503,7 @@ impl PrimaryConnection {
         keep_old_dataset(below, persistence, guard, receiver.check_file()?)?;
         receiver.begin_file(below)?;
         below.notice("MASTER <-> REPLICA sync: Flushing old data");
-        let empty = below.dataset.keys().empty_like();
+        let empty = below.keys().empty_like();
         replace_keyspace(below, empty);
         below.notice("MASTER <-> REPLICA sync: Loading DB in memory");
         if let Link::Transfer(single) = &self.link {
@@ -538,7 +536,7 @@ impl PrimaryConnection {
                 let Single { handle, receiver, early } = *single;
                 let (origin, is_marked, kind) = (receiver.origin, receiver.is_marked(), receiver.kind());
                 let loaded = finish(below, receiver).map_err(|reason| {
-                    below.core.clients.remove(handle);
+                    below.core_mut().clients.remove(handle);
                     below.ask(Action::DisconnectPrimary);
                     Fault::Link(reason)
                 })?;
@@ -572,8 +570,9 @@ impl PrimaryConnection {
     }
 
     fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, incoming: Incoming) {
-        if let Some(session) = base.core.clients.session_mut(incoming.handle()) {
-            session.database = base.changes.stream.database();
+        let database = base.stream().database();
+        if let Some(session) = base.session_mut(incoming.handle()) {
+            session.database = database;
         }
         guard.record_link_up();
         self.link = Link::Up(Box::new(incoming));
@@ -589,7 +588,7 @@ impl PrimaryConnection {
     /// Records the end of a link that was up, now or at an earlier time.
     fn record_lost_link(&mut self, below: &mut Below<'_>, since: Option<Monotonic>) {
         below.warn("Connection with master lost.");
-        if below.changes.stream.resume().is_some() {
+        if below.stream().resume().is_some() {
             below.notice("Caching the disconnected master state.");
         }
         self.down_since = since.or(Some(below.now.monotonic));
@@ -673,7 +672,7 @@ mod tests {
     fn a_killed_link_is_down_since_the_command() {
         let mut ground = Ground::new("");
         let (mut connection, handle) = connection_that_is_up(&mut ground);
-        let mut session = ground.base.core.clients.remove(handle).unwrap();
+        let mut session = ground.base.core_mut().clients.remove(handle).unwrap();
         session.killed_at = Some(ground.host.clock.monotonic);
         ground.pass_ms(700);
         let below = &mut ground.below();

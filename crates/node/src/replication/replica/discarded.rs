@@ -23,7 +23,7 @@ struct Script {
 
 /// `from` is the first offset that the new primary lacks.
 pub(super) fn save(below: &mut Below<'_>, from: u64) {
-    let stream = &below.changes.stream;
+    let stream = below.stream();
     let missing_bytes = stream.bytes().kept_from().saturating_sub(from);
     let Script { mut bytes, saved, skipped, .. } =
         read(stream.bytes(), from, stream.last_selected_database());

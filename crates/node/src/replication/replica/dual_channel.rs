@@ -137,9 +137,9 @@ impl DualChannel {
 
     /// Whether the buffer of the stream is full.
     pub fn is_full(&self, base: &Base) -> bool {
-        let limit = base.core.config.client_output_buffer_limit.replica.hard_bytes;
+        let limit = base.config().client_output_buffer_limit.replica.hard_bytes;
         self.kept_bytes()
-            >= base.budget.buffer_max_bytes().min(if limit == 0 { KEPT_MAX_BYTES } else { limit })
+            >= base.budget().buffer_max_bytes().min(if limit == 0 { KEPT_MAX_BYTES } else { limit })
     }
 
     pub fn is_connecting(&self, ticket: u64) -> bool {
@@ -210,7 +210,7 @@ impl DualChannel {
     /// Handles the end of loading, and closes the snapshot connection.
     pub fn finish_channel(&mut self, base: &mut Base) -> Result<(), Fault> {
         if let Channel::Transfer(handle, receiver) = std::mem::replace(&mut self.channel, Channel::Gone) {
-            base.core.close(handle, Close::Now);
+            base.core_mut().close(handle, Close::Now);
             let kind = receiver.kind();
             self.channel = Channel::Done(Box::new(receiver.finish().map_err(Fault::Snapshot)?), kind);
         }
@@ -231,10 +231,10 @@ impl DualChannel {
     pub fn forget_channel(&mut self, base: &mut Base) -> Option<Box<SnapshotReceiver>> {
         // The connection may have ended before, and a client may have its handle now.
         let is_ours = |handle: &Handle| {
-            base.core.clients.session(*handle).is_some_and(|session| session.kind == ClientKind::Primary)
+            base.session(*handle).is_some_and(|session| session.kind == ClientKind::Primary)
         };
         if let Some(handle) = self.channel().filter(is_ours) {
-            base.core.clients.remove(handle);
+            base.core_mut().clients.remove(handle);
         }
         let Channel::Transfer(_, receiver) = std::mem::replace(&mut self.channel, Channel::Gone) else {
             return None;

@@ -94,7 +94,7 @@ impl Guard {
 
     /// The facts by which a replica recognises this server. `standing` is `None` on a primary.
     pub fn introduction(&self, base: &Base, standing: Option<Standing>) -> Introduction {
-        let stream = &base.changes.stream;
+        let stream = base.stream();
         Introduction {
             process: self.process,
             node: base.view().and_then(|view| view.node(view.myself)).map(|node| node.id.to_string()),
@@ -108,14 +108,14 @@ impl Guard {
 
     /// Whether this node has keys. Keys that a replica has kept from another shard do not count.
     pub fn has_keys_of_shard(&self, base: &Base, standing: Option<Standing>) -> bool {
-        let (keys, config) = (base.dataset.keys(), &base.core.config);
+        let (keys, config) = (base.keys(), base.config());
         let primary = base.view().and_then(|view| view.node(view.node(view.myself)?.primary?));
         let has_keys = |slot| keys.slot_len(slot) > 0;
         // A node without persistence can have loaded the snapshot of a full synchronisation of any age.
         let is_left_over = !config.appendonly
             && config.save.0.is_empty()
             && self.has_started_with_keys
-            && base.dataset.unsaved_changes() == 0
+            && base.dataset().unsaved_changes() == 0
             && standing == Some(Standing::NeverUp);
         let is_caught_up = standing.is_none_or(|standing| standing == Standing::Up);
         !keys.is_empty()

@@ -5,7 +5,6 @@ use super::snapshot_receive::Loaded;
 use crate::base::{Below, Event};
 use crate::persistence::Persistence;
 use crate::replication::waits::NEVER_CONFIRMED;
-use shoal_config::Durability;
 use shoal_replication::ReplicationId;
 use shoal_store::Keyspace;
 
@@ -26,8 +25,8 @@ pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
 /// Returns the name of the file. A member also keeps the last such file.
 fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Result<String, String> {
     persistence.save_now(below)?;
-    if below.core.config.durability != Durability::Async {
-        let last = format!("{}.before-sync", below.core.config.dbfilename);
+    if below.is_durable() {
+        let last = format!("{}.before-sync", below.config().dbfilename);
         // Usually the file does not exist.
         let _ = below.host.configuration().rename(&last, &format!("{last}.older"));
     }
@@ -46,10 +45,10 @@ pub(super) fn keep_old_dataset(
     guard: &Guard,
     new_keys: u64,
 ) -> Result<(), String> {
-    let keys = below.dataset.keys().len() as u64;
+    let keys = below.keys().len() as u64;
     let is_vital = guard.risks_confirmed_writes() && guard.has_keys_of_shard(below, Some(Standing::Down));
     // A member has loaded writes that were never confirmed.
-    let is_newer = guard.has_newer_data() && below.core.config.durability == Durability::Async;
+    let is_newer = guard.has_newer_data() && !below.is_durable();
     let is_doubtful =
         is_vital || is_newer || guard.is_unrelated() || keys > new_keys.saturating_mul(LOSS_FACTOR);
     if keys == 0 || !is_doubtful {
@@ -93,22 +92,22 @@ pub(super) fn install_dataset(
     }
     replace_keyspace(below, loaded.keyspace);
     below.keep_beside_keys(&loaded.file, false);
-    let (id, offset) = origin.unwrap_or_else(|| (ReplicationId::random(&mut below.rng), 0));
-    below.changes.stream.adopt(id, offset, loaded.stream_database);
-    below.changes.stream.set_resumable(origin.is_some());
+    let (id, offset) = origin.unwrap_or_else(|| (ReplicationId::random(below.rng()), 0));
+    below.stream_mut().adopt(id, offset, loaded.stream_database);
+    below.stream_mut().set_resumable(origin.is_some());
 }
 
 /// Replaces the keyspace. The host frees the old one.
 pub(super) fn replace_keyspace(below: &mut Below<'_>, keyspace: Keyspace) {
     // The earlier writes of the clients may be lost, and their offsets belong to another stream.
-    below.core.clients.for_each_mut(|session| {
+    below.core_mut().clients.for_each_mut(|session| {
         if session.last_write.offset > 0 || session.last_write.aof_position > 0 {
             session.last_write.offset = NEVER_CONFIRMED;
         }
     });
     below.record_all_keys(None);
-    let mut old = below.dataset.replace_keys(keyspace);
-    let (observers, mut audience) = below.observers(None);
+    let mut old = below.dataset_mut().replace_keys(keyspace);
+    let (observers, mut audience) = below.observers_with(None);
     observers.watchers.touch_replaced(&mut audience, &old);
     old.clear_all();
     below.host.process().free(old.take_garbage());

@@ -23,7 +23,6 @@ use crate::host::{Action, cluster_config};
 use crate::persistence::{Aof, Persistence};
 use dual_channel::Fault;
 use retries::Retries;
-use shoal_config::Durability;
 use shoal_protocol::Reply;
 use shoal_protocol::request::RequestReader;
 use shoal_replication::{HandshakeSettings, Objection, Output};
@@ -122,7 +121,7 @@ impl ReplicaLink {
         is_failover: bool,
     ) -> Option<Handle> {
         let handle = self.connection.give_up(ticket).then(|| insert_primary(below, identity))?;
-        let (now, core) = (below.now.monotonic, &below.core);
+        let (now, core) = (below.now.monotonic, below.core());
         core.clients.iter().for_each(|(_, session)| guard.record_client(now, session));
         let own = guard.introduction(below, Some(self.connection.standing()));
         let mut expectation =
@@ -213,7 +212,7 @@ impl ReplicaLink {
                 self.retries.begin_pause(below.now.monotonic)
             ),
         };
-        below.changes.stream.lose_offset();
+        below.stream_mut().lose_offset();
         self.fail(below, Fault::Link(text));
     }
 
@@ -248,7 +247,7 @@ impl ReplicaLink {
         if let Some(objection) = guard.objection() {
             let _ = write!(text, "master_sync_refused:{}\r\n", objection.name());
         }
-        let config = &below.core.config;
+        let config = below.config();
         let _ = write!(
             text,
             "slave_priority:{}\r\nslave_read_only:{}\r\nreplica_announced:{}\r\n",
@@ -264,7 +263,7 @@ impl ReplicaLink {
         reply.bulk(self.host.as_bytes());
         reply.integer(i64::from(self.port));
         reply.bulk(self.connection.name());
-        reply.integer(if self.is_up() { base.changes.stream.offset().cast_signed() } else { -1 });
+        reply.integer(if self.is_up() { base.stream().offset().cast_signed() } else { -1 });
     }
 
     /// Connects again immediately, while the primary still has the missing part of the stream in its backlog.
@@ -275,7 +274,7 @@ impl ReplicaLink {
 
     /// What this node tells the primary in the handshake.
     fn settings(&self, base: &Base) -> HandshakeSettings {
-        let config = &base.core.config;
+        let config = base.config();
         HandshakeSettings {
             user: config.primary_user.clone(),
             password: config.primary_auth.clone(),
@@ -284,7 +283,7 @@ impl ReplicaLink {
                 port => port,
             },
             announced_address: config.replica_announce_ip.clone(),
-            resume: base.changes.stream.resume(),
+            resume: base.stream().resume(),
             is_failover: false,
             has_dual_channel: config.dual_channel_replication_enabled && self.retries.may_use_dual_channel(),
             expectation: None,
@@ -301,7 +300,7 @@ impl ReplicaLink {
         answer: &mut Option<Answer>,
     ) -> Result<Arrival, Fault> {
         if matches!(output, Output::DualChannel | Output::Snapshot { .. })
-            && (below.changes.stream.take_own_tail() || below.core.config.durability != Durability::Async)
+            && (below.stream_mut().take_own_tail() || below.is_durable())
             && (!self.permit.is_trusted() || guard.risks_confirmed_writes())
         {
             guard.common_end().into_iter().for_each(|from| discarded::save(below, from));
@@ -395,9 +394,9 @@ impl ReplicaLink {
 
 /// Creates the session for a connection to the primary.
 fn insert_primary(below: &mut Below<'_>, identity: Identity) -> Handle {
-    let mut session = below.base.core.new_session(below.now, identity);
+    let mut session = below.base.core_mut().new_session(below.now, identity);
     session.kind = ClientKind::Primary;
     session.is_authenticated = true;
     session.reply_mode = ReplyMode::Off;
-    below.core.clients.insert(session)
+    below.core_mut().clients.insert(session)
 }

@@ -61,7 +61,7 @@ impl Retries {
 
 /// Whether a failed append-only file keeps this replica from following its primary.
 pub(super) fn is_stopped_by_disk(base: &Base, aof: &Aof) -> bool {
-    aof.write_error().is_some() && !base.core.config.replica_ignore_disk_write_errors
+    aof.write_error().is_some() && !base.config().replica_ignore_disk_write_errors
 }
 
 #[cfg(test)]

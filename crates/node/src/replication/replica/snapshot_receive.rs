@@ -88,9 +88,9 @@ pub(super) enum Arrival {
 
 /// The effect of a new snapshot on clients. `None` if the snapshot goes to a file.
 fn kind_of(base: &Base, origin: Option<(ReplicationId, u64)>) -> Option<LoadKind> {
-    let is_empty = base.dataset.keys().is_empty();
-    let has_own_history = origin.is_some_and(|(id, _)| id == base.changes.stream.id());
-    match base.core.config.repl_diskless_load {
+    let is_empty = base.keys().is_empty();
+    let has_own_history = origin.is_some_and(|(id, _)| id == base.stream().id());
+    match base.config().repl_diskless_load {
         DisklessLoad::SwapDatabase if has_own_history => Some(LoadKind::Async),
         DisklessLoad::SwapDatabase => Some(LoadKind::Blocking),
         DisklessLoad::OnEmptyDatabase if is_empty => Some(LoadKind::Blocking),
@@ -102,8 +102,8 @@ fn kind_of(base: &Base, origin: Option<(ReplicationId, u64)>) -> Option<LoadKind
 
 /// Ends the current history, because the new data belongs to another one.
 fn leave_history(base: &mut Base) {
-    base.changes.stream.leave_history();
-    base.changes.stream.lose_offset();
+    base.stream_mut().leave_history();
+    base.stream_mut().lose_offset();
     base.raise(Event::HistoryChanged);
 }
 
@@ -150,11 +150,11 @@ impl SnapshotReceiver {
                 below.host.received_snapshot().begin().map_err(|reason| {
                     format!("Opening the temp file needed for MASTER <-> REPLICA synchronization: {reason}")
                 })?;
-                Sink::File(Box::new(SnapshotCheck::new(below.dataset.keys().database_count())))
+                Sink::File(Box::new(SnapshotCheck::new(below.keys().database_count())))
             }
         };
         if kind.is_some_and(|kind| kind != LoadKind::Hidden) {
-            if below.core.config.repl_diskless_load != DisklessLoad::SwapDatabase {
+            if below.config().repl_diskless_load != DisklessLoad::SwapDatabase {
                 leave_history(below);
             }
             below.notice("MASTER <-> REPLICA sync: Loading DB in memory");
@@ -167,7 +167,7 @@ impl SnapshotReceiver {
             began: below.now,
             total_bytes,
             read_bytes: 0,
-            key_delay_us: below.core.config.key_load_delay_us,
+            key_delay_us: below.config().key_load_delay_us,
         })
     }
 
@@ -358,8 +358,8 @@ pub(super) struct Loaded {
 impl Loading {
     fn new(below: &Below<'_>) -> Self {
         Self {
-            keyspace: below.dataset.keys().empty_like(),
-            loader: Loader::new(below.dataset.load_options(below.now)),
+            keyspace: below.keys().empty_like(),
+            loader: Loader::new(below.dataset().load_options(below.now)),
         }
     }
 

@@ -97,17 +97,16 @@ impl Incoming {
 
     /// Adds the applied bytes to this node's own stream. The last `incomplete` bytes are not applied yet.
     pub fn pass_on(&mut self, base: &mut Base, incomplete: usize) {
-        let Some(database) = base.core.clients.session(self.handle).map(|session| session.database) else {
+        let Some(database) = base.session(self.handle).map(|session| session.database) else {
             return;
         };
         let rest = self.unapplied.split_off(self.unapplied.len().saturating_sub(incomplete));
-        base.changes.stream.append_followed(&std::mem::replace(&mut self.unapplied, rest), database);
+        base.stream_mut().append_followed(&std::mem::replace(&mut self.unapplied, rest), database);
     }
 
     /// Sends the current offset to the primary.
     pub fn send_ack(&self, base: &mut Base, aof: &Aof) {
-        let mut words =
-            vec!["REPLCONF".to_owned(), "ACK".to_owned(), base.changes.stream.offset().to_string()];
+        let mut words = vec!["REPLCONF".to_owned(), "ACK".to_owned(), base.stream().offset().to_string()];
         words.extend(
             aof.synced_offset().into_iter().flat_map(|offset| ["FACK".to_owned(), offset.to_string()]),
         );

@@ -221,7 +221,7 @@ fn a_lost_end_of_the_file_keeps_the_offset_that_was_reached() {
     let mut write = |lines: &[&str]| {
         lines.iter().for_each(|line| drop(net.run(0, line)));
         place_in_file(&mut net, 0);
-        (net.node(0).node.base.changes.stream.offset(), open_file(net.node(0)).len())
+        (net.node(0).node.base.stream().offset(), open_file(net.node(0)).len())
     };
     // Each request of WAIT is in the stream, but not in the file. So the position ends before the next write.
     write(&["INCR n", "WAIT 1 0"]);
@@ -235,7 +235,7 @@ fn a_lost_end_of_the_file_keeps_the_offset_that_was_reached() {
         // The second start finds the truncated file.
         for _ in 0..2 {
             net.restart_with_aof(0, &[], false);
-            let offset = net.node(0).node.base.changes.stream.offset();
+            let offset = net.node(0).node.base.stream().offset();
             let expected = if length < exec_end { stored..stored + 1 } else { stored + 1..lost + 1 };
             assert!(expected.contains(&offset), "{length} bytes: {offset} is not in {expected:?}");
         }

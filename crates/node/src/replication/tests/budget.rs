@@ -30,7 +30,7 @@ fn write(primary: &mut Fixture, count: usize) -> usize {
             primary.advance_ms(20);
             reply = primary.received(primary.first()).concat();
         }
-        assert!(primary.node.base.changes.stream.bytes().size_bytes() < BUDGET_BYTES * 3 / 2);
+        assert!(primary.node.base.stream().bytes().size_bytes() < BUDGET_BYTES * 3 / 2);
     }
     waits
 }

@@ -335,8 +335,11 @@ impl Net {
         };
         let Some(at_replica) = at_replica else { return };
         let Fixture { node, host, .. } = &mut self.members[primary].fixture;
-        let at_primary =
-            node.base.core.connect(host.clock, identity(40_000 + replica as u16)).expect("there is room");
+        let at_primary = node
+            .base
+            .core_mut()
+            .connect(host.clock, identity(40_000 + replica as u16))
+            .expect("there is room");
         self.wires.push(Wire {
             replica,
             primary,
@@ -452,7 +455,7 @@ impl Net {
         let Some(wire) = self.wires.get(index) else { return false };
         let (replica, at_replica) = (wire.replica, wire.at_replica);
         let (primary, at_primary) = (wire.primary, wire.at_primary);
-        let is_closed = |member: &TestServer, handle| match member.fixture.node.base.core.close_of(handle) {
+        let is_closed = |member: &TestServer, handle| match member.fixture.node.base.core().close_of(handle) {
             Close::No => false,
             Close::Now => true,
             Close::AfterReply => !member.fixture.node.has_output(handle),

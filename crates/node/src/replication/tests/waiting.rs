@@ -205,7 +205,7 @@ fn a_slow_replica_is_disconnected_and_the_stream_freed() {
         net.node(0).host.has_logged("127.0.0.1:7001 is disconnected for overcoming of output buffer limits.")
     );
     assert_eq!(net.info(0, "connected_slaves"), "0");
-    assert!(net.node(0).node.base.changes.stream.bytes().size_bytes() < 400 << 10);
+    assert!(net.node(0).node.base.stream().bytes().size_bytes() < 400 << 10);
     net.are_wires_dead = false;
     net.pass_s(5);
     net.check(1, "DBSIZE", ":1001");
@@ -251,7 +251,7 @@ fn replicas_do_not_touch_keys_and_writes_wake_them() {
     net.drain(0, replica);
     net.node(0).send_as(replica, &["GET", "a"]);
     assert!(net.drain(0, replica).is_empty(), "the reply would get into the stream");
-    assert_eq!(net.node(0).node.base.core.close_of(replica), shoal_server_core::Close::Now);
+    assert_eq!(net.node(0).node.base.core().close_of(replica), shoal_server_core::Close::Now);
 }
 
 #[test]
