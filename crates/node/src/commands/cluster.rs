@@ -294,11 +294,7 @@ pub(super) fn replicas(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     let network = client_network(context.session);
     let lines: Vec<String> =
         view.replicas_of(node.key).map(|replica| view.node_text(replica, network)).collect();
-    let mut reply = context.reply();
-    reply.array(lines.len());
-    for line in lines {
-        reply.bulk(line.as_bytes());
-    }
+    context.reply().bulks(lines);
     Ok(())
 }
 
@@ -354,11 +350,7 @@ pub(super) fn keys_in_slot(context: &mut NodeContext<'_>, mut arguments: Argumen
         );
         return Err(text.into());
     }
-    let mut reply = context.reply();
-    reply.array(keys.len());
-    for key in keys {
-        reply.bulk(&key);
-    }
+    context.reply().bulks(keys);
     Ok(())
 }
 
@@ -392,10 +384,7 @@ fn reply_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, netwo
     }
     let has_facts = !facts.is_empty() || reply.is_resp3();
     reply.array(3 + usize::from(has_facts));
-    match view.config.preferred_endpoint {
-        EndpointKind::Unknown => reply.null(),
-        _ => reply.bulk(endpoint(node, view, network).as_bytes()),
-    }
+    reply_endpoint(reply, view, node, network);
     reply.integer(i64::from(node.port_for(network, view.config.tls_cluster)));
     reply.bulk(node.id.as_bytes());
     if !has_facts {
@@ -403,8 +392,14 @@ fn reply_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, netwo
     }
     reply.map(facts.len());
     for (name, value) in facts {
-        reply.bulk(name.as_bytes());
-        reply.bulk(value.as_bytes());
+        reply.field(name).bulk(value.as_bytes());
+    }
+}
+
+fn reply_endpoint(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, network: ClientNetwork) {
+    match view.config.preferred_endpoint {
+        EndpointKind::Unknown => reply.null(),
+        _ => reply.bulk(endpoint(node, view, network).as_bytes()),
     }
 }
 
@@ -434,14 +429,12 @@ pub(super) fn shards(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
     reply.array(shards.len());
     for shard in shards {
         reply.map(2);
-        reply.bulk(b"slots");
-        reply.array(shard.slots.as_slice().len() * 2);
+        reply.field("slots").array(shard.slots.as_slice().len() * 2);
         for &(first, last) in shard.slots.as_slice() {
             reply.integer(i64::from(first));
             reply.integer(i64::from(last));
         }
-        reply.bulk(b"nodes");
-        reply.array(shard.nodes.len());
+        reply.field("nodes").array(shard.nodes.len());
         for node in shard.nodes {
             reply_shard_node(&mut reply, &view, node, network);
         }
@@ -452,30 +445,18 @@ pub(super) fn shards(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
 fn reply_shard_node(reply: &mut Reply<'_>, view: &ClusterView, node: &NodeFacts, network: ClientNetwork) {
     let hostname = node.hostname.as_deref();
     reply.map(7 + usize::from(hostname.is_some()) + usize::from(node.zone.is_some()));
-    reply.bulk(b"id");
-    reply.bulk(node.id.as_bytes());
-    reply.bulk(b"port");
-    reply.integer(i64::from(node.port_for(network, view.config.tls_cluster)));
-    reply.bulk(b"ip");
-    reply.bulk(node.host_for(network).as_bytes());
-    reply.bulk(b"endpoint");
-    match view.config.preferred_endpoint {
-        EndpointKind::Unknown => reply.null(),
-        _ => reply.bulk(endpoint(node, view, network).as_bytes()),
-    }
+    reply.field("id").bulk(node.id.as_bytes());
+    reply.field("port").integer(i64::from(node.port_for(network, view.config.tls_cluster)));
+    reply.field("ip").bulk(node.host_for(network).as_bytes());
+    reply_endpoint(reply.field("endpoint"), view, node, network);
     if let Some(hostname) = hostname {
-        reply.bulk(b"hostname");
-        reply.bulk(hostname.as_bytes());
+        reply.field("hostname").bulk(hostname.as_bytes());
     }
-    reply.bulk(b"role");
-    reply.bulk(if node.flags.has(NodeFlags::REPLICA) { b"replica" } else { b"master" });
-    reply.bulk(b"replication-offset");
-    reply.integer(node.replication_offset.cast_signed());
-    reply.bulk(b"health");
-    reply.bulk(node.health().as_bytes());
+    reply.field("role").bulk(if node.flags.has(NodeFlags::REPLICA) { b"replica" } else { b"master" });
+    reply.field("replication-offset").integer(node.replication_offset.cast_signed());
+    reply.field("health").bulk(node.health().as_bytes());
     if let Some(zone) = &node.zone {
-        reply.bulk(b"availability-zone");
-        reply.bulk(zone.as_bytes());
+        reply.field("availability-zone").bulk(zone.as_bytes());
     }
 }
 
@@ -495,19 +476,13 @@ pub(super) fn links(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
     reply.array(links.len());
     for (direction, id, link) in links {
         reply.map(6);
-        reply.bulk(b"direction");
-        reply.bulk(direction.as_bytes());
-        reply.bulk(b"node");
-        reply.bulk(id.as_bytes());
-        reply.bulk(b"create-time");
-        reply.integer(link.created_ms.cast_signed());
-        reply.bulk(b"events");
-        reply.bulk(b"rw");
+        reply.field("direction").bulk(direction.as_bytes());
+        reply.field("node").bulk(id.as_bytes());
+        reply.field("create-time").integer(link.created_ms.cast_signed());
+        reply.field("events").bulk(b"rw");
         let buffer = buffers.get(&link.link).copied().unwrap_or_default();
-        reply.bulk(b"send-buffer-allocated");
-        reply.integer(buffer.allocated_bytes.cast_signed());
-        reply.bulk(b"send-buffer-used");
-        reply.integer(buffer.used_bytes.cast_signed());
+        reply.field("send-buffer-allocated").integer(buffer.allocated_bytes.cast_signed());
+        reply.field("send-buffer-used").integer(buffer.used_bytes.cast_signed());
     }
     Ok(())
 }

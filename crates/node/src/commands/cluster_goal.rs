@@ -42,14 +42,11 @@ fn show(context: &mut NodeContext<'_>) -> Outcome {
     let mut reply = context.reply();
     reply.map(5);
     for (name, number) in [("shards", size.shards), ("replicas", size.replicas)] {
-        reply.bulk(name.as_bytes());
-        reply.integer(number.into());
+        reply.field(name).integer(number.into());
     }
-    for text in ["state", state.word(), "detail", &detail, "leaving"] {
-        reply.bulk(text.as_bytes());
-    }
-    reply.array(leaving.len());
-    leaving.iter().for_each(|id| reply.bulk(id.as_bytes()));
+    reply.field("state").bulk(state.word().as_bytes());
+    reply.field("detail").bulk(detail.as_bytes());
+    reply.field("leaving").bulks(leaving.iter().map(NodeId::as_bytes));
     Ok(())
 }
 

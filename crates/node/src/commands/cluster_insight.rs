@@ -136,8 +136,7 @@ fn reply_slots(context: &mut NodeContext<'_>, slots: &[u16], known: &[(Metric, &
         reply.integer(i64::from(slot));
         reply.map(known.len());
         for ((_, name), figure) in known.iter().zip(figures) {
-            reply.bulk(name.as_bytes());
-            reply.integer(figure.cast_signed());
+            reply.field(name).integer(figure.cast_signed());
         }
     }
 }
@@ -155,20 +154,12 @@ pub(super) fn events(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     reply.array(events.len());
     for event in events {
         reply.map(6);
-        reply.bulk(b"id");
-        reply.integer(event.id.cast_signed());
-        reply.bulk(b"time");
-        reply.integer(event.at_ms.cast_signed());
-        let texts: [(&str, &[u8]); 4] = [
-            ("event", event.kind.as_bytes()),
-            ("node", event.node.as_bytes()),
-            ("what", event.what.as_bytes()),
-            ("why", event.why.as_bytes()),
-        ];
-        for (name, text) in texts {
-            reply.bulk(name.as_bytes());
-            reply.bulk(text);
-        }
+        reply.field("id").integer(event.id.cast_signed());
+        reply.field("time").integer(event.at_ms.cast_signed());
+        reply.field("event").bulk(event.kind.as_bytes());
+        reply.field("node").bulk(event.node.as_bytes());
+        reply.field("what").bulk(event.what.as_bytes());
+        reply.field("why").bulk(event.why.as_bytes());
     }
     Ok(())
 }

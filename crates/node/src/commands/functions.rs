@@ -120,25 +120,16 @@ pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
         None => reply.null(),
         Some(running) => {
             reply.map(3);
-            reply.bulk(b"name");
-            reply.bulk(running.name.text().as_bytes());
-            reply.bulk(b"command");
-            let request = running.request.as_request();
-            reply.array(request.len());
-            request.iter().for_each(|word| reply.bulk(word));
-            reply.bulk(b"duration_ms");
-            reply.integer(running.duration_ms as i64);
+            reply.field("name").bulk(running.name.text().as_bytes());
+            reply.field("command").bulks(running.request.as_request().iter());
+            reply.field("duration_ms").integer(running.duration_ms as i64);
         }
     }
     let libraries = &node.base.dataset().libraries;
-    reply.bulk(b"engines");
-    reply.map(1);
-    reply.bulk(b"LUA");
-    reply.map(2);
-    reply.bulk(b"libraries_count");
-    reply.integer(libraries.iter().len() as i64);
-    reply.bulk(b"functions_count");
-    reply.integer(libraries.function_count() as i64);
+    reply.field("engines").map(1);
+    reply.field("LUA").map(2);
+    reply.field("libraries_count").integer(libraries.iter().len() as i64);
+    reply.field("functions_count").integer(libraries.function_count() as i64);
     Ok(())
 }
 
@@ -163,15 +154,11 @@ pub(super) fn list(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     reply.array(found.len());
     for (name, library) in found {
         reply.map(if with_code { 4 } else { 3 });
-        reply.bulk(b"library_name");
-        reply.bulk(name);
-        reply.bulk(b"engine");
-        reply.bulk(b"LUA");
-        reply.bulk(b"functions");
-        show_functions(&mut reply, functions_of(libraries, library));
+        reply.field("library_name").bulk(name);
+        reply.field("engine").bulk(b"LUA");
+        show_functions(reply.field("functions"), functions_of(libraries, library));
         if with_code {
-            reply.bulk(b"library_code");
-            reply.bulk(&library.code);
+            reply.field("library_code").bulk(&library.code);
         }
     }
     Ok(())
@@ -185,13 +172,8 @@ fn show_functions(reply: &mut Reply<'_>, functions: Vec<&Function>) {
     reply.array(functions.len());
     for function in functions {
         reply.map(3);
-        reply.bulk(b"name");
-        reply.bulk(&function.name);
-        reply.bulk(b"description");
-        match &function.description {
-            Some(description) => reply.bulk(description),
-            None => reply.null(),
-        }
+        reply.field("name").bulk(&function.name);
+        reply.field("description").or_null(function.description.as_deref(), Reply::bulk);
         reply.bulk(b"flags");
         let flags = function.flags.names();
         reply.set(flags.clone().count());

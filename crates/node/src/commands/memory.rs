@@ -21,28 +21,23 @@ pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
     let key_count = context.keys().len() as u64;
     let mut reply = context.reply();
     reply.map(10 + databases.len() + 17);
-    let integer = |reply: &mut Reply<'_>, name: &str, value: u64| {
-        reply.bulk(name.as_bytes());
-        reply.integer(value.cast_signed());
-    };
-    integer(&mut reply, "peak.allocated", found.peak_bytes);
-    integer(&mut reply, "total.allocated", found.process.used_memory_bytes);
-    integer(&mut reply, "startup.allocated", found.startup_bytes);
-    integer(&mut reply, "replication.backlog", found.backlog_bytes);
-    integer(&mut reply, "clients.slaves", found.replica_client_bytes);
-    integer(&mut reply, "clients.normal", found.normal_client_bytes);
-    integer(&mut reply, "cluster.links", found.process.cluster_link_bytes);
-    integer(&mut reply, "aof.buffer", found.aof_bytes);
-    integer(&mut reply, "lua.caches", found.script_bytes);
-    integer(&mut reply, "functions.caches", found.function_bytes);
+    reply.field("peak.allocated").integer(found.peak_bytes.cast_signed());
+    reply.field("total.allocated").integer(found.process.used_memory_bytes.cast_signed());
+    reply.field("startup.allocated").integer(found.startup_bytes.cast_signed());
+    reply.field("replication.backlog").integer(found.backlog_bytes.cast_signed());
+    reply.field("clients.slaves").integer(found.replica_client_bytes.cast_signed());
+    reply.field("clients.normal").integer(found.normal_client_bytes.cast_signed());
+    reply.field("cluster.links").integer(found.process.cluster_link_bytes.cast_signed());
+    reply.field("aof.buffer").integer(found.aof_bytes.cast_signed());
+    reply.field("lua.caches").integer(found.script_bytes.cast_signed());
+    reply.field("functions.caches").integer(found.function_bytes.cast_signed());
     for (index, table_bytes) in databases {
-        reply.bulk(format!("db.{index}").as_bytes());
-        reply.map(3);
-        integer(&mut reply, "overhead.hashtable.main", table_bytes as u64);
+        reply.field(&format!("db.{index}")).map(3);
+        reply.field("overhead.hashtable.main").integer(table_bytes as i64);
         // Expiry times and slots have no separate table. The main table marks the keys that expire, and each slot has
         // its own table.
-        integer(&mut reply, "overhead.hashtable.expires", 0);
-        integer(&mut reply, "overhead.hashtable.slot-to-keys", 0);
+        reply.field("overhead.hashtable.expires").integer(0);
+        reply.field("overhead.hashtable.slot-to-keys").integer(0);
     }
     write_totals(&mut reply, &found, key_count);
     Ok(())
@@ -51,24 +46,16 @@ pub(super) fn stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 fn write_totals(reply: &mut Reply<'_>, found: &MemoryUse, key_count: u64) {
     let process = &found.process;
     let used = process.used_memory_bytes;
-    let integer = |reply: &mut Reply<'_>, name: &str, value: i64| {
-        reply.bulk(name.as_bytes());
-        reply.integer(value);
-    };
-    let double = |reply: &mut Reply<'_>, name: &str, value: f64| {
-        reply.bulk(name.as_bytes());
-        reply.double(value);
-    };
     let net = used.saturating_sub(found.startup_bytes);
-    integer(reply, "overhead.total", found.overhead_bytes.cast_signed());
-    integer(reply, "keys.count", key_count.cast_signed());
-    integer(reply, "keys.bytes-per-key", net.checked_div(key_count).unwrap_or(0).cast_signed());
-    integer(reply, "dataset.bytes", found.dataset_bytes.cast_signed());
-    double(reply, "dataset.percentage", found.dataset_percent());
-    double(reply, "peak.percentage", ratio(used, found.peak_bytes) * 100.0);
-    integer(reply, "allocator.allocated", used.cast_signed());
-    integer(reply, "allocator.active", process.allocator_active_bytes.cast_signed());
-    integer(reply, "allocator.resident", process.allocator_resident_bytes.cast_signed());
+    reply.field("overhead.total").integer(found.overhead_bytes.cast_signed());
+    reply.field("keys.count").integer(key_count.cast_signed());
+    reply.field("keys.bytes-per-key").integer(net.checked_div(key_count).unwrap_or(0).cast_signed());
+    reply.field("dataset.bytes").integer(found.dataset_bytes.cast_signed());
+    reply.field("dataset.percentage").double(found.dataset_percent());
+    reply.field("peak.percentage").double(ratio(used, found.peak_bytes) * 100.0);
+    reply.field("allocator.allocated").integer(used.cast_signed());
+    reply.field("allocator.active").integer(process.allocator_active_bytes.cast_signed());
+    reply.field("allocator.resident").integer(process.allocator_resident_bytes.cast_signed());
     for (ratio_name, bytes_name, part, whole) in [
         (
             "allocator-fragmentation.ratio",
@@ -90,8 +77,8 @@ fn write_totals(reply: &mut Reply<'_>, found: &MemoryUse, key_count: u64) {
         ),
         ("fragmentation", "fragmentation.bytes", process.resident_bytes, used),
     ] {
-        double(reply, ratio_name, ratio(part, whole));
-        integer(reply, bytes_name, part.cast_signed().wrapping_sub(whole.cast_signed()));
+        reply.field(ratio_name).double(ratio(part, whole));
+        reply.field(bytes_name).integer(part.cast_signed().wrapping_sub(whole.cast_signed()));
     }
 }
 

@@ -112,12 +112,10 @@ fn reply_task(reply: &mut Reply<'_>, task: &JobFacts) {
     ];
     reply.map(texts.len() + numbers.len());
     for (name, text) in texts {
-        reply.bulk(name.as_bytes());
-        reply.bulk(text.as_bytes());
+        reply.field(name).bulk(text.as_bytes());
     }
     for (name, number) in numbers {
-        reply.bulk(name.as_bytes());
-        reply.integer(number);
+        reply.field(name).integer(number);
     }
 }
 

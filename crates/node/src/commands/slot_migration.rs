@@ -193,41 +193,25 @@ pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         // The fields of Valkey, then the fields that only this server has.
         reply.map(if is_elsewhere { 9 } else { 11 } + 5);
         let operation = if facts.is_import { "IMPORT" } else { "EXPORT" };
-        let mut text = |name: &str, value: &str| {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        };
-        text("name", facts.name.as_str());
-        text("operation", operation);
-        text("slot_ranges", &facts.slots_text());
+        reply.field("name").bulk(facts.name.as_str().as_bytes());
+        reply.field("operation").bulk(operation.as_bytes());
+        reply.field("slot_ranges").bulk(facts.slots_text().as_bytes());
         if !is_elsewhere {
-            text("target_node", facts.target.as_ref().map_or("", NodeId::as_str));
-            text("source_node", facts.source.as_ref().map_or("", NodeId::as_str));
+            reply.field("target_node").bulk(facts.target.as_ref().map_or("", NodeId::as_str).as_bytes());
+            reply.field("source_node").bulk(facts.source.as_ref().map_or("", NodeId::as_str).as_bytes());
         }
-        let mut number = |name: &str, value: u64| {
-            reply.bulk(name.as_bytes());
-            reply.integer(value.cast_signed());
-        };
-        number("create_time", facts.created_ms / 1000);
-        number("last_update_time", facts.updated_s);
-        number("last_ack_time", facts.acknowledged_s);
-        let mut text = |name: &str, value: &str| {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        };
-        text("state", facts.state);
-        text("message", &facts.message);
-        let mut number = |name: &str, value: i64| {
-            reply.bulk(name.as_bytes());
-            reply.integer(value);
-        };
+        reply.field("create_time").integer((facts.created_ms / 1000).cast_signed());
+        reply.field("last_update_time").integer(facts.updated_s.cast_signed());
+        reply.field("last_ack_time").integer(facts.acknowledged_s.cast_signed());
+        reply.field("state").bulk(facts.state.as_bytes());
+        reply.field("message").bulk(facts.message.as_bytes());
         let progress = facts.progress;
-        number("cow_size", facts.copied_bytes.cast_signed());
-        number("keys_total", progress.keys_total.cast_signed());
-        number("keys_sent", progress.keys.cast_signed());
-        number("bytes", progress.bytes.cast_signed());
-        number("progress_percent", progress.percent().cast_signed());
-        number("remaining_ms", progress.remaining_ms(now).map_or(-1, u64::cast_signed));
+        reply.field("cow_size").integer(facts.copied_bytes.cast_signed());
+        reply.field("keys_total").integer(progress.keys_total.cast_signed());
+        reply.field("keys_sent").integer(progress.keys.cast_signed());
+        reply.field("bytes").integer(progress.bytes.cast_signed());
+        reply.field("progress_percent").integer(progress.percent().cast_signed());
+        reply.field("remaining_ms").integer(progress.remaining_ms(now).map_or(-1, u64::cast_signed));
     }
     Ok(())
 }

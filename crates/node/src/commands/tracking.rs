@@ -80,15 +80,9 @@ pub(super) fn trackinginfo(context: &mut NodeContext<'_>, _: Arguments<'_>) -> O
     let flags = client.map_or(vec!["off"], |client| client.flags());
     let mut reply = session.reply();
     reply.map(3);
-    reply.bulk(b"flags");
-    reply.set(flags.len());
+    reply.field("flags").set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
-    reply.bulk(b"redirect");
-    reply.integer(client.map_or(NOT_TRACKING, |client| client.redirect_id().cast_signed()));
-    reply.bulk(b"prefixes");
-    reply.array(client.map_or(0, |client| client.prefixes().len()));
-    if let Some(client) = client {
-        client.prefixes().iter().for_each(|prefix| reply.bulk(prefix));
-    }
+    reply.field("redirect").integer(client.map_or(NOT_TRACKING, |client| client.redirect_id().cast_signed()));
+    reply.field("prefixes").bulks(client.map_or(Vec::new(), |client| client.prefixes().iter().collect()));
     Ok(())
 }

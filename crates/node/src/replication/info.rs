@@ -59,9 +59,7 @@ pub(super) fn reply_role(base: &Base, primary: &Primary, reply: &mut Reply<'_>) 
     let online: Vec<_> = primary.replicas().iter().filter(|(_, replica)| replica.is_online()).collect();
     reply.array(online.len());
     for (handle, replica) in online {
-        reply.array(3);
-        reply.bulk(replica.address(base.session(handle)).as_bytes());
-        reply.bulk(replica.port.to_string().as_bytes());
-        reply.bulk(replica.ack_offset.to_string().as_bytes());
+        let address = replica.address(base.session(handle));
+        reply.bulks([address, &replica.port.to_string(), &replica.ack_offset.to_string()]);
     }
 }
