@@ -64,6 +64,12 @@ impl NodeContext<'_> {
         self.session.reply()
     }
 
+    /// Ends a command with the reply OK.
+    pub fn reply_ok(&mut self) -> Outcome {
+        self.reply().ok();
+        Ok(())
+    }
+
     pub fn parts(&mut self) -> Parts<'_> {
         self.node.parts(self.now, self.host)
     }

@@ -16,8 +16,7 @@ pub(super) fn pause(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     arguments.finish()?;
     let timeout_ms = timeout_ms?;
     context.node.base.begin_pause(PauseReason::ByClient, kind, context.now.monotonic.plus_ms(timeout_ms));
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -43,8 +42,7 @@ pub(super) fn unblock(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
 
 pub(super) fn unpause(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.base.end_pause(PauseReason::ByClient);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn import_source(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -53,6 +51,5 @@ pub(super) fn import_source(context: &mut NodeContext<'_>, mut arguments: Argume
         return Err(ErrorReply::new("ERR Server is not in import mode"));
     }
     context.session.choices.is_import_source = is_source.ok_or(errors::SYNTAX)?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }

@@ -26,8 +26,7 @@ pub(super) fn goal(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.healing.as_mut().ok_or(NO_GOAL)?.change(below, change)?;
     below.notice("A client has changed the goal of the cluster.");
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn show(context: &mut NodeContext<'_>) -> Outcome {

@@ -37,8 +37,7 @@ pub(super) fn set(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Ou
 
 pub(super) fn set_here(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     change(context, &arguments.rest().collect::<Vec<_>>())?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// Changes directives, all of them or none. `words` has names and values in turn.
@@ -158,8 +157,7 @@ pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
                 shared.users_saved(core);
             }
             context.host.log(LogLevel::Notice, "CONFIG REWRITE executed with success.");
-            context.reply().ok();
-            Ok(())
+            context.reply_ok()
         }
         Err(reason) => {
             context.host.log(LogLevel::Warning, &format!("CONFIG REWRITE failed: {reason}"));
@@ -194,8 +192,7 @@ pub(super) fn resetstat(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outc
     if let Some(stats) = context.node.cluster.slot_stats_mut() {
         stats.reset(|_| true);
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

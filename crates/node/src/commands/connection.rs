@@ -18,15 +18,13 @@ pub(super) fn select(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     context.session.database =
         usize::try_from(index).ok().filter(|&index| index < count).ok_or(errors::DB_OUT_OF_RANGE)?;
     context.session.choices.knows_databases = true;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn asking(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
     context.session.is_asking = true;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn readonly(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -42,8 +40,7 @@ fn set_readonly(context: &mut NodeContext<'_>, is_readonly: bool) -> Outcome {
         context.require_cluster()?;
     }
     context.session.choices.is_readonly = is_readonly;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn hello(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {

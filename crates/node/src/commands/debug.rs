@@ -88,15 +88,13 @@ pub(super) fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
 
 /// Accepts a switch for a feature that this server does not have. The switch has no effect.
 fn accept(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn crash(context: &mut NodeContext<'_>, crash: Crash) -> Outcome {
     context.host.process().crash(crash);
     // Only the test host returns from `crash`.
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// Parses a switch. Every number except zero means on, because Redis parses it with the rules of C.
@@ -110,26 +108,22 @@ fn take_switch(arguments: &mut Arguments<'_>) -> Result<bool, ErrorReply> {
 /// Allows or forbids scripts to call every command.
 fn set_disable_deny_scripts(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.node.scripts.allow_all_commands(arguments.take_i64()? != 0);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn set_active_expire(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.node.expiry.set_enabled(take_switch(&mut arguments)?);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn set_skip_checksum_validation(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.node.base.dataset_mut().options_mut().skip_checksum = take_switch(&mut arguments)?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn resize_tables(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.node.base.dataset_mut().allow_shrinking(take_switch(&mut arguments)?);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// Checks the arguments only. Reply buffers always have the size that they need, so there is nothing to configure.
@@ -144,8 +138,7 @@ fn reply_buffer(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> 
     } else {
         return Err(context.subcommand_syntax(b"REPLYBUFFER"));
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// Sends the arguments as a command to replicas and to the append-only file, without running it. Both always receive the
@@ -156,8 +149,7 @@ fn replicate(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     }
     let words: Vec<&[u8]> = arguments.rest().collect();
     context.node.base.changes_mut().add_own(context.session.database, words);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// The number of clients and their memory, grouped by powers of two. Redis keeps these groups for `maxmemory-clients`.
@@ -192,15 +184,13 @@ fn client_eviction(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 fn pause_cron(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.node.cron.set_paused(take_switch(&mut arguments)?);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn sleep(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let seconds = parse_f64(arguments.take()?).unwrap_or(0.0);
     context.host.process().sleep_us((seconds * 1_000_000.0) as u64, false);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn digest(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -276,8 +266,7 @@ fn populate_database(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     }
     let keys = Populate { count, prefix, value_bytes: size.unwrap_or(0) };
     context.node.base.dataset_mut().populate(context.now, context.session.database, keys);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn error(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -291,8 +280,7 @@ fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Out
     context.host.log(LogLevel::Notice, "Changing replication IDs after receiving DEBUG change-repl-id");
     let base = &mut context.node.base;
     base.change_history(|stream, rng| stream.set_id(ReplicationId::random(rng)));
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// Returns an error while the dataset is being loaded. An incomplete dataset cannot be saved, and two loads cannot run at
@@ -341,8 +329,7 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     cluster.migrations.read_changes(below);
     below.dataset_mut().count_saved(u64::MAX);
     below.warn("DB reloaded by DEBUG RELOAD");
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// Deletes the dataset from memory, and loads the append-only file.
@@ -361,15 +348,13 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.host.log(LogLevel::Warning, "Append Only File loaded by DEBUG LOADAOF");
     // The append-only file already contains these effects.
     context.node.base.effects_mut().reset();
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn log(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let text = format!("DEBUG LOG: {}", String::from_utf8_lossy(arguments.take()?));
     context.host.log(LogLevel::Warning, &text);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn leak(_: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -383,8 +368,7 @@ fn quicklist_packed_threshold(context: &mut NodeContext<'_>, mut arguments: Argu
     let size = size
         .ok_or(ErrorReply::new("ERR argument must be a memory value bigger than 1 and smaller than 4gb"))?;
     context.node.base.dataset_mut().options_mut().limits.quicklist_packed_threshold_bytes = size as usize;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn drop_cluster_packet_filter(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -392,8 +376,7 @@ fn drop_cluster_packet_filter(context: &mut NodeContext<'_>, mut arguments: Argu
     context.require_cluster()?;
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.drop_packets(below, i32::try_from(message_type).map_err(|_| errors::OUT_OF_RANGE)?);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn close_cluster_links(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -414,8 +397,7 @@ fn close_cluster_links(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     };
     let command = ClusterCommand::CloseLinks { node: name.into(), to, from };
     context.run_cluster_command(command).map_err(ErrorReply::from)?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn rewrite_all(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -425,8 +407,7 @@ fn rewrite_all(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.parts();
     let result = persistence.config_file.rewrite(below, true);
     result.map_err(|reason| ErrorReply::from(format!("ERR CONFIG-REWRITE-FORCE-ALL failed: {reason}")))?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn string_match(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {

@@ -52,8 +52,7 @@ pub(super) fn delete(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
         return Err(ErrorReply::new("ERR Library not found"));
     }
     context.node.base.effects_mut().dirty += 1;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -66,8 +65,7 @@ pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     }
     context.node.base.dataset_mut().libraries.flush();
     context.node.base.effects_mut().dirty += 1;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn dump(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -96,8 +94,7 @@ pub(super) fn restore(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     let limit = memory_limit(context);
     context.node.base.dataset_mut().libraries.restore(context.host, &codes, joining, limit)?;
     context.node.base.effects_mut().dirty += 1;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

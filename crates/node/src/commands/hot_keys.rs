@@ -36,8 +36,7 @@ pub(super) fn start(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     }
     let start = context.parts().below.reading();
     context.node.base.set_hot_keys(Some(HotKeys::new(order, start)));
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn take_metrics(arguments: &mut Arguments<'_>) -> Result<Order, ErrorReply> {
@@ -111,8 +110,7 @@ pub(super) fn reset(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
         return Err(ErrorReply::new("ERR hotkey tracking session in progress, stop tracking first"));
     }
     context.node.base.set_hot_keys(None);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn get(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

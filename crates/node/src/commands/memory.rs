@@ -152,8 +152,7 @@ pub(super) fn malloc_stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> O
 
 pub(super) fn purge(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.host.process().purge_memory();
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn help(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

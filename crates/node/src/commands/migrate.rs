@@ -153,8 +153,7 @@ pub(super) fn migrate(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -
         }
     }
     outcome.map_err(|failed| failed.error)?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// RESTORE-ASKING, which MIGRATE sends. A key that would evict others stays on its source.

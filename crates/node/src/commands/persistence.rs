@@ -26,8 +26,7 @@ pub(super) fn save(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         return Err(IN_PROGRESS);
     }
     persistence.save_now(below).map_err(|_| SEE_LOG)?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn bgsave(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -121,8 +120,7 @@ pub(super) fn shutdown(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         if !shutdown.abort(below) {
             return Err(ErrorReply::new("ERR No shutdown in progress."));
         }
-        context.reply().ok();
-        return Ok(());
+        return context.reply_ok();
     }
     match shutdown.start(below, persistence, replication, cluster, request, Some(context.handle)) {
         // The client gets no reply. The connection ends with the process.

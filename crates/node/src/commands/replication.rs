@@ -44,8 +44,7 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
         if is_forced {
             context.node.replication.quorum.force(context.now.monotonic);
         }
-        context.reply().ok();
-        return Ok(());
+        return context.reply_ok();
     }
     if context.session.kind == ClientKind::Replica {
         return Err(ErrorReply::new("ERR Command is not valid when client is a replica."));
@@ -73,8 +72,7 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
             context.host.log(LogLevel::Notice, &text);
         }
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn become_primary(context: &mut NodeContext<'_>) {
@@ -94,8 +92,7 @@ pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'
             return Err(ErrorReply::new("ERR No failover in progress."));
         }
         replication.abort_failover(below, "Failover manually aborted");
-        context.reply().ok();
-        return Ok(());
+        return context.reply_ok();
     }
     let mut options = FailoverOptions::default();
     while !arguments.is_empty() {
@@ -117,8 +114,7 @@ pub(super) fn failover(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     }
     let Parts { below, replication, .. } = &mut context.parts();
     replication.begin_failover(below, options)?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// The client as the log shows it.

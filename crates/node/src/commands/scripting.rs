@@ -63,8 +63,7 @@ pub(super) fn flush(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
         return Err(ErrorReply::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
     context.node.base.dataset_mut().scripts.flush();
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn kill(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -81,8 +80,7 @@ pub(super) fn kill_running(context: &mut NodeContext<'_>, is_function: bool) -> 
     if killed == 0 {
         node.scripts.kill(is_function)?;
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -93,8 +91,7 @@ pub(super) fn debug(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     }
     arguments.finish()?;
     if mode.eq_ignore_ascii_case(b"no") {
-        context.reply().ok();
-        return Ok(());
+        return context.reply_ok();
     }
     if mode.eq_ignore_ascii_case(b"yes") || mode.eq_ignore_ascii_case(b"sync") {
         return Err(ErrorReply::new(

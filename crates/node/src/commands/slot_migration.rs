@@ -148,8 +148,7 @@ fn begin_exports(
         let name = name.take().unwrap_or_else(|| JobName::random(below.rng()));
         cluster.migrations.begin_export(below, &view, name, slots, target);
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn target(view: &ClusterView, name: &[u8]) -> Result<NodeId, ErrorReply> {
@@ -176,8 +175,7 @@ pub(super) fn cancel(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
     if !cluster.migrations.cancel_exports(below) {
         return Err(error("No migrations ongoing"));
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -341,8 +339,7 @@ fn follow(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     let (Some(name), Some(slots)) = (name, slots) else { return Err(errors::SYNTAX) };
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.migrations.follow_import(below, name, slots);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// Handles the end of an import. The primary or a file reports it.
@@ -371,6 +368,5 @@ fn finish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     // The import may be unknown here, if it started before this node followed this primary.
     let Parts { below, cluster, .. } = &mut context.parts();
     cluster.migrations.import_finished(below, name, is_success, message);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }

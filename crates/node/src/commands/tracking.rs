@@ -17,8 +17,7 @@ pub(super) fn tracking(context: &mut NodeContext<'_>, mut arguments: Arguments<'
     } else {
         return Err(errors::SYNTAX);
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 fn take_options(
@@ -63,8 +62,7 @@ fn find_client(context: &NodeContext<'_>, id: i64) -> Result<Redirect, ErrorRepl
 
 pub(super) fn caching(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     context.node.base.observers_mut().tracking.take_caching_word(context.handle, arguments.take()?)?;
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn getredir(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

@@ -14,8 +14,7 @@ pub(super) fn multi(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
         return Err(ErrorReply::new("ERR MULTI calls can not be nested"));
     }
     context.session.transaction = Some(Transaction::default());
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 /// A node sends RESTRICT before a forwarded script. After an error, the commands behind it must not run with more rights.
@@ -31,8 +30,7 @@ pub(super) fn restrict(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         return Err(ErrorReply::new("ERR RESTRICT needs valid ACL rules, once in a transaction"));
     }
     transaction.restriction = Some(Arc::new(Restriction { name, user }));
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -40,8 +38,7 @@ pub(super) fn discard(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
         return Err(ErrorReply::new("ERR DISCARD without MULTI"));
     }
     context.node.base.observers_mut().watchers.forget(context.handle, context.session);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -96,12 +93,10 @@ pub(super) fn watch(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> 
             context.node.base.observers_mut().watchers.add(context.handle, context.session, key, is_expired);
         }
     }
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
 
 pub(super) fn unwatch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.node.base.observers_mut().watchers.forget(context.handle, context.session);
-    context.reply().ok();
-    Ok(())
+    context.reply_ok()
 }
