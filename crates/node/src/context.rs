@@ -5,6 +5,7 @@ use crate::node::{Node, Parts};
 use crate::scripts::Rules;
 use shoal_cluster::command::CLUSTER_DISABLED;
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult};
+use shoal_config::LogLevel;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply, Request, errors};
 use shoal_server_core::{ConnectionContext, Handle, RequestStatus, Session, reply_help, subcommand_syntax};
 use shoal_state_machine::Now;
@@ -72,6 +73,14 @@ impl NodeContext<'_> {
 
     pub fn parts(&mut self) -> Parts<'_> {
         self.node.parts(self.now, self.host)
+    }
+
+    pub fn notice(&mut self, text: &str) {
+        self.host.log(LogLevel::Notice, text);
+    }
+
+    pub fn warn(&mut self, text: &str) {
+        self.host.log(LogLevel::Warning, text);
     }
 
     pub fn keys(&self) -> &Keyspace {

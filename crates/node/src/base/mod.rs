@@ -36,7 +36,7 @@ use crate::key_observers::{Audience, KeyObservers};
 use crate::snapshots::{NEEDS_REDIS_8_8, RunningSnapshot, Snapshots};
 use budget::Budget;
 use pause::Pauses;
-use shoal_cluster::ClusterView;
+use shoal_cluster::{ClusterView, NodeMessage};
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_formats::rdb::{FormatNeed, VERSION};
 use shoal_protocol::request::SharedBytes;
@@ -371,6 +371,11 @@ impl Below<'_> {
 
     pub fn warn(&mut self, text: &str) {
         self.host.log(LogLevel::Warning, text);
+    }
+
+    /// Sends a message to the cluster state machine.
+    pub fn notify(&mut self, message: NodeMessage) {
+        self.host.cluster_bus().notify(message);
     }
 
     /// The time and the CPU time of the process.

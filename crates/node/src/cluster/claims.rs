@@ -68,7 +68,7 @@ impl Claims {
             let ticket = below.new_ticket();
             let request =
                 NodeMessage::AgreeOnEpoch { ticket, above: 0, source: myself.id, slots: slots.ranges() };
-            below.host.cluster_bus().notify(request);
+            below.notify(request);
             self.asked = Some(Request { ticket, slots: slots.clone(), at: now });
         }
         below.hold_unconfirmed((!slots.is_empty()).then(|| Box::new(slots)));

@@ -116,7 +116,7 @@ impl ClusterState {
         if below.is_cluster() {
             self.count_slots(below.config());
             let config = Arc::new(self.machine_config(below.config()));
-            below.host.cluster_bus().notify(NodeMessage::ConfigChanged(config));
+            below.notify(NodeMessage::ConfigChanged(config));
         }
     }
 
@@ -148,10 +148,7 @@ impl ClusterState {
             MachineMessage::PauseWrites { ticket, for_ms } => {
                 let until = below.now.monotonic.plus_ms(for_ms);
                 below.begin_pause(PauseReason::Failover, PauseKind::Writes, until);
-                below
-                    .host
-                    .cluster_bus()
-                    .notify(NodeMessage::Paused { ticket, offset: below.base.stream().offset() });
+                below.notify(NodeMessage::Paused { ticket, offset: below.stream().offset() });
             }
             MachineMessage::Unpause => below.end_pause(PauseReason::Failover),
             MachineMessage::EpochAgreed { ticket, epoch } => {
@@ -167,10 +164,7 @@ impl ClusterState {
             MachineMessage::Sealed { from, bytes } => match &mut self.shared {
                 Some(shared) => shared.receive(below, from, &bytes),
                 None if bytes.is_empty() => {}
-                None => below
-                    .host
-                    .cluster_bus()
-                    .notify(NodeMessage::Sealed { to: vec![from], bytes: Arc::default() }),
+                None => below.notify(NodeMessage::Sealed { to: vec![from], bytes: Arc::default() }),
             },
             MachineMessage::Coordination { from, bytes } => {
                 if let Some(healing) = &mut self.healing {
@@ -248,7 +242,7 @@ impl ClusterState {
             replication.quorum.leading().filter(is_provisional_primary).and_then(Leading::safe_slots);
         self.report_at_once(below, replication);
         if let Some(safe) = elected {
-            below.host.cluster_bus().notify(NodeMessage::Elected(Box::new(safe.clone())));
+            below.notify(NodeMessage::Elected(Box::new(safe.clone())));
         }
     }
 
@@ -274,7 +268,7 @@ impl ClusterState {
             if has_reached {
                 self.report_at_offset = None;
             }
-            below.host.cluster_bus().notify(NodeMessage::Status(status));
+            below.notify(NodeMessage::Status(status));
         }
     }
 
@@ -297,15 +291,11 @@ impl ClusterState {
         }
         self.resume_orders(below, persistence, replication);
         self.migrations.after_loading(below);
-        let mut slots = SlotSet::default();
-        let keys = below.keys();
-        for slot in
-            (0..SLOT_COUNT).filter(|&slot| keys.slot_len(slot) > 0 && !self.migrations.imports.contains(slot))
-        {
-            slots.insert(slot);
-        }
+        let has_keys =
+            |&slot: &u16| below.keys().slot_len(slot) > 0 && !self.migrations.imports.contains(slot);
+        let slots = (0..SLOT_COUNT).filter(has_keys).collect();
         self.report_at_once(below, replication);
-        below.host.cluster_bus().notify(NodeMessage::Loaded { slots_with_keys: Box::new(slots) });
+        below.notify(NodeMessage::Loaded { slots_with_keys: Box::new(slots) });
     }
 
     /// Continues after this primary was elected by its shard, or has lost that lead.
@@ -376,7 +366,7 @@ impl ClusterState {
         self.migrations.see_view(below, &view);
         end_lost_subscriptions(below.core_mut(), &view);
         self.shared.iter_mut().for_each(|shared| shared.see_view(below, &view));
-        below.host.cluster_bus().notify(NodeMessage::Applied { version: view.version });
+        below.notify(NodeMessage::Applied { version: view.version });
         self.review_claims(below, replication);
         self.report(below, replication);
     }

@@ -6,7 +6,7 @@ use crate::context::NodeContext;
 use crate::node::Parts;
 use crate::replication::LoadKind;
 use shoal_cluster::ClusterCommand;
-use shoal_config::{Config, Consequence, LogLevel, Reconfigure, Reconfigured, SetContext, SetError};
+use shoal_config::{Config, Consequence, Reconfigure, Reconfigured, SetContext, SetError};
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 use shoal_server_core::Stats;
 
@@ -67,13 +67,10 @@ pub(super) fn change(context: &mut NodeContext<'_>, words: &[&[u8]]) -> Outcome 
     let closes = names_password && core.users.needs_no_password();
     core.user_configuration_changed(closes);
     if names_password && core.users.ignores_default_password() {
-        context.host.log(
-            LogLevel::Warning,
-            "requirepass is unchanged and has no effect. The user default keeps its own passwords.",
-        );
+        context.warn("requirepass is unchanged and has no effect. The user default keeps its own passwords.");
     }
     for warning in &change.warnings {
-        context.host.log(LogLevel::Warning, warning);
+        context.warn(warning);
     }
     Ok(())
 }
@@ -133,7 +130,7 @@ impl Reconfigure for NodeContext<'_> {
                  ({used}). This will result in key eviction and/or the inability to accept new write commands depending \
                  on the maxmemory-policy."
             );
-            self.host.log(LogLevel::Warning, &text);
+            self.warn(&text);
         }
         Ok(())
     }
@@ -156,11 +153,11 @@ pub(super) fn rewrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcom
             {
                 shared.users_saved(core);
             }
-            context.host.log(LogLevel::Notice, "CONFIG REWRITE executed with success.");
+            context.notice("CONFIG REWRITE executed with success.");
             context.reply_ok()
         }
         Err(reason) => {
-            context.host.log(LogLevel::Warning, &format!("CONFIG REWRITE failed: {reason}"));
+            context.warn(&format!("CONFIG REWRITE failed: {reason}"));
             Err(ErrorReply::from(format!("ERR Rewriting config file: {reason}")))
         }
     }
@@ -179,9 +176,7 @@ fn save_password(context: &mut NodeContext<'_>) -> Result<(), String> {
             .configuration()
             .write(path, &changed)
             .map_err(|error| format!("{path} replaces requirepass at the next start: {error}"))?;
-        context
-            .host
-            .log(LogLevel::Notice, &format!("Saved the user default with its new password in {path}."));
+        context.notice(&format!("Saved the user default with its new password in {path}."));
     }
     Ok(())
 }

@@ -10,7 +10,6 @@ use crate::key_observers::Watchers;
 use crate::node::Parts;
 use crate::persistence::load_again;
 use shoal_cluster::ClusterCommand;
-use shoal_config::LogLevel;
 use shoal_protocol::number::parse_f64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 use shoal_replication::ReplicationId;
@@ -277,7 +276,7 @@ fn error(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
 }
 
 fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    context.host.log(LogLevel::Notice, "Changing replication IDs after receiving DEBUG change-repl-id");
+    context.notice("Changing replication IDs after receiving DEBUG change-repl-id");
     let base = &mut context.node.base;
     base.change_history(|stream, rng| stream.set_id(ReplicationId::random(rng)));
     context.reply_ok()
@@ -341,11 +340,11 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     below.dataset_mut().clear_keys();
     if let Err(reason) = replay_all(context) {
         // The dataset in memory is incomplete. It must not replace the files.
-        context.host.log(LogLevel::Warning, &reason);
+        context.warn(&reason);
         context.host.process().crash(Crash::Abort);
         return Err(ErrorReply::new("ERR Error trying to load the AOF files, check server logs."));
     }
-    context.host.log(LogLevel::Warning, "Append Only File loaded by DEBUG LOADAOF");
+    context.warn("Append Only File loaded by DEBUG LOADAOF");
     // The append-only file already contains these effects.
     context.node.base.effects_mut().reset();
     context.reply_ok()
@@ -353,7 +352,7 @@ fn load_aof(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 fn log(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let text = format!("DEBUG LOG: {}", String::from_utf8_lossy(arguments.take()?));
-    context.host.log(LogLevel::Warning, &text);
+    context.warn(&text);
     context.reply_ok()
 }
 

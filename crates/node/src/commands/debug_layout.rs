@@ -3,7 +3,6 @@
 //! Redis prints these lines to its standard output. This server writes them to its log.
 
 use crate::context::NodeContext;
-use shoal_config::LogLevel;
 use shoal_formats::listpack::Listpack;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -85,7 +84,7 @@ fn shown(text: &[u8]) -> String {
 
 fn write(context: &mut NodeContext<'_>, lines: Vec<String>, reply: &str) {
     for line in lines.into_iter().take(LINES_MAX) {
-        context.host.log(LogLevel::Notice, &line);
+        context.notice(&line);
     }
     context.reply().simple(reply);
 }

@@ -1,7 +1,6 @@
 //! MODULE: this server has no modules and cannot load any.
 
 use crate::context::NodeContext;
-use shoal_config::LogLevel;
 use shoal_protocol::{Arguments, ErrorReply, Outcome};
 
 pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -11,9 +10,7 @@ pub(super) fn list(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 pub(super) fn load(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let path = String::from_utf8_lossy(arguments.take()?).into_owned();
-    context
-        .host
-        .log(LogLevel::Warning, &format!("Module {path} failed to load: this server takes no modules"));
+    context.warn(&format!("Module {path} failed to load: this server takes no modules"));
     Err(ErrorReply::new("ERR Error loading the extension. Please check the server logs."))
 }
 

@@ -7,7 +7,6 @@ use crate::replication::{
 };
 use shoal_cluster::ClusterView;
 use shoal_cluster::view::RestartStage;
-use shoal_config::LogLevel;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_replication::quorum::Report;
@@ -37,9 +36,7 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
         if context.node.is_replica() {
             become_primary(context);
             let client = describe(context, words);
-            context
-                .host
-                .log(LogLevel::Notice, &format!("MASTER MODE enabled (user request from '{client}')"));
+            context.notice(&format!("MASTER MODE enabled (user request from '{client}')"));
         }
         if is_forced {
             context.node.replication.quorum.force(context.now.monotonic);
@@ -65,11 +62,8 @@ pub(super) fn replicaof(context: &mut NodeContext<'_>, mut arguments: Arguments<
             return Ok(());
         }
         None => {
-            let text = format!(
-                "REPLICAOF {address}:{port} enabled (user request from '{}')",
-                describe(context, words)
-            );
-            context.host.log(LogLevel::Notice, &text);
+            let client = describe(context, words);
+            context.notice(&format!("REPLICAOF {address}:{port} enabled (user request from '{client}')"));
         }
     }
     context.reply_ok()
@@ -360,7 +354,7 @@ pub(super) fn psync(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
 /// The primary hands over its role to this replica, which has the same history.
 fn take_over(context: &mut NodeContext<'_>, id: &[u8]) -> Outcome {
     let shown = String::from_utf8_lossy(id);
-    context.host.log(LogLevel::Warning, &format!("Failover request received for replid {shown}."));
+    context.warn(&format!("Failover request received for replid {shown}."));
     if !context.node.is_replica() {
         return Err(ErrorReply::new("ERR PSYNC FAILOVER can't be sent to a master."));
     }
@@ -369,7 +363,7 @@ fn take_over(context: &mut NodeContext<'_>, id: &[u8]) -> Outcome {
     }
     become_primary(context);
     let client = describe(context, 0);
-    context.host.log(LogLevel::Notice, &format!("MASTER MODE enabled (failover request from '{client}')"));
+    context.notice(&format!("MASTER MODE enabled (failover request from '{client}')"));
     Ok(())
 }
 
@@ -401,7 +395,7 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
     }
     if let Some(reason) = replica.and_then(|replica| replica.unfit_for_data(&context.node.base)) {
         let name = context.node.replication.primary.name_of_own(context.handle, context.session);
-        context.host.log(LogLevel::Warning, &format!("Replica {name} is refused. {reason}"));
+        context.warn(&format!("Replica {name} is refused. {reason}"));
         return Err(ErrorReply::from(format!("NOMASTERLINK {reason}")));
     }
     if !context.session.output.is_empty() {
@@ -412,7 +406,7 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
             let Some(offset) = parse_i64(offset) else {
                 let name = context.node.replication.primary.name_of_own(context.handle, context.session);
                 let text = format!("Replica {name} asks for synchronization but with a wrong offset");
-                context.host.log(LogLevel::Warning, &text);
+                context.warn(&text);
                 return Err(errors::NOT_AN_INTEGER);
             };
             Some((id, offset))

@@ -156,7 +156,7 @@ impl Healing {
 
     fn report_membership(&mut self, below: &mut Below<'_>, is_member: bool) {
         if self.is_member.replace(is_member) != Some(is_member) {
-            below.host.cluster_bus().notify(NodeMessage::Membership(is_member));
+            below.notify(NodeMessage::Membership(is_member));
         }
     }
 
@@ -187,7 +187,7 @@ pub(crate) fn heal(
     let Some(view) = below.view().filter(|_| cluster.healing.is_some()).cloned() else { return };
     if let Some(healing) = cluster.healing.as_mut().filter(|_| view.identity.exclusion.is_some()) {
         let seeds = healing.coordination.addresses(|name| usable_addresses(below, name));
-        return below.host.cluster_bus().notify(NodeMessage::Seeds(seeds));
+        return below.notify(NodeMessage::Seeds(seeds));
     }
     let is_departing = cluster.healing.as_ref().is_some_and(|healing| healing.departure.is_some());
     let work = Work {
@@ -234,11 +234,9 @@ fn carry_out(
     for output in outputs {
         match output {
             Output::Send { to, text } => send(below, to, &text),
-            Output::Meet(contact) => below.host.cluster_bus().notify(NodeMessage::Meet(contact)),
-            Output::ClusterId(cluster_id) => {
-                below.host.cluster_bus().notify(NodeMessage::ClusterId(cluster_id));
-            }
-            Output::Unfit(nodes) => below.host.cluster_bus().notify(NodeMessage::Unfit(nodes)),
+            Output::Meet(contact) => below.notify(NodeMessage::Meet(contact)),
+            Output::ClusterId(cluster_id) => below.notify(NodeMessage::ClusterId(cluster_id)),
+            Output::Unfit(nodes) => below.notify(NodeMessage::Unfit(nodes)),
             Output::Event(event) => {
                 cluster.events.add(below.now, ("step", event.node, event.what, event.why));
             }
@@ -285,7 +283,7 @@ fn usable_addresses(below: &mut Below<'_>, name: &str) -> Option<Vec<IpAddr>> {
 }
 
 fn send(below: &mut Below<'_>, to: Vec<NodeId>, text: &str) {
-    below.host.cluster_bus().notify(NodeMessage::Coordination { to, bytes: text.as_bytes().into() });
+    below.notify(NodeMessage::Coordination { to, bytes: text.as_bytes().into() });
 }
 
 fn must_resign(action: &Action, replication: &Replication, view: &ClusterView) -> bool {

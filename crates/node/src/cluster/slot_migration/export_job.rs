@@ -385,10 +385,7 @@ base.core_mut().record_output(handle, waiting_bytes);
     /// Tells the cluster state machine to claim granted slots again, if they still belong to this node.
     fn reclaim(&mut self, below: &mut Below<'_>, above_epoch: Option<u64>) {
         if self.hold == Some(Hold::All) && !std::mem::replace(&mut self.is_reclaiming, true) {
-            below
-                .host
-                .cluster_bus()
-                .notify(NodeMessage::Reclaim { slots: self.facts.slots.clone(), above_epoch });
+            below.notify(NodeMessage::Reclaim { slots: self.facts.slots.clone(), above_epoch });
         }
     }
 

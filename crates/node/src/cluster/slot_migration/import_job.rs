@@ -280,12 +280,7 @@ impl ImportJob {
                     let Some(source) = self.facts.source else { continue };
                     self.epoch_ticket = below.new_ticket();
                     let (ticket, slots) = (self.epoch_ticket, self.facts.slots.clone());
-                    below.host.cluster_bus().notify(NodeMessage::AgreeOnEpoch {
-                        ticket,
-                        above,
-                        source,
-                        slots,
-                    });
+                    below.notify(NodeMessage::AgreeOnEpoch { ticket, above, source, slots });
                 }
                 ImportOutput::Claim { epoch, epoch_max } => {
                     (self.wanted_epoch, self.epoch_max) = (Some(epoch), epoch_max);

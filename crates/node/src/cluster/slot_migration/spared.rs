@@ -40,7 +40,7 @@ impl Spared {
         };
         if view.rivals().any(|node| node.flags.has(NodeFlags::FAILED) && !node.slots.is_disjoint(&self.slots))
         {
-            below.host.cluster_bus().notify(NodeMessage::InheritSlots);
+            below.notify(NodeMessage::InheritSlots);
         }
         let is_due =
             below.now.monotonic >= self.decided_at || !below.is_durable() && view.rivals().next().is_none();
