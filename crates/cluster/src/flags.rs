@@ -1,6 +1,6 @@
 //! The flags of a node, in the form of bus messages and nodes.conf.
 
-use std::ops::{BitAnd, BitOr, BitOrAssign, Not};
+use std::ops::{BitAnd, BitOr};
 
 /// A set of flags. The bits are those of the Redis 7 bus.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -71,20 +71,6 @@ impl BitAnd for NodeFlags {
 
     fn bitand(self, other: Self) -> Self {
         Self(self.0 & other.0)
-    }
-}
-
-impl Not for NodeFlags {
-    type Output = Self;
-
-    fn not(self) -> Self {
-        Self(!self.0)
-    }
-}
-
-impl BitOrAssign for NodeFlags {
-    fn bitor_assign(&mut self, other: Self) {
-        self.0 |= other.0;
     }
 }
 

@@ -3,8 +3,7 @@
 
 use crate::change_log::FailedEffect;
 use crate::host::Host;
-use shoal_protocol::command::Properties;
-use shoal_protocol::command::{Flags, fold_short};
+use shoal_protocol::command::{Flags, Properties, fold_short};
 use shoal_protocol::{Command, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, LogKind, Names, Session};
 use shoal_store::Access;

@@ -30,8 +30,7 @@ pub use show::show;
 pub use spool::TestSpool;
 pub use view::cluster_view;
 
-use crate::host::Action;
-use crate::host::SnapshotReport;
+use crate::host::{Action, SnapshotReport};
 use crate::node::{Node, NodeSettings};
 use shoal_config::{Config, SetContext};
 use shoal_protocol::quoting::split_arguments;

@@ -2,8 +2,7 @@
 
 use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, NO_MAJORITY, end_blocking};
 use crate::cluster::{ClusterState, Forwarding, Healing, SharedSettings, heal};
-use crate::commands::info;
-use crate::commands::is_implemented;
+use crate::commands::{info, is_implemented};
 use crate::cron::Cron;
 use crate::host::{Action, Host, NodeLink, SnapshotReport, SnapshotTarget};
 use crate::long_reads::LongReads;
@@ -18,10 +17,9 @@ use crate::spanning::Spanning;
 use shoal_cluster::MachineMessage;
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Request, RequestReader};
-use shoal_server_core::Service;
 use shoal_server_core::{
-    ClientCore, ClientKind, ClientService, Close, Handle, Identity, LinkFailure, RequestStatus, Session,
-    ShutdownRequest,
+    ClientCore, ClientKind, ClientService, Close, Handle, Identity, LinkFailure, RequestStatus, Service,
+    Session, ShutdownRequest,
 };
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::Hasher;

@@ -3,8 +3,7 @@
 use super::Base;
 use crate::clients::{Own, session_of};
 use shoal_cluster::SlotSet;
-use shoal_protocol::command::Flags;
-use shoal_protocol::command::Properties;
+use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::Monotonic;

@@ -1,9 +1,8 @@
 //! The changes of slots that are moving to other nodes. Their migrations take them after each input of the node.
 
 use shoal_cluster::SlotSet;
-use shoal_protocol::keys;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, Request, block_bytes};
+use shoal_protocol::{Command, Request, block_bytes, keys};
 
 #[derive(Debug, Default)]
 pub(crate) struct ExportedChanges {

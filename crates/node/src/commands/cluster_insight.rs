@@ -1,8 +1,8 @@
 //! CLUSTER SLOT-STATS and CLUSTER EVENTS.
 
+use super::cluster::parse_slot;
 use crate::cluster::SlotCost;
 use crate::context::NodeContext;
-use shoal_cluster::command;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -46,7 +46,7 @@ pub(super) fn slot_stats(context: &mut NodeContext<'_>, mut arguments: Arguments
     let view = context.view()?;
     let known = metrics(context);
     let slots: Vec<u16> = if arguments.take_keyword("slotsrange") {
-        let (first, last) = (take_slot(&mut arguments)?, take_slot(&mut arguments)?);
+        let (first, last) = (parse_slot(arguments.take()?)?, parse_slot(arguments.take()?)?);
         arguments.finish()?;
         if first > last {
             let text = format!("ERR Start slot number {first} is greater than end slot number {last}");
@@ -72,11 +72,6 @@ pub(super) fn slot_stats(context: &mut NodeContext<'_>, mut arguments: Arguments
     };
     reply_slots(context, &slots, known);
     Ok(())
-}
-
-fn take_slot(arguments: &mut Arguments<'_>) -> Result<u16, ErrorReply> {
-    let slot = parse_i64(arguments.take()?).and_then(|slot| u16::try_from(slot).ok());
-    slot.filter(|&slot| slot < SLOT_COUNT).ok_or(ErrorReply::new(command::INVALID_SLOT))
 }
 
 /// Parses `[LIMIT n] [ASC | DESC]`. Each option can occur once.

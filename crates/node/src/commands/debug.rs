@@ -1,7 +1,6 @@
 //! DEBUG: commands for tests and for developers.
 
-use super::debug_layout::quicklist_remarks;
-use super::debug_layout::{listpack, quicklist};
+use super::debug_layout::{listpack, quicklist, quicklist_remarks};
 use super::debug_tables;
 use super::replay::replay_all;
 use crate::context::{NodeContext, NodeHandler};

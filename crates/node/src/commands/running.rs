@@ -12,9 +12,7 @@ use crate::requests::Path;
 use crate::scripts::{Conditions, Rest, Rules, Run, ScriptName, Suspended, take_key_count};
 use shoal_config::LogLevel;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
-use shoal_script::Progress;
-use shoal_script::Turn;
-use shoal_script::{Interpreter, Invocation, MemoryLimit, Server};
+use shoal_script::{Interpreter, Invocation, MemoryLimit, Progress, Server, Turn};
 use shoal_server_core::Session;
 
 /// The time that a suspended script may run in each tick.

@@ -1,17 +1,15 @@
 //! CLUSTER MIGRATESLOTS and similar commands, with the replies of Valkey 9. Also CLUSTER SYNCSLOTS, which the source and the
 //! target of a migration send to each other.
 
-use crate::cluster::EpochBounds;
-use crate::cluster::drop_old_libraries;
+use super::cluster::parse_slot;
+use crate::cluster::{EpochBounds, drop_old_libraries};
 use crate::context::NodeContext;
 use crate::node::Parts;
-use shoal_cluster::command::INVALID_SLOT;
 use shoal_cluster::node_id::NODE_ID_LENGTH;
 use shoal_cluster::slot_migration::{JobName, Outcome as JobOutcome};
 use shoal_cluster::view::{NodeKey, ViewRole};
 use shoal_cluster::{ClusterView, NodeFlags, NodeId, SlotRanges, SlotSet};
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_server_core::ClientKind;
 
@@ -50,16 +48,12 @@ struct Parsed {
 /// Parses pairs of first and last slots, up to the first word that is not a number. With a view, all slots must have the
 /// same owner.
 fn parse_ranges(arguments: &mut Arguments<'_>, view: Option<&ClusterView>) -> Result<Parsed, ErrorReply> {
-    let slot = |word: &[u8]| {
-        let slot = parse_i64(word).and_then(|slot| u16::try_from(slot).ok());
-        slot.filter(|&slot| slot < SLOT_COUNT).ok_or(ErrorReply::new(INVALID_SLOT))
-    };
     let mut parsed = Parsed { slots: SlotRanges::default(), set: SlotSet::empty(), owner: None };
     while let Some(word) = arguments.peek().filter(|word| parse_i64(word).is_some()) {
-        let first = slot(word)?;
+        let first = parse_slot(word)?;
         let _ = arguments.take();
         let last = arguments.take_optional().ok_or_else(|| error("No end slot for final slot range"))?;
-        let last = slot(last)?;
+        let last = parse_slot(last)?;
         if first > last {
             let text = format!("Start slot number {first} is greater than end slot number {last}.");
             return Err(error(&text));

@@ -15,14 +15,12 @@ use crate::host::Host;
 use own_keys::OwnKeys;
 use shoal_config::{Config, KeyspaceEvents, LogLevel};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4, module_name};
-use shoal_protocol::command::Flags;
-use shoal_protocol::command::Properties;
+use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, Request};
 use shoal_spanning::{Ledger, Participant};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::context::Keys;
-use shoal_store::snapshot::Loaded;
-use shoal_store::snapshot::{BuildOptions, LoadOptions, SPANS_AUX, StartDecoder};
+use shoal_store::snapshot::{BuildOptions, LoadOptions, Loaded, SPANS_AUX, StartDecoder};
 use shoal_store::types::stream::Window;
 use shoal_store::{EncodingLimits, Hasher, Keyspace, Layout, StoreOptions};
 

@@ -1,8 +1,7 @@
 //! The part of the configuration that the cluster state machine needs.
 
 use shoal_cluster::{ClientAddress, ClusterConfig, EndpointKind};
-use shoal_config::LogLevel;
-use shoal_config::{Config, Durability, EndpointType};
+use shoal_config::{Config, Durability, EndpointType, LogLevel};
 use std::sync::Arc;
 
 /// With `durability`, a replica migrates only if this number stays. Three members are writable after a failure.

@@ -11,16 +11,14 @@ pub use spool::{Spool, SpoolOrder};
 
 use shoal_cluster::messages::Body;
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};
-use shoal_config::SnapshotMethod;
-use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
+use shoal_config::{AppendFsync, Config, Consequence, Reconfigured, SnapshotMethod};
 use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
-use shoal_store::Census;
 use shoal_store::batch::Batch;
 use shoal_store::long_read::Job;
 use shoal_store::mover::Heap;
 use shoal_store::snapshot::SnapshotOptions;
-use shoal_store::{Garbage, Keyspace};
+use shoal_store::{Census, Garbage, Keyspace};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 

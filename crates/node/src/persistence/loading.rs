@@ -10,8 +10,7 @@ use crate::dataset::Dataset;
 use shoal_formats::ReplicationPlace;
 use shoal_protocol::number;
 use shoal_state_machine::Now;
-use shoal_store::snapshot::Loaded;
-use shoal_store::snapshot::{LoadError, LoadOptions, Loader};
+use shoal_store::snapshot::{LoadError, LoadOptions, Loaded, Loader};
 
 /// The state of loading a file into the empty keyspace.
 #[derive(Debug)]

@@ -3,7 +3,8 @@
 
 use crate::base::Below;
 use crate::change_log::encoded;
-use crate::cluster::{address_of, login};
+use crate::clients::login;
+use crate::cluster::address_of;
 use crate::host::Action;
 use shoal_protocol::OutputBuffer;
 use shoal_protocol::scanner::ReplyScanner;

@@ -2,21 +2,18 @@
 
 use super::{START_UNIX_US, TestAof, TestReceivedSnapshot, TestSpool};
 use crate::host::{
-    AofHealth, AppendOnlyFiles, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host, LogLevel,
-    Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SnapshotContext, SnapshotFile,
-    SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots,
+    AofHealth, AppendOnlyFiles, Backlog, ClusterAnswer, ClusterBus, Configuration, CoreHost, Crash, Host,
+    LogLevel, Process, ProcessStats, Remote, RemoteReplies, RemoteRequest, SLICE_BYTES, SnapshotContext,
+    SnapshotFile, SnapshotProgress, SnapshotStart, SnapshotTarget, Snapshots, Spool,
 };
-use crate::host::{Backlog, SLICE_BYTES, Spool};
 use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage, NodeMessage};
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
 use shoal_protocol::value::Value;
 use shoal_state_machine::{Monotonic, Now};
-use shoal_store::Census;
 use shoal_store::batch::Batch;
 use shoal_store::mover::{Block, Heap};
-use shoal_store::snapshot::Snapshot;
-use shoal_store::snapshot::SnapshotOptions;
-use shoal_store::{Garbage, Keyspace};
+use shoal_store::snapshot::{Snapshot, SnapshotOptions};
+use shoal_store::{Census, Garbage, Keyspace};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A host that only records the calls.

@@ -1,8 +1,7 @@
 //! The outside world of the node in a test: its host, and the clients without sockets.
 
 use super::TestHost;
-use crate::host::Action;
-use crate::host::Host;
+use crate::host::{Action, Host};
 use crate::node::Node;
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::value::Decoder;

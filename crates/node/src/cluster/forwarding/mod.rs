@@ -18,7 +18,7 @@ mod surveys;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use peers::{address_of, login};
+pub(crate) use peers::address_of;
 pub(crate) use questions::Question;
 pub(crate) use requests::Place;
 pub(crate) use spans::{Order, OrderKind, SpanInput};

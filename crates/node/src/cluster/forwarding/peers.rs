@@ -2,6 +2,7 @@
 
 use crate::base::Base;
 use crate::change_log::encoded;
+use crate::clients::login;
 use crate::cluster::endpoint;
 use shoal_cluster::view::{NodeFacts, NodeKey, SlotOwners};
 use shoal_cluster::{ClientNetwork, ClusterView, NodeFlags};
@@ -142,13 +143,6 @@ pub(super) fn greeting(config: &Config) -> Vec<(Vec<u8>, Task)> {
     let name = (encoded(&["CLIENT", "SETNAME", LINK_NAME]), Task::Ignored);
     let trials = (encoded(&["CLIENT", "CAPA", "trials"]), Task::Ignored);
     login(config).map(needed).into_iter().chain([name, trials]).chain(checks.map(needed)).collect()
-}
-
-/// The words of AUTH for other nodes, if they need it.
-pub(crate) fn login(config: &Config) -> Option<Vec<&[u8]>> {
-    let mut login: Vec<&[u8]> = vec![b"AUTH", &config.primary_user, &config.primary_auth];
-    login.retain(|word| !word.is_empty());
-    (!config.primary_auth.is_empty()).then_some(login)
 }
 
 /// The address for nodes of the node that an address means. Redirections name the addresses for clients. No other server may

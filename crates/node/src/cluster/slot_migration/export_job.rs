@@ -7,6 +7,7 @@ use super::facts::JobFacts;
 use super::import_job::{NO_ROOM, message_of, word_of};
 use crate::base::{Base, Below, Hold};
 use crate::change_log::encoded;
+use crate::clients::login;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use shoal_cluster::slot_migration::{
     Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, PauseLimits, SlotsOf,
@@ -14,7 +15,7 @@ use shoal_cluster::slot_migration::{
 use shoal_cluster::view::{NodeFacts, NodeKey, ViewRole};
 use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
 use shoal_cluster::{SafeSlots, SlotSet};
-use shoal_config::{Config, Durability};
+use shoal_config::Durability;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Monotonic;
@@ -326,7 +327,8 @@ base.core_mut().record_output(handle, waiting_bytes);
             match output {
                 ExportOutput::Connect => self.connect(below),
                 ExportOutput::SendAuth => {
-                    let words = login(below.config());
+                    let words: Vec<_> =
+                        login(below.config()).into_iter().flatten().map(<[u8]>::to_vec).collect();
                     self.send(below, &words);
                 }
                 ExportOutput::SendEstablish => {
@@ -479,12 +481,6 @@ pub(super) fn connect(below: &mut Below<'_>, ticket: u64, node: NodeId) -> bool 
         port: node.client_port(false),
     });
     action.map(|action| below.ask(action)).is_some()
-}
-
-/// The request with which this node logs in at another one.
-pub(super) fn login(config: &Config) -> Vec<Vec<u8>> {
-    let user = Some(config.primary_user.clone()).filter(|user| !user.is_empty());
-    [Some(b"AUTH".to_vec()), user, Some(config.primary_auth.clone())].into_iter().flatten().collect()
 }
 
 /// Converts the answer of the cluster state machine to a grant.

@@ -9,10 +9,11 @@
 //! failure. So the target also learns why a source cannot connect to it.
 
 use super::JOBS_MAX;
-use super::export_job::{connect, login};
+use super::export_job::connect;
 use super::facts::JobFacts;
 use crate::base::Below;
 use crate::change_log::encoded;
+use crate::clients::login;
 use shoal_cluster::slot_migration::{ASK_INTERVAL_MS, JobName, Outcome};
 use shoal_cluster::{NodeId, SlotRanges};
 use shoal_protocol::value::Decoder;
@@ -70,9 +71,8 @@ impl Invitations {
         let Some(invitation) = self.open.iter_mut().find(|open| open.ticket == ticket) else { return false };
         invitation.handle = Some(handle);
         invitation.facts.record_state(below, "reading-establish-response");
-        if !below.config().primary_auth.is_empty() {
-            let words = login(below.config());
-            invitation.send(below, &words);
+        if let Some(request) = login(below.config()).map(|words| encoded(&words)) {
+            invitation.send(below, &request);
         }
         invitation.ask(below);
         true
@@ -148,13 +148,13 @@ impl Invitation {
             .into_iter()
             .chain(self.facts.range_words())
             .chain(end.map(str::to_owned));
-        self.send(below, &words.collect::<Vec<_>>());
+        self.send(below, &encoded(&words.collect::<Vec<_>>()));
         self.ask_at = below.now.monotonic.plus_ms(ASK_INTERVAL_MS);
     }
 
-    fn send(&mut self, below: &mut Below<'_>, words: &[impl AsRef<[u8]>]) {
+    fn send(&mut self, below: &mut Below<'_>, request: &[u8]) {
         if let Some(handle) = self.handle {
-            below.write_to(handle, &mut None, &encoded(words));
+            below.write_to(handle, &mut None, request);
             self.unanswered += 1;
         }
     }

@@ -2,8 +2,7 @@
 
 use crate::ClientService as _;
 use crate::NodeLink;
-use crate::host::Action;
-use crate::host::{SnapshotReport, SnapshotTarget};
+use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::view::{NodeKey, SlotOwners, ViewRole};
 use shoal_cluster::{

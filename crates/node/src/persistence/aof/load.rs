@@ -240,7 +240,7 @@ impl AofLoad {
     /// such a block, or gets it from the others.
     fn enter_short_block(&mut self, base: &Base) -> bool {
         let Part::Commands(reader) = &mut self.part else { return false };
-        if self.files.len() > 1 || self.short_block.is_some() || is_member(base) {
+        if self.files.len() > 1 || self.short_block.is_some() || base.is_durable() {
             return false;
         }
         self.short_block = reader.enter_short_block();
@@ -273,7 +273,7 @@ impl AofLoad {
                     self.part = if is_snapshot {
                         below.notice("Reading RDB base file on AOF loading...");
                         // A later command in the files deletes the expired keys.
-                        let check_checksum = below.config().rdbchecksum || is_member(below);
+                        let check_checksum = below.config().rdbchecksum || below.is_durable();
                         let options =
                             LoadOptions { check_checksum, ..below.dataset().load_options(below.now) };
                         Part::Base(Box::new(Loader::new(options)))
@@ -379,7 +379,7 @@ impl AofLoad {
     fn truncate(&mut self, below: &mut Below<'_>, name: &str, directive: &str) -> Result<(), String> {
         // A member compares its position with the one that it has acknowledged.
         let is_exact = matches!(&self.part, Part::Commands(reader) if reader.is_between_blocks());
-        self.place = self.place.filter(|_| is_exact && is_member(below));
+        self.place = self.place.filter(|_| is_exact && below.is_durable());
         let offset = self.valid_bytes;
         below.warn(&format!("!!! Truncating the AOF {name} at offset {offset} !!!"));
         below
@@ -435,10 +435,6 @@ impl AofLoad {
         (self.session.transaction, self.running_bytes, self.fed_bytes) = (None, 0, self.piece.len());
         self.part = Part::Commands(CommandReader::new(self.valid_bytes, self.place));
     }
-}
-
-fn is_member(base: &Base) -> bool {
-    base.is_durable()
 }
 
 /// Returns the bytes up to the end of the next line that may state a position. A reader knows only the last position that it

@@ -373,22 +373,18 @@ impl Primary {
 
     pub fn log_lagging_replicas(&self, below: &mut Below<'_>) {
         let end = below.stream().offset();
-        let mut lagging = Vec::new();
-        let mut count = 0;
-        for (handle, replica) in self.replicas.iter() {
-            count += 1;
-            if replica.ack_offset < end {
-                lagging.push((handle, end - replica.ack_offset, replica.state().unwrap_or("none")));
-            }
+        let lagging = || self.replicas.iter().filter(|(_, replica)| replica.ack_offset < end);
+        for (handle, replica) in lagging() {
+            let name = replica.name(below.session(handle));
+            let behind = end - replica.ack_offset;
+            let state = replica.state().unwrap_or("none");
+            below.notice(&format!(
+                "Lagging replica {name} reported offset {behind} behind master, state={state}."
+            ));
         }
-        for (handle, behind, state) in &lagging {
-            let name = self.replicas.name(below, *handle);
-            let text =
-                format!("Lagging replica {name} reported offset {behind} behind master, state={state}.");
-            below.notice(&text);
-        }
+        let count = self.replicas.count();
         if count > 0 {
-            let good = count - lagging.len();
+            let good = count - lagging().count();
             below.notice(&format!("{good} of {count} replicas are in sync when shutting down."));
         }
     }

@@ -113,7 +113,7 @@ impl Following {
 
     /// What the primary says about the data. `None` while this replica does not receive its stream.
     fn news_of_safety(&self, base: &Base, own: &Own, replica_link: &ReplicaLink) -> Option<Safe> {
-        if !super::is_on(base) {
+        if !base.is_durable() {
             return Some(Safe::All);
         }
         match self.notice().filter(|_| replica_link.is_up())? {

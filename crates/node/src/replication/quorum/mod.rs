@@ -168,9 +168,8 @@ impl Quorum {
 
     pub fn standing(&self, config: &Config) -> Standing {
         // One of two members confirms no write alone, also while a third one joins.
-        let members = self.own.as_ref().and_then(|own| own.voter.members());
         let is_pair =
-            members.is_some_and(|members| members.current.len() == 2 || members.previous.len() == 2);
+            self.members().is_some_and(|members| members.current.len() == 2 || members.previous.len() == 2);
         match (self.lacks_majority(), self.is_candidate() || !is_pair) {
             (true, true) => Standing::NeedsMembers,
             (true, false) => Standing::LacksPartner,
@@ -224,12 +223,11 @@ impl Quorum {
 
     /// 0 without a shard.
     pub(super) fn member_count(&self) -> usize {
-        self.own.as_ref().and_then(|own| own.voter.members()).map_or(0, |members| members.current.len())
+        self.members().map_or(0, |members| members.current.len())
     }
 
     pub(super) fn has_member(&self, name: &[u8]) -> bool {
-        let members = self.own.as_ref().and_then(|own| own.voter.members());
-        members.is_some_and(|members| members.all().any(|member| member.name.as_bytes() == name))
+        self.members().is_some_and(|members| members.all().any(|member| member.name.as_bytes() == name))
     }
 
     /// The slots that moved key by key under the last leader. Call it once after an election.
@@ -239,7 +237,7 @@ impl Quorum {
 
     /// Describes the safe slots in the file of this member. `None` unless its shard can elect alone.
     pub fn safe_slots_status(&self) -> Option<SafeSlotsStatus> {
-        let safe = SafeSlots::parse(self.own.as_ref()?.voter.members()?.open_slots.last()?)?;
+        let safe = SafeSlots::parse(self.members()?.open_slots.last()?)?;
         let is_saved = self.leading().is_some_and(Leading::has_saved_slots);
         Some(SafeSlotsStatus {
             is_empty: safe.slots.is_empty(),
@@ -257,11 +255,11 @@ impl Quorum {
     /// Reads the saved state, after the data were loaded.
     pub(super) fn open(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) -> Result<(), String> {
         let (file, saved) = match MembersFile::open(below) {
-            Err(_) if !is_on(below) => return Ok(()),
+            Err(_) if !below.is_durable() => return Ok(()),
             opened => opened?,
         };
         match saved.as_ref().and_then(|saved| saved.members.as_ref()) {
-            _ if is_on(below) => {}
+            _ if below.is_durable() => {}
             None => return Ok(()),
             Some(members) if members.all().count() == 1 => {}
             Some(members) => keep_promise(below, wiring, members.needs_disk),
@@ -270,7 +268,7 @@ impl Quorum {
         let facts = facts_of(below, wiring.aof);
         let facts = Facts { synced: facts.synced.and(facts.offset), ..facts };
         let own = self.own.insert(Own::new(below, file, self.process));
-        if let Some(saved) = saved.filter(|_| is_on(below)) {
+        if let Some(saved) = saved.filter(|_| below.is_durable()) {
             own.restore(below, saved, facts)?;
         }
         if !own.file.write(below, own.voter.saved()) {
@@ -285,7 +283,7 @@ impl Quorum {
             let safe = if is_safe { Safe::All } else { Safe::Until(0) };
             self.role = Role::Follower(Box::new(Following::new(below, safe)));
             below.set_gate(None);
-        } else if is_on(below) {
+        } else if below.is_durable() {
             self.campaign(below, founding);
         }
         self.follow_directive(below, wiring);
@@ -307,7 +305,7 @@ impl Quorum {
         self.enter(below, Role::Follower(Box::new(Following::new(below, safe))));
         self.force_at = None;
         below.set_gate(None);
-        if !is_on(below) {
+        if !below.is_durable() {
             return Permit::Any;
         }
         primary.disconnect_replicas(below);
@@ -317,7 +315,7 @@ impl Quorum {
     /// Makes this replica a primary. Returns false if it needs no election.
     pub(super) fn promote(&mut self, below: &mut Below<'_>) -> bool {
         match &self.role {
-            Role::Follower(following) if is_on(below) => {
+            Role::Follower(following) if below.is_durable() => {
                 let founding = if following.follows_async() { Founding::AtOnce } else { Founding::Never };
                 self.campaign(below, founding);
             }
@@ -385,7 +383,7 @@ impl Quorum {
         if let Some(offset) = below.stream().known_offset().filter(|_| is_saved) {
             own.with_disk(below, |voter, disk| voter.stop(offset, disk));
         }
-        if is_on(below) {
+        if below.is_durable() {
             self.enter(below, Role::Stopped);
             below.set_gate(Some(Gate::WAIT));
         }
@@ -457,7 +455,7 @@ impl Quorum {
             (Role::Follower(following), Some(own), Some(replica_link)) => {
                 following.advance(below, own, replica_link, wiring.aof, wiring.hands_over);
                 following.sort_output(below, own, replica_link);
-                if is_on(below) { Notice::Replica } else { Notice::Async }
+                if below.is_durable() { Notice::Replica } else { Notice::Async }
             }
             (Role::Candidate(campaign), ..) => Notice::Candidate(campaign.candidate().wanted()),
             _ => Notice::Async,
@@ -470,7 +468,7 @@ impl Quorum {
     /// Records the report of another node. Returns true if that node hands its role over to this replica.
     pub fn record_report(&mut self, base: &mut Base, caller: (Handle, &mut Session), report: Report) -> bool {
         self.own.iter_mut().for_each(|own| own.forgotten.retain(|id| *id != report.id));
-        let voter = self.own.as_ref().map(|own| &own.voter).filter(|_| is_on(base));
+        let voter = self.own.as_ref().map(|own| &own.voter).filter(|_| base.is_durable());
         let is_replica = matches!(self.role, Role::Follower(_));
         let takes_over = is_replica && report.hands_over && voter.is_some();
         self.peers.record(base, caller, report, voter.filter(|_| !is_replica).map(Voter::id));
@@ -512,15 +510,18 @@ impl Quorum {
         if let Role::Leader(leading) = &mut self.role { Some(leading) } else { None }
     }
 
+    fn members(&self) -> Option<&Members> {
+        self.own.as_ref()?.voter.members()
+    }
+
     fn uplink(&mut self) -> Option<&mut uplink::Uplink> {
         if let Role::Follower(following) = &mut self.role { Some(&mut following.link) } else { None }
     }
 
     /// Whether all changes must be on the disk at the end of a turn. A member also serves a leader with `disk`.
     fn must_sync(&self, config: &Config) -> bool {
-        let accepted = self.own.as_ref().and_then(|own| own.voter.members());
         let mut members =
-            accepted.into_iter().chain(self.notice().and_then(Notice::lead).map(|lead| &lead.members));
+            self.members().into_iter().chain(self.notice().and_then(Notice::lead).map(|lead| &lead.members));
         config.durability == Durability::Disk || members.any(|members| members.needs_disk)
     }
 
@@ -529,10 +530,10 @@ impl Quorum {
         match std::mem::replace(&mut self.role, role) {
             Role::Follower(mut following) => {
                 following.link.close(below);
-                let news = (!is_on(below)).then_some(Safe::All);
+                let news = (!below.is_durable()).then_some(Safe::All);
                 self.abdications += u64::from(following.reads.advance(below, news));
             }
-            Role::Leader(leading) if !is_on(below) => leading.release_all(below),
+            Role::Leader(leading) if !below.is_durable() => leading.release_all(below),
             Role::Leader(leading) => {
                 leading.abdicate(below);
                 self.abdications += 1;
@@ -565,8 +566,7 @@ impl Quorum {
                 wiring.aof.restart(below);
             }
         }
-        let members = self.own.as_ref().and_then(|own| own.voter.members());
-        let slots = members.filter(|_| below.is_cluster()).map(|members| members.open_slots.clone());
+        let slots = self.members().filter(|_| below.is_cluster()).map(|members| members.open_slots.clone());
         let role = leader.map_or(Role::Off, |leader| {
             Role::Leader(Box::new(Leading::new(leader, below.now.monotonic, slots)))
         });
@@ -576,7 +576,7 @@ impl Quorum {
 
     /// Begins or ends the promise after a change of `durability`.
     pub(super) fn follow_directive(&mut self, below: &mut Below<'_>, wiring: &mut Wiring<'_>) {
-        if !is_on(below) {
+        if !below.is_durable() {
             if let Some(own) = self.own.as_mut().filter(|own| own.voter.members().is_some()) {
                 own.leave(below, "it has 'durability async'");
             }
@@ -678,10 +678,6 @@ fn keep_promise(below: &mut Below<'_>, wiring: &mut Wiring<'_>, needs_disk: bool
         replica_link.connection.drop_link(below);
         replica_link.set_permit(below, wiring.aof, Permit::Nothing);
     }
-}
-
-fn is_on(base: &Base) -> bool {
-    base.is_durable()
 }
 
 fn facts_of(below: &Below<'_>, aof: &Aof) -> Facts {

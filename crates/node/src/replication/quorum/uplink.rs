@@ -2,6 +2,7 @@
 
 use crate::base::Below;
 use crate::change_log::encoded;
+use crate::clients::login;
 use crate::host::Action;
 use shoal_replication::quorum::{MESSAGE_MAX_BYTES, Notice, Report};
 use shoal_server_core::{ClientKind, Close, Handle, Identity};
@@ -87,11 +88,7 @@ impl Uplink {
         let mut session = below.base.core_mut().new_session(below.now, identity);
         (session.kind, session.no_evict) = (ClientKind::Server, true);
         let handle = below.core_mut().clients.insert(session);
-        let (user, password) = (&below.config().primary_user, &below.config().primary_auth);
-        if !password.is_empty() {
-            let words: Vec<&[u8]> =
-                [b"AUTH", &user[..], password].into_iter().filter(|word| !word.is_empty()).collect();
-            let bytes = encoded(&words);
+        if let Some(bytes) = login(below.config()).map(|words| encoded(&words)) {
             below.write_to(handle, &mut None, &bytes);
         }
         (self.state, self.is_report_due) = (State::Open(handle), true);

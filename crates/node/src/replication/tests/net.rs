@@ -2,10 +2,8 @@
 
 use crate::ClientService as _;
 use crate::NodeLink;
-use crate::host::Action;
-use crate::host::{SnapshotReport, SnapshotTarget};
-use crate::testing::Fixture;
-use crate::testing::refused;
+use crate::host::{Action, SnapshotReport, SnapshotTarget};
+use crate::testing::{Fixture, refused};
 use shoal_protocol::request::{Limits, RequestReader};
 use shoal_server_core::{Close, Handle, Identity};
 use shoal_state_machine::Rng;

@@ -3,8 +3,7 @@
 use super::net::{Net, answer_attempt, attempt};
 use crate::ClientService as _;
 use crate::NodeLink;
-use crate::testing::Fixture;
-use crate::testing::refused;
+use crate::testing::{Fixture, refused};
 use shoal_server_core::Identity;
 
 /// Creates keys in several databases of a node. Some of the keys expire.
