@@ -34,6 +34,13 @@ impl NodeId {
     }
 }
 
+/// [`NodeId::PROBE`], which no node has.
+impl Default for NodeId {
+    fn default() -> Self {
+        Self::PROBE
+    }
+}
+
 impl fmt::Display for NodeId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.as_str())

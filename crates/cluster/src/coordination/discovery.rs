@@ -25,7 +25,7 @@ pub struct Seed {
     pub bus_port: u16,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Discovery {
     /// Each entry, with its last addresses.
     seeds: Vec<(Seed, Vec<Contact>)>,

@@ -101,7 +101,7 @@ pub enum Action {
 }
 
 /// One node's part in founding and healing.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Coordination {
     record: Record,
     discovery: Discovery,
@@ -132,18 +132,7 @@ impl Coordination {
         Self {
             record: file.map_or_else(Record::default, Record::parse),
             discovery: Discovery::new(seeds),
-            founding: Founding::default(),
-            losses: Losses::default(),
-            coordinator: None,
-            inbox: VecDeque::new(),
-            reported: None,
-            status: None,
-            last_order: (0, String::new()),
-            first_size: None,
-            own_change: None,
-            logged: None,
-            is_placed: false,
-            unfit: Vec::new(),
+            ..Self::default()
         }
     }
 

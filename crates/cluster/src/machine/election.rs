@@ -51,7 +51,7 @@ const CURRENT_WITHIN_MS: u64 = 1500;
 const RELOG_AFTER_MS: u64 = 300_000;
 
 /// The attempts of this node to replace its primary, and its votes for other replicas.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Election {
     phase: Phase,
     manual: Option<Manual>,
@@ -89,9 +89,10 @@ impl Manual {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
     /// No election is planned or running.
+    #[default]
     Idle,
     /// The start of the election is planned.
     Scheduled {
@@ -135,16 +136,10 @@ impl Phase {
 impl Election {
     pub fn new(state: &mut State, saved: Option<&NodesConf>) -> Self {
         Self {
-            phase: Phase::Idle,
-            manual: None,
-            quick_retries: 0,
-            cannot_failover: BTreeMap::new(),
             never_synced: saved.is_some_and(|saved| saved.never_synced),
-            is_outsider: false,
             status_at: state.now(),
-            replaced: None,
             voter: Voter::new(state, saved),
-            replacement: Replacement::default(),
+            ..Self::default()
         }
     }
 

@@ -83,16 +83,10 @@ pub(super) fn nodes_conf(state: &State) -> NodesConf {
         stale_keys: state.slots().stale_keys(state.nodes()),
         // A grant ends with the process. So after a restart this node claims the slots that it has granted now.
         unclaimed: state.slots().unclaimed().minus(state.me().slots()),
-        voted_against: Vec::new(),
-        never_synced: false,
-        had_keys: false,
-        cluster_id: None,
-        name: None,
-        join_digest: None,
-        fork_id: None,
         is_provisional: state.me().is_provisional,
         last_ratification: state.last_ratification(),
         auxiliary: !state.config().nodes_conf_without_auxiliary,
+        ..NodesConf::default()
     }
 }
 

@@ -15,7 +15,7 @@ pub type Ports = (u16, u16, u16);
 ///
 /// The fields are in memory in this order. A gossip entry, sent or received, reads only the first two cache lines. The cron
 /// reads the third one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[repr(C, align(64))]
 pub struct Node {
     /// The name of the node. During the handshake it is a random name.
@@ -101,44 +101,11 @@ impl Node {
         Self {
             id,
             shard_id,
-            has_named_shard: false,
             created,
             flags,
-            config_epoch: 0,
             slots: SlotSet::shared_empty(),
-            has_slots: false,
-            primary: None,
-            host: HostAddress::unknown(),
-            hostname: None,
-            human_name: None,
-            zone: None,
-            client: None,
-            port: 0,
-            other_port: 0,
-            bus_port: 0,
-            connected_at: None,
-            link: None,
-            is_link_open: false,
-            accepted_link: None,
-            ping_sent: None,
-            last_ping: None,
-            pong_received: None,
-            data_received: None,
-            failed_at: Monotonic(0),
-            has_failed_early: false,
-            voted_at: None,
-            voted_slots: None,
-            withholds_slots: false,
-            replication_offset: 0,
-            failure_reports: FailureReports::default(),
-            capabilities: Capabilities::default(),
-            is_durable: None,
-            wants_replacement: false,
-            is_provisional: false,
-            process: 0,
-            is_sought: false,
-            is_unfit: false,
             replica_priority: crate::config::DEFAULT_PRIORITY,
+            ..Self::default()
         }
     }
 

@@ -8,7 +8,7 @@ use shoal_state_machine::{Monotonic, Now};
 use std::collections::VecDeque;
 
 /// The data of a migration, for CLUSTER GETSLOTMIGRATIONS.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct JobFacts {
     pub name: JobName,
     pub is_import: bool,
@@ -76,17 +76,10 @@ impl JobFacts {
             is_import,
             slots,
             set,
-            source: None,
-            target: None,
             created_ms: now.unix_ms(),
-            paused_ms: None,
-            ended_ms: None,
             updated_s: now.unix_s(),
             acknowledged_s: now.unix_s(),
-            state: "",
-            message: String::new(),
-            copied_bytes: 0,
-            progress: Progress::default(),
+            ..Self::default()
         }
     }
 
