@@ -7,7 +7,6 @@
 //! Further facts are variables, because all programs skip unknown variables.
 
 use crate::config::BUS_PORT_OFFSET;
-use crate::view::{NodeLine, node_line};
 use crate::{ClientAddress, HostAddress, NodeFlags, NodeId, SlotSet};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::fmt;
@@ -89,7 +88,7 @@ pub struct NodesConf {
     pub auxiliary: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedNode {
     pub id: NodeId,
     /// The address of the node. Empty if unknown.
@@ -246,7 +245,7 @@ impl NodesConf {
         if self.nodes.iter().any(|node| node.id == id) {
             return Err("the same node twice");
         }
-        let address = Address::parse(address)?;
+        let address = SavedNode::with_address(address)?;
         let mut node_flags = NodeFlags::NONE;
         for word in flags.split(',') {
             node_flags.set(NodeFlags::from_word(word).ok_or("an unknown flag")?);
@@ -260,14 +259,6 @@ impl NodesConf {
         let slots = Arc::new(self.parse_slots(slots)?);
         self.nodes.push(SavedNode {
             id,
-            host: address.host,
-            port: address.port,
-            bus_port: address.bus_port,
-            hostname: address.hostname,
-            human_name: address.human_name,
-            zone: address.zone,
-            client: address.client.if_any(),
-            shard_id: address.shard_id,
             flags: node_flags,
             primary,
             ping_sent_ms: ping_sent.parse().map_err(|_| "a time that is not a number")?,
@@ -275,6 +266,7 @@ impl NodesConf {
             config_epoch: if is_replica { 0 } else { config_epoch },
             connected: *link == "connected",
             slots,
+            ..address
         });
         Ok(())
     }
@@ -286,11 +278,8 @@ impl NodesConf {
                 self.parse_open_slot(open)?;
                 continue;
             }
-            let (first, last) = match word.split_once('-') {
-                Some((first, last)) => (parse_slot(first)?, parse_slot(last)?),
-                None => (parse_slot(word)?, parse_slot(word)?),
-            };
-            for slot in first..=last {
+            let (first, last) = word.split_once('-').unwrap_or((word, word));
+            for slot in parse_slot(first)?..=parse_slot(last)? {
                 set.insert(slot);
             }
         }
@@ -387,20 +376,27 @@ fn parse_slot(text: &str) -> Result<u16, &'static str> {
     text.parse().ok().filter(|&slot| slot < SLOT_COUNT).ok_or("not a slot")
 }
 
-/// `host:port[@bus-port][,hostname[,name=value]...]`
-struct Address {
-    host: HostAddress,
-    port: u16,
-    bus_port: u16,
-    hostname: Option<Arc<str>>,
-    human_name: Option<Arc<str>>,
-    zone: Option<Arc<str>>,
-    client: ClientAddress,
-    shard_id: Option<NodeId>,
-}
+impl SavedNode {
+    /// Returns the line of nodes.conf and CLUSTER NODES, up to the open slots. `auxiliary` follows the host name, and begins with a
+    /// comma. A replica shows the config epoch of its primary.
+    pub(crate) fn line(&self, auxiliary: &str, config_epoch: u64) -> String {
+        let mut text = format!("{} {}:{}@{}", self.id, self.host, self.port, self.bus_port);
+        if self.hostname.is_some() || !auxiliary.is_empty() {
+            text += &format!(",{}{auxiliary}", self.hostname.as_deref().unwrap_or(""));
+        }
+        let primary = self.primary.as_ref().map_or("-", NodeId::as_str);
+        let state = if self.connected { "connected" } else { "disconnected" };
+        let Self { flags, ping_sent_ms, pong_received_ms, .. } = self;
+        text +=
+            &format!(" {} {primary} {ping_sent_ms} {pong_received_ms} {config_epoch} {state}", flags.text());
+        if !self.slots.is_empty() {
+            text += &format!(" {}", self.slots.ranges());
+        }
+        text
+    }
 
-impl Address {
-    fn parse(text: &str) -> Result<Self, &'static str> {
+    /// Creates a node from `host:port[@bus-port][,hostname[,name=value]...]`.
+    fn with_address(text: &str) -> Result<Self, &'static str> {
         let mut fields = text.split(',');
         let (host, ports) = fields.next().and_then(|address| address.rsplit_once(':')).ok_or("no port")?;
         let (port, bus_port) = match ports.split_once('@') {
@@ -413,16 +409,8 @@ impl Address {
             }
         };
         let hostname = fields.next().filter(|hostname| !hostname.is_empty()).map(Arc::from);
-        let mut address = Self {
-            host: host.into(),
-            port,
-            bus_port,
-            hostname,
-            human_name: None,
-            zone: None,
-            client: ClientAddress::default(),
-            shard_id: None,
-        };
+        let mut address = Self { host: host.into(), port, bus_port, hostname, ..Self::default() };
+        let mut client = ClientAddress::default();
         for field in fields {
             let (name, value) = field.split_once('=').ok_or("an auxiliary field without a value")?;
             match name {
@@ -432,11 +420,20 @@ impl Address {
                 "nodename" => address.human_name = Some(value.into()),
                 "availability-zone" if !value.is_empty() => address.zone = Some(value.into()),
                 // The bus later provides other facts again, such as the ports of the other kind.
-                _ => parse_client_field(&mut address.client, name, value)?,
+                _ => parse_client_field(&mut client, name, value)?,
             }
         }
-        Ok(address)
+        Ok(Self { client: client.if_any(), ..address })
     }
+}
+
+/// Returns the end of this node's own line: the slots that move away with their targets, and those that arrive with their sources.
+pub(crate) fn open_slots_text(migrating: &[(u16, NodeId)], importing: &[(u16, NodeId)]) -> String {
+    let mut open: Vec<_> = migrating.iter().map(|&(slot, node)| (slot, "->-", node)).collect();
+    let importing = importing.iter().filter(|(slot, _)| migrating.iter().all(|(other, _)| other != slot));
+    open.extend(importing.map(|&(slot, node)| (slot, "-<-", node)));
+    open.sort_by_key(|&(slot, ..)| slot);
+    open.iter().map(|(slot, arrow, node)| format!(" [{slot}{arrow}{node}]")).collect()
 }
 
 impl fmt::Display for NodesConf {
@@ -456,24 +453,8 @@ impl fmt::Display for NodesConf {
             let shown_epoch = follows
                 .and_then(|primary| self.nodes.iter().find(|other| other.id == primary))
                 .map_or(node.config_epoch, |primary| primary.config_epoch);
-            let line = node_line(&NodeLine {
-                id: node.id,
-                host: &node.host,
-                port: node.port,
-                bus_port: node.bus_port,
-                hostname: node.hostname.as_deref(),
-                auxiliary: &auxiliary,
-                flags: node.flags,
-                primary: node.primary,
-                ping_sent_ms: node.ping_sent_ms,
-                pong_received_ms: node.pong_received_ms,
-                config_epoch: shown_epoch,
-                connected: node.connected,
-                slots: node.slots.ranges(),
-                migrating: if is_me { self.migrating.clone() } else { Vec::new() },
-                importing: if is_me { self.importing.clone() } else { Vec::new() },
-            });
-            writeln!(formatter, "{line}")?;
+            let open = if is_me { open_slots_text(&self.migrating, &self.importing) } else { String::new() };
+            writeln!(formatter, "{}{open}", node.line(&auxiliary, shown_epoch))?;
         }
         self.write_variables(formatter)
     }

@@ -10,7 +10,7 @@ use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use render::{NodeLine, ShardInfo, SlotRangeInfo, node_line};
+pub use render::{ShardInfo, SlotRangeInfo};
 
 /// Identifies a node within one state machine. A key is never used for a second node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

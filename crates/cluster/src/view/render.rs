@@ -2,60 +2,9 @@
 
 use super::{ClusterView, NodeFacts, NodeKey, ViewRole};
 use crate::messages::MESSAGE_TYPE_NAMES;
+use crate::nodes_conf::{SavedNode, open_slots_text};
 use crate::{ClientNetwork, NodeFlags, NodeId, SlotRanges};
 use std::fmt::Write;
-
-/// The contents of a line of CLUSTER NODES and of nodes.conf.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeLine<'a> {
-    pub id: NodeId,
-    pub host: &'a str,
-    pub port: u16,
-    pub bus_port: u16,
-    /// The announced host name of the node.
-    pub hostname: Option<&'a str>,
-    /// The text after the host name, including the comma (nodes.conf of 7.2).
-    pub auxiliary: &'a str,
-    pub flags: NodeFlags,
-    pub primary: Option<NodeId>,
-    /// The time of the unanswered ping, in milliseconds since 1970. 0 if there is none.
-    pub ping_sent_ms: u64,
-    /// The time of the last pong, in milliseconds since 1970. 0 if there is none.
-    pub pong_received_ms: u64,
-    pub config_epoch: u64,
-    pub connected: bool,
-    pub slots: SlotRanges,
-    /// Slots that move away from this node, and their targets. Empty for other nodes.
-    pub migrating: Vec<(u16, NodeId)>,
-    /// Slots that move to this node, and their sources. Empty for other nodes.
-    pub importing: Vec<(u16, NodeId)>,
-}
-
-/// Returns the line without its line end.
-pub fn node_line(line: &NodeLine<'_>) -> String {
-    let mut text = format!("{} {}:{}@{}", line.id, line.host, line.port, line.bus_port);
-    if line.hostname.is_some() || !line.auxiliary.is_empty() {
-        let _ = write!(text, ",{}{}", line.hostname.unwrap_or(""), line.auxiliary);
-    }
-    let primary = line.primary.as_ref().map_or("-", NodeId::as_str);
-    let state = if line.connected { "connected" } else { "disconnected" };
-    let NodeLine { flags, ping_sent_ms, pong_received_ms, config_epoch, .. } = line;
-    let _ =
-        write!(text, " {} {primary} {ping_sent_ms} {pong_received_ms} {config_epoch} {state}", flags.text());
-    if !line.slots.is_empty() {
-        let _ = write!(text, " {}", line.slots);
-    }
-    let mut open: Vec<(u16, &str, NodeId)> =
-        line.migrating.iter().map(|&(slot, node)| (slot, "->-", node)).collect();
-    let is_migrating = |slot: u16| line.migrating.iter().any(|&(other, _)| other == slot);
-    let importing = line.importing.iter().filter(|&&(slot, _)| !is_migrating(slot));
-    open.extend(importing.map(|&(slot, node)| (slot, "-<-", node)));
-    open.sort_by_key(|&(slot, ..)| slot);
-    for (slot, arrow, node) in open {
-        let _ = write!(text, " [{slot}{arrow}{node}]");
-    }
-    text
-}
 
 /// An entry of CLUSTER SLOTS.
 #[derive(Clone, Debug)]
@@ -110,23 +59,22 @@ impl ClusterView {
             slots.iter().filter_map(|(&slot, &key)| Some((slot, self.node(key)?.id))).collect()
         };
         let follows = primary.filter(|_| node.flags.has(NodeFlags::REPLICA));
-        node_line(&NodeLine {
+        let saved = SavedNode {
             id: node.id,
-            host: node.host_for(network),
+            host: node.host_for(network).into(),
             port: node.port_for(network, self.config.tls_cluster),
             bus_port: node.bus_port,
-            hostname: node.hostname.as_deref(),
-            auxiliary: "",
+            hostname: node.hostname.clone(),
             flags: node.flags,
             primary: primary.map(|primary| primary.id),
             ping_sent_ms: node.ping_sent_ms,
             pong_received_ms: node.pong_received_ms,
-            config_epoch: follows.map_or(node.config_epoch, |primary| primary.config_epoch),
             connected: is_me || node.link_to.is_some(),
-            slots: node.slots.ranges(),
-            migrating: open(&self.migrating),
-            importing: open(&self.importing),
-        })
+            slots: node.slots.clone(),
+            ..SavedNode::default()
+        };
+        let epoch = follows.map_or(node.config_epoch, |primary| primary.config_epoch);
+        saved.line("", epoch) + &open_slots_text(&open(&self.migrating), &open(&self.importing))
     }
 
     pub fn info_text(&self) -> String {
