@@ -104,7 +104,7 @@ impl Node {
         let (primary, migrations) = (&mut self.replication.primary, &mut self.cluster.migrations);
         let below = &mut self.base.below(now, host);
         let backlogs = Backlogs {
-            replica_bytes: primary.lag_bytes(below),
+            replica_bytes: primary.backlog.lag_bytes(below, &primary.replicas),
             export_bytes: migrations.exports.buffered_bytes(below),
         };
         match below.keep_budget(&housekeeping, backlogs) {
@@ -112,7 +112,7 @@ impl Node {
             Some(Holder::Export) => migrations.exports.end_largest(below),
             Some(Holder::Clients | Holder::Snapshot) | None => {}
         }
-        primary.use_spool(below);
+        primary.backlog.use_spool(below, &mut primary.replicas);
         below.release_stream(self.replication.connection().is_some_and(PrimaryConnection::is_delayed));
     }
 
@@ -131,9 +131,9 @@ impl Node {
 
     /// The parts of a snapshot that wait for replicas, and the part of the primary's stream that waits here.
     pub(crate) fn synchronisation_bytes(&self) -> u64 {
-        let replicas = self.replication.primary.replicas().readers();
+        let replicas = self.replication.primary.replicas.readers();
         let sent: u64 = replicas.map(|(handle, _)| self.base.link_bytes(handle)).sum();
-        sent + self.replication.primary.spool().memory_bytes()
+        sent + self.replication.primary.backlog.spool().memory_bytes()
             + self.replication.connection().map_or(0, PrimaryConnection::unapplied_bytes)
     }
 }

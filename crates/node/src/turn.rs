@@ -9,7 +9,7 @@ use crate::long_reads::LongReads;
 use crate::node::{Node, NodeSettings, Parts};
 use crate::persistence::Persistence;
 use crate::prefetch::{prefetch_first_keys, prefetch_next_keys};
-use crate::replication::{PrimaryConnection, Replication};
+use crate::replication::{Primary, PrimaryConnection, Replication};
 use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
@@ -275,7 +275,7 @@ impl ClientService for Node {
     }
 
     fn has_output(&self, handle: Handle) -> bool {
-        self.replication.primary.replicas().has_output(&self.base, handle)
+        self.replication.primary.replicas.has_output(&self.base, handle)
     }
 
     fn output_slices(&self, handle: Handle, limit: usize) -> Vec<IoSlice<'_>> {
@@ -445,7 +445,8 @@ impl Node {
                 SnapshotTarget::Slots => {}
             }
             cluster.migrations.snapshot_ended(below, &result);
-            replication.primary.snapshot_ended(below, persistence, snapshot.target, &result);
+            let Primary { full_syncs, replicas, .. } = &mut replication.primary;
+            full_syncs.snapshot_ended(below, persistence, replicas, snapshot.target, &result);
         });
     }
 

@@ -49,7 +49,7 @@ use targets::Targets;
 /// The shortest time between two reports to the cluster state machine.
 const REPORT_MIN_INTERVAL_MS: u64 = 100;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct ClusterState {
     pub router: Router,
     /// The slots that are moving from or to this node.

@@ -60,7 +60,7 @@ pub(super) fn change(context: &mut NodeContext<'_>, words: &[&[u8]]) -> Outcome 
     below.configure();
     replication.follow_durability(below, &mut persistence.aof);
     cluster.configure(below);
-    replication.primary.count_good_replicas(below);
+    replication.primary.replicas.count_good(below);
     let core = context.node.base.core_mut();
     let names_password = words.iter().step_by(2).any(|name| name.eq_ignore_ascii_case(b"requirepass"));
     // An unchanged password closes a server that rules have opened.

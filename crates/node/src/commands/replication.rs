@@ -373,7 +373,7 @@ pub(super) fn sync(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
 
 fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[u8])>) -> Outcome {
     let (replica, view) =
-        (context.node.replication.primary.replicas().get(context.handle), context.node.base.view());
+        (context.node.replication.primary.replicas.get(context.handle), context.node.base.view());
     if context.session.is_monitor || replica.is_some_and(Replica::is_replica) {
         return Ok(());
     }

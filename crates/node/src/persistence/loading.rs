@@ -13,7 +13,6 @@ use shoal_state_machine::Now;
 use shoal_store::snapshot::{LoadError, LoadOptions, Loaded, Loader};
 
 /// The state of loading a file into the empty keyspace.
-#[derive(Debug)]
 pub(crate) struct StartupLoad {
     source: Source,
     began: Now,
@@ -22,7 +21,6 @@ pub(crate) struct StartupLoad {
 }
 
 /// The type of the file.
-#[derive(Debug)]
 enum Source {
     Snapshot(Box<Loader>),
     Aof(Box<AofLoad>),

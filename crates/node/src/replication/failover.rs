@@ -67,7 +67,7 @@ impl Failover {
         if below.is_replica() {
             return Err(ON_REPLICA);
         }
-        if primary.replicas().count() == 0 {
+        if primary.replicas.count() == 0 {
             return Err(NO_REPLICAS);
         }
         if is_forced && (deadline.is_none() || failover.target.is_none()) {
@@ -132,10 +132,8 @@ impl Failover {
         base: &'a Base,
         primary: &'a Primary,
     ) -> impl Iterator<Item = (&'a str, &'a Replica)> {
-        let all = primary
-            .replicas()
-            .iter()
-            .map(|(handle, replica)| (replica.address(base.session(handle)), replica));
+        let all =
+            primary.replicas.iter().map(|(handle, replica)| (replica.address(base.session(handle)), replica));
         all.filter(|(address, replica)| {
             self.target
                 .as_ref()

@@ -8,9 +8,9 @@ use shoal_replication::{Continuable, ReplicationId};
 use std::fmt::Write as _;
 
 pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut String) {
-    let _ = write!(text, "connected_slaves:{}\r\n", primary.replicas().count());
+    let _ = write!(text, "connected_slaves:{}\r\n", primary.replicas.count());
     readers_info(below, primary, text);
-    for (index, (handle, replica)) in primary.replicas().iter().enumerate() {
+    for (index, (handle, replica)) in primary.replicas.iter().enumerate() {
         let Some(state) = replica.state() else { continue };
         let lag_s = if replica.is_online() { below.now.monotonic.ms_since(replica.ack_at) / 1000 } else { 0 };
         let (address, port) = (replica.address(below.session(handle)), replica.port);
@@ -24,21 +24,21 @@ pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut Str
 
 /// The numbers of backups and of good replicas, where they apply.
 pub(super) fn readers_info(below: &Below<'_>, primary: &Primary, text: &mut String) {
-    let backups = primary.replicas().readers().count() - primary.replicas().count();
+    let backups = primary.replicas.readers().count() - primary.replicas.count();
     if backups > 0 {
         let _ = write!(text, "connected_backups:{backups}\r\n");
     }
     if wants_good_replicas(below.config()) {
-        let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.replicas().good_count());
+        let _ = write!(text, "min_slaves_good_slaves:{}\r\n", primary.replicas.good_count());
         let _ = write!(text, "min_replicas_to_write:{}\r\n", below.config().min_replicas_to_write);
     }
 }
 
 pub(super) fn stream_info(base: &Base, primary: &Primary, failover_state: &str, text: &mut String) {
-    let Continuable { id, second, first, end } = primary.history(base);
+    let Continuable { id, second, first, end } = primary.backlog.history(base, &primary.replicas);
     let (second_id, second_offset) =
         second.map_or((ReplicationId::NONE, -1), |(id, offset)| (id, offset.cast_signed()));
-    let waiting = primary.replicas().iter().filter(|(_, replica)| replica.awaits_main_connection()).count();
+    let waiting = primary.replicas.iter().filter(|(_, replica)| replica.awaits_main_connection()).count();
     let _ = write!(
         text,
         "replicas_waiting_psync:{waiting}\r\nmaster_failover_state:{failover_state}\r\nmaster_replid:{id}\r\nmaster_replid2:{second_id}\r\n\
@@ -56,7 +56,7 @@ pub(super) fn reply_role(base: &Base, primary: &Primary, reply: &mut Reply<'_>) 
     reply.array(3);
     reply.bulk(b"master");
     reply.integer(base.stream().offset().cast_signed());
-    let online: Vec<_> = primary.replicas().iter().filter(|(_, replica)| replica.is_online()).collect();
+    let online: Vec<_> = primary.replicas.iter().filter(|(_, replica)| replica.is_online()).collect();
     reply.array(online.len());
     for (handle, replica) in online {
         let address = replica.address(base.session(handle));

@@ -128,7 +128,7 @@ impl Replication {
 
     /// Whether a failover cannot lose the stream up to this offset: a majority has it, or all replicas with `async`.
     pub fn has_spread(&self, offset: u64) -> bool {
-        let replicas = self.primary.replicas();
+        let replicas = &self.primary.replicas;
         let confirmed = self
             .quorum
             .has_confirmed(offset)
@@ -203,7 +203,7 @@ impl Replication {
         match self.replica_link {
             Some(_) if config.replica_read_only => Err(errors::READ_ONLY),
             None if wants_good_replicas(config)
-                && self.primary.replicas().good_count() < config.min_replicas_to_write as usize =>
+                && self.primary.replicas.good_count() < config.min_replicas_to_write as usize =>
             {
                 Err(errors::NO_REPLICAS)
             }
@@ -306,10 +306,10 @@ impl Replication {
         let has_disk = persistence.check_disk(below.config()).is_ok();
         let (quorum, wiring) = self.wiring(&mut persistence.aof);
         quorum.review_outage(below.now.monotonic, &wiring, has_disk);
-        self.primary.close_replicas_over_soft_limit(below);
+        self.primary.replicas.close_over_soft_limit(below);
         let is_durable = below.is_durable();
         let confirmed = is_durable.then(|| self.quorum.leading().and_then(Leading::confirmed).unwrap_or(0));
-        primary::mark_stream(below, self.primary.replicas(), confirmed);
+        primary::mark_stream(below, &self.primary.replicas, confirmed);
         if below.now.monotonic < self.next_cron_at {
             return;
         }
@@ -329,7 +329,7 @@ impl Replication {
             usize::try_from(place.database).ok().filter(|index| *index < below.keys().database_count());
         if let (Some(id), Some(database)) = (ReplicationId::parse(&place.id), database) {
             below.stream_mut().restore(id, place.offset, database);
-            self.primary.keep_backlog(below.now.monotonic);
+            self.primary.backlog.keep(below.now.monotonic);
         }
         let word: &[u8] = if below.dataset().options().lazy_expire { b"UNLINK" } else { b"DEL" };
         expired.iter().for_each(|(database, key)| below.changes_mut().add_own(*database, [word, key]));
@@ -498,7 +498,7 @@ impl Replication {
     /// Follows a primary, or switches to another one. Waiting clients get an error, and their connections are closed.
     fn set_primary(&mut self, below: &mut Below<'_>, address: &str, port: u16, reason: Reason) {
         let (was_primary, has_replicas) =
-            (!self.is_replica(), self.primary.replicas().readers().next().is_some());
+            (!self.is_replica(), self.primary.replicas.readers().next().is_some());
         self.replica_link.take().into_iter().for_each(|mut old| old.connection.drop_link(below));
         let permit = self.quorum.follow(below, &mut self.primary);
         let blocked: Vec<Handle> = below.observers().blocking.iter().map(|(handle, ..)| handle).collect();

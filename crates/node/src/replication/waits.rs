@@ -55,10 +55,10 @@ pub(crate) struct Waits {
 impl Wait {
     pub fn progress(&self, primary: &Primary, aof: &Aof) -> WaitProgress {
         match self.aof {
-            None => WaitProgress { local: None, replicas: primary.replicas().acknowledged(self.offset) },
+            None => WaitProgress { local: None, replicas: primary.replicas.acknowledged(self.offset) },
             Some(local) => WaitProgress {
                 local: Some(self.offset != NEVER_CONFIRMED && aof.is_synced(local.position)),
-                replicas: primary.replicas().synced(self.offset),
+                replicas: primary.replicas.synced(self.offset),
             },
         }
     }

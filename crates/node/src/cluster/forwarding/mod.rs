@@ -63,12 +63,6 @@ pub(crate) struct Forwarding {
     awake_at: Monotonic,
 }
 
-impl std::fmt::Debug for Forwarding {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Forwarding").finish_non_exhaustive()
-    }
-}
-
 impl Forwarding {
     /// Returns `None` if the node does not forward.
     pub fn new(config: &Config, now: Now, seed: u64) -> Option<Box<Self>> {

@@ -64,8 +64,7 @@ fn divide_memory(
     let ((startup_bytes, peak_bytes), base) =
         (node.cron.record_memory(now, process.used_memory_bytes), &node.base);
     // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
-    let has_replicas =
-        !node.replication.primary.replicas().online().is_empty() || base.stream().marks.are_on();
+    let has_replicas = !node.replication.primary.replicas.online().is_empty() || base.stream().marks.are_on();
     let replica_output_bytes = if has_replicas { base.replica_output_bytes() } else { 0 };
     let mut found = MemoryUse {
         peak_bytes,
@@ -172,7 +171,10 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     let budget = node.base.budget();
     lines.field("mem_extra_budget", budget.limit_bytes().unwrap_or(0));
     lines.field("mem_extra_used", budget.used_bytes());
-    lines.field("mem_extra_on_disk", budget.spooled_bytes() + node.replication.primary.spool().file_bytes());
+    lines.field(
+        "mem_extra_on_disk",
+        budget.spooled_bytes() + node.replication.primary.backlog.spool().file_bytes(),
+    );
     lines.field("mem_allocator", &process.allocator);
     // Tables grow without a second table.
     lines.field("mem_overhead_db_hashtable_rehashing", 0);

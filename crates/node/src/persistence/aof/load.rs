@@ -64,12 +64,6 @@ enum Part {
     Commands(CommandReader),
 }
 
-impl std::fmt::Debug for AofLoad {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("AofLoad").field("files", &self.files).finish_non_exhaustive()
-    }
-}
-
 impl AofLoad {
     /// Prepares loading the files of a manifest. Returns `None` if they are empty.
     pub(super) fn new(below: &mut Below<'_>, manifest: &Manifest) -> Result<Option<Self>, String> {

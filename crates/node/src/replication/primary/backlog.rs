@@ -12,7 +12,7 @@ const FEED_CHECK_BYTES: u64 = 64 * 1024;
 
 /// Decides from which offset the stream is kept, in memory or in a file.
 #[derive(Debug)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     spool: StreamSpool,
     /// The time since which there have been no replicas.
     no_replicas_since: Monotonic,
@@ -21,7 +21,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub fn new(now: Monotonic) -> Self {
+    pub(super) fn new(now: Monotonic) -> Self {
         Self { spool: StreamSpool::default(), no_replicas_since: now, next_check_at: 0 }
     }
 
@@ -35,12 +35,12 @@ impl Backlog {
     }
 
     /// Whether the stream has grown enough since the last [`Backlog::trim`] for another one.
-    pub fn needs_trim(&self, end: u64) -> bool {
+    pub(super) fn needs_trim(&self, end: u64) -> bool {
         end >= self.next_check_at
     }
 
     /// Handles the loss of replicas. The file ends with its last reader.
-    pub fn record_loss(&mut self, below: &mut Below<'_>, replicas: &ReplicaTable) {
+    pub(super) fn record_loss(&mut self, below: &mut Below<'_>, replicas: &ReplicaTable) {
         if replicas.count() == 0 {
             self.keep(below.now.monotonic);
         }
@@ -85,7 +85,7 @@ impl Backlog {
         oldest.map_or(u64::MAX, |oldest| self.spool.skip_stored(oldest)).min(backlog_start(base))
     }
 
-    pub fn trim(&mut self, base: &mut Base, replicas: &ReplicaTable) {
+    pub(super) fn trim(&mut self, base: &mut Base, replicas: &ReplicaTable) {
         self.next_check_at = base.stream().end() + FEED_CHECK_BYTES;
         let first = self.first_needed(base, replicas).max(1);
 base.stream_mut().trim(first);
@@ -93,7 +93,7 @@ base.stream_mut().trim(first);
 
     /// Frees the backlog after `repl-backlog-ttl` seconds without replicas. Later writes are not recorded, so a new history
     /// begins.
-    pub fn free_if_due(&mut self, below: &mut Below<'_>, replicas: &ReplicaTable) {
+    pub(super) fn free_if_due(&mut self, below: &mut Below<'_>, replicas: &ReplicaTable) {
         let limit_seconds = below.config().repl_backlog_ttl_seconds;
 
         if limit_seconds == 0

@@ -12,19 +12,25 @@ use shoal_server_core::{Close, Handle, Session};
 
 /// Leads replicas from the stage `AwaitSnapshot` to the end of their snapshot.
 #[derive(Debug)]
-pub(super) struct FullSyncs {
+pub(crate) struct FullSyncs {
     refused: RefusedSnapshots,
     /// The mark that ends the current streamed snapshot.
     mark: [u8; MARK_BYTES],
 }
 
 impl FullSyncs {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { refused: RefusedSnapshots::default(), mark: [0; MARK_BYTES] }
     }
 
     /// Handles a replica that has disconnected. The format of its snapshot may have been the reason.
-    pub fn record_loss(&mut self, below: &mut Below<'_>, session: &Session, replica: &Replica, name: &str) {
+    pub(super) fn record_loss(
+        &mut self,
+        below: &mut Below<'_>,
+        session: &Session,
+        replica: &Replica,
+        name: &str,
+    ) {
         self.refused.record(below, session, replica, name);
     }
 
@@ -65,7 +71,7 @@ impl FullSyncs {
     }
 
     /// Lets a replica join the running snapshot, starts a new one, or postpones the snapshot.
-    pub fn find_snapshot(
+    pub(super) fn find_snapshot(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
@@ -109,7 +115,7 @@ impl FullSyncs {
     }
 
     /// Starts a snapshot for waiting replicas if it is due.
-    pub fn start_due(
+    pub(super) fn start_due(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,

@@ -28,19 +28,18 @@ pub(super) use backups::mark_stream;
 pub(crate) use replicas::{Replica, WithoutKeys};
 
 use crate::base::{Base, Below, Event, PauseReason};
-use crate::host::{Action, SnapshotReport, SnapshotTarget};
+use crate::host::{Action, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
 use backlog::{Backlog, ensure_backlog};
 use full_sync::{FullSyncs, cancel_stream, cancel_useless_snapshot};
 use refusal::log_refusal;
 use replicas::{ReplicaTable, Stage};
 use shoal_protocol::request::SharedBytes;
-use shoal_replication::{Choice, Continuable, choose};
+use shoal_replication::{Choice, choose};
 use shoal_server_core::{ClientKind, Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::Snapshot;
 use shoal_store::{Keyspace, Layout};
-use spool::StreamSpool;
 use std::io::IoSlice;
 use std::sync::Arc;
 
@@ -50,9 +49,9 @@ const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct Primary {
     /// The replicas of this node, and clients that are about to become one.
-    replicas: ReplicaTable,
-    backlog: Backlog,
-    full_syncs: FullSyncs,
+    pub replicas: ReplicaTable,
+    pub backlog: Backlog,
+    pub full_syncs: FullSyncs,
     /// The number of runs of the periodic tasks.
     seconds: u64,
     /// The end of the stream when the replicas were last marked as having output.
@@ -70,41 +69,13 @@ impl Primary {
         }
     }
 
-    pub fn replicas(&self) -> &ReplicaTable {
-        &self.replicas
-    }
-
     /// A client that announces itself with REPLCONF.
     pub fn greeting(&mut self, handle: Handle) -> &mut Replica {
         self.replicas.entry(handle)
     }
 
-    /// Starts the time of `repl-backlog-ttl` again.
-    pub(super) fn keep_backlog(&mut self, now: Monotonic) {
-        self.backlog.keep(now);
-    }
-
-    /// See [`Backlog::history`].
-    pub(super) fn history(&self, base: &Base) -> Continuable {
-        self.backlog.history(base, &self.replicas)
-    }
-
-    /// See [`Backlog::lag_bytes`].
-    pub fn lag_bytes(&self, base: &Base) -> u64 {
-        self.backlog.lag_bytes(base, &self.replicas)
-    }
-
-    pub fn spool(&self) -> &StreamSpool {
-        self.backlog.spool()
-    }
-
-    /// See [`Backlog::use_spool`].
-    pub fn use_spool(&mut self, below: &mut Below<'_>) {
-        self.backlog.use_spool(below, &mut self.replicas);
-    }
-
     pub fn can_read_spool(&self, base: &Base) -> bool {
-        self.spool().can_read(base, &self.replicas)
+        self.backlog.spool().can_read(base, &self.replicas)
     }
 
     /// Disconnects the replica that keeps the most of the stream in memory.
@@ -272,17 +243,6 @@ impl Primary {
         self.replicas.snapshot_receivers().into_iter().all(is_short)
     }
 
-    /// Updates the replicas of a snapshot that has ended.
-    pub fn snapshot_ended(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        target: SnapshotTarget,
-        result: &Result<SnapshotReport, String>,
-    ) {
-        self.full_syncs.snapshot_ended(below, persistence, &mut self.replicas, target, result);
-    }
-
     /// Handles the end of the snapshot file. The replica has received the whole file, or the file could not be read.
     pub fn file_sent(&mut self, below: &mut Below<'_>, handle: Handle, result: Result<(), String>) {
         if self.replicas.get(handle).is_none_or(|replica| replica.stage != Stage::SendFile) {
@@ -349,11 +309,6 @@ impl Primary {
         cancel_useless_snapshot(below, &self.replicas, &replica);
     }
 
-    /// Counts the good replicas again, after a change of `min-replicas-max-lag`.
-    pub fn count_good_replicas(&mut self, below: &Below<'_>) {
-        self.replicas.count_good(below);
-    }
-
     /// Disconnects all replicas. They reconnect and learn about the change.
     pub fn disconnect_replicas(&mut self, below: &mut Below<'_>) {
         for handle in self.replicas.in_stage(|_| true) {
@@ -387,10 +342,6 @@ impl Primary {
             let good = count - lagging().count();
             below.notice(&format!("{good} of {count} replicas are in sync when shutting down."));
         }
-    }
-
-    pub(super) fn close_replicas_over_soft_limit(&mut self, below: &mut Below<'_>) {
-        self.replicas.close_over_soft_limit(below);
     }
 
     pub(super) fn each_second(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
@@ -436,7 +387,7 @@ impl Primary {
         id: &[u8],
         offset: i64,
     ) -> bool {
-        let history = self.history(below);
+        let history = self.backlog.history(below, &self.replicas);
         let start = match choose(&history, id, offset) {
             Choice::Partial(start) => start,
             Choice::Full(refusal) => {

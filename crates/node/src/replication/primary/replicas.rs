@@ -225,7 +225,7 @@ impl ReplicaTable {
 
     /// Records that `count` bytes were sent to a client. `of_stream` of them belong to the stream. Returns whether the client
     /// is a replica.
-    pub fn sent(&mut self, handle: Handle, count: u64, of_stream: u64) -> bool {
+    pub(super) fn sent(&mut self, handle: Handle, count: u64, of_stream: u64) -> bool {
         if self.all.is_empty() {
             return false;
         }
@@ -241,17 +241,17 @@ impl ReplicaTable {
     }
 
     /// Returns a replica for changes. Use [`ReplicaTable::set_stage`] to change its stage.
-    pub fn get_mut(&mut self, handle: Handle) -> Option<&mut Replica> {
+    pub(super) fn get_mut(&mut self, handle: Handle) -> Option<&mut Replica> {
         self.all.get_mut(&handle)
     }
 
     /// Returns a replica, and creates it if necessary.
-    pub fn entry(&mut self, handle: Handle) -> &mut Replica {
+    pub(super) fn entry(&mut self, handle: Handle) -> &mut Replica {
         self.all.entry(handle).or_default()
     }
 
     /// Moves a replica to another stage.
-    pub fn set_stage(&mut self, handle: Handle, stage: Stage) {
+    pub(super) fn set_stage(&mut self, handle: Handle, stage: Stage) {
         let Some(replica) = self.all.get_mut(&handle) else { return };
         replica.stage = stage;
         self.online.retain(|&other| other != handle);
@@ -262,7 +262,7 @@ impl ReplicaTable {
 
     /// Records that the replica of this snapshot connection has requested the stream on its main connection. From now on, the
     /// main connection keeps the stream. Returns false if the snapshot connection has ended.
-    pub fn take_over(&mut self, channel: Handle) -> bool {
+    pub(super) fn take_over(&mut self, channel: Handle) -> bool {
         let replica = self.all.get_mut(&channel).filter(|replica| replica.is_snapshot_channel);
         replica.is_some_and(|replica| {
             replica.has_main = true;
@@ -270,7 +270,7 @@ impl ReplicaTable {
         })
     }
 
-    pub fn remove(&mut self, handle: Handle) -> Option<Replica> {
+    pub(super) fn remove(&mut self, handle: Handle) -> Option<Replica> {
         let replica = self.all.remove(&handle)?;
         self.online.retain(|&other| other != handle);
         Some(replica)
@@ -344,7 +344,7 @@ impl ReplicaTable {
     }
 
     /// Counts the replicas that have responded within `min-replicas-max-lag`.
-    pub(super) fn count_good(&mut self, below: &Below<'_>) {
+    pub fn count_good(&mut self, below: &Below<'_>) {
         let lag_ms = u64::from(below.config().min_replicas_max_lag_seconds).saturating_mul(1000);
         // The lag is counted in whole seconds, as INFO shows it.
         let oldest =

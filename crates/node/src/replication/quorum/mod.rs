@@ -420,7 +420,7 @@ impl Quorum {
             (Role::Leader(leading), Some(members)) => {
                 leading.is_stuck()
                     || !members.is_majority(answers)
-                    || wiring.primary.replicas().count() < members.current.len() / 2
+                    || wiring.primary.replicas.count() < members.current.len() / 2
             }
             (Role::Candidate(campaign), _) => campaign.lacks_voters(own, &self.peers),
             _ => false,

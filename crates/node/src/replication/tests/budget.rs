@@ -69,7 +69,7 @@ fn replicas_that_stay_behind_use_the_file_as_a_ring() {
     let mut net = following(2, &[]);
     for _ in 0..30 {
         write(net.node(0), 50);
-        while net.node(0).node.replication.primary.spool().file_bytes() > 1 << 20 {
+        while net.node(0).node.replication.primary.backlog.spool().file_bytes() > 1 << 20 {
             net.carry_once();
             net.node(0).settle();
         }

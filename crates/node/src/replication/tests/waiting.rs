@@ -238,7 +238,7 @@ fn an_unused_backlog_is_freed() {
 fn replicas_do_not_touch_keys_and_writes_wake_them() {
     let mut net = pair(11, &[]);
     let replica =
-        *net.node(0).node.replication.primary.replicas().online().first().expect("a replica is online");
+        *net.node(0).node.replication.primary.replicas.online().first().expect("a replica is online");
     net.drain(0, replica);
     let mut pending = Vec::new();
     net.node(0).node.take_pending(&mut pending);
