@@ -22,7 +22,7 @@ use shoal_state_machine::Monotonic;
 use std::sync::Arc;
 
 /// The facts about this node in messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SelfImage {
     id: NodeId,
     flags: NodeFlags,
@@ -83,7 +83,7 @@ impl Promise {
 }
 
 /// See the module's comment.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Announcements {
     /// The number of changes that the last finished save contained.
     saved_change: u64,
@@ -106,18 +106,7 @@ pub(super) struct Announcements {
 
 impl Announcements {
     pub fn new(state: &State) -> Self {
-        Self {
-            saved_change: 0,
-            in_flight: None,
-            promise: None,
-            saved_at: None,
-            failed_at: None,
-            failures: 0,
-            image: self_image(state),
-            next_image: None,
-            waiting: Vec::new(),
-            views: Views::default(),
-        }
+        Self { image: self_image(state), ..Self::default() }
     }
 
     /// Whether the last save has failed.

@@ -29,7 +29,7 @@ const EMPTY_SHARD_WAIT_MS: u64 = 3000;
 /// A step fails if the shard still needs this member after this time.
 const RESIGNATION_MS: u64 = 5000;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Healing {
     pub coordination: Coordination,
     pub port_probes: PortProbes,
@@ -63,15 +63,7 @@ impl Healing {
             return None;
         }
         let coordination = Coordination::new(seeds, file.as_deref());
-        Some(Box::new(Self {
-            coordination,
-            port_probes: PortProbes::default(),
-            condition: ConditionWatch::default(),
-            export: None,
-            lacks_members_since: None,
-            departure: None,
-            is_member: None,
-        }))
+        Some(Box::new(Self { coordination, ..Self::default() }))
     }
 
     /// Lets `input` use the facts of this node. Returns `None` before the first view.

@@ -46,8 +46,9 @@ use shoal_state_machine::Monotonic;
 /// without a saved state wait as long for the other members.
 const PATIENCE_MS: u64 = 1000;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 enum Role {
+    #[default]
     Off,
     /// The files are being loaded.
     Starting,
@@ -68,7 +69,7 @@ pub(super) struct Wiring<'a> {
     pub hands_over: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Quorum {
     role: Role,
     /// `None` while `durability` has always been `async`.
@@ -92,18 +93,7 @@ impl Quorum {
     /// `process` is the number by which other nodes recognise this process.
     pub(super) fn new(config: &Config, process: u64) -> Self {
         let role = if config.durability == Durability::Async { Role::Off } else { Role::Starting };
-        Self {
-            role,
-            own: None,
-            peers: Peers::default(),
-            process,
-            force_at: None,
-            was_replaced: false,
-            abdications: 0,
-            wake_at: None,
-            outage_since: None,
-            has_disk: true,
-        }
+        Self { role, process, has_disk: true, ..Self::default() }
     }
 
     /// Whether [`Quorum::advance`] has nothing to do.
