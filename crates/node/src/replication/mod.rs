@@ -30,7 +30,7 @@ use crate::change_log::StreamLog;
 use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
 use quorum::Wiring;
-use replica::{Answer, Guard, Permit, Standing};
+use replica::{Answer, Guard, Keeper, Permit, Standing};
 use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
 use shoal_config::{Config, Durability};
 use shoal_protocol::{ErrorReply, Reply, errors};
@@ -258,7 +258,8 @@ impl Replication {
     ) {
         below.stats_mut().replication_input_bytes += bytes.len() as u64;
         let Some(replica_link) = &mut self.replica_link else { return };
-        let answer = replica_link.input(below, persistence, &mut self.guard, handle, bytes);
+        let answer =
+            replica_link.input(below, &mut Keeper { persistence, guard: &mut self.guard }, handle, bytes);
         let is_failover = self.failover.as_ref().is_some_and(Failover::is_in_progress);
         match answer {
             // Paused writes are now answered as on any replica.
@@ -282,7 +283,7 @@ impl Replication {
     /// Loads the next piece of a snapshot file, or passes on the next piece of the stream that was buffered meanwhile.
     pub fn load_piece(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         if let Some(replica_link) = self.replica_link.as_mut().filter(|_| !below.is_script_running()) {
-            replica_link.load_piece(below, persistence, &mut self.guard);
+            replica_link.load_piece(below, &mut Keeper { persistence, guard: &mut self.guard });
         }
     }
 

@@ -88,7 +88,7 @@ impl Backlog {
     pub(super) fn trim(&mut self, base: &mut Base, replicas: &ReplicaTable) {
         self.next_check_at = base.stream().end() + FEED_CHECK_BYTES;
         let first = self.first_needed(base, replicas).max(1);
-base.stream_mut().trim(first);
+        base.stream_mut().trim(first);
     }
 
     /// Frees the backlog after `repl-backlog-ttl` seconds without replicas. Later writes are not recorded, so a new history

@@ -14,13 +14,13 @@
 
 use super::dual_channel::{DualChannel, Fault, Joined, converse};
 use super::guard::{Guard, Standing};
-use super::install::{cancel_snapshot_for_load, install_dataset, keep_old_dataset, replace_keyspace};
+use super::install::{Keeper, cancel_snapshot_for_load, install_dataset, keep_old_dataset, replace_keyspace};
 use super::retries::is_stopped_by_disk;
 use super::snapshot_receive::{Arrival, LoadKind, SnapshotReceiver};
 use super::stream::Incoming;
 use crate::base::{Base, Below, Event};
 use crate::host::Action;
-use crate::persistence::{Aof, LoadProgress, Persistence};
+use crate::persistence::{Aof, LoadProgress};
 use shoal_cluster::PrimaryLink;
 use shoal_protocol::request::RequestReader;
 use shoal_replication::{Framing, Handshake, HandshakeSettings, Output, ReplicationId};
@@ -463,17 +463,14 @@ impl PrimaryConnection {
     pub(super) fn advance(
         &mut self,
         below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &mut Guard,
+        keeper: &mut Keeper<'_>,
         arrival: Arrival,
     ) -> Result<(), Fault> {
         match (arrival, &mut self.link) {
             (Arrival::Incomplete, _) => {}
-            (Arrival::InFile, _) => {
-                self.begin_file_load(below, persistence, guard).map_err(Fault::Snapshot)?
-            }
+            (Arrival::InFile, _) => self.begin_file_load(below, keeper).map_err(Fault::Snapshot)?,
             (Arrival::Loaded, Link::Dual(dual)) => dual.finish_channel(below)?,
-            (Arrival::Loaded, _) => self.finish_transfer(below, persistence, guard)?,
+            (Arrival::Loaded, _) => self.finish_transfer(below, keeper)?,
         }
         if let Link::Dual(dual) = &mut self.link
             && let Some(Joined { mut loaded, kind, end, kept }) = dual.join()
@@ -481,26 +478,20 @@ impl PrimaryConnection {
             let (main, has_kept) = (dual.main(), !kept.is_empty());
             loaded.stream_database =
                 usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
-            keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64)
-                .map_err(Fault::Snapshot)?;
+            keep_old_dataset(below, keeper, loaded.keyspace.len() as u64).map_err(Fault::Snapshot)?;
             install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
-            self.finish_synchronisation(below, &mut persistence.aof, guard, Incoming::new(main, false, kept));
+            self.finish_synchronisation(below, keeper, Incoming::new(main, false, kept));
             self.hold(below, main, has_kept);
-            self.send_ack(below, &persistence.aof);
+            self.send_ack(below, &keeper.persistence.aof);
         }
         Ok(())
     }
 
     /// Drops the old dataset, and begins to load the snapshot from its file.
-    fn begin_file_load(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &Guard,
-    ) -> Result<(), String> {
+    fn begin_file_load(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<(), String> {
         cancel_snapshot_for_load(below);
         let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(()) };
-        keep_old_dataset(below, persistence, guard, receiver.check_file()?)?;
+        keep_old_dataset(below, keeper, receiver.check_file()?)?;
         receiver.begin_file(below)?;
         below.notice("MASTER <-> REPLICA sync: Flushing old data");
         let empty = below.keys().empty_like();
@@ -513,15 +504,10 @@ impl PrimaryConnection {
     }
 
     /// Replaces the old dataset with the loaded snapshot.
-    fn finish_transfer(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &mut Guard,
-    ) -> Result<(), Fault> {
+    fn finish_transfer(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<(), Fault> {
         let mut finish = |below: &mut Below<'_>, receiver: SnapshotReceiver| {
             let loaded = receiver.finish()?;
-            keep_old_dataset(below, persistence, guard, loaded.keyspace.len() as u64).map(|()| loaded)
+            keep_old_dataset(below, keeper, loaded.keyspace.len() as u64).map(|()| loaded)
         };
         match std::mem::replace(&mut self.link, Link::Waiting) {
             // The connection has ended. The next one can continue the stream behind the snapshot.
@@ -530,7 +516,7 @@ impl PrimaryConnection {
                 let loaded = finish(below, *receiver).map_err(Fault::Snapshot)?;
                 install_dataset(below, loaded, origin, false);
                 self.record_lost_link(below, Some(began));
-                persistence.aof.restart(below);
+                keeper.persistence.aof.restart(below);
             }
             Link::Transfer(single) => {
                 let Single { handle, receiver, early } = *single;
@@ -545,10 +531,10 @@ impl PrimaryConnection {
                 if !early.is_empty() {
                     incoming.feed(&early);
                 }
-                self.finish_synchronisation(below, &mut persistence.aof, guard, incoming);
+                self.finish_synchronisation(below, keeper, incoming);
                 // After a streamed snapshot, the primary sends nothing until the replica has acknowledged it.
                 if is_marked {
-                    self.send_ack(below, &persistence.aof);
+                    self.send_ack(below, &keeper.persistence.aof);
                 }
                 self.hold(below, handle, false);
             }
@@ -557,16 +543,10 @@ impl PrimaryConnection {
         Ok(())
     }
 
-    fn finish_synchronisation(
-        &mut self,
-        below: &mut Below<'_>,
-        aof: &mut Aof,
-        guard: &mut Guard,
-        incoming: Incoming,
-    ) {
-        self.link_is_up(below, guard, incoming);
+    fn finish_synchronisation(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>, incoming: Incoming) {
+        self.link_is_up(below, keeper.guard, incoming);
         below.notice("MASTER <-> REPLICA sync: Finished with success");
-        aof.restart(below);
+        keeper.persistence.aof.restart(below);
     }
 
     fn link_is_up(&mut self, base: &mut Base, guard: &mut Guard, incoming: Incoming) {

@@ -11,6 +11,12 @@ use shoal_store::Keyspace;
 /// A dataset is kept if it has more than this many times the keys of the new one.
 const LOSS_FACTOR: u64 = 10;
 
+/// The parts that protect the old dataset while a new one replaces it, and that record the change.
+pub(crate) struct Keeper<'a> {
+    pub persistence: &'a mut Persistence,
+    pub guard: &'a mut Guard,
+}
+
 /// Cancels a running snapshot. Its child would keep the memory of the old dataset.
 pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
     if below.snapshots().running().is_some() {
@@ -41,10 +47,10 @@ fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Res
 /// Confirmed writes cannot be saved, so the dataset must stay.
 pub(super) fn keep_old_dataset(
     below: &mut Below<'_>,
-    persistence: &mut Persistence,
-    guard: &Guard,
+    keeper: &mut Keeper<'_>,
     new_keys: u64,
 ) -> Result<(), String> {
+    let Keeper { persistence, guard } = keeper;
     let keys = below.keys().len() as u64;
     let is_vital = guard.risks_confirmed_writes() && guard.has_keys_of_shard(below, Some(Standing::Down));
     // A member has loaded writes that were never confirmed.

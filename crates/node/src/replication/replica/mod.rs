@@ -15,12 +15,13 @@ mod stream;
 
 pub(crate) use connection::PrimaryConnection;
 pub(crate) use guard::{Guard, Permit, Standing};
+pub(crate) use install::Keeper;
 pub(crate) use snapshot_receive::LoadKind;
 pub(crate) use stream::Stop;
 
 use crate::base::{Base, Below};
 use crate::host::{Action, cluster_config};
-use crate::persistence::{Aof, Persistence};
+use crate::persistence::Aof;
 use dual_channel::Fault;
 use retries::Retries;
 use shoal_protocol::Reply;
@@ -161,8 +162,7 @@ impl ReplicaLink {
     pub(super) fn input(
         &mut self,
         below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &mut Guard,
+        keeper: &mut Keeper<'_>,
         handle: Handle,
         mut bytes: &[u8],
     ) -> Option<Answer> {
@@ -173,24 +173,19 @@ impl ReplicaLink {
             for output in results {
                 let Ok((consumed, _)) = progress else { break };
                 progress = self
-                    .carry_out(below, guard, handle, output, &mut answer)
+                    .carry_out(below, keeper.guard, handle, output, &mut answer)
                     .map(|arrival| (consumed, arrival));
             }
             let consumed = progress.as_ref().map_or(bytes.len(), |(consumed, _)| *consumed);
-            self.advance(below, persistence, guard, progress.map(|(_, arrival)| arrival));
+            self.advance(below, keeper, progress.map(|(_, arrival)| arrival));
             bytes = bytes.get(consumed..).unwrap_or_default();
         }
         answer
     }
 
-    pub(super) fn load_piece(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &mut Guard,
-    ) {
+    pub(super) fn load_piece(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) {
         if let Some(arrival) = self.connection.load_piece(below) {
-            self.advance(below, persistence, guard, arrival.map_err(Fault::Snapshot));
+            self.advance(below, keeper, arrival.map_err(Fault::Snapshot));
         }
     }
 
@@ -369,14 +364,8 @@ impl ReplicaLink {
     }
 
     /// Starts the next step when a snapshot has arrived completely, is loaded, or has failed.
-    fn advance(
-        &mut self,
-        below: &mut Below<'_>,
-        persistence: &mut Persistence,
-        guard: &mut Guard,
-        arrival: Result<Arrival, Fault>,
-    ) {
-        match arrival.and_then(|arrival| self.connection.advance(below, persistence, guard, arrival)) {
+    fn advance(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>, arrival: Result<Arrival, Fault>) {
+        match arrival.and_then(|arrival| self.connection.advance(below, keeper, arrival)) {
             Err(fault) => self.fail(below, fault),
             Ok(()) if self.is_up() => self.retries.record_link_up(),
             Ok(()) => {}
