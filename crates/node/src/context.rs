@@ -71,6 +71,12 @@ impl NodeContext<'_> {
         Ok(())
     }
 
+    /// Ends a command with a text for people, such as that of INFO.
+    pub fn reply_text(&mut self, text: &str) -> Outcome {
+        self.reply().verbatim("txt", text.as_bytes());
+        Ok(())
+    }
+
     pub fn parts(&mut self) -> Parts<'_> {
         self.node.parts(self.now, self.host)
     }

@@ -26,7 +26,7 @@ impl std::ops::AddAssign for Cost {
 }
 
 /// The options of HOTKEYS START.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Order {
     pub by_cpu: Option<Ranking>,
     pub by_network: Option<Ranking>,

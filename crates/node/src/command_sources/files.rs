@@ -27,7 +27,7 @@ impl Node {
     /// The bytes are not a valid snapshot. The caller must discard the node with the keys that were loaded so far.
     pub fn feed_startup_load(&mut self, bytes: &[u8]) -> Result<bool, LoadError> {
         self.persistence
-            .startup_load()
+            .startup_load
             .as_mut()
             .map_or(Ok(true), |load| load.feed(self.base.dataset_mut(), bytes))
     }
@@ -54,10 +54,10 @@ impl Node {
         host: &mut dyn Host,
         buffer: &mut [u8],
     ) -> Result<bool, FileRefusal> {
-        let Some(mut load) = self.persistence.startup_load().take() else { return Ok(true) };
+        let Some(mut load) = self.persistence.startup_load.take() else { return Ok(true) };
         let outcome =
             load.aof().map_or(Ok(true), |files| replay_piece(self, now, host, Self::dispatch, files, buffer));
-        *self.persistence.startup_load() = Some(load);
+        self.persistence.startup_load = Some(load);
         self.settle(now, host);
         outcome
     }
@@ -67,7 +67,7 @@ impl Node {
     /// # Errors
     /// The file is incomplete. The error is the offset at which more data was expected.
     pub fn finish_startup_load(&mut self, now: Now, host: &mut dyn Host) -> Result<(), u64> {
-        let Some(load) = self.persistence.startup_load().take() else { return Ok(()) };
+        let Some(load) = self.persistence.startup_load.take() else { return Ok(()) };
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
             let restored = load.finish(below, &mut persistence.saves, &mut persistence.aof)?;
             // The imports are in the file already, so they must not enter the restored stream.

@@ -258,8 +258,7 @@ pub(super) fn my_shard_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Ou
 
 pub(super) fn nodes(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let text = fresh_view(context)?.nodes_text(client_network(context.session));
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 pub(super) fn info(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
@@ -280,8 +279,7 @@ pub(super) fn info(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     for (name, value) in [tasks].into_iter().chain(migrations.imports.counters(context.keys())) {
         text += &format!("cluster_slot_migration_{name}:{value}\r\n");
     }
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 pub(super) fn replicas(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {

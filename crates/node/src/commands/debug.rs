@@ -176,8 +176,7 @@ fn client_eviction(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
             true => writeln!(text, "Above        {bytes:>10} {clients:>10}"),
         };
     }
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 fn pause_cron(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {

@@ -16,8 +16,7 @@ pub(super) fn of_database(context: &mut NodeContext<'_>, mut arguments: Argument
     let database = keyspace.database(index.ok_or(NO_SUCH_DATABASE)?);
     let (all, expiring) = (database.statistics(false), database.statistics(true));
     let text = format!("[Dictionary HT]\n{all}[Expires HT]\n{expiring}");
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 pub(super) fn of_key(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -30,8 +29,7 @@ pub(super) fn of_key(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
         _ => None,
     };
     let text = statistics.ok_or(NO_TABLE)?.to_string();
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 #[cfg(test)]

@@ -45,14 +45,7 @@ fn take_metrics(arguments: &mut Arguments<'_>) -> Result<Order, ErrorReply> {
     }
     let count = take_positive(arguments, 2, "ERR METRICS count must be > 0 and <= 2")? as usize;
     let too_few = ErrorReply::new("ERR METRICS count does not match number of metric types provided");
-    let mut order = Order {
-        by_cpu: None,
-        by_network: None,
-        count: COUNT_DEFAULT,
-        duration_ms: None,
-        sample_ratio: 1,
-        slots: None,
-    };
+    let mut order = Order { count: COUNT_DEFAULT, sample_ratio: 1, ..Order::default() };
     for word in arguments.take_many(count).map_err(|_| too_few)? {
         let (name, ranking) = match word.to_ascii_uppercase().as_slice() {
             b"CPU" => ("CPU", &mut order.by_cpu),

@@ -95,8 +95,7 @@ pub(super) fn doctor(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome
     let found = memory_use(context.node, context.host, context.session);
     let client_count = context.node.base.core().clients.count().max(1) as u64;
     let text = diagnosis(&found, client_count);
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 fn diagnosis(found: &MemoryUse, client_count: u64) -> String {
@@ -146,8 +145,7 @@ pub(super) fn malloc_stats(context: &mut NodeContext<'_>, _: Arguments<'_>) -> O
         "allocated: {}\nactive: {}\nresident: {}\n",
         facts.used_memory_bytes, facts.allocator_active_bytes, facts.allocator_resident_bytes
     );
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 pub(super) fn purge(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

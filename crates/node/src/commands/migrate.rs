@@ -38,6 +38,7 @@ const NOT_WRITTEN: ErrorReply = ErrorReply::new("IOERR error or timeout writing 
 const NOT_READ: ErrorReply = ErrorReply::new("IOERR error or timeout reading to target instance");
 
 /// MIGRATE's arguments.
+#[derive(Default)]
 struct Order<'a> {
     host: String,
     port: &'a [u8],
@@ -55,16 +56,7 @@ impl<'a> Order<'a> {
         let host = String::from_utf8_lossy(arguments.take()?).into_owned();
         let (port, key) = (arguments.take()?, arguments.take()?);
         let (database, timeout) = (arguments.take()?, arguments.take()?);
-        let mut order = Self {
-            host,
-            port,
-            database: 0,
-            timeout_ms: DEFAULT_TIMEOUT_MS,
-            copy: false,
-            replace: false,
-            credentials: Vec::new(),
-            keys: vec![key],
-        };
+        let mut order = Self { host, port, keys: vec![key], ..Self::default() };
         while !arguments.is_empty() {
             if arguments.take_keyword("COPY") {
                 order.copy = true;

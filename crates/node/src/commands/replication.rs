@@ -297,7 +297,7 @@ fn forget_member(context: &mut NodeContext<'_>, name: &[u8]) -> Outcome {
 }
 
 fn greeting<'a>(context: &'a mut NodeContext<'_>) -> &'a mut Replica {
-    context.node.replication.primary.greeting(context.handle)
+    context.node.replication.primary.replicas.entry(context.handle)
 }
 
 fn parse_filter(value: &[u8]) -> Result<WithoutKeys, ErrorReply> {

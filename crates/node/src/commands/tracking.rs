@@ -46,15 +46,8 @@ fn take_options(
 
 /// The client of this id. It must exist now, although it may disconnect later.
 fn find_client(context: &NodeContext<'_>, id: i64) -> Result<Redirect, ErrorReply> {
-    let own = (context.handle, &*context.session);
-    let found = context
-        .node
-        .base
-        .core()
-        .clients
-        .iter()
-        .chain([own])
-        .find(|(_, session)| session.id.cast_signed() == id);
+    let mut clients = context.node.base.core().clients.iter().chain([(context.handle, &*context.session)]);
+    let found = clients.find(|(_, session)| session.id.cast_signed() == id);
     let (handle, session) =
         found.ok_or(ErrorReply::new("ERR The client ID you want redirect to does not exist"))?;
     Ok(Redirect { id: session.id, handle })

@@ -24,7 +24,7 @@ pub(crate) struct Persistence {
     pub aof: Aof,
     pub config_file: ConfigFile,
     /// The files that are being loaded at the start.
-    startup_load: Option<StartupLoad>,
+    pub startup_load: Option<StartupLoad>,
     /// The file with the dataset that a doubtful synchronisation has replaced.
     kept_file: Option<String>,
 }
@@ -105,11 +105,6 @@ impl Persistence {
         below.dataset_mut().count_saved(u64::MAX);
         below.dataset_mut().set_loading(false);
         Ok(())
-    }
-
-    /// The load that is running. A caller that runs its commands takes it out meanwhile.
-    pub fn startup_load(&mut self) -> &mut Option<StartupLoad> {
-        &mut self.startup_load
     }
 
     /// Writes the fields of INFO about the snapshot and the append-only file.

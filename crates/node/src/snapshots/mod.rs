@@ -10,6 +10,9 @@ use shoal_formats::rdb::version_to_write;
 use shoal_state_machine::Monotonic;
 use walk::Walk;
 
+/// If a receiver has this much waiting output, the node takes no more bytes of the snapshot.
+pub(crate) const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
+
 /// The reason for RDB version 14, for the log.
 pub(crate) const NEEDS_REDIS_8_8: &str = "The data have arrays, or streams that use IDMP, XCFGSET or XNACK. Only Shoal and Redis 8.8 or later can load them.";
 

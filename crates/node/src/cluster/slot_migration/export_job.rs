@@ -9,6 +9,7 @@ use crate::base::{Base, Below, Hold};
 use crate::change_log::encoded;
 use crate::clients::login;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
+use crate::snapshots::SNAPSHOT_AHEAD_BYTES;
 use shoal_cluster::slot_migration::{
     Export, ExportInput, ExportOutput, ExportState, JobName, LinkMessage, PauseLimits, SlotsOf,
 };
@@ -21,9 +22,6 @@ use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Monotonic;
 use std::collections::VecDeque;
 use std::sync::Arc;
-
-/// If this much output is waiting, the node takes no more bytes of the snapshot.
-const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
 
 /// The maximum size of the changes that wait during the snapshot, if `client-output-buffer-limit replica` has no hard
 /// limit.
@@ -310,7 +308,7 @@ impl ExportJob {
         if let Some(handle) = self.handle.filter(|_| self.machine.state() != ExportState::Snapshotting) {
             base.write_to(handle, &mut None, bytes);
             let waiting_bytes = self.waiting_bytes(base).unwrap_or(0);
-base.core_mut().record_output(handle, waiting_bytes);
+            base.core_mut().record_output(handle, waiting_bytes);
         } else {
             let limit = base.config().client_output_buffer_limit.replica.hard_bytes;
             self.add_changes(bytes);

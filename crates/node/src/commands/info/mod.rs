@@ -91,8 +91,7 @@ impl Facts<'_> {
 pub(super) fn command(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     let sections: Vec<&[u8]> = arguments.rest().collect();
     let text = info(context.node, context.now, context.host, context.session, &sections);
-    context.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+    context.reply_text(&text)
 }
 
 /// The text of INFO with the given sections, or with the default sections if none are given.

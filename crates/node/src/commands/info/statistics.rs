@@ -25,7 +25,7 @@ pub(super) fn persistence(facts: &mut Facts<'_>, lines: &mut Lines) {
     if writes_files && host.process().is_directory_deleted() {
         lines.field("dir_deleted", 1);
     }
-    let at_start = node.persistence.startup_load().as_ref().map(StartupLoad::progress);
+    let at_start = node.persistence.startup_load.as_ref().map(StartupLoad::progress);
     if let Some(progress) = at_start.or_else(|| node.replication.connection()?.load_progress()) {
         lines.field("loading_start_time", progress.began_unix_s);
         lines.field("loading_total_bytes", progress.total_bytes);

@@ -30,6 +30,7 @@ pub(crate) use replicas::{Replica, WithoutKeys};
 use crate::base::{Base, Below, Event, PauseReason};
 use crate::host::{Action, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
+use crate::snapshots::SNAPSHOT_AHEAD_BYTES;
 use backlog::{Backlog, ensure_backlog};
 use full_sync::{FullSyncs, cancel_stream, cancel_useless_snapshot};
 use refusal::log_refusal;
@@ -42,9 +43,6 @@ use shoal_store::snapshot::Snapshot;
 use shoal_store::{Keyspace, Layout};
 use std::io::IoSlice;
 use std::sync::Arc;
-
-/// If a replica has this much waiting output, the node takes no more bytes of the snapshot.
-const SNAPSHOT_AHEAD_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Primary {
@@ -67,11 +65,6 @@ impl Primary {
             seconds: 0,
             read_until: 0,
         }
-    }
-
-    /// A client that announces itself with REPLCONF.
-    pub fn greeting(&mut self, handle: Handle) -> &mut Replica {
-        self.replicas.entry(handle)
     }
 
     pub fn can_read_spool(&self, base: &Base) -> bool {

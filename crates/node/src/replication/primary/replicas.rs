@@ -246,7 +246,7 @@ impl ReplicaTable {
     }
 
     /// Returns a replica, and creates it if necessary.
-    pub(super) fn entry(&mut self, handle: Handle) -> &mut Replica {
+    pub fn entry(&mut self, handle: Handle) -> &mut Replica {
         self.all.entry(handle).or_default()
     }
 

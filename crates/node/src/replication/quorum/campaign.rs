@@ -22,17 +22,18 @@ const LATE_VOTERS_MS: u64 = 2000;
 const FETCH_START_MS: u64 = 3000;
 
 /// Whether a candidate may begin a new shard if no node knows one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Founding {
     /// Its data come from a time without a promise.
     AtOnce,
     /// It has just started. It may be new, or may have lost its files.
     IfNew,
     /// Only if all nodes of its shard in the cluster have reported.
+    #[default]
     Never,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Campaign {
     candidate: Candidate,
     founding: Founding,
@@ -56,18 +57,7 @@ impl Campaign {
     pub fn new(now: Monotonic, founding: Founding) -> Self {
         let patient_until =
             now.plus_ms(if founding == Founding::IfNew { DISCOVERY_MS + PATIENCE_MS } else { PATIENCE_MS });
-        Self {
-            candidate: Candidate::default(),
-            founding,
-            began_at: now,
-            fetch: None,
-            source: None,
-            won_at: None,
-            known_replicas: 0,
-            is_forced: false,
-            is_damaged: false,
-            patient_until,
-        }
+        Self { founding, began_at: now, patient_until, ..Self::default() }
     }
 
     pub fn candidate(&self) -> &Candidate {
