@@ -2,7 +2,8 @@
 //! options. `later-commands.json` holds the commands of later versions of Redis and Valkey that Shoal supports. Later
 //! subcommands are separate entries there, with the name `container|name`. `sentinel-commands.json` holds SENTINEL.
 //!
-//! A row has the fields of COMMAND INFO and COMMAND DOCS, and two more. `properties` are members of `Properties`. `handlers` are
+//! A row has the fields of COMMAND INFO and COMMAND DOCS, and four more. `properties` are members of `Properties`. `targets`
+//! and `join` name variants of `Targets` and `JoinKind`, for a command that needs several servers. `handlers` are
 //! paths such as `store::string::get::get`. They begin with `store`, `core` or `node`, and continue in that crate's `commands`.
 
 use serde_json::Value;
@@ -55,16 +56,7 @@ struct Row<'a> {
 
 impl Row<'_> {
     fn variant(&self) -> String {
-        let name = text(&self.json["name"]);
-        let mut variant = String::new();
-        for word in name.split(['|', '-', '_']) {
-            let mut letters = word.chars();
-            if let Some(first) = letters.next() {
-                variant.extend(first.to_uppercase());
-                variant.push_str(letters.as_str());
-            }
-        }
-        variant
+        camel_case(text(&self.json["name"]))
     }
 }
 
@@ -107,9 +99,12 @@ fn write_commands(out: &mut String, rows: &[Row]) {
         let flags = bits(&json["flags"], "Flags::", &[]);
         let categories = bits(&json["acl_categories"], "Categories::", &['@']);
         let properties = bits(&json["properties"], "Properties::", &[]);
+        let targets = format!("Targets::{}", camel_case(json["targets"].as_str().unwrap_or("one")));
+        let join = json["join"].as_str().map(|join| format!("(JoinKind::{})", camel_case(join)));
+        let targets = targets + &join.unwrap_or_default();
         let _ = writeln!(
             out,
-            "Command {{ properties: Properties({properties}), \
+            "Command {{ properties: Properties({properties}), targets: {targets}, \
              id: CommandId::{}, name: {name:?}, parent: {parent}, arity: {}, flags: Flags({flags}), \
              categories: Categories({categories}), first_key: {}, last_key: {}, key_step: {}, tips: &{:?}, since: {:?}, \
              group: {:?}, summary: {:?}, complexity: {:?}, doc_flags: &{:?}, deprecated_since: {:?}, replaced_by: {:?}, \
@@ -211,7 +206,7 @@ fn arguments(value: &Value) -> String {
     let mut out = String::from("[");
     for argument in list(value) {
         let flags = strings(&argument["flags"]);
-        let kind = text(&argument["type"]).split('-').map(capitalised).collect::<String>();
+        let kind = camel_case(text(&argument["type"]));
         let token = argument["token"].as_str().map_or("None".to_owned(), |token| format!("Some({token:?})"));
         let spec =
             argument["key_spec_index"].as_i64().map_or("None".to_owned(), |index| format!("Some({index})"));
@@ -231,6 +226,10 @@ fn arguments(value: &Value) -> String {
     }
     out.push(']');
     out
+}
+
+fn camel_case(name: &str) -> String {
+    name.split(['|', '-', '_']).map(capitalised).collect()
 }
 
 fn capitalised(word: &str) -> String {

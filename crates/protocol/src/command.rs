@@ -3,6 +3,7 @@
 //! Routing, ACL, documentation and checks use these rows. The data is generated from `commands.json` and
 //! `later-commands.json`. The table also lists commands that this program does not implement.
 
+use crate::join::{JoinKind, Targets};
 use std::fmt;
 
 /// A set of command flags.
@@ -239,6 +240,7 @@ pub struct Command {
     pub arity: i16,
     pub flags: Flags,
     pub properties: Properties,
+    pub targets: Targets,
     pub categories: Categories,
     /// The position of the first key, or 0 if there is none. This is the older form of key specifications.
     pub first_key: i16,

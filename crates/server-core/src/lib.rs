@@ -37,7 +37,7 @@ pub use host::{AclHost, CoreHost, LogLevel};
 pub use latency::{LatencyEvent, LatencyMonitor};
 pub use limits::{LINK_BUFFER_MAX_BYTES, UNCHECKED_OUTPUT_BYTES, is_over_limit};
 pub use names::Names;
-pub use places::{LINK_NAME, Place};
+pub use places::Place;
 pub use publish::FEED_NAME;
 pub use requests::{check_subscriber, not_for_subscribers};
 pub use service::{ClientService, LinkFailure, RequestStatus, ShutdownRequest};
@@ -45,6 +45,7 @@ pub use session::{
     ClientKind, Close, Identity, QUEUED_COMMAND_OVERHEAD_BYTES, ReplyMode, Restriction, Session,
     TrackingSummary, Transaction,
 };
+pub use shoal_protocol::join::LINK_NAME;
 pub use stats::{CommandStats, Rate, Stats};
 pub use subscriptions::{Channel, Subscribers, Subscriptions};
 pub use turn::{Committed, Io, Service, Turn, run_turn};

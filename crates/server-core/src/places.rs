@@ -13,11 +13,10 @@ use crate::clients::Handle;
 use crate::session::{Close, FilesLeft, Identity, Session};
 use shoal_acl::UserId;
 use shoal_protocol::command::{Categories, Flags};
+use shoal_protocol::join::LINK_NAME;
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request};
 use shoal_state_machine::Now;
 
-/// The name that a node gives its connections for forwarding and MIGRATE.
-pub const LINK_NAME: &str = "shoal-node";
 /// The time in which a connection must show its purpose.
 const UNUSED_MS: u64 = 1000;
 /// A further waiting connection replaces the oldest, so silent clients cannot keep nodes out.

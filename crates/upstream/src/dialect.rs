@@ -1,6 +1,6 @@
 //! The rules for connections to servers, and the texts of their errors. The old proxies differ in them.
 
-use crate::replies::Errors;
+use shoal_protocol::join::PartErrors;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkDialect {
@@ -53,7 +53,7 @@ pub struct RelayDialect {
     /// Whether the command table names the keys. The old proxies look only at the first one.
     pub finds_all_keys: bool,
     /// The errors of requests that are split between servers.
-    pub split_errors: Errors,
+    pub split_errors: PartErrors,
     /// Whether a refused EXEC ends its transaction, as in Redis.
     pub aborts_on_refused_exec: bool,
     /// Whether a subscriber gets an array for PING, as from Redis.
@@ -67,7 +67,7 @@ pub struct RelayDialect {
 impl RelayDialect {
     pub const SHOAL: Self = Self {
         finds_all_keys: true,
-        split_errors: Errors::Shown,
+        split_errors: PartErrors::Shown,
         aborts_on_refused_exec: true,
         has_subscriber_pong: true,
         cross_slot_error: None,

@@ -10,6 +10,7 @@ use crate::links::{Link, Links, Purpose};
 use crate::pool::{Pool, Server};
 use crate::replies::{Answer, error};
 use crate::settings::Settings;
+use shoal_protocol::join::Followup;
 use shoal_protocol::{Command, CommandId, OutputBuffer};
 use shoal_server_core::{ClientCore, Close, Handle};
 use shoal_state_machine::{Monotonic, Now, Rng};
@@ -37,6 +38,8 @@ pub(crate) struct State {
     limits_unread: bool,
     counters: Counters,
     events: VecDeque<Event>,
+    /// The further rounds that the relay has not sent yet. A client has at most one.
+    rounds: Vec<(Expected, Vec<Followup>)>,
 }
 
 /// The tables.
@@ -49,6 +52,7 @@ impl State {
             limits_unread: true,
             counters: Counters { monitors: Steps::for_all(&settings.monitors), ..Counters::default() },
             events: VecDeque::new(),
+            rounds: Vec::new(),
             settings,
         }
     }
@@ -244,11 +248,19 @@ impl State {
         let Some(session) = session.filter(|session| session.close != Close::Now) else { return };
         let client = &mut self.clients[to.client];
         let unread_bytes = session.output.len() + client.replies().bytes();
-        if client.answer(to, answer, &mut session.output) {
+        if let Some(followups) = client.answer(to, answer, &mut session.output) {
+            self.rounds.push((*expected, followups));
+        } else if client.has_ended() {
             session.close = Close::AfterReply;
         }
         core.clients.mark_pending(to.client);
         self.limit_unread(core, to.client, unread_bytes);
+    }
+
+    /// A request that needs a further round, and the requests of that round.
+    #[inline]
+    pub fn take_round(&mut self) -> Option<(Expected, Vec<Followup>)> {
+        self.rounds.pop()
     }
 
     /// Answers a request or a part with an error that no server has sent.

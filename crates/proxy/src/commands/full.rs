@@ -2,9 +2,9 @@
 
 use super::Route;
 use shoal_protocol::command::COMMANDS;
+use shoal_protocol::join::Targets;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_upstream::Routes;
-use shoal_upstream::replies::JoinKind;
 
 #[derive(Debug)]
 pub struct FullRules(pub(super) Routes);
@@ -45,15 +45,11 @@ impl FullRules {
 
 /// The route of a command that looks for the cause of load on all servers.
 pub(super) fn route_of_survey(command: &Command) -> Option<Route> {
-    use CommandId as Id;
-    Some(match command.id {
-        Id::CommandlogGet | Id::HotkeysGet => Route::All(JoinKind::Lists),
-        Id::CommandlogLen => Route::All(JoinKind::Sum),
-        Id::CommandlogReset | Id::HotkeysStart | Id::HotkeysReset => Route::All(JoinKind::Status),
-        Id::HotkeysStop => Route::All(JoinKind::First),
-        Id::CommandlogHelp | Id::HotkeysHelp => Route::Any,
-        _ => return None,
-    })
+    match (command.targets, command.id) {
+        (Targets::Pool(join), _) => Some(Route::All(join)),
+        (_, CommandId::CommandlogHelp | CommandId::HotkeysHelp) => Some(Route::Any),
+        _ => None,
+    }
 }
 
 /// The route of a command that only a pool with one server accepts, or that concerns this server there.

@@ -10,8 +10,8 @@ pub use full::FullRules;
 pub use shoal_upstream::Route;
 
 use crate::config::{Access, CommandList, PoolConfig, ServersConfig};
+use shoal_protocol::join::JoinKind;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, errors};
-use shoal_upstream::replies::JoinKind;
 
 /// The permitted numbers of words and the route of a command.
 #[derive(Clone, Copy, Debug)]

@@ -3,8 +3,8 @@
 use super::{ListedRules, Route, Rule};
 use crate::config::Access;
 use crate::config::predixy::CustomCommand;
+use shoal_protocol::join::JoinKind;
 use shoal_protocol::{ErrorReply, Request};
-use shoal_upstream::replies::JoinKind;
 
 const ANY: usize = usize::MAX;
 
@@ -75,7 +75,7 @@ fn add_writes(rules: &mut ListedRules) {
     );
     add("punsubscribe unsubscribe", 1..=ANY, Route::Subscription);
     add("psubscribe subscribe", 2..=ANY, Route::Subscription);
-    add("script", 2..=ANY, Route::All(JoinKind::Equal));
+    add("script", 2..=ANY, Route::All(JoinKind::Any));
     add("del touch unlink", 2..=ANY, Route::Split(JoinKind::Sum));
     add("sort bitfield", 2..=ANY, key);
     add("spop zpopmax zpopmin", 2..=3, key);

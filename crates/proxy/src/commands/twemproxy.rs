@@ -5,8 +5,8 @@
 
 use super::{ListedRules, Route};
 use crate::config::Access;
+use shoal_protocol::join::JoinKind;
 use shoal_protocol::{Command, ErrorReply, Request, errors};
-use shoal_upstream::replies::JoinKind;
 
 const ANY: usize = usize::MAX;
 

@@ -1,6 +1,6 @@
 //! The rules and texts that the clients and operators of a pool expect. The format of the file chooses them.
 
-use shoal_upstream::replies::Errors;
+use shoal_protocol::join::PartErrors;
 use shoal_upstream::{FailureText, LinkDialect, RelayDialect};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Dialect {
         },
         relay: RelayDialect {
             finds_all_keys: false,
-            split_errors: Errors::OneText,
+            split_errors: PartErrors::OneText,
             aborts_on_refused_exec: false,
             has_subscriber_pong: true,
             cross_slot_error: None,
@@ -84,7 +84,7 @@ impl Dialect {
         },
         relay: RelayDialect {
             finds_all_keys: false,
-            split_errors: Errors::Hidden,
+            split_errors: PartErrors::Hidden,
             aborts_on_refused_exec: false,
             has_subscriber_pong: false,
             cross_slot_error: None,

@@ -14,8 +14,11 @@ use crate::message::SlotCommand;
 use crate::slots::Slots;
 use crate::words::{Words, parse};
 use shoal_protocol::command::{Flags, Properties};
+use shoal_protocol::join::Targets;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, Request, keys};
+use shoal_protocol::{Command, CommandId, Request, encoded, keys};
+
+pub use shoal_protocol::encoded::{array_reply, integer_reply, is_null};
 
 /// An empty keyspace of the coordinator, with the usual handlers.
 pub trait Scratch {
@@ -95,8 +98,7 @@ type Planned = Result<Vec<u8>, Stop>;
 
 /// Whether a command concerns all keys of a database.
 pub fn uses_all_keys(command: &Command) -> bool {
-    use CommandId as Id;
-    matches!(command.id, Id::Keys | Id::Scan | Id::Dbsize | Id::Randomkey | Id::Flushall | Id::Flushdb)
+    matches!(command.targets, Targets::Database(_) | Targets::Cursor)
 }
 
 /// Whether a request is SORT with a pattern, which reads keys that it does not name.
@@ -239,10 +241,10 @@ impl<'a> PlanRun<'a, '_> {
             return Ok(self.last(|| vec![plan.variant(slot, plan.step.words.clone())])?.concat());
         }
         match plan.command.id {
-            _ if plan.keys.is_empty() => whole::run(self),
-            Id::Mget => split::values(self),
-            Id::Del | Id::Unlink | Id::Exists | Id::Touch => split::sum(self),
             Id::Mset | Id::Msetnx | Id::Msetex => split::set(self),
+            _ if let Targets::Keys(kind) = plan.command.targets => split::each_key(self, kind),
+            _ if let Targets::Database(kind) = plan.command.targets => whole::all_shards(self, kind),
+            Id::Scan => whole::scan(self),
             Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush => moves::element(self),
             Id::Smove => moves::member(self),
             Id::Lmpop | Id::Zmpop => moves::pop_first(self),
@@ -282,31 +284,7 @@ fn check<'a>(replies: impl IntoIterator<Item = &'a Vec<u8>>) -> Result<(), Stop>
     error.map_or(Ok(()), |error| Err(Stop::Next(Next::Reply(error.clone()))))
 }
 
-/// Whether a reply is one of the nulls of RESP2 and RESP3.
-pub fn is_null(reply: &[u8]) -> bool {
-    matches!(reply, b"$-1\r\n" | b"*-1\r\n" | b"_\r\n")
-}
-
 /// The value of an integer reply, or 0.
 pub fn integer(reply: &[u8]) -> i64 {
-    reply.strip_prefix(b":").and_then(|digits| parse(digits.trim_ascii_end())).unwrap_or(0)
-}
-
-pub fn integer_reply(value: i64) -> Vec<u8> {
-    format!(":{value}\r\n").into_bytes()
-}
-
-/// An array of encoded elements.
-pub fn array_reply(elements: &[impl AsRef<[u8]>]) -> Vec<u8> {
-    let mut reply = Vec::new();
-    write_line(&mut reply, b'*', elements.len());
-    elements.iter().for_each(|element| reply.extend_from_slice(element.as_ref()));
-    reply
-}
-
-/// Appends the first line of an aggregate.
-fn write_line(bytes: &mut Vec<u8>, kind: u8, length: usize) {
-    bytes.push(kind);
-    bytes.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
-    bytes.extend_from_slice(b"\r\n");
+    encoded::integer(reply).unwrap_or(0)
 }

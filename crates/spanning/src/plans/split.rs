@@ -1,32 +1,19 @@
 //! Commands whose keys do not depend on each other.
 
-use super::{Plan, PlanRun, Planned, Stop, array_reply, check, integer, integer_reply};
+use super::{Plan, PlanRun, Planned, Stop, check, integer, integer_reply};
 use crate::attempt::Call;
-use shoal_protocol::scanner::elements;
+use shoal_protocol::join::{Join, JoinKind, PartErrors};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{CommandId, errors};
 use std::collections::BTreeMap;
 
-/// MGET.
-pub(super) fn values(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+/// Sends each key to its slot, and joins the replies.
+pub(super) fn each_key(plan_run: &mut PlanRun<'_, '_>, kind: JoinKind) -> Planned {
     let plan = plan_run.plan;
     let replies = plan_run.last(|| parts(plan, 1))?;
-    check(replies)?;
-    let mut values: Vec<&[u8]> = vec![b"$-1\r\n"; plan.keys.len()];
-    for (indexes, reply) in by_slot(plan).into_values().zip(replies) {
-        for (index, value) in indexes.into_iter().zip(elements(reply).unwrap_or_default()) {
-            values[index - 1] = value;
-        }
-    }
-    Ok(array_reply(&values))
-}
-
-/// DEL, UNLINK, EXISTS and TOUCH.
-pub(super) fn sum(plan_run: &mut PlanRun<'_, '_>) -> Planned {
-    let plan = plan_run.plan;
-    let replies = plan_run.last(|| parts(plan, 1))?;
-    check(replies)?;
-    Ok(integer_reply(replies.iter().map(|reply| integer(reply)).sum()))
+    let places = |indexes: Vec<usize>| indexes.into_iter().map(|index| index as u32 - 1).collect();
+    let mut join = Join::of_keys(kind, by_slot(plan).into_values().map(places).collect(), PartErrors::Shown);
+    Ok(join.add_all(replies).into_reply())
 }
 
 /// MSET, MSETNX and MSETEX.

@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP. Each stream gets the command for itself.
 
-use super::{Plan, PlanRun, Planned, check, is_null, write_line};
+use super::{Plan, PlanRun, Planned, check, is_null};
 use crate::attempt::Call;
 use crate::message::SlotCommand;
 use crate::words::Words;
@@ -23,8 +23,7 @@ pub(super) fn read(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let Some(&kind) = found.first().and_then(|reply| reply.first()) else {
         return Ok(if plan.step.is_resp3 { b"_\r\n".to_vec() } else { b"*-1\r\n".to_vec() });
     };
-    let mut reply = Vec::new();
-    write_line(&mut reply, kind, found.len());
+    let mut reply = format!("{}{}\r\n", char::from(kind), found.len()).into_bytes();
     found.iter().for_each(|one| reply.extend_from_slice(one.get(b"*1\r\n".len()..).unwrap_or_default()));
     Ok(reply)
 }

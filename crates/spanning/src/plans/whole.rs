@@ -1,31 +1,34 @@
 //! Commands on all keys of a database.
 
-use super::{PlanRun, Planned, array_reply, check, integer, integer_reply, is_null};
+use super::{PlanRun, Planned};
 use crate::words::Words;
-use shoal_protocol::scanner::elements;
-use shoal_protocol::{CommandId, SlotCursor};
+use shoal_protocol::SlotCursor;
+use shoal_protocol::join::{Followup, Join, JoinKind, Joined, PartErrors};
 
 const INVALID_CURSOR: &[u8] = b"-ERR invalid cursor\r\n";
 
-pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+/// Asks each shard, and joins the replies.
+pub(super) fn all_shards(plan_run: &mut PlanRun<'_, '_>, kind: JoinKind) -> Planned {
     let plan = plan_run.plan;
-    if plan.command.id == CommandId::Scan {
-        return scan(plan_run);
-    }
     let shards = (plan_run.surroundings.shards)();
-    let replies =
-        plan_run.last(|| shards.iter().map(|&slot| plan.variant(slot, plan.step.words.clone())).collect())?;
-    check(replies)?;
-    Ok(match plan.command.id {
-        CommandId::Dbsize => integer_reply(replies.iter().map(|reply| integer(reply)).sum()),
-        CommandId::Keys => {
-            array_reply(&replies.iter().filter_map(|reply| elements(reply)).flatten().collect::<Vec<_>>())
-        }
-        _ => replies.iter().min_by_key(|reply| is_null(reply)).cloned().unwrap_or_default(),
-    })
+    let calls = || shards.iter().map(|&slot| plan.variant(slot, plan.step.words.clone())).collect();
+    let replies = plan_run.round(calls, kind != JoinKind::Ranked)?;
+    let mut join = Join::of_whole(kind, replies.len(), PartErrors::Shown);
+    let mut joined = join.add_all(replies);
+    let call = |followup: Followup| {
+        Some(plan.variant(*shards.get(followup.after_part as usize)?, Words::new(followup.words)))
+    };
+    loop {
+        joined = match joined {
+            Joined::Reply(reply) => return Ok(reply),
+            Joined::Round(round) => {
+                join.add_all(plan_run.last(|| round.into_iter().filter_map(call).collect())?)
+            }
+        };
+    }
 }
 
-fn scan(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+pub(super) fn scan(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
     let Some(cursor) = SlotCursor::parse(plan.word(1)) else { return Ok(INVALID_CURSOR.to_vec()) };
     let words = cursor.request(plan.step.words.iter().skip(2));

@@ -4,7 +4,8 @@ use super::own_links::OwnLinks;
 use super::wait::Wait;
 use crate::expected::Recipient;
 use crate::links::Lanes;
-use crate::replies::{Answer, Join, ReplyQueue};
+use crate::replies::{Answer, ReplyQueue};
+use shoal_protocol::join::{Followup, Join};
 use shoal_protocol::{Command, CommandId, OutputBuffer, Request};
 use shoal_state_machine::Monotonic;
 
@@ -198,12 +199,22 @@ impl Client {
         self.replies.reply(reply, output);
     }
 
-    /// Takes the answer to a request or to a part of it. Returns true if the connection must end now.
+    /// Takes the answer to a request or to a part of it. Returns the requests of a further round.
     #[inline]
-    pub(crate) fn answer(&mut self, to: &Recipient, answer: Answer<'_>, output: &mut OutputBuffer) -> bool {
+    pub(crate) fn answer(
+        &mut self,
+        to: &Recipient,
+        answer: Answer<'_>,
+        output: &mut OutputBuffer,
+    ) -> Option<Vec<Followup>> {
         let (Answer::Reply(reply) | Answer::Error(reply)) = answer;
         self.reply_bytes = Some(reply.len().max(self.reply_bytes() - self.reply_bytes() / 16));
-        self.replies.answer(to.number, to.part, answer, output);
+        self.replies.answer(to.number, to.part, answer, output)
+    }
+
+    /// Whether the connection must end now.
+    #[inline]
+    pub(crate) fn has_ended(&self) -> bool {
         self.is_ending && self.replies.is_empty()
     }
 
@@ -266,7 +277,10 @@ mod tests {
         let mut client = Client::default();
         let requests = [request(&mut client), request(&mut client)];
         client.end_with_last_reply();
-        let ends = requests.map(|to| client.answer(&to, Answer::Reply(b"+OK\r\n"), &mut OutputBuffer::new()));
+        let ends = requests.map(|to| {
+            client.answer(&to, Answer::Reply(b"+OK\r\n"), &mut OutputBuffer::new());
+            client.has_ended()
+        });
         assert_eq!(ends, [false, true]);
     }
 }

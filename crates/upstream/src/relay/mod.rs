@@ -31,10 +31,10 @@ use crate::expected::{Expected, Task};
 use crate::layout::View;
 use crate::link_choice;
 use crate::links::LinkId;
-use crate::replies::JoinKind;
 use crate::upstream::{Origin, Upstream};
 use pauses::{Attempt, Pauses};
 use sender::Sender;
+use shoal_protocol::join::JoinKind;
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{CommandId, ErrorReply, Request, errors};
 use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, not_for_subscribers};
@@ -245,6 +245,9 @@ impl RelayContext<'_> {
                 Origin::Tracking(client) => tracking::pass_invalidation(&mut sender, client, reply),
                 Origin::Source => from_source(self, reply),
             }
+        }
+        while let Some((expected, followups)) = self.upstream.state_mut().take_round() {
+            split::send_round(&mut self.parts().sender, now, expected, followups);
         }
     }
 

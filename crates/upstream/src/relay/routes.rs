@@ -1,7 +1,7 @@
 //! Chooses the servers that get a command. The command table decides, because it names the keys.
 
-use crate::replies::JoinKind;
 use shoal_protocol::command::{COMMANDS, Flags, KeyFlags};
+use shoal_protocol::join::{JoinKind, Targets};
 use shoal_protocol::{Command, CommandId, Request};
 
 /// The way of a request through a pool.
@@ -63,18 +63,6 @@ impl Route {
             }
             Id::ClusterKeyslot | Id::Readonly | Id::Readwrite | Id::Asking => Self::Here,
             Id::Time | Id::Lolwut | Id::ConfigGet => Self::Any,
-            Id::Del | Id::Unlink | Id::Exists | Id::Touch => Self::Split(JoinKind::Sum),
-            Id::Mget => Self::Split(JoinKind::Values),
-            Id::Mset => Self::Split(JoinKind::Status),
-            Id::Dbsize => Self::All(JoinKind::Sum),
-            Id::Keys => Self::All(JoinKind::Lists),
-            Id::Flushall | Id::Flushdb | Id::ScriptFlush | Id::FunctionFlush | Id::FunctionDelete => {
-                Self::All(JoinKind::Status)
-            }
-            Id::ScriptLoad | Id::FunctionLoad => Self::All(JoinKind::Equal),
-            Id::ScriptExists => Self::All(JoinKind::Every),
-            Id::Randomkey => Self::All(JoinKind::First),
-            Id::Scan => Self::Scan,
             _ if command.parent == Some(Id::Command) || command.id == Id::Command => Self::Any,
             Id::Watch | Id::Unwatch | Id::Multi | Id::Exec | Id::Discard => Self::Own,
             Id::Subscribe
@@ -85,6 +73,7 @@ impl Route {
             | Id::Sunsubscribe => Self::Subscription,
             Id::Publish | Id::Spublish => Self::Channels,
             _ if command.parent == Some(Id::Pubsub) => Self::Channels,
+            _ if let Some(route) = Self::to_several(command) => route,
             Id::Migrate => return None,
             Id::Xread | Id::Xreadgroup => Self::Keys,
             _ if command.flags.contains(Flags::ADMIN) => return None,
@@ -93,6 +82,16 @@ impl Route {
             }
             _ => return None,
         })
+    }
+
+    /// The route that the row names, if the command needs several shards.
+    fn to_several(command: &Command) -> Option<Self> {
+        match command.targets {
+            Targets::Keys(join) => Some(Self::Split(join)),
+            Targets::Database(join) | Targets::Shards(join) => Some(Self::All(join)),
+            Targets::Cursor => Some(Self::Scan),
+            Targets::One | Targets::Nodes(_) | Targets::Pool(_) => None,
+        }
     }
 
     /// Whether the client needs a connection that no other client uses.
@@ -112,8 +111,9 @@ impl Routes {
         if is_cluster {
             routes[CommandId::Spublish as usize] = Some(Route::Key(1));
             routes[CommandId::Clusterscan as usize] = Some(Route::Key(1));
-            routes[CommandId::PubsubShardchannels as usize] = Some(Route::All(JoinKind::Lists));
-            routes[CommandId::PubsubShardnumsub as usize] = Some(Route::All(JoinKind::Counts));
+            for command in CommandId::Pubsub.row().subcommands() {
+                routes[command.id as usize] = Route::to_several(command).or(Some(Route::Channels));
+            }
         }
         Self(routes)
     }

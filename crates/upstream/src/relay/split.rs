@@ -3,14 +3,18 @@
 use super::pauses::{Attempt, PauseCause};
 use super::sender::{Call, NO_SERVER, Sender};
 use crate::clients::Shape;
+use crate::encoded::encoded_words;
 use crate::expected::Expected;
 use crate::link_choice;
-use crate::replies::{Answer, CURSORS_PER_SERVER, Errors, Join, JoinKind, error};
+use crate::replies::{Answer, CURSORS_PER_SERVER, error};
+use shoal_protocol::join::{Followup, Join, JoinKind, PartErrors};
 use shoal_protocol::{OutputBuffer, Reply, Request, errors};
+use shoal_state_machine::Now;
 use std::collections::BTreeMap;
 
 /// The text of predixy for keys that a client cannot use.
 pub const DENIED: &str = "ERR auth permission deny";
+const SHARDS_CHANGED: &[u8] = b"-TRYAGAIN The shards have changed during the request\r\n";
 
 /// The connection to the server of a home, or the error if it has none that works.
 type Way = Result<usize, Vec<u8>>;
@@ -23,7 +27,7 @@ struct Part {
     is_denied: bool,
 }
 
-/// Sends a whole request to one server of each home.
+/// Sends a whole request to one server of each home. The home is the number of the part.
 pub(super) fn send_to_all(sender: &mut Sender<'_>, call: Call<'_>, kind: JoinKind) -> Attempt {
     let Call { client, request, .. } = call;
     let homes = sender.state.pool().all_homes();
@@ -32,15 +36,32 @@ pub(super) fn send_to_all(sender: &mut Sender<'_>, call: Call<'_>, kind: JoinKin
         return Ok(());
     }
     let links = links_to(sender, call, homes.iter().copied())?;
-    let expected = sender.expect(&call, Shape::Parts(Join::of_whole(kind, links.len())));
-    for (part, way) in homes.into_iter().zip(&links).enumerate() {
-        send_or_delay(sender, &call, expected.part(part), way, |output| request.write_to(output));
+    let expected = sender.expect(&call, Shape::Parts(Join::of_whole(kind, links.len(), PartErrors::Shown)));
+    for (home, way) in homes.into_iter().zip(&links) {
+        send_or_delay(sender, &call, expected.part(home), (home, way), |output| request.write_to(output));
     }
-    // A part that is held would run after later requests for its keys.
-    if sender.state.pool().is_cluster() {
+    // A part that is held, or a second round, would run after later requests for its keys.
+    if sender.state.pool().is_cluster() || kind == JoinKind::Ranked {
         sender.state.client_mut(client).wait_for_replies();
     }
     Ok(())
+}
+
+/// Sends the next round of a request to all servers. Its time limit counts from the first round.
+pub(super) fn send_round(sender: &mut Sender<'_>, now: Now, expected: Expected, followups: Vec<Followup>) {
+    let Sender { state, core, .. } = sender;
+    let homes = state.pool().all_homes();
+    for (part, Followup { after_part, words }) in followups.into_iter().enumerate() {
+        let expected = expected.part(part);
+        let home =
+            homes.iter().find(|&&home| home == after_part as usize).ok_or_else(|| SHARDS_CHANGED.to_vec());
+        match home.and_then(|&home| state.reach(home, false)) {
+            Ok(server) => {
+                link_choice::send_encoded(state, core, now, server, expected, &encoded_words(&words), false)
+            }
+            Err(error) => state.refuse(core, &expected, &error),
+        }
+    }
 }
 
 /// The ways to these homes. The error is the reason why the client must wait.
@@ -86,7 +107,7 @@ pub(super) fn scan(sender: &mut Sender<'_>, call: Call<'_>) -> Attempt {
         (2..request.len()).for_each(|index| request.write_word_to(index, output));
     };
     let kind = JoinKind::Page { server: place as u32, servers: homes.len() as u32 };
-    let expected = sender.expect(&call, Shape::Parts(Join::of_whole(kind, 1)));
+    let expected = sender.expect(&call, Shape::Parts(Join::of_whole(kind, 1, PartErrors::Shown)));
     send_or_delay(sender, &call, expected, (homes[place], &links[0]), write);
     Ok(())
 }
@@ -159,7 +180,8 @@ pub(super) fn send_parts(
         return Ok(());
     }
     let errors = sender.dialect.split_errors;
-    let is_one = errors != Errors::OneText && sender.state.pool().has_one_home() && !denied.contains(&true);
+    let is_one =
+        errors != PartErrors::OneText && sender.state.pool().has_one_home() && !denied.contains(&true);
     let parts = if is_one {
         Some(vec![Part { home: 0, places: Vec::new(), is_denied: false }])
     } else {
@@ -170,8 +192,8 @@ pub(super) fn send_parts(
         return Ok(());
     };
     let links = links_to(sender, call, parts.iter().map(|part| part.home))?;
-    if is_one || parts.len() == 1 && errors != Errors::Hidden {
-        let hides_errors = errors == Errors::OneText && parts[0].places.len() > 1;
+    if is_one || parts.len() == 1 && errors != PartErrors::Hidden {
+        let hides_errors = errors == PartErrors::OneText && parts[0].places.len() > 1;
         let expected =
             sender.expect(&call, if hides_errors { Shape::WholeWithOneError } else { Shape::Whole });
         send_or_delay(sender, &call, expected, (parts[0].home, &links[0]), |output| {
@@ -180,7 +202,7 @@ pub(super) fn send_parts(
         return Ok(());
     }
     let places = parts.iter().map(|part| part.places.clone()).collect();
-    let expected = sender.expect(&call, Shape::Parts(Join::new(kind, places, errors)));
+    let expected = sender.expect(&call, Shape::Parts(Join::of_keys(kind, places, errors)));
     for (index, (part, link)) in parts.iter().zip(&links).enumerate() {
         if part.is_denied {
             let error = format!("-{DENIED}\r\n");
@@ -200,5 +222,64 @@ fn write_part(request: &Request<'_>, places: &[u32], step: usize, output: &mut O
     for &place in places {
         let first = 1 + place as usize * step;
         (first..first + step).for_each(|index| request.write_word_to(index, output));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::Fixture;
+    use crate::{Relay, RelayContext, RelayDialect, Route};
+    use shoal_protocol::OwnedRequest;
+
+    /// Sends a ranked request to both servers, or gives the relay these replies of servers.
+    fn step(fixture: &mut Fixture, replies: &[(u16, &str)]) {
+        let Fixture { upstream, core, now, client, links, .. } = fixture;
+        let mut context = RelayContext { relay: &mut Relay::new(*now, RelayDialect::SHOAL), upstream, core };
+        let words = OwnedRequest::new(["FIND", "fish"]);
+        if replies.is_empty() {
+            let route = Route::All(JoinKind::Ranked);
+            let request = words.as_request();
+            context.run_by_route(Call {
+                now: *now,
+                client: *client,
+                command: None,
+                is_read: true,
+                route,
+                request,
+                restriction: &[],
+            });
+        }
+        for (port, reply) in replies {
+            context.link_input(*now, links[port].0, reply.as_bytes(), |_, _| {});
+        }
+        fixture.wait_ms(0);
+    }
+
+    fn candidates(ranks_and_ids: [&str; 4]) -> String {
+        let list = String::from_utf8(encoded_words(&ranks_and_ids)).unwrap();
+        format!("*3\r\n:3\r\n*1\r\n$5\r\nFETCH\r\n{list}")
+    }
+
+    #[test]
+    fn a_second_round_goes_to_the_shards_of_the_winners() {
+        let mut fixture = Fixture::new();
+        step(&mut fixture, &[]);
+        assert_eq!([fixture.output(1), fixture.output(2)], ["FIND fish", "FIND fish"]);
+        step(&mut fixture, &[(2, &candidates(["1", "a", "3", "c"])), (1, &candidates(["2", "b", "4", "d"]))]);
+        assert_eq!([fixture.output(0), fixture.output(1), fixture.output(2)], ["", "FETCH b", "FETCH a c"]);
+        step(&mut fixture, &[(1, "*1\r\n+B\r\n"), (2, "*2\r\n+A\r\n+C\r\n")]);
+        assert_eq!(fixture.output(0), "+A +B +C");
+    }
+
+    #[test]
+    fn a_second_round_fails_if_the_shards_have_changed() {
+        let mut fixture = Fixture::new();
+        step(&mut fixture, &[]);
+        step(&mut fixture, &[(2, &candidates(["1", "a", "2", "b"]))]);
+        fixture.view(1);
+        step(&mut fixture, &[(1, &candidates(["3", "c", "4", "d"]))]);
+        step(&mut fixture, &[(1, "*1\r\n+C\r\n")]);
+        assert!(fixture.output(0).starts_with("-TRYAGAIN "));
     }
 }

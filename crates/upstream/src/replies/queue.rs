@@ -6,9 +6,9 @@
 //!             ▲ first: its reply goes directly to the output of the client
 //! ```
 
-use super::join::PART_FAILED;
-use super::{Join, error};
+use super::error;
 use shoal_protocol::OutputBuffer;
+use shoal_protocol::join::{Followup, Join, Joined, PART_FAILED};
 use std::collections::VecDeque;
 
 /// The capacity that an empty queue keeps.
@@ -97,10 +97,17 @@ impl ReplyQueue {
     }
 
     /// Takes the answer to a request or to one of its parts. Writes it to the output as soon as all earlier ones are there.
+    /// Returns the requests of a further round, if the reply needs one.
     #[inline]
-    pub fn answer(&mut self, number: u64, part: u32, answer: Answer<'_>, output: &mut OutputBuffer) {
+    pub fn answer(
+        &mut self,
+        number: u64,
+        part: u32,
+        answer: Answer<'_>,
+        output: &mut OutputBuffer,
+    ) -> Option<Vec<Followup>> {
         let index = number.wrapping_sub(self.first) as usize;
-        let Some(entry) = self.entries.get_mut(index) else { return };
+        let entry = self.entries.get_mut(index)?;
         let joined;
         let reply = match (entry, answer) {
             (Entry::WaitingForAll, Answer::Reply([b'-', ..])) => {
@@ -113,16 +120,18 @@ impl ReplyQueue {
                     Answer::Reply(reply) => join.add(part, reply),
                     Answer::Error(error) => join.fail(error),
                 };
-                let Some(whole) = whole else { return };
-                joined = whole;
+                joined = match whole? {
+                    Joined::Reply(reply) => reply,
+                    Joined::Round(followups) => return Some(followups),
+                };
                 &joined
             }
-            (Entry::Ready(_), _) => return,
+            (Entry::Ready(_), _) => return None,
         };
         if index > 0 {
             self.ready_bytes += reply.len();
             self.entries[index] = Entry::Ready(reply.to_vec());
-            return;
+            return None;
         }
         output.extend(reply);
         self.pop_front();
@@ -135,6 +144,7 @@ impl ReplyQueue {
             assert!(self.ready_bytes == 0, "a reply has left the queue without being sent");
             self.entries.shrink_to(KEPT_ENTRIES);
         }
+        None
     }
 
     fn pop_front(&mut self) {
@@ -146,14 +156,15 @@ impl ReplyQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replies::{Errors, JoinKind};
+    use shoal_protocol::join::{JoinKind, PartErrors};
 
     #[test]
     fn replies_leave_in_the_order_of_the_requests() {
         let mut queue = ReplyQueue::default();
         let mut output = OutputBuffer::new();
         let first = queue.expect();
-        let second = queue.expect_parts(Join::new(JoinKind::Sum, vec![vec![0], vec![1]], Errors::OneText));
+        let second =
+            queue.expect_parts(Join::of_keys(JoinKind::Sum, vec![vec![0], vec![1]], PartErrors::OneText));
         let third = queue.expect();
         queue.reply(b"+PONG\r\n", &mut output);
         for (number, part, answer, expected) in [

@@ -13,7 +13,6 @@ use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
 use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check_subscriber};
 use shoal_state_machine::Now;
-use shoal_upstream::replies::JoinKind;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
 
 /// The place where a request runs.
@@ -44,7 +43,6 @@ pub(super) fn routes() -> Routes {
             Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
             Id::Pfdebug => Some(Route::Keys),
             Id::Clusterscan => continue,
-            Id::FunctionRestore => Some(Route::All(JoinKind::Status)),
             _ if Route::of(command).is_none() => Some(Route::Here),
             _ => continue,
         };
