@@ -17,10 +17,7 @@ pub enum Rule {
     PinSlots,
 }
 
-#[cfg(feature = "testing")]
-thread_local! {
-    static WAIVED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
-}
+shoal_state_machine::waivable!(Rule);
 
 impl Rule {
     pub const ALL: [Self; 6] = [
@@ -31,22 +28,4 @@ impl Rule {
         Self::CommitFirst,
         Self::PinSlots,
     ];
-
-    /// Always true, except inside [`Rule::without`].
-    #[inline]
-    pub fn applies(self) -> bool {
-        #[cfg(feature = "testing")]
-        return WAIVED.get() != Some(self);
-        #[cfg(not(feature = "testing"))]
-        true
-    }
-
-    /// Runs a test in which the nodes of this thread ignore the rule.
-    #[cfg(feature = "testing")]
-    pub fn without<R>(self, test: impl FnOnce() -> R) -> R {
-        let outer = WAIVED.replace(Some(self));
-        let result = test();
-        WAIVED.set(outer);
-        result
-    }
 }

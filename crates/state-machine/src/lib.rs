@@ -8,6 +8,7 @@
 mod random;
 mod time;
 mod timers;
+mod waiver;
 
 pub use random::Rng;
 pub use time::{Monotonic, Now};
