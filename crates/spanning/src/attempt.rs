@@ -370,6 +370,12 @@ impl Attempt {
     }
 
     fn decide(&mut self) {
+        let mut others = self.branches.iter().enumerate().filter(|&(index, _)| self.home() != Some(index));
+        assert!(
+            others.all(|(_, branch)| matches!(branch.stage, Stage::Prepared | Stage::Ended))
+                && !self.is_waiting(),
+            "the home would decide before the others are prepared"
+        );
         self.phase = Phase::Deciding;
         if let Some(home) = self.home() {
             let others = self.prepared().into_iter().map(|(_, slot)| slot).collect();
@@ -399,6 +405,7 @@ impl Attempt {
     }
 
     fn end_branches(&mut self, failure: Failure) {
+        assert!(!matches!(self.phase, Phase::Committing | Phase::Ended(None)), "a committed span is aborted");
         for branch in &mut self.branches {
             branch.awaited.clear();
             if matches!(std::mem::replace(&mut branch.stage, Stage::Ended), Stage::Locked | Stage::Prepared) {

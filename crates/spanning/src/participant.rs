@@ -204,7 +204,7 @@ impl<W> Participant<W> {
         branch.kept = branch.work.take();
         let slots = branch.slots.clone();
         let changes = std::mem::take(&mut branch.changes);
-        self.ledger.apply(Record::Prepared { id, home, slots, changes });
+        self.record_first(Record::Prepared { id, home, slots, changes });
         Ok(self.ledger.find(id))
     }
 
@@ -225,7 +225,7 @@ impl<W> Participant<W> {
         let commit =
             Commit { changes: std::mem::take(&mut branch.changes), record, work: branch.work.take() };
         match &commit.record {
-            Some(record) => drop(self.ledger.apply(record.clone())),
+            Some(record) => self.record_first(record.clone()),
             None => drop(self.branches.remove(&id)),
         }
         self.has_room = true;
@@ -273,16 +273,29 @@ impl<W> Participant<W> {
         branch.into_iter().for_each(|branch| branch.heard_at = now);
     }
 
+    /// The branch that PREPARE or DECIDE ends.
     fn complete_branch(
         &mut self,
         connection: Connection,
         id: SpanId,
         steps: usize,
     ) -> Result<&mut Branch<W>, Refusal> {
-        if self.branch(connection, id)?.steps != steps {
+        if self.branch(connection, id)?.steps != steps || self.ledger.find(id).is_some() {
             self.end_branch(id);
         }
+        assert!(self.has_its_locks(id), "the changes of a branch have no exclusive locks");
         self.branch(connection, id)
+    }
+
+    fn has_its_locks(&self, id: SpanId) -> bool {
+        self.branches.get(&id).filter(|branch| branch.has_changes()).is_none_or(|branch| {
+            let mut others = self.branches.iter().filter(|(other, _)| **other != id);
+            !branch.is_shared && others.all(|(_, other)| !other.slots.intersects(&branch.slots))
+        })
+    }
+
+    fn record_first(&mut self, record: Record) {
+        assert!(self.ledger.apply(record).is_none(), "the record of a span has changed");
     }
 
     fn end_branch(&mut self, id: SpanId) -> Option<Branch<W>> {

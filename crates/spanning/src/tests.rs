@@ -258,3 +258,13 @@ fn messages_survive_their_encoding() {
         assert_eq!(Message::parse(&OwnedRequest::new(line.split(' ')).as_request()), None, "{line}");
     }
 }
+
+#[test]
+fn a_branch_cannot_replace_the_record_of_its_span() {
+    let mut participant = Participant::default();
+    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
+    participant.branch(1, ID).unwrap().add_queued(vec![SlotCommand::new(0, ["SET", "a", ""])]).unwrap();
+    participant.apply(Record::Decided { id: ID, home: 5, others: Slots::one(105) });
+    assert_eq!(participant.prepare(1, ID, 2, 105), Err(Refusal::Lost));
+    assert!(participant.ask(ID), "the decision stays");
+}
