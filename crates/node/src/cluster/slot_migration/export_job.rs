@@ -218,9 +218,7 @@ impl ExportJob {
         self.carry_out(below, outputs);
         if self.is_over_limit {
             self.input(below, ExportInput::Abort(TOO_MANY_CHANGES));
-        } else if self.waits_for_output()
-            && below.dataset().spans.pinned().iter().any(|slot| self.facts.set.contains(slot))
-        {
+        } else if self.waits_for_output() && self.is_pinned(below) {
             let now = below.now.monotonic;
             let since = self.draining.map_or(now, |(since, _)| since);
             self.draining = Some((since, now.plus_ms(DRAIN_LOOK_MS)));
@@ -231,6 +229,11 @@ impl ExportJob {
             self.draining = None;
             waiting.into_iter().for_each(|waiting| self.input(below, ExportInput::Waiting(waiting)));
         }
+    }
+
+    /// Whether a span has a lock or a decision in one of the slots.
+    fn is_pinned(&self, below: &Below<'_>) -> bool {
+        below.dataset().spans.pinned().iter().any(|slot| self.facts.set.contains(slot))
     }
 
     pub fn see_view(&mut self, below: &mut Below<'_>, view: &ClusterView) {
@@ -352,6 +355,7 @@ impl ExportJob {
                 }
                 ExportOutput::CancelSnapshot => {}
                 ExportOutput::PauseWrites => {
+                    assert!(!self.is_pinned(below), "a locked slot would move");
                     (self.hold, self.facts.paused_ms) = (Some(Hold::Writes), Some(below.now.unix_ms()));
                 }
                 ExportOutput::PauseAll => {
