@@ -545,7 +545,7 @@ const HELP: &[&str] = &[
     "SET-ACTIVE-EXPIRE <0|1>",
     "    Delete expired keys in the background, or only on access.",
     "SET-DISABLE-DENY-SCRIPTS <0|1>",
-    "    Accepted without effect.",
+    "    With 1, scripts can call every command.",
     "SET-SKIP-CHECKSUM-VALIDATION <0|1>",
     "    Whether RESTORE leaves checksums unchecked.",
     "SLEEP <seconds>",

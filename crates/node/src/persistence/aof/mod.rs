@@ -3,7 +3,7 @@
 //! ```text
 //! Off ──CONFIG SET appendonly yes──▶ Starting ──the base is written──▶ On
 //!                                       │ commands go to a file that        │ a rewrite opens a new file of commands when the
-//!                                       │ the manifest does not name yet    │ child forks; after the new base is written, the
+//!                                       │ the manifest does not name yet    │ snapshot begins; after the base is written, the
 //!  ◀──────── CONFIG SET appendonly no ──┴───────────────────────────────────┘ older files are deleted
 //! ```
 //!
@@ -12,8 +12,8 @@
 //! BGREWRITEAOF, growth, `CONFIG SET appendonly yes` and a failed sync start a rewrite:
 //!
 //! 1. The node adds a new file of commands to the manifest. Without a valid base, it uses the temporary file.
-//! 2. A forked child writes and syncs the dataset.
-//! 3. The node renames the child's file. The manifest then lists only the new base and commands.
+//! 2. The thread of a snapshot, or a forked child, writes and syncs the dataset.
+//! 3. The node renames that file. The manifest then lists only the new base and commands.
 //! 4. The node deletes the old files.
 //!
 //! After a failure, the old base and all files of commands stay valid. From the third failure in a row on, automatic rewrites
