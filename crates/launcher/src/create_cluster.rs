@@ -5,15 +5,19 @@
 //! `config.sh` from the working directory and passes the settings to this program in environment variables. Unlike the
 //! original, this program waits until the nodes answer or have ended. Its exit code is 0 only on success.
 
-use super::plan::BUS_PORT_OFFSET;
-use super::{Failure, connect, ports, run, say};
 use shoal_client::{Client, ClientError};
+use shoal_cluster::config::BUS_PORT_OFFSET;
 use std::env::VarError;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+
+use crate::connection::connect;
+use crate::error::Failure;
+use crate::ports;
+use crate::progress::say;
 
 /// The timeout for nodes to answer after the start, and to end after a stop.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -87,7 +91,7 @@ type Cli = fn(Vec<OsString>) -> i32;
 pub fn create_cluster_main(arguments: Vec<OsString>, cli: Cli) -> i32 {
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let settings = Settings::read(&|name| std::env::var(name));
-    run("create-cluster", Ok((settings, words, cli)), |(settings, words, cli)| {
+    crate::run("create-cluster", Ok((settings, words, cli)), |(settings, words, cli)| {
         carry_out(settings.as_ref()?, words, *cli)
     })
 }

@@ -4,25 +4,26 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use super::Failure;
 use shoal_system::signals::Signals;
+
+use crate::error::Failure;
 
 const STANDARD_OUTPUT: i32 = 1;
 
 /// The progress display on the standard error. On a terminal, one line changes. Elsewhere, each phase prints one line.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     is_terminal: bool,
     phase: String,
     is_line_open: bool,
 }
 
 impl Progress {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { is_terminal: io::stderr().is_terminal(), phase: String::new(), is_line_open: false }
     }
 
-    pub(super) fn show(&mut self, phase: &str, detail: &str) {
+    pub(crate) fn show(&mut self, phase: &str, detail: &str) {
         let is_new = self.phase != phase;
         if is_new {
             self.end();
@@ -40,7 +41,7 @@ impl Progress {
     }
 
     /// Ends the changing line.
-    pub(super) fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         if std::mem::take(&mut self.is_line_open) {
             let _ = writeln!(io::stderr());
         }
@@ -50,7 +51,7 @@ impl Progress {
 
 /// Detects SIGINT and SIGTERM while the launcher waits.
 #[derive(Debug)]
-pub(super) struct Interrupt {
+pub(crate) struct Interrupt {
     signals: Signals,
     wakes: UnixStream,
     /// Whether a wait has seen a stop signal. All later waits then end at once.
@@ -58,7 +59,7 @@ pub(super) struct Interrupt {
 }
 
 impl Interrupt {
-    pub(super) fn install() -> Result<Self, Failure> {
+    pub(crate) fn install() -> Result<Self, Failure> {
         let installed =
             Signals::install(|text| shoal_system::write_descriptor(STANDARD_OUTPUT, text.as_bytes()))
                 .and_then(|(signals, wakes)| {
@@ -69,7 +70,7 @@ impl Interrupt {
     }
 
     /// Waits for this time or until a stop signal arrives. Returns whether a signal arrived.
-    pub(super) fn wait(&mut self, time: Duration) -> bool {
+    pub(crate) fn wait(&mut self, time: Duration) -> bool {
         let deadline = Instant::now() + time;
         loop {
             self.has_arrived |= self.signals.take_stop().is_some();
@@ -85,7 +86,12 @@ impl Interrupt {
     }
 
     /// Works like [`Self::wait`], but returns an error after a stop signal.
-    pub(super) fn pause(&mut self, time: Duration) -> Result<(), Failure> {
+    pub(crate) fn pause(&mut self, time: Duration) -> Result<(), Failure> {
         if self.wait(time) { Err("interrupted.".into()) } else { Ok(()) }
     }
+}
+
+pub(crate) fn say(text: &str) {
+    let mut out = io::stdout().lock();
+    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

@@ -18,7 +18,7 @@ const SCRIPT_TIME: Duration = Duration::from_secs(10);
 
 /// The times count from the signal.
 #[derive(Debug, Default)]
-pub(super) struct Stopping {
+pub(crate) struct Stopping {
     looked_at: Duration,
     told_at: Duration,
     /// The first of the answers in a row that show no shutdown.
@@ -26,7 +26,7 @@ pub(super) struct Stopping {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(crate) enum News {
     /// The node takes time for this work.
     Works(&'static str),
     /// The node continues to run, for this reason.
@@ -35,7 +35,7 @@ pub(super) enum News {
 
 impl Stopping {
     /// Looks at the node, if that is due. `connect` returns `None` if the node does not answer.
-    pub(super) fn review(
+    pub(crate) fn review(
         &mut self,
         elapsed: Duration,
         connect: impl FnOnce() -> Option<Client>,
@@ -71,7 +71,7 @@ impl Stopping {
 }
 
 /// Makes a node end although it cannot save. Returns whether it has accepted that.
-pub(super) fn force(client: Option<Client>) -> bool {
+pub(crate) fn force(client: Option<Client>) -> bool {
     client.is_some_and(|mut client| {
         let outcome = match client.run(&["SHUTDOWN", "FORCE"]) {
             Err(error) if is_busy(&error) => client.run(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]),
@@ -82,7 +82,7 @@ pub(super) fn force(client: Option<Client>) -> bool {
 }
 
 /// The advice after a refusal. `option` selects the directory.
-pub(super) fn advice(option: &str) -> String {
+pub(crate) fn advice(option: &str) -> String {
     format!(
         "Remove the cause, and repeat the command. `shoal down --force{option}` stops such a node without saving. That \
          loses the changes that no other node has."

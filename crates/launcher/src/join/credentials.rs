@@ -8,7 +8,8 @@ use shoal_protocol::secret_text::SecretText;
 
 use super::common::Common;
 use super::machine::Machine;
-use crate::{Failure, say};
+use crate::error::Failure;
+use crate::progress::say;
 
 const SECRETS: [&str; 2] = ["cluster-secret", "cluster-secret-previous"];
 const PASSWORD: &str = "requirepass";

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use super::machine::{Machine, SUPERVISOR_FILE, is_marked};
 use super::options::JoinOptions;
-use crate::directory::Lock;
-use crate::{Failure, say};
+use crate::error::Failure;
+use crate::local::directory::Lock;
+use crate::progress::say;
 
 pub(super) struct Home {
     path: PathBuf,

@@ -20,8 +20,9 @@ use super::common::{COMMON_FILE, Common};
 use super::options::{JoinOptions, NODES_MAX};
 use super::others;
 use super::share::{self, Held};
-use crate::Failure;
-use crate::directory::Lock;
+use crate::connection::password;
+use crate::error::Failure;
+use crate::local::directory::Lock;
 
 const MARK_FILE: &str = "shoal.join";
 const MARK_VERSION: u64 = 1;
@@ -290,7 +291,7 @@ fn saved_port() -> Option<u64> {
 
 /// The port of the node whose directory was copied to that of this port.
 fn original_of(port: u16) -> Option<u16> {
-    let saved = |port: u16| crate::identity::read(Path::new(&port.to_string()))?.myself().cloned();
+    let saved = |port: u16| crate::local::identity::read(Path::new(&port.to_string()))?.myself().cloned();
     let own = saved(port)?;
     let original = own.bus_port.checked_sub(10_000).filter(|original| *original != port)?;
     (saved(original)?.id == own.id).then_some(original)
@@ -316,7 +317,7 @@ fn forget_original(config: &Path) -> io::Result<()> {
 /// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started. A refusal shows in later replies.
 pub(super) fn log_in(client: &mut Client, common: &Common) -> Result<(), ClientError> {
     let user = std::env::var_os(USER_VARIABLE).map(OsString::into_encoded_bytes);
-    let logins = [(user, crate::password()), (None, common.value("requirepass"))];
+    let logins = [(user, password()), (None, common.value("requirepass"))];
     for (user, password) in logins.into_iter().filter_map(|(user, password)| Some((user, password?))) {
         match client
             .run(&Vec::from_iter([Some(b"AUTH".to_vec()), user, Some(password)].into_iter().flatten()))

@@ -26,12 +26,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::{Failure, say};
+use shoal_client::wait_for;
+
+use crate::error::Failure;
+use crate::progress::say;
 use home::Home;
 use machine::Machine;
 use options::{DETACHED_VARIABLE, JoinOptions};
 use report::Report;
-use shoal_client::wait_for;
 
 pub(crate) use machine::is_marked as owns;
 pub(crate) use options::{help, is_requested, parse as options};

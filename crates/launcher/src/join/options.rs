@@ -11,7 +11,7 @@ use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::{SecretText, warning_about};
 
 use super::common::Common;
-use crate::Failure;
+use crate::error::Failure;
 
 pub(super) const SECRET_VARIABLE: &str = "SHOAL_CLUSTER_SECRET";
 const PASSWORD_VARIABLE: &str = "SHOAL_PASSWORD";

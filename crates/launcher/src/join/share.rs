@@ -10,7 +10,7 @@ use shoal_planner::verdict::Remark;
 use super::common::Common;
 use super::machine::Machine;
 use super::report::Report;
-use crate::say;
+use crate::progress::say;
 
 pub(super) const DIRECTIVE: &str = "maxmemory-servers";
 /// The data must fill less than this part of the new limit, in percent. A fuller node would get a warning.

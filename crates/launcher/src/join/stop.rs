@@ -9,8 +9,9 @@ use shoal_client::wait_for;
 
 use super::machine::{Machine, signal};
 use super::report::Report;
+use crate::error::Failure;
+use crate::progress::say;
 use crate::stopping::{self, News, Stopping};
-use crate::{Failure, say};
 
 /// The time limit for one node to hand over and to save its data.
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);

@@ -15,7 +15,8 @@ use super::machine::{Machine, signal};
 use super::options::{JoinOptions, SECRET_VARIABLE};
 use super::report::Report;
 use super::{credentials, stop};
-use crate::{Failure, say};
+use crate::error::Failure;
+use crate::progress::say;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::Failure;
+use shoal_cluster::nodes_conf::NodesConf;
+
 use super::directory::DataDirectory;
 use super::plan::Plan;
-use shoal_cluster::nodes_conf::NodesConf;
+use crate::error::Failure;
 
 /// The files with the identity and the data of a node.
 const FILES: [&str; 7] = [
@@ -53,7 +54,7 @@ pub(super) fn set_aside_lost(
     Ok(done)
 }
 
-pub(super) fn read(node_path: &Path) -> Option<NodesConf> {
+pub(crate) fn read(node_path: &Path) -> Option<NodesConf> {
     let text = fs::read_to_string(node_path.join("nodes.conf")).ok()?;
     NodesConf::parse(&text).ok()?.filter(|_| !NodesConf::is_cut_off(&text))
 }

@@ -11,11 +11,12 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
+use shoal_system::facts::is_ending;
+
 use super::directory::DataDirectory;
 use super::options::ConsoleOptions;
 use super::plan::Plan;
-use rustix::process::{Pid, Signal, kill_process};
-use shoal_system::facts::is_ending;
 
 const PID_FILE: &str = "pid";
 const OUTPUT_FILE: &str = "output";

@@ -1,7 +1,8 @@
 //! The size and the ports of a cluster. This module has no side effects.
 
-pub(super) use shoal_cluster::config::BUS_PORT_OFFSET;
 use std::fmt;
+
+use shoal_cluster::config::BUS_PORT_OFFSET;
 
 /// The difference between the port for plain clients and the client port of a node.
 const FORWARDING_PORT_OFFSET: u16 = 1000;

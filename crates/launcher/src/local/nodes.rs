@@ -9,15 +9,20 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::Pid;
+use shoal_client::ClientError;
+use shoal_cluster::config::BUS_PORT_OFFSET;
+use shoal_protocol::info::info_field;
+
 use super::directory::DataDirectory;
 use super::options::UpOptions;
 use super::plan::Plan;
-use super::progress::{Interrupt, Progress};
-use super::stopping::{self, News, Stopping};
-use super::{Failure, connect, ports, say, settings};
-use rustix::process::Pid;
-use shoal_client::ClientError;
-use shoal_protocol::info::info_field;
+use super::settings;
+use crate::connection::connect;
+use crate::error::Failure;
+use crate::ports;
+use crate::progress::{Interrupt, Progress, say};
+use crate::stopping::{self, News, Stopping};
 
 /// The description of a process that has ended with success.
 pub(super) const STOPPED: &str = "has stopped";
@@ -203,7 +208,7 @@ impl<'a> Nodes<'a> {
     }
 
     fn bus_port(&self, port: u16) -> Option<u16> {
-        self.plan.is_cluster().then(|| ports::configured_bus_port(self.directory, port))
+        self.plan.is_cluster().then(|| configured_bus_port(self.directory, port))
     }
 
     /// Names the nodes with another bus port than usual.
@@ -393,6 +398,14 @@ fn describe(status: ExitStatus) -> String {
         (None, Some(signal)) => format!("was killed by signal {signal}"),
         (None, None) => "has ended".into(),
     }
+}
+
+/// The bus port in the configuration of a node.
+fn configured_bus_port(directory: &DataDirectory, port: u16) -> u16 {
+    let text = std::fs::read(directory.config_path(port)).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let own = text.lines().rev().find_map(|line| line.strip_prefix("cluster-port ")?.trim().parse().ok());
+    own.filter(|own| *own != 0).unwrap_or(port.saturating_add(BUS_PORT_OFFSET))
 }
 
 #[cfg(test)]

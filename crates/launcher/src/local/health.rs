@@ -1,14 +1,15 @@
 //! Describes the nodes for the planner. Its verdict is that of `shoal status`, and its findings say what a start waits for.
 
-use super::group;
-use super::plan::Plan;
-use super::survey::{Answer, NodeReport, Role};
 use shoal_planner::facts::Form;
 use shoal_planner::findings::{Level, Problem, Weakness, unfolded};
 use shoal_planner::verdict::{self, Remark, Topic};
 use shoal_planner::{Layout, Node, NodeFault, Observation, Place, Verdict};
 use shoal_protocol::cluster_nodes::{self, ranges};
 use shoal_protocol::slot::SLOT_COUNT;
+
+use super::group;
+use super::plan::Plan;
+use super::survey::{Answer, NodeReport, Role};
 
 /// The kinds of problems, in the order in which the launcher names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,14 +1,15 @@
 //! The nodes that the user has added to a cluster or a group. The launcher shows them, but neither starts nor stops them.
 
-use super::directory::DataDirectory;
-use super::nodes::running;
-use super::plan::Plan;
-use super::survey::{self, NodeReport};
-use super::{connect, connect_to, group};
 use shoal_client::{Address, Client, ClientError};
 use shoal_protocol::cluster_nodes::parse_node;
 use std::collections::BTreeSet;
 use std::{fmt, fs};
+
+use super::directory::DataDirectory;
+use super::plan::Plan;
+use super::survey::{self, NodeReport};
+use super::{group, nodes};
+use crate::connection::{connect, connect_to};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Added {
@@ -36,7 +37,7 @@ pub(super) fn find(directory: &DataDirectory, plan: &Plan) -> BTreeSet<Added> {
     };
     let mut found: BTreeSet<Added> = if plan.is_cluster() {
         let ask = |(port, _)| connect(port).ok()?.text(&["CLUSTER", "NODES"]).ok();
-        let text = running(directory, plan)
+        let text = nodes::running(directory, plan)
             .into_iter()
             .find_map(ask)
             .or_else(|| plan.ports().find_map(|port| read(port, "nodes.conf")));

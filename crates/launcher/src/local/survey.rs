@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use shoal_client::{Client, ClientError};
+use shoal_planner::facts::{Facts, zones_in};
+use shoal_protocol::cluster_nodes::Node;
+
 use super::directory::DataDirectory;
 use super::group::{self, Watched};
 use super::nodes::{Nodes, process_of};
 use super::plan::Plan;
-use super::progress::{Interrupt, Progress};
-use super::{Failure, connect, health, repair};
-use shoal_client::{Client, ClientError};
-use shoal_planner::facts::{Facts, zones_in};
-use shoal_protocol::cluster_nodes::Node;
+use super::{added, health, repair};
+use crate::connection::connect;
+use crate::error::Failure;
+use crate::progress::{Interrupt, Progress};
 
 /// A problem that lasts this long will not pass by itself, unless replicas are copying data.
 const STUCK_LIMIT: Duration = Duration::from_secs(10);
@@ -130,7 +133,7 @@ pub(super) fn wait_until_healthy(
         let mut reports = survey(directory, plan);
         if !plan.is_cluster() {
             // An added node may be the primary. One that does not run is not waited for.
-            reports = super::added::complete(directory, plan, reports);
+            reports = added::complete(directory, plan, reports);
             reports.retain(|report| report.added_host.is_none() || report.answer.is_ok());
         }
         let answers = || reports.iter().flat_map(|report| &report.answer);

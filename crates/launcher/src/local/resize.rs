@@ -11,16 +11,19 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
+use shoal_client::ClientError;
+use shoal_protocol::info::info_field;
+
 use super::directory::{DataDirectory, State};
 use super::nodes::{Nodes, process_of};
 use super::options::UpOptions;
 use super::plan::Plan;
-use super::progress::{Interrupt, Progress};
 use super::repair::{self, View};
 use super::steps::{self, Resizing};
-use super::{Failure, added, connect, manager, survey};
-use shoal_client::ClientError;
-use shoal_protocol::info::info_field;
+use super::{added, manager, survey};
+use crate::connection::connect;
+use crate::error::Failure;
+use crate::progress::{Interrupt, Progress};
 
 /// The number of attempts for one step. A failover can disturb an attempt.
 const ATTEMPTS_MAX: u32 = 3;

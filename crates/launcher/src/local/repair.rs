@@ -9,16 +9,19 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::plan::Plan;
-use super::ports::meet_words;
-use super::progress::{Interrupt, Progress};
-use super::steps::{self, LocalNode};
-use super::{Failure, connect, is_locked};
 use shoal_client::ClientError;
+use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_planner::Durability;
-use shoal_protocol::cluster_nodes::{Node, parse_nodes, range_texts};
+use shoal_protocol::cluster_nodes::{Node, parse_node, parse_nodes, range_texts};
 use shoal_protocol::info::info_field;
 use shoal_protocol::slot::SLOT_COUNT;
+
+use super::plan::Plan;
+use super::steps::{self, LocalNode};
+use super::survey;
+use crate::connection::{connect, is_locked};
+use crate::error::Failure;
+use crate::progress::{Interrupt, Progress};
 
 /// The time limit for each step of a repair.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -111,7 +114,7 @@ pub(super) fn views(plan: &Plan) -> Vec<View> {
 }
 
 pub(super) fn view_of(port: u16) -> Option<View> {
-    View::read(port, &super::survey::nodes_when_loaded(&mut connect(port).ok()?).ok()?)
+    View::read(port, &survey::nodes_when_loaded(&mut connect(port).ok()?).ok()?)
 }
 
 pub(super) fn members(views: &[View]) -> Vec<LocalNode> {
@@ -294,6 +297,14 @@ pub(super) fn wait_at_most(
         interrupt.pause(POLL_INTERVAL)?;
     }
     Ok(true)
+}
+
+/// The command with which a node meets the running node on this port.
+fn meet_words(port: u16) -> [String; 5] {
+    let nodes = connect(port).and_then(|mut client| client.text(&["CLUSTER", "NODES"])).unwrap_or_default();
+    let own = nodes.lines().filter_map(parse_node).find(|node| node.has_flag("myself"));
+    let bus_port = own.map_or(port.saturating_add(BUS_PORT_OFFSET).into(), |own| own.bus_port);
+    ["CLUSTER", "MEET", "127.0.0.1", &port.to_string(), &bus_port.to_string()].map(str::to_owned)
 }
 
 #[cfg(test)]

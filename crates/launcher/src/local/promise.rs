@@ -2,9 +2,10 @@
 //!
 //! `--durable` only decides the first configuration. Users can change the level later, so the answers of the nodes count.
 
+use shoal_planner::Durability;
+
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport, Role};
-use shoal_planner::Durability;
 
 /// The line for the configuration of a server. `files` are the configurations of the other nodes, if they exist already.
 /// A node that has lost its directory gets their level.

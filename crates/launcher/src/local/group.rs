@@ -1,10 +1,11 @@
 //! The group that `shoal up --sentinel` starts: a primary, its replicas, and the Sentinels that watch them.
 
-use super::plan::Plan;
-use super::survey::{Answer, NodeReport, Role};
 use shoal_client::{Client, ClientError};
 use shoal_planner::facts::Facts;
 use shoal_protocol::info::{info_field, property};
+
+use super::plan::Plan;
+use super::survey::{Answer, NodeReport, Role};
 
 /// The name of the group for clients of Sentinel.
 pub(super) const NAME: &str = "mymaster";
@@ -129,7 +130,7 @@ pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::readiness;
+    use crate::local::health::readiness;
 
     fn plan() -> Plan {
         Plan::with_sentinels(30001).unwrap()

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-use super::Failure;
 use super::plan::{PRIMARIES_MIN, Plan, Services};
+use crate::error::Failure;
 
 const DEFAULT_NODES: u16 = 6;
 const DEFAULT_REPLICAS: u16 = 1;
@@ -16,7 +16,7 @@ const DEFAULT_PORT: u16 = 30001;
 pub(super) const DEFAULT_DIRECTORY: &str = "./shoal-data";
 
 #[derive(Debug)]
-pub(super) struct UpOptions {
+pub(crate) struct UpOptions {
     pub nodes: Option<u16>,
     replicas: Option<u16>,
     port: Option<u16>,
@@ -41,7 +41,7 @@ pub(super) struct UpOptions {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ConsoleOptions {
+pub(crate) struct ConsoleOptions {
     pub is_off: bool,
     pub port: Option<u16>,
     pub allows_changes: bool,
@@ -49,7 +49,7 @@ pub(super) struct ConsoleOptions {
 
 /// The options of `shoal down` and `shoal status`.
 #[derive(Debug)]
-pub(super) struct DirectoryOptions {
+pub(crate) struct DirectoryOptions {
     pub directory: PathBuf,
     pub json: bool,
     /// Whether nodes that cannot save must stop too.
@@ -93,7 +93,7 @@ impl UpOptions {
 }
 
 /// Parses the options of `shoal up`. An error is the exit code, and its message is already printed.
-pub(super) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
+pub(crate) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
     let matches = parse(up_command(), arguments)?;
     Ok(UpOptions {
         nodes: matches.get_one("nodes").copied(),
@@ -122,7 +122,7 @@ fn up_command() -> Command {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     Command::new("shoal up")
         .about("Starts a new cluster on this machine, or the one in the directory, and runs until Ctrl-C")
-        .after_help(super::join::help())
+        .after_help(crate::join::help())
         .arg(number("nodes").value_name("N").help("How many nodes, primaries and replicas together; an existing cluster grows or shrinks [default: 6]"))
         .arg(flag("yes").help("Removes nodes without a question"))
         .arg(number("replicas").value_name("R").help("How many replicas per primary [default: 1]"))
@@ -160,7 +160,7 @@ fn up_command() -> Command {
 }
 
 /// Parses the options of `shoal down`.
-pub(super) fn down(arguments: Vec<OsString>) -> Result<DirectoryOptions, i32> {
+pub(crate) fn down(arguments: Vec<OsString>) -> Result<DirectoryOptions, i32> {
     let command = Command::new("shoal down")
         .about("Stops the cluster in the directory; its data stays")
         .arg(directory_option())
@@ -175,7 +175,7 @@ pub(super) fn down(arguments: Vec<OsString>) -> Result<DirectoryOptions, i32> {
 }
 
 /// Parses the options of `shoal status`.
-pub(super) fn status(arguments: Vec<OsString>) -> Result<DirectoryOptions, i32> {
+pub(crate) fn status(arguments: Vec<OsString>) -> Result<DirectoryOptions, i32> {
     let command = Command::new("shoal status")
         .about("Shows the cluster in the directory; exits with 1 unless everything is well")
         .after_help("`shoal status ADDRESS` shows any running cluster, with keys, memory, requests and lag.")

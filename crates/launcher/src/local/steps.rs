@@ -3,10 +3,11 @@
 //! The nodes with the highest ports leave, whatever their roles are. A step depends only on the present roles and slots. So
 //! a change continues after an interruption or a failover.
 
-use super::plan::Plan;
 use shoal_planner::steps::wanted_primaries;
 use shoal_planner::{self as planner, Goal, Layout, Next, Node, Role};
 use shoal_protocol::slot::SLOT_COUNT;
+
+use super::plan::Plan;
 
 /// A node of the cluster. Its port is its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,10 +6,11 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 
-use super::Failure;
+use shoal_system::disk::{SystemDisk, replace, replace_private};
+
 use super::directory::{DataDirectory, SECRET_FILE};
 use super::plan::Plan;
-use shoal_system::disk::{SystemDisk, replace, replace_private};
+use crate::error::Failure;
 
 /// These names are relative to the directory of a node, because `include` would read `[` in a path as a
 /// pattern.

@@ -3,17 +3,20 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use super::directory::DataDirectory;
-use super::plan::{BUS_PORT_OFFSET, Plan};
-use super::progress::Interrupt;
-use super::repair::POLL_INTERVAL;
-use super::{Failure, connect, needs_password, password};
+use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_manager::fix::{self, Fix};
 use shoal_manager::operator::Manner;
 use shoal_manager::rebalance::Rebalance;
 use shoal_manager::{Access, Context, Entry, ErrorKind, KeyMoves, Login, Operator, Outcome, create};
 use shoal_planner::plans::create::plan_in_order;
 use shoal_protocol::value::Value;
+
+use super::directory::DataDirectory;
+use super::plan::Plan;
+use super::repair::POLL_INTERVAL;
+use crate::connection::{connect, needs_password, password};
+use crate::error::Failure;
+use crate::progress::Interrupt;
 
 /// On a busy machine, a handshake can expire, and a node can refuse a command while its bus starts.
 const FORM_ATTEMPTS_MAX: u32 = 8;

@@ -13,7 +13,8 @@ use shoal_tls::{MadeFiles, Settings, Tls, Trust};
 
 use super::options::DEFAULT_DIRECTORY;
 use super::plan::{Plan, Services};
-use super::{Failure, group, promise};
+use super::{group, promise};
+use crate::error::Failure;
 
 const STATE_FILE: &str = "shoal.json";
 /// The version of the state file of a cluster.
@@ -49,7 +50,7 @@ pub(super) struct DataDirectory {
 
 /// A locked file. A child process has the file too until it starts its program, so closing it would not end the lock.
 #[derive(Debug)]
-pub(super) struct Lock(pub File);
+pub(crate) struct Lock(pub File);
 
 impl Drop for Lock {
     fn drop(&mut self) {

@@ -3,19 +3,18 @@
 use std::fmt::Write;
 
 use serde_json::{Value, json};
-
-use super::console;
-use super::directory::DataDirectory;
-use super::group::NAME;
-use super::health;
-use super::plan::Plan;
-use super::survey::{Answer, NodeReport};
 use shoal_manager::{domains_json, goal_json, remarks_json, versions_json};
 use shoal_planner::findings::Level;
 use shoal_planner::text::printable;
 use shoal_planner::verdict::Topic;
 use shoal_planner::{Verdict, Versions};
 use shoal_protocol::cluster_nodes::range_texts;
+
+use super::directory::DataDirectory;
+use super::group::NAME;
+use super::plan::Plan;
+use super::survey::{Answer, NodeReport};
+use super::{console, health};
 
 /// The columns that only a cluster has: the slots and the id.
 const CLUSTER_COLUMNS: [usize; 2] = [2, 5];

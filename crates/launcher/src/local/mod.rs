@@ -1,0 +1,404 @@
+//! A local cluster, or a group with Sentinels. All its nodes run on 127.0.0.1.
+//!
+//! ```text
+//! shoal-data/shoal.json      which nodes there are, and whether the cluster was formed
+//! shoal-data/PORT/           one node: redis.conf, nodes.conf, log, redis.pid and its data
+//! shoal-data/shoal.console/  the process id and the address of the web console
+//! shoal-data/shoal.removed/  the directories of removed nodes
+//! ```
+//! `up` starts one process per node and waits until the cluster is healthy. The first time, it also forms the cluster. Then
+//! it prints the nodes and runs until Ctrl-C, which stops all nodes. Every command finds the nodes through their process
+//! ids. So one terminal can stop or show nodes that another terminal started.
+//!
+//! The planner chooses slots and roles, and the cluster manager forms the cluster and moves slots.
+
+mod added;
+mod console;
+pub(crate) mod directory;
+mod group;
+mod health;
+pub(crate) mod identity;
+mod manager;
+mod nodes;
+pub(crate) mod options;
+mod plan;
+mod promise;
+mod repair;
+mod report;
+mod resize;
+mod settings;
+mod steps;
+mod survey;
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use crate::error::Failure;
+use crate::progress::{Interrupt, Progress, say};
+use crate::stopping;
+use directory::{DataDirectory, State};
+use nodes::Nodes;
+use options::{DirectoryOptions, UpOptions};
+use plan::Plan;
+
+/// The interval between checks of the running nodes.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Prints the table of the nodes, the promise of durable nodes, and the places that the cluster can lose.
+fn show(plan: &Plan, reports: &[survey::NodeReport]) {
+    say(&report::table(reports));
+    say(&promise::line(plan, reports));
+    say(&health::outlook(&health::layout(plan, reports)));
+}
+
+pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
+    if crate::join::owns(&options.directory) {
+        return Err(crate::join::refusal(&options.directory));
+    }
+    let directory = DataDirectory::new(&options.directory)?;
+    let lock = directory.lock()?;
+    if options.fresh {
+        refuse_to_erase_a_running_cluster(&directory)?;
+        console::stop(&directory);
+        directory.erase()?;
+    }
+    let saved = directory.load()?.map(|state| continue_with(&directory, &state, options)).transpose()?;
+    if saved.is_none() {
+        directory.must_be_unused()?;
+    }
+    let mut plan = saved.map_or_else(|| options.plan(), Ok)?;
+    if options.tls && saved.is_none() {
+        directory.make_certificates()?;
+    }
+    directory.use_certificates()?;
+    if saved.is_some() {
+        nodes::restore_pid_files(&directory, &plan);
+        plan = with_changes(&directory, plan, options)?;
+    }
+    let mut nodes = Nodes::find(&directory, &plan, options);
+    if nodes.missing().is_empty() && plan.wanted_nodes.is_none() {
+        return already_running(&directory, &plan, options);
+    }
+    nodes.check_ports()?;
+    prepare(&directory, saved.as_ref(), &plan, options)?;
+    let mut progress = Progress::new();
+    let mut interrupt = Interrupt::install()?;
+    let started = bring_up(&directory, &mut plan, &mut nodes, saved.as_ref(), &mut progress, &mut interrupt);
+    progress.end();
+    let (reports, mut remarks, is_healthy) = started.map_err(|failure| {
+        if !nodes.is_guest {
+            progress.show("Stopping the nodes", "");
+            nodes.stop_started();
+            progress.end();
+        }
+        format!("{failure}\n{}", resize::reminder(&directory, &plan)).trim_end().to_owned()
+    })?;
+    if !nodes.were_running {
+        // The console of an earlier start may have other options.
+        console::stop(&directory);
+    }
+    remarks.extend(console::start(&directory, &plan, &options.console));
+    drop(lock);
+    show(&plan, &added::complete(&directory, &plan, reports));
+    say(&report::how_to_connect(&directory, &plan, nodes.is_detached));
+    warn(remarks);
+    say(&resize::reminder(&directory, &plan));
+    if nodes.is_detached {
+        Ok(i32::from(!is_healthy))
+    } else {
+        Ok(stay(&directory, plan, &mut nodes, &mut interrupt))
+    }
+}
+
+fn warn(remarks: impl IntoIterator<Item = String>) {
+    for remark in remarks {
+        let _ = writeln!(io::stderr(), "shoal up: {remark}");
+    }
+}
+
+/// Returns the saved plan with the size and the services that the options ask for.
+fn with_changes(directory: &DataDirectory, saved: Plan, options: &UpOptions) -> Result<Plan, Failure> {
+    let plan =
+        resize::requested(directory, saved, options)?.with_services(options.services(saved.services))?;
+    if plan.services != saved.services && !nodes::running(directory, &saved).is_empty() {
+        return Err(format!(
+            "--forwarding and --metrics-port take effect when the nodes start. Stop them first with `shoal down{}`.",
+            directory.option()
+        ));
+    }
+    Ok(plan)
+}
+
+/// Writes the files of new nodes, and the goal of a change. `saved` is the plan of an existing cluster.
+fn prepare(
+    directory: &DataDirectory,
+    saved: Option<&Plan>,
+    plan: &Plan,
+    options: &UpOptions,
+) -> Result<(), Failure> {
+    let Some(saved) = saved else {
+        directory.prepare(plan)?;
+        if plan.is_cluster() && options.server_binary.is_none() {
+            settings::provide_secret(directory, true)?;
+        }
+        if !plan.is_cluster() && options.server_binary.is_none() {
+            plan.ports()
+                .try_for_each(|port| directory.append_to_config(port, &group::shoal_line(plan, port)))?;
+        }
+        return Ok(());
+    };
+    if plan.wanted_nodes != saved.wanted_nodes {
+        resize::confirm(saved, plan, options)?;
+        // The saved metrics ports may not fit the new size, if the options name other ones.
+        let earlier = plan.with_services(saved.services).unwrap_or(*plan);
+        directory.save(&State::new(&earlier, true))?;
+        directory.restore(plan)?;
+    }
+    Ok(())
+}
+
+/// The nodes, what the user should know, and whether the cluster is healthy.
+type Started = (Vec<survey::NodeReport>, Vec<String>, bool);
+
+/// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old one is repaired, and
+/// gets its new size. If something is wrong with an old one, the healthy nodes continue.
+fn bring_up(
+    directory: &DataDirectory,
+    plan: &mut Plan,
+    nodes: &mut Nodes,
+    saved: Option<&Plan>,
+    progress: &mut Progress,
+    interrupt: &mut Interrupt,
+) -> Result<Started, Failure> {
+    let is_formed = saved.is_some();
+    let mut remarks = Vec::new();
+    if is_formed && plan.is_cluster() {
+        remarks = identity::set_aside_lost(directory, plan, nodes.missing())?;
+    }
+    nodes.start_missing(progress)?;
+    let mut failures = nodes.wait_for_answers(progress, interrupt)?;
+    remarks.extend(nodes.remarks());
+    if !failures.is_empty() && (!is_formed || nodes::running(directory, plan).is_empty()) {
+        return Err(failures.swap_remove(0));
+    }
+    if !is_formed && plan.is_cluster() {
+        progress.show("Forming the cluster", "");
+        manager::form(plan, interrupt)?;
+    }
+    // Services are saved only after the nodes have accepted them.
+    if saved != Some(plan) {
+        directory.save(&State::new(plan, true))?;
+    }
+    if is_formed && plan.is_cluster() {
+        remarks.extend(repair::repair(plan, progress, interrupt)?);
+    }
+    if failures.is_empty() && plan.wanted_nodes.is_some() {
+        match (resize::Change { directory, plan, nodes, progress, interrupt }).finish() {
+            Err(failure) if interrupt.has_arrived => return Err(failure),
+            Err(failure) => failures.push(format!("{failure}. The nodes continue to run.")),
+            Ok(()) => {}
+        }
+    }
+    let is_complete = failures.is_empty();
+    remarks.extend(failures);
+    let (reports, problem) = if is_complete {
+        survey::wait_until_healthy(directory, plan, nodes, progress, interrupt)?
+    } else {
+        (survey::survey(directory, plan), None)
+    };
+    progress.end();
+    if let Some(problem) = &problem {
+        let directory = directory.shown();
+        let text = format!("the cluster is not healthy: {problem}. The logs are {directory}/PORT/log.");
+        if !is_formed {
+            return Err(text);
+        }
+        remarks.push(format!("{text} The nodes continue to run."));
+    }
+    Ok((reports, remarks, is_complete && problem.is_none()))
+}
+
+/// Returns the plan of an existing cluster. The options must match it.
+fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) -> Result<Plan, Failure> {
+    if !state.is_formed {
+        return Err(half_made(directory));
+    }
+    let plan = state.plan()?;
+    if !options.fits(&plan) {
+        return Err(format!(
+            "{} holds {plan}. Run `shoal up{}` without {}--replicas, --sentinel and --port to start it again, \
+             `shoal up --fresh …` to erase it, or choose another directory with --dir.",
+            directory.shown(),
+            directory.option(),
+            if plan.is_cluster() { "" } else { "--nodes, " }
+        ));
+    }
+    if options.tls && directory.certificates().is_none() {
+        return Err(format!(
+            "the cluster in {} does not use TLS. `shoal up --tls --fresh{}` erases it and creates one that does.",
+            directory.shown(),
+            directory.option()
+        ));
+    }
+    if options.durable && !plan.is_durable {
+        return Err(format!(
+            "{shown} was created without --durable. To keep its data, add `durability disk` to {shown}/PORT/redis.conf \
+             of each server, and start it again without --durable. `shoal up --durable --fresh{}{}` erases it and begins again.",
+            if plan.is_cluster() { "" } else { " --sentinel" },
+            directory.option(),
+            shown = directory.shown()
+        ));
+    }
+    directory.restore(&plan)?;
+    Ok(plan)
+}
+
+fn half_made(directory: &DataDirectory) -> Failure {
+    format!(
+        "{} is half made: an earlier `shoal up` did not get as far as a cluster. There is nothing to lose: run \
+         `shoal up --fresh{}` to begin again.",
+        directory.shown(),
+        directory.option()
+    )
+}
+
+fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Failure> {
+    let Ok(Some(state)) = directory.load() else { return Ok(()) };
+    nodes::restore_pid_files(directory, &state.plan()?);
+    let running = nodes::running(directory, &state.plan()?);
+    if running.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "the cluster in {} is running. Stop it with `shoal down{}` before you erase it with --fresh.",
+        directory.shown(),
+        directory.option()
+    ))
+}
+
+fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
+    if options.detach {
+        warn(console::start(directory, plan, &options.console));
+        let reports = added::complete(directory, plan, survey::survey(directory, plan));
+        show(plan, &reports);
+        say(&report::services(directory, plan));
+        say(&format!("The cluster in {} was running already.\n", directory.shown()));
+        let verdict = health::verdict(plan, &reports);
+        if verdict.fault().is_some() {
+            say(&report::summary(directory, plan, &reports, &verdict));
+        }
+        return Ok(0);
+    }
+    Err(format!(
+        "the cluster in {} is running already. `shoal status{option}` shows it, `shoal down{option}` stops it.",
+        directory.shown(),
+        option = directory.option()
+    ))
+}
+
+/// Waits for Ctrl-C and then stops all nodes. Reports nodes that end earlier.
+fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt: &mut Interrupt) -> i32 {
+    loop {
+        let is_interrupted = interrupt.wait(WATCH_INTERVAL);
+        let ended = nodes.reap();
+        // A launcher in another terminal can add and remove nodes.
+        plan = directory.existing().and_then(|state| state.plan()).unwrap_or(plan);
+        if is_interrupted {
+            return finish(directory, &plan, Some(nodes), false);
+        }
+        if nodes::running(directory, &plan).is_empty() {
+            console::stop(directory);
+            let others = added::still_running(&added::find(directory, &plan));
+            say(if others.is_empty() { "All nodes have stopped.\n" } else { &others });
+            return 0;
+        }
+        for (port, how) in ended {
+            let was_removed = how == nodes::STOPPED && (plan.wanted_nodes.is_some() || !plan.has(port));
+            if was_removed || nodes::process_of(directory, port).is_some() {
+                continue;
+            }
+            say(&format!(
+                "Node 127.0.0.1:{port} {how}. The other nodes keep running. Its log is {}. \
+                 `shoal up --detach{}` in another terminal starts it again.\n",
+                directory.log_path(port).display(),
+                directory.option()
+            ));
+        }
+    }
+}
+
+pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
+    if crate::join::owns(&options.directory) {
+        return crate::join::down(&options.directory, options.force);
+    }
+    let directory = DataDirectory::new(&options.directory)?;
+    let plan = directory.existing()?.plan()?;
+    // Signals stop the nodes, so damaged certificates do not matter.
+    let _ = directory.use_certificates();
+    nodes::restore_pid_files(&directory, &plan);
+    if nodes::running(&directory, &plan).is_empty() {
+        console::stop(&directory);
+        let others = added::still_running(&added::find(&directory, &plan));
+        let whose = if others.is_empty() { "of the cluster" } else { "of `shoal up`" };
+        say(&format!("No node {whose} in {} is running.\n{others}", directory.shown()));
+        return Ok(0);
+    }
+    Ok(finish(&directory, &plan, None, options.force))
+}
+
+/// Stops the console and all nodes, prints the result and returns the exit code.
+fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>, force: bool) -> i32 {
+    let running = nodes::running(directory, plan);
+    say(&format!("\nStopping {} nodes…\n", running.len()));
+    console::stop(directory);
+    let added = added::find(directory, plan);
+    let left = nodes::stop(directory, plan, &plan.ports().collect::<Vec<_>>(), nodes, force);
+    if left.is_empty() {
+        let others = added::still_running(&added);
+        let which = if others.is_empty() { "All nodes" } else { "The nodes of `shoal up`" };
+        say(&format!(
+            "{which} have stopped. The data stays in {}; `shoal up{}` starts the cluster again with this data.\n{others}",
+            directory.shown(),
+            directory.option()
+        ));
+        return 0;
+    }
+    for nodes::Left { port, process, refusal } in left {
+        let log = directory.log_path(port);
+        let reason = match refusal {
+            Some(reason) => format!(
+                ", because {reason}; see {}. {}",
+                log.display(),
+                stopping::advice(&directory.option())
+            ),
+            None => format!("; see {}. `kill -9 {process}` ends it without saving.", log.display()),
+        };
+        let _ = writeln!(io::stderr(), "Node 127.0.0.1:{port} (pid {process}) does not stop{reason}");
+    }
+    1
+}
+
+pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
+    if crate::join::owns(&options.directory) {
+        return crate::join::status(&options.directory, options.json);
+    }
+    let directory = DataDirectory::new(&options.directory)?;
+    let state = directory.existing()?;
+    directory.use_certificates()?;
+    let plan = state.plan()?;
+    nodes::restore_pid_files(&directory, &plan);
+    let reports = added::complete(&directory, &plan, survey::survey(&directory, &plan));
+    if !state.is_formed && reports.iter().all(|report| report.process.is_none()) {
+        return Err(half_made(&directory));
+    }
+    let verdict = health::verdict(&plan, &reports);
+    if options.json {
+        say(&report::json(&directory, &plan, &reports, &verdict));
+    } else {
+        show(&plan, &reports);
+        say(&report::services(&directory, &plan));
+        say(&report::summary(&directory, &plan, &reports, &verdict));
+        say(&resize::reminder(&directory, &plan));
+    }
+    Ok(i32::from(verdict.fault().is_some()))
+}
