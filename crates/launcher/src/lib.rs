@@ -5,6 +5,7 @@ mod create_cluster;
 mod error;
 mod join;
 mod local;
+mod options;
 mod ports;
 mod progress;
 mod stopping;
@@ -14,24 +15,41 @@ use std::io::{self, Write};
 
 pub use create_cluster::{create_cluster_main, script as create_cluster_script};
 use error::Failure;
-use local::{down, options, status, up};
+use options::{DirectoryOptions, Mode, UpOptions};
 
 /// Runs `shoal up` and returns the exit code.
 pub fn up_main(arguments: Vec<OsString>) -> i32 {
-    if join::is_requested(&arguments) {
-        return run("up", join::options(arguments), join::up);
-    }
     run("up", options::up(arguments), up)
 }
 
 /// Runs `shoal down` and returns the exit code.
 pub fn down_main(arguments: Vec<OsString>) -> i32 {
-    run("down", options::down(arguments), down)
+    run("down", options::down(&arguments), down)
 }
 
 /// Runs `shoal status` and returns the exit code, which is 1 unless the cluster is healthy.
 pub fn status_main(arguments: Vec<OsString>) -> i32 {
-    run("status", options::status(arguments), status)
+    run("status", options::status(&arguments), status)
+}
+
+fn up(options: &UpOptions) -> Result<i32, Failure> {
+    match options.mode {
+        Mode::Join => join::up(options),
+        Mode::Local if join::owns(&options.directory) => Err(format!(
+            "{} holds nodes of a cluster of several machines. Repeat the command with --join, or choose another \
+             directory with --dir.",
+            options.directory.display()
+        )),
+        Mode::Local => local::up(options),
+    }
+}
+
+fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
+    if join::owns(&options.directory) { join::down(options) } else { local::down(options) }
+}
+
+fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
+    if join::owns(&options.directory) { join::status(options) } else { local::status(options) }
 }
 
 fn run<T>(command: &str, options: Result<T, i32>, body: fn(&T) -> Result<i32, Failure>) -> i32 {

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::machine::{Machine, SUPERVISOR_FILE, is_marked};
-use super::options::JoinOptions;
 use crate::error::Failure;
 use crate::local::directory::Lock;
+use crate::options::UpOptions;
 use crate::progress::say;
 
 pub(super) struct Home {
@@ -18,7 +18,7 @@ impl Home {
     /// Locks the working directory, and writes its files. Also returns the ports of all nodes.
     pub(super) fn take(
         machine: &Machine,
-        options: &JoinOptions,
+        options: &UpOptions,
         directives: Vec<u8>,
     ) -> Result<(Self, Vec<u16>), Failure> {
         let path = std::env::current_dir()
@@ -29,7 +29,7 @@ impl Home {
     }
 
     /// Writes the lock or the whole directory again if it was deleted, unless another directory has taken its place.
-    pub(super) fn renew(&mut self, machine: &Machine, options: &JoinOptions) -> Result<(), Failure> {
+    pub(super) fn renew(&mut self, machine: &Machine, options: &UpOptions) -> Result<(), Failure> {
         if is_marked(Path::new(".")) {
             if !Path::new(SUPERVISOR_FILE).exists() {
                 self.lock = Some(machine.lock()?);

@@ -17,12 +17,12 @@ use shoal_protocol::cluster_nodes::Node;
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::common::{COMMON_FILE, Common};
-use super::options::{JoinOptions, NODES_MAX};
-use super::others;
 use super::share::{self, Held};
+use super::{others, settings};
 use crate::connection::password;
 use crate::error::Failure;
 use crate::local::directory::Lock;
+use crate::options::{NODES_MAX, UpOptions};
 
 const MARK_FILE: &str = "shoal.join";
 const MARK_VERSION: u64 = 1;
@@ -108,11 +108,11 @@ impl Machine {
     }
 
     /// Writes the files that the nodes need. Returns the ports of all nodes.
-    pub(super) fn prepare(&self, options: &JoinOptions, directives: &[u8]) -> Result<Vec<u16>, Failure> {
-        let mark = json!({"version": MARK_VERSION, "port": options.port});
+    pub(super) fn prepare(&self, options: &UpOptions, directives: &[u8]) -> Result<Vec<u16>, Failure> {
+        let mark = json!({"version": MARK_VERSION, "port": settings::first_port(options)});
         replace(&SystemDisk, &Path::new(".").join(MARK_FILE), format!("{mark}\n").as_bytes())
             .map_err(|error| self.cannot_write(MARK_FILE, &error))?;
-        for port in options.ports() {
+        for port in settings::ports(options) {
             if let Some(original) = original_of(port) {
                 return Err(format!(
                     "{}/{port} is a copy of the node on port {original}. Move it away; a new node starts empty.",
@@ -194,8 +194,7 @@ impl Machine {
             entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
         let first = saved_port().and_then(|port| u16::try_from(port).ok());
         let is_near = |port: &u16| {
-            first
-                .is_none_or(|first| port.checked_sub(first).is_some_and(|index| i64::from(index) < NODES_MAX))
+            first.is_none_or(|first| port.checked_sub(first).is_some_and(|index| index < NODES_MAX))
         };
         ports.retain(|port| is_near(port) && original_of(*port).is_none());
         ports.sort_unstable();

@@ -14,54 +14,53 @@ mod common;
 mod credentials;
 mod home;
 mod machine;
-mod options;
 mod others;
 mod report;
+mod settings;
 mod share;
 mod stop;
 mod supervisor;
 
 use std::fs::File;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use shoal_client::wait_for;
 
 use crate::error::Failure;
+use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::say;
 use home::Home;
 use machine::Machine;
-use options::{DETACHED_VARIABLE, JoinOptions};
 use report::Report;
 
 pub(crate) use machine::is_marked as owns;
-pub(crate) use options::{help, is_requested, parse as options};
 
 /// The time limit until the nodes of `--detach` answer. A node also answers while it loads.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const OUTPUT_FILE: &str = "shoal.log";
+/// Marks the process that `--detach` has started.
+const DETACHED_VARIABLE: &str = "SHOAL_UP_DETACHED";
 
-pub(crate) fn up(options: &JoinOptions) -> Result<i32, Failure> {
-    let directives = options.directives()?;
-    if options.detach {
-        return detach(options, &directives);
-    }
+pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
+    let directives = settings::directives(options)?;
     if std::env::var_os(DETACHED_VARIABLE).is_some() {
         // The end of the terminal must not reach this process.
         let _ = rustix::process::setsid();
+    } else if options.detach {
+        return detach(options, &directives);
     }
-    let machine = Machine::create(&options.directory, options.port)?;
+    let machine = Machine::create(&options.directory, settings::first_port(options))?;
     let (mut home, ports) = Home::take(&machine, options, directives)?;
-    say(&options.remarks(&ports));
+    say(&settings::remarks(options, &ports));
     supervisor::run(&machine, options, &mut home, &ports)
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.
-fn detach(options: &JoinOptions, directives: &[u8]) -> Result<i32, Failure> {
+fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
     let failed = |error| format!("cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
-    let machine = Machine::create(&options.directory, options.port)?;
+    let machine = Machine::create(&options.directory, settings::first_port(options))?;
     // Nodes of an earlier supervisor answer at once, so the report must not depend on the new process.
     let lock = machine.lock()?;
     machine.prepare(options, directives)?;
@@ -74,7 +73,7 @@ fn detach(options: &JoinOptions, directives: &[u8]) -> Result<i32, Failure> {
     // A node that refuses the login runs too.
     let runs = |port| machine.replies(port) || !machine.outdated(port).is_empty();
     let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {
-        Ok(None) => (machine.supervisor().is_some() && options.ports().all(runs)).then_some(true),
+        Ok(None) => (machine.supervisor().is_some() && settings::ports(options).all(runs)).then_some(true),
         _ => Some(false),
     });
     if has_started == Ok(false) {
@@ -82,41 +81,32 @@ fn detach(options: &JoinOptions, directives: &[u8]) -> Result<i32, Failure> {
         let reason = output.split_once("shoal up: ").map_or(output.as_str(), |(_, reason)| reason);
         return Err(reason.trim_end().to_owned());
     }
-    say(&options.remarks(&machine.ports()));
+    say(&settings::remarks(options, &machine.ports()));
     let report = Report::of_cluster(&machine);
     say(&report.text(&machine, &report.verdict()));
     Ok(i32::from(has_started.is_err()))
 }
 
 /// Stops the nodes with a handover. With `force`, nodes that cannot save stop too.
-pub(crate) fn down(directory: &Path, force: bool) -> Result<i32, Failure> {
-    let machine = Machine::open(directory)?;
+pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
+    let machine = Machine::open(&options.directory)?;
     let report = Report::of_cluster(&machine);
     if report.is_stopped() {
-        say(&format!("No node in {} was running.\n{}", directory.display(), stop::strangers(&machine)));
+        say(&format!("No node in {} was running.\n{}", machine.shown.display(), stop::strangers(&machine)));
         return Ok(0);
     }
     stop::warn(&report);
-    stop::hung_nodes(&machine, force);
+    stop::hung_nodes(&machine, options.force);
     stop::supervisor(&machine)?;
     // Nodes outlive a supervisor that was killed, or that could not stop them.
-    stop::nodes(&machine, force, |port| machine.process(port))
+    stop::nodes(&machine, options.force, |port| machine.process(port))
 }
 
 /// Shows the nodes of this machine, and the verdict on their cluster.
-pub(crate) fn status(directory: &Path, is_json: bool) -> Result<i32, Failure> {
-    let machine = Machine::open(directory)?;
+pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
+    let machine = Machine::open(&options.directory)?;
     let report = Report::of_cluster(&machine);
     let verdict = report.verdict();
-    say(&if is_json { report.json(&machine, &verdict) } else { report.text(&machine, &verdict) });
+    say(&if options.json { report.json(&machine, &verdict) } else { report.text(&machine, &verdict) });
     Ok(i32::from(verdict.fault().is_some()))
-}
-
-/// The error of a `shoal up` without `--join` in such a directory.
-pub(crate) fn refusal(directory: &Path) -> Failure {
-    format!(
-        "{} holds nodes of a cluster of several machines. Repeat the command with --join, or choose another \
-         directory with --dir.",
-        directory.display()
-    )
 }

@@ -12,10 +12,11 @@ use shoal_system::signals::Signals;
 
 use super::home::Home;
 use super::machine::{Machine, signal};
-use super::options::{JoinOptions, SECRET_VARIABLE};
 use super::report::Report;
+use super::settings::{self, SECRET_VARIABLE};
 use super::{credentials, stop};
 use crate::error::Failure;
+use crate::options::UpOptions;
 use crate::progress::say;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -31,7 +32,7 @@ const STANDARD_OUTPUT: i32 = 1;
 
 struct Supervisor<'a> {
     machine: &'a Machine,
-    options: &'a JoinOptions,
+    options: &'a UpOptions,
     /// The path of this program at the start. It stays valid when an upgrade replaces the file.
     program: PathBuf,
     nodes: Vec<Node>,
@@ -52,7 +53,7 @@ struct Node {
 /// Runs the nodes on these ports. Returns the exit code.
 pub(super) fn run(
     machine: &Machine,
-    options: &JoinOptions,
+    options: &UpOptions,
     home: &mut Home,
     ports: &[u16],
 ) -> Result<i32, Failure> {
@@ -149,13 +150,13 @@ impl Supervisor<'_> {
 }
 
 impl Node {
-    fn start(&mut self, machine: &Machine, options: &JoinOptions, program: &Path) -> io::Result<()> {
+    fn start(&mut self, machine: &Machine, options: &UpOptions, program: &Path) -> io::Result<()> {
         self.start_at = Instant::now();
         // An upgrade may have removed the directory of this release. Linux can still start the running program.
         let mut command = Command::new(if program.exists() { program } else { Path::new("/proc/self/exe") });
         command.arg0(program);
         command.args(machine.prepare_node(self.port)?).env_remove(SECRET_VARIABLE);
-        command.args(options.port_arguments(self.port));
+        command.args(settings::port_arguments(options, self.port));
         let log = File::options().create(true).append(true).open(format!("{}/log", self.port))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         // Ctrl-C must reach only the supervisor. A node would stop without a handover.

@@ -15,8 +15,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use shoal_system::facts::is_ending;
 
 use super::directory::DataDirectory;
-use super::options::ConsoleOptions;
 use super::plan::Plan;
+use crate::options::ConsoleOptions;
 
 const PID_FILE: &str = "pid";
 const OUTPUT_FILE: &str = "output";

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use shoal_protocol::quoting::{quote, split_arguments};
 use shoal_tls::{MadeFiles, Settings, Tls, Trust};
 
-use super::options::DEFAULT_DIRECTORY;
 use super::plan::{Plan, Services};
 use super::{group, promise};
 use crate::error::Failure;
+use crate::options::DEFAULT_DIRECTORY;
 
 const STATE_FILE: &str = "shoal.json";
 /// The version of the state file of a cluster.

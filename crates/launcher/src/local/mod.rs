@@ -20,7 +20,6 @@ mod health;
 pub(crate) mod identity;
 mod manager;
 mod nodes;
-pub(crate) mod options;
 mod plan;
 mod promise;
 mod repair;
@@ -34,11 +33,11 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use crate::error::Failure;
+use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::{Interrupt, Progress, say};
 use crate::stopping;
 use directory::{DataDirectory, State};
 use nodes::Nodes;
-use options::{DirectoryOptions, UpOptions};
 use plan::Plan;
 
 /// The interval between checks of the running nodes.
@@ -52,9 +51,6 @@ fn show(plan: &Plan, reports: &[survey::NodeReport]) {
 }
 
 pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
-    if crate::join::owns(&options.directory) {
-        return Err(crate::join::refusal(&options.directory));
-    }
     let directory = DataDirectory::new(&options.directory)?;
     let lock = directory.lock()?;
     if options.fresh {
@@ -66,7 +62,7 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     if saved.is_none() {
         directory.must_be_unused()?;
     }
-    let mut plan = saved.map_or_else(|| options.plan(), Ok)?;
+    let mut plan = saved.map_or_else(|| Plan::of(options), Ok)?;
     if options.tls && saved.is_none() {
         directory.make_certificates()?;
     }
@@ -118,8 +114,7 @@ fn warn(remarks: impl IntoIterator<Item = String>) {
 
 /// Returns the saved plan with the size and the services that the options ask for.
 fn with_changes(directory: &DataDirectory, saved: Plan, options: &UpOptions) -> Result<Plan, Failure> {
-    let plan =
-        resize::requested(directory, saved, options)?.with_services(options.services(saved.services))?;
+    let plan = resize::requested(directory, saved, options)?.with_services(saved.services.with(options))?;
     if plan.services != saved.services && !nodes::running(directory, &saved).is_empty() {
         return Err(format!(
             "--forwarding and --metrics-port take effect when the nodes start. Stop them first with `shoal down{}`.",
@@ -224,7 +219,7 @@ fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) 
         return Err(half_made(directory));
     }
     let plan = state.plan()?;
-    if !options.fits(&plan) {
+    if !plan.fits(options) {
         return Err(format!(
             "{} holds {plan}. Run `shoal up{}` without {}--replicas, --sentinel and --port to start it again, \
              `shoal up --fresh …` to erase it, or choose another directory with --dir.",
@@ -328,9 +323,6 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
 }
 
 pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
-    if crate::join::owns(&options.directory) {
-        return crate::join::down(&options.directory, options.force);
-    }
     let directory = DataDirectory::new(&options.directory)?;
     let plan = directory.existing()?.plan()?;
     // Signals stop the nodes, so damaged certificates do not matter.
@@ -379,9 +371,6 @@ fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>, for
 }
 
 pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
-    if crate::join::owns(&options.directory) {
-        return crate::join::status(&options.directory, options.json);
-    }
     let directory = DataDirectory::new(&options.directory)?;
     let state = directory.existing()?;
     directory.use_certificates()?;

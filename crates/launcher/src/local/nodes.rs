@@ -15,11 +15,11 @@ use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_protocol::info::info_field;
 
 use super::directory::DataDirectory;
-use super::options::UpOptions;
 use super::plan::Plan;
 use super::settings;
 use crate::connection::connect;
 use crate::error::Failure;
+use crate::options::UpOptions;
 use crate::ports;
 use crate::progress::{Interrupt, Progress, say};
 use crate::stopping::{self, News, Stopping};

@@ -4,13 +4,18 @@ use std::fmt;
 
 use shoal_cluster::config::BUS_PORT_OFFSET;
 
+use crate::options::{NODES_MAX, UpOptions};
+
 /// The difference between the port for plain clients and the client port of a node.
 const FORWARDING_PORT_OFFSET: u16 = 1000;
 /// The minimum number of primaries. With fewer primaries, only durable shards can elect a replica after the
 /// loss of one.
-pub(super) const PRIMARIES_MIN: u16 = shoal_planner::plans::create::PRIMARIES_MIN as u16;
-/// The maximum number of nodes. A larger number on one machine is probably a typing error.
-const NODES_MAX: u16 = 1000;
+const PRIMARIES_MIN: u16 = shoal_planner::plans::create::PRIMARIES_MIN as u16;
+const DEFAULT_NODES: u16 = 6;
+const DEFAULT_REPLICAS: u16 = 1;
+/// A durable shard needs three members to stay writable when one fails.
+const DURABLE_REPLICAS: u16 = 2;
+const DEFAULT_PORT: u16 = 30001;
 
 /// The nodes of a group with Sentinels.
 const GROUP_REPLICAS: u16 = 2;
@@ -42,7 +47,35 @@ pub(super) struct Services {
     pub is_forwarding: bool,
 }
 
+impl Services {
+    /// Returns these services, changed by the options.
+    pub(super) fn with(self, options: &UpOptions) -> Self {
+        Self {
+            metrics_port: options.metrics_port.unwrap_or(self.metrics_port),
+            is_forwarding: options.forwarding || self.is_forwarding,
+        }
+    }
+}
+
 impl Plan {
+    /// Creates the plan of a new cluster or group.
+    pub(super) fn of(options: &UpOptions) -> Result<Self, String> {
+        let port = options.port.unwrap_or(DEFAULT_PORT);
+        let (nodes, replicas) = size(options);
+        let plan =
+            if options.sentinel { Self::with_sentinels(port) } else { Self::new(port, nodes, replicas) };
+        Self { is_durable: options.durable, ..plan? }.with_services(Services::default().with(options))
+    }
+
+    /// Whether the explicitly given options match the plan. Only a cluster can change its number of nodes.
+    pub(super) fn fits(&self, options: &UpOptions) -> bool {
+        let same = |wanted: Option<u16>, has: u16| wanted.is_none_or(|wanted| wanted == has);
+        (!options.sentinel || !self.is_cluster())
+            && (self.is_cluster() || same(options.nodes, self.nodes))
+            && same(options.replicas, self.replicas)
+            && same(options.port, self.port)
+    }
+
     /// Creates a plan if such a cluster is possible.
     ///
     /// # Errors
@@ -183,9 +216,20 @@ impl fmt::Display for Plan {
     }
 }
 
+/// The number of nodes, and of replicas per primary. With `--durable`, a missing number adapts to the given one.
+fn size(options: &UpOptions) -> (u16, u16) {
+    if !options.durable {
+        return (options.nodes.unwrap_or(DEFAULT_NODES), options.replicas.unwrap_or(DEFAULT_REPLICAS));
+    }
+    let possible = options.nodes.map_or(u16::MAX, |nodes| (nodes / PRIMARIES_MIN).saturating_sub(1));
+    let replicas = options.replicas.unwrap_or(DURABLE_REPLICAS.min(possible));
+    (options.nodes.unwrap_or(replicas.saturating_add(1).saturating_mul(PRIMARIES_MIN)), replicas)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::tests::up_with;
 
     #[test]
     fn nodes_left_over_are_replicas() {
@@ -233,5 +277,54 @@ mod tests {
         assert_eq!(plan.ports().collect::<Vec<_>>(), [65530, 65531, 65532, 65533, 65534, 65535]);
         assert_eq!(plan.sentinel_ports().collect::<Vec<_>>(), [65533, 65534, 65535]);
         assert!(plan.is_sentinel(65533) && !plan.is_sentinel(65532));
+    }
+
+    #[test]
+    fn options_make_a_plan() {
+        let options = up_with("").unwrap();
+        assert_eq!(
+            Plan::of(&options).unwrap(),
+            Plan { port: 30001, nodes: 6, replicas: 1, ..Plan::default() }
+        );
+        assert!(!options.detach && !options.fresh);
+        let options = up_with("--nodes 9 --replicas 2 --port 40001 --dir d --detach --fresh").unwrap();
+        assert_eq!(
+            Plan::of(&options).unwrap(),
+            Plan { port: 40001, nodes: 9, replicas: 2, ..Plan::default() }
+        );
+        assert!(options.detach && options.fresh);
+        assert_eq!(options.directory.as_os_str(), "d");
+        assert!(Plan { port: 40001, nodes: 9, replicas: 2, ..Plan::default() }.fits(&options));
+        assert!(!Plan { port: 40001, nodes: 6, replicas: 1, ..Plan::default() }.fits(&options));
+        assert!(Plan { port: 40001, nodes: 9, replicas: 2, ..Plan::default() }.fits(&up_with("").unwrap()));
+        let options = up_with("--sentinel --port 7").unwrap();
+        assert_eq!(Plan::of(&options).unwrap(), Plan::with_sentinels(7).unwrap());
+        assert!(!Plan { port: 7, nodes: 6, replicas: 1, ..Plan::default() }.fits(&options));
+        assert_eq!(up_with("--sentinel --nodes 3").unwrap_err(), 2);
+        assert_eq!(up_with("--sentinel --forwarding").unwrap_err(), 2);
+        assert_eq!(up_with("--no-console --allow-changes").unwrap_err(), 2);
+        assert_eq!(up_with("--nodes x").unwrap_err(), 2);
+        assert_eq!(up_with("--help").unwrap_err(), 0);
+    }
+
+    #[test]
+    fn explicit_sizes_win_over_those_of_durable() {
+        for (line, nodes, replicas) in [
+            ("", 9, 2),
+            ("--sentinel", 3, 2),
+            ("--replicas 1", 6, 1),
+            ("--replicas 4", 15, 4),
+            ("--nodes 3", 3, 0),
+            ("--nodes 6", 6, 1),
+            ("--nodes 12", 12, 2),
+            ("--nodes 8 --replicas 1", 8, 1),
+        ] {
+            let plan = Plan::of(&up_with(&format!("--durable {line}")).unwrap()).unwrap();
+            assert_eq!((plan.nodes, plan.replicas, plan.is_durable), (nodes, replicas, true), "{line}");
+        }
+        for line in ["--durable --nodes 2", "--durable --replicas 65535"] {
+            assert!(Plan::of(&up_with(line).unwrap()).is_err(), "{line}");
+        }
+        assert_eq!(up_with("--durable --server-binary redis-server").unwrap_err(), 2);
     }
 }

@@ -16,13 +16,13 @@ use shoal_protocol::info::info_field;
 
 use super::directory::{DataDirectory, State};
 use super::nodes::{Nodes, process_of};
-use super::options::UpOptions;
 use super::plan::Plan;
 use super::repair::{self, View};
 use super::steps::{self, Resizing};
 use super::{added, manager, survey};
 use crate::connection::connect;
 use crate::error::Failure;
+use crate::options::UpOptions;
 use crate::progress::{Interrupt, Progress};
 
 /// The number of attempts for one step. A failover can disturb an attempt.

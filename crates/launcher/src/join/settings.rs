@@ -1,0 +1,292 @@
+//! The directives and ports that follow from the options of `shoal up --join`.
+
+use std::fmt::Write as _;
+use std::net::Ipv6Addr;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use shoal_protocol::quoting::quote;
+use shoal_protocol::secret_text::{SecretText, warning_about};
+
+use super::common::Common;
+use crate::error::Failure;
+use crate::options::UpOptions;
+
+pub(super) const SECRET_VARIABLE: &str = "SHOAL_CLUSTER_SECRET";
+const PASSWORD_VARIABLE: &str = "SHOAL_PASSWORD";
+const DEFAULT_SHARDS: u16 = 3;
+const DEFAULT_REPLICAS: u16 = 2;
+const DEFAULT_PORT: u16 = 7000;
+const SECRET_MIN_BYTES: usize = 16;
+/// The bus port is 10000 above the port for clients.
+const PORT_MAX: u16 = u16::MAX - 10_000;
+/// The file of `--config` can change these directives.
+const TLS_DEFAULTS: &str = "tls-auth-clients optional\ntls-auto-reload-interval 60\n";
+
+pub(super) fn first_port(options: &UpOptions) -> u16 {
+    options.port.unwrap_or(DEFAULT_PORT)
+}
+
+fn node_count(options: &UpOptions) -> u16 {
+    options.nodes.or(options.shards).unwrap_or(DEFAULT_SHARDS)
+}
+
+/// The ports of the nodes that the options ask for.
+pub(super) fn ports(options: &UpOptions) -> RangeInclusive<u16> {
+    first_port(options)..=first_port(options).saturating_add(node_count(options) - 1)
+}
+
+/// The arguments that give the node on this port all its ports.
+pub(super) fn port_arguments(options: &UpOptions, port: u16) -> Vec<String> {
+    let metrics_port = metrics_port(options, port).unwrap_or(0);
+    let client_port = if options.cert.is_none() { "--port" } else { "--port 0 --tls-port" };
+    format!("{client_port} {port} --metrics-port {metrics_port}").split(' ').map(str::to_owned).collect()
+}
+
+/// The port for the metrics of the node on this port.
+fn metrics_port(options: &UpOptions, port: u16) -> Option<u16> {
+    options.metrics_port.filter(|first| *first != 0)?.checked_add(port.checked_sub(first_port(options))?)
+}
+
+/// The directives of all nodes. Reads the files that the options name.
+pub(super) fn directives(options: &UpOptions) -> Result<Vec<u8>, Failure> {
+    check_ports(options)?;
+    let SecretText { secret, undecoded } = confidential(options.secret_file.as_deref(), SECRET_VARIABLE)?;
+    if secret.len() < SECRET_MIN_BYTES {
+        return Err(format!(
+            "the nodes need a secret of at least {SECRET_MIN_BYTES} characters, equal on all machines. Put \
+             it into {SECRET_VARIABLE}, or name its file with --secret-file. `openssl rand -hex 16` makes one."
+        ));
+    }
+    let mut lines = cluster_lines(options);
+    let _ = writeln!(lines, "cluster-secret {}", quote(&secret));
+    let password = confidential(options.password_file.as_deref(), PASSWORD_VARIABLE)?.secret;
+    if !password.is_empty() {
+        let _ = writeln!(lines, "requirepass {}", quote(&password));
+    }
+    lines += &tls_lines(options)?;
+    let mut defaults = if options.cert.is_none() { "" } else { TLS_DEFAULTS }.to_owned();
+    // Earlier releases take the bytes of the file as the secret, and must stay in the cluster during an upgrade.
+    defaults.extend(undecoded.map(|bytes| format!("cluster-secret-previous {}\n", quote(&bytes))));
+    let further = options.config.as_deref().map(read).transpose()?.unwrap_or_default();
+    let further = SecretText::read(&further).secret;
+    check_directory(options, &Common::parse(&further))?;
+    Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
+}
+
+fn tls_lines(options: &UpOptions) -> Result<String, Failure> {
+    let mut lines = String::new();
+    let files = [
+        ("tls-cert-file", &options.cert),
+        ("tls-key-file", &options.key),
+        ("tls-ca-cert-file", &options.cacert),
+    ];
+    for (directive, file) in files {
+        let Some(file) = file else { continue };
+        read(file)?;
+        // Each node has its own working directory. Links are not resolved, because a renewal may change their targets.
+        let path = std::path::absolute(file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let _ = writeln!(lines, "{directive} {}", quote(path.as_os_str().as_encoded_bytes()));
+    }
+    lines.extend(options.cert.is_some().then_some("tls-cluster yes\ntls-replication yes\n"));
+    Ok(lines)
+}
+
+/// Refuses a `dir` in the file of `--config` that leads all nodes into one directory.
+fn check_directory(options: &UpOptions, further: &Common) -> Result<(), Failure> {
+    match further.value("dir") {
+        Some(path) if node_count(options) > 1 && (path.starts_with(b"/") || path.starts_with(b"..")) => Err(
+            "the file of --config sets dir, but each node needs its own directory. Remove that line, and choose \
+             the place of the data with --dir."
+                .to_owned(),
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn check_ports(options: &UpOptions) -> Result<(), Failure> {
+    let last = *ports(options).end();
+    if last > PORT_MAX {
+        return Err(format!("the ports of the nodes must not pass {PORT_MAX}. Choose a lower --port."));
+    }
+    let Some(first_metrics) = metrics_port(options, first_port(options)) else { return Ok(()) };
+    match metrics_port(options, last) {
+        Some(last_metrics) if last_metrics < first_port(options) || first_metrics > last => Ok(()),
+        _ => Err("the ports from --metrics-port on overlap those of the nodes, or pass 65535.".to_owned()),
+    }
+}
+
+fn cluster_lines(options: &UpOptions) -> String {
+    let text = |text: &str| quote(text.as_bytes());
+    let names: Vec<String> = options.join.iter().map(|name| with_port(name, first_port(options))).collect();
+    let mut lines = format!(
+        "cluster-join {}\ncluster-shards {}\ncluster-replicas {}\n",
+        text(&names.join(",")),
+        options.shards.unwrap_or(DEFAULT_SHARDS),
+        options.replicas.unwrap_or(DEFAULT_REPLICAS)
+    );
+    lines.extend(options.address.map(|ip| format!("bind {ip}\nbind-source-addr {ip}\n")));
+    lines.extend(options.zone.as_deref().map(|zone| format!("availability-zone {}\n", text(zone))));
+    lines.extend(options.name.as_deref().map(|name| format!("cluster-name {name}\n")));
+    lines.extend(options.fork.then_some("cluster-fork yes\n"));
+    lines.extend(options.maxmemory.as_deref().map(|size| format!("maxmemory {}\n", text(size))));
+    // The arguments of each node override this line. A later start finds a change through it.
+    lines.extend(metrics_port(options, first_port(options)).map(|port| format!("metrics-port {port}\n")));
+    lines.extend(options.durable.then_some("durability disk\n"));
+    let forwarding = "cluster-forwarding yes\ncluster-shared-settings yes\ncluster-databases 16\n";
+    lines.extend(options.forwarding.then_some(forwarding));
+    lines
+}
+
+/// The lines that a user should read when the nodes on these ports start.
+pub(super) fn remarks(options: &UpOptions, ports: &[u16]) -> String {
+    let mut text = String::new();
+    for port in ports.iter().filter(|port| !self::ports(options).contains(port)) {
+        let _ = writeln!(
+            text,
+            "The node on port {port} runs too, because it may have data. To remove it, make it a spare, stop \
+             the nodes, and delete {}/{port}.",
+            options.directory.display()
+        );
+    }
+    for (file, variable) in
+        [(&options.secret_file, SECRET_VARIABLE), (&options.password_file, PASSWORD_VARIABLE)]
+    {
+        let warning = warning_about(variable, &value_of(variable)).filter(|_| file.is_none());
+        text.extend(warning.map(|warning| warning + "\n"));
+    }
+    let has_variable = !value_of(PASSWORD_VARIABLE).is_empty();
+    if options.password_file.is_none() && !has_variable && options.config.is_none() {
+        text +=
+            "Without a password, only clients of this machine can connect. Set one with --password-file.\n";
+    }
+    text
+}
+
+/// Adds the first port to a name without one. Otherwise each node would meet only the nodes with its own port.
+fn with_port(name: &str, port: u16) -> String {
+    if name.parse::<Ipv6Addr>().is_ok() {
+        format!("[{name}]:{port}")
+    } else if name.ends_with(']') || !name.contains(':') {
+        format!("{name}:{port}")
+    } else {
+        name.to_owned()
+    }
+}
+
+/// The text of a file in any usual encoding, or else of a variable of the environment. Empty without both.
+fn confidential(file: Option<&Path>, variable: &str) -> Result<SecretText, Failure> {
+    let Some(file) = file else {
+        return Ok(SecretText { secret: value_of(variable), undecoded: None });
+    };
+    let bytes = read(file)?;
+    let SecretText { secret, .. } = SecretText::read(&bytes);
+    if secret.is_empty() {
+        return Err(format!("{} is empty.", file.display()));
+    }
+    Ok(SecretText { undecoded: Some(bytes.trim_ascii().to_vec()).filter(|bytes| *bytes != secret), secret })
+}
+
+fn value_of(variable: &str) -> Vec<u8> {
+    std::env::var_os(variable).unwrap_or_default().into_encoded_bytes()
+}
+
+fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+    std::fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::tests::up_with as parsed;
+
+    #[test]
+    fn all_nodes_meet_the_first_node_of_each_machine() {
+        let options = parsed("--join a,b:1,::1,[::2],[::3]:3 --shards 4 --durable").unwrap();
+        let expected = "cluster-join \"a:7000,b:1,[::1]:7000,[::2]:7000,[::3]:3\"\ncluster-shards 4\n\
+                        cluster-replicas 2\ndurability disk\n";
+        assert_eq!(cluster_lines(&options), expected);
+        assert_eq!(ports(&options), 7000..=7003);
+    }
+
+    /// The directives for these options. `FILE` in them is a file with these bytes.
+    fn directives(options: &str, bytes: &[u8]) -> Result<Common, Failure> {
+        let scratch = tempfile::tempdir().unwrap();
+        let [secret, file] = ["secret", "file"].map(|name| scratch.path().join(name).display().to_string());
+        std::fs::write(&secret, "a secret of the test").and_then(|()| std::fs::write(&file, bytes)).unwrap();
+        let usual = if options.contains("--secret-file") {
+            String::new()
+        } else {
+            format!(" --secret-file {secret}")
+        };
+        let line = format!("--join a {}{usual}", options.replace("FILE", &file));
+        super::directives(&parsed(&line).unwrap()).map(|text| Common::parse(&text))
+    }
+
+    #[test]
+    fn files_from_windows_are_read() {
+        let forms = |text: &str| {
+            let marked = format!("\u{feff}{text}\r\n");
+            [marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.into_bytes()]
+        };
+        for bytes in forms("0123456789abcdef") {
+            let found = directives("--secret-file FILE --password-file FILE", &bytes).unwrap();
+            for name in ["cluster-secret", "requirepass"] {
+                assert_eq!(found.value(name).unwrap(), b"0123456789abcdef", "{name}");
+            }
+            assert_eq!(found.value("cluster-secret-previous").unwrap(), bytes.trim_ascii());
+        }
+        for bytes in forms("hz 7") {
+            let found = directives("--config FILE", &bytes).unwrap();
+            assert_eq!(
+                (found.value("hz").unwrap(), found.value("cluster-secret-previous")),
+                (b"7".into(), None)
+            );
+        }
+    }
+
+    #[test]
+    fn the_nodes_cannot_share_a_directory() {
+        for (text, is_refused) in
+            [("DIR /var/lib/redis", true), ("dir \"../a\"", true), ("dir ./\n# dir /a", false)]
+        {
+            let outcome = directives("--config FILE", text.as_bytes());
+            assert_eq!(outcome.is_err_and(|reason| reason.contains("sets dir")), is_refused, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_fork_needs_a_valid_name() {
+        let lines =
+            |options: &str| parsed(&format!("--join a {options}")).map(|options| cluster_lines(&options));
+        assert!(lines("--name Stage-1_a.b").unwrap().ends_with("replicas 2\ncluster-name Stage-1_a.b\n"));
+        assert!(lines("--name b --fork").unwrap().ends_with("cluster-name b\ncluster-fork yes\n"));
+        for options in
+            ["--fork", "--name=", "--name a\nb", "--name \u{e4}", &format!("--name {}", "a".repeat(65))]
+        {
+            assert_eq!(lines(options), Err(2), "{options}");
+        }
+    }
+
+    #[test]
+    fn impossible_options_are_refused() {
+        for line in ["--join a,,b", "--join a --nodes 0", "--join a --shards 0", "--join a --address a"] {
+            assert_eq!(parsed(line).unwrap_err(), 2, "{line}");
+        }
+        for line in ["--cert a", "--key a", "--cacert a", "--cert a --key b", "--key a --cacert b"] {
+            assert_eq!(parsed(&format!("--join a {line}")).unwrap_err(), 2, "{line}");
+        }
+        for (line, is_possible) in [
+            ("--port 55533", true),
+            ("--port 55534", false),
+            ("--metrics-port 6997", true),
+            ("--metrics-port 6998", false),
+            ("--metrics-port 7002", false),
+            ("--metrics-port 7003", true),
+            ("--metrics-port 65534", false),
+        ] {
+            let checked = check_ports(&parsed(&format!("--join a {line}")).unwrap());
+            assert_eq!(checked.is_ok(), is_possible, "{line}");
+        }
+    }
+}
