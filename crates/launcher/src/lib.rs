@@ -2,6 +2,8 @@
 
 mod connection;
 mod create_cluster;
+mod directives;
+mod directory;
 mod error;
 mod join;
 mod local;

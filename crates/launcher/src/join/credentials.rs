@@ -6,8 +6,8 @@ use shoal_client::Client;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::SecretText;
 
-use super::common::Common;
 use super::machine::Machine;
+use crate::directives::Directives;
 use crate::error::Failure;
 use crate::progress::say;
 
@@ -21,7 +21,7 @@ pub(super) fn review(machine: &Machine, password_file: Option<&Path>) -> Result<
     if ports.iter().any(|port| !machine.outdated(*port).is_empty()) {
         return Ok(());
     }
-    let saved = Common::read();
+    let saved = Directives::read();
     let is_new = |name: &str, value: &[u8]| saved.value(name).unwrap_or_default() != value;
     let mut nodes: Vec<Client> = ports.iter().filter_map(|port| machine.connect(*port).ok()).collect();
     if let Some(password) = password_file.and_then(read_again).filter(|password| is_new(PASSWORD, password))

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::machine::{Machine, SUPERVISOR_FILE, is_marked};
+use crate::directory::Lock;
 use crate::error::Failure;
-use crate::local::directory::Lock;
 use crate::options::UpOptions;
 use crate::progress::say;
 

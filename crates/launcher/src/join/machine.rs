@@ -16,12 +16,12 @@ use shoal_planner::layout::is_login_error;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
-use super::common::{COMMON_FILE, Common};
 use super::share::{self, Held};
 use super::{others, settings};
 use crate::connection::password;
+use crate::directives::{COMMON_FILE, Directives};
+use crate::directory::Lock;
 use crate::error::Failure;
-use crate::local::directory::Lock;
 use crate::options::{NODES_MAX, UpOptions};
 
 const MARK_FILE: &str = "shoal.join";
@@ -123,8 +123,8 @@ impl Machine {
             fs::create_dir_all(&name).map_err(|error| self.cannot_write(&name, &error))?;
         }
         let ports = self.ports();
-        let saved = Common::read();
-        let mut changed = saved.differences(&Common::parse(directives));
+        let saved = Directives::read();
+        let mut changed = saved.differences(&Directives::parse(directives));
         changed.remove(share::DIRECTIVE);
         ports.iter().try_for_each(|port| self.mark_outdated(*port, &changed))?;
         let shares = Held::of(&saved, ports.len()).map_or(ports.len(), |held| held.shares);
@@ -156,7 +156,7 @@ impl Machine {
     /// Changes a directive for later starts of nodes.
     pub(super) fn save_directive(&self, name: &str, value: &str) -> Result<(), Failure> {
         let text = fs::read(COMMON_FILE).map_err(|error| self.cannot_write(COMMON_FILE, &error))?;
-        let is_kept = |line: &&[u8]| Common::parse(line).value(name).is_none();
+        let is_kept = |line: &&[u8]| Directives::parse(line).value(name).is_none();
         self.save_common(
             &Vec::from_iter(text.split_inclusive(|byte| *byte == b'\n').filter(is_kept)).concat(),
             name,
@@ -233,7 +233,7 @@ impl Machine {
     /// Connects to a running node. The socket in a copied directory could lead to the original.
     pub(super) fn connect(&self, port: u16) -> Result<Client, String> {
         self.process(port).ok_or("is not running")?;
-        let common = Common::read();
+        let common = Directives::read();
         let socket = PathBuf::from(format!("{port}/socket"));
         // A node that is starting has its configuration, and no socket yet.
         let address = if socket.exists() || socket.with_file_name("redis.conf").exists() {
@@ -300,7 +300,7 @@ fn original_of(port: u16) -> Option<u16> {
 fn forget_original(config: &Path) -> io::Result<()> {
     let (text, own) = (fs::read(config)?, fs::canonicalize(config.with_file_name(""))?);
     let is_original = |line: &[u8]| {
-        let Some(path) = Common::parse(line).value("dir") else { return false };
+        let Some(path) = Directives::parse(line).value("dir") else { return false };
         let path = Path::new(OsStr::from_bytes(&path));
         path.file_name() == own.file_name() && !fs::canonicalize(path).is_ok_and(|path| path == own)
     };
@@ -314,7 +314,7 @@ fn forget_original(config: &Path) -> io::Result<()> {
 }
 
 /// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started. A refusal shows in later replies.
-pub(super) fn log_in(client: &mut Client, common: &Common) -> Result<(), ClientError> {
+pub(super) fn log_in(client: &mut Client, common: &Directives) -> Result<(), ClientError> {
     let user = std::env::var_os(USER_VARIABLE).map(OsString::into_encoded_bytes);
     let logins = [(user, password()), (None, common.value("requirepass"))];
     for (user, password) in logins.into_iter().filter_map(|(user, password)| Some((user, password?))) {

@@ -10,7 +10,6 @@
 //! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes running.
 //! All its commands work inside the directory, because the path of a socket must be short.
 
-mod common;
 mod credentials;
 mod home;
 mod machine;

@@ -10,8 +10,8 @@ use shoal_planner::facts::Facts;
 use shoal_protocol::cluster_nodes::Node;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 
-use super::common::Common;
 use super::machine::{TOO_MANY_CLIENTS, log_in};
+use crate::directives::Directives;
 
 /// The time limit for a connection and for a reply.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ pub(super) enum NoAnswer {
 }
 
 pub(super) fn ask(lines: &[&Node]) -> Answers {
-    let common = Common::read();
+    let common = Directives::read();
     let prepared = use_certificates(&common).map_err(NoAnswer::Refused);
     let ask = |line: &Node| prepared.clone().and_then(|()| examine(line, &common));
     let mut answers = Answers::new();
@@ -86,7 +86,7 @@ impl From<ClientError> for NoAnswer {
     }
 }
 
-fn examine(line: &Node, common: &Common) -> Result<Facts, NoAnswer> {
+fn examine(line: &Node, common: &Directives) -> Result<Facts, NoAnswer> {
     let address = Address::Tcp { host: line.host.clone(), port: line.port };
     let mut client = Client::connect(&address, Timeouts::all(TIMEOUT)).map_err(ClientError::from)?;
     log_in(&mut client, common)?;
@@ -100,7 +100,7 @@ fn examine(line: &Node, common: &Common) -> Result<Facts, NoAnswer> {
 }
 
 /// Makes the TCP connections of this program use TLS, if the links between the nodes do.
-pub(super) fn use_certificates(common: &Common) -> Result<(), String> {
+pub(super) fn use_certificates(common: &Directives) -> Result<(), String> {
     let text = |name| String::from_utf8_lossy(&common.value(name).unwrap_or_default()).into_owned();
     if !text("tls-cluster").eq_ignore_ascii_case("yes") {
         return Ok(());

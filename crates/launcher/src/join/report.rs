@@ -12,10 +12,10 @@ use shoal_planner::verdict::{Remark, outlook};
 use shoal_planner::{Layout, Observation, Verdict, Versions};
 use shoal_protocol::cluster_nodes;
 
-use super::common::Common;
 use super::machine::Machine;
 use super::others::{self, Answers};
 use super::share::Held;
+use crate::directives::Directives;
 
 pub(super) struct Report {
     nodes: Vec<Node>,
@@ -41,7 +41,7 @@ impl Report {
         let node = |port| Node { port, process: machine.process(port), answer: machine.examine(port) };
         let ports = machine.ports();
         Self {
-            held: Held::of(&Common::read(), ports.len()),
+            held: Held::of(&Directives::read(), ports.len()),
             outdated: ports.iter().flat_map(|port| machine.outdated(*port)).collect(),
             nodes: ports.into_iter().map(node).collect(),
             supervisor: machine.supervisor(),

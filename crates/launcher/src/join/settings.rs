@@ -8,7 +8,7 @@ use std::path::Path;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::{SecretText, warning_about};
 
-use super::common::Common;
+use crate::directives::Directives;
 use crate::error::Failure;
 use crate::options::UpOptions;
 
@@ -70,7 +70,7 @@ pub(super) fn directives(options: &UpOptions) -> Result<Vec<u8>, Failure> {
     defaults.extend(undecoded.map(|bytes| format!("cluster-secret-previous {}\n", quote(&bytes))));
     let further = options.config.as_deref().map(read).transpose()?.unwrap_or_default();
     let further = SecretText::read(&further).secret;
-    check_directory(options, &Common::parse(&further))?;
+    check_directory(options, &Directives::parse(&further))?;
     Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
 }
 
@@ -93,7 +93,7 @@ fn tls_lines(options: &UpOptions) -> Result<String, Failure> {
 }
 
 /// Refuses a `dir` in the file of `--config` that leads all nodes into one directory.
-fn check_directory(options: &UpOptions, further: &Common) -> Result<(), Failure> {
+fn check_directory(options: &UpOptions, further: &Directives) -> Result<(), Failure> {
     match further.value("dir") {
         Some(path) if node_count(options) > 1 && (path.starts_with(b"/") || path.starts_with(b"..")) => Err(
             "the file of --config sets dir, but each node needs its own directory. Remove that line, and choose \
@@ -210,7 +210,7 @@ mod tests {
     }
 
     /// The directives for these options. `FILE` in them is a file with these bytes.
-    fn directives(options: &str, bytes: &[u8]) -> Result<Common, Failure> {
+    fn directives(options: &str, bytes: &[u8]) -> Result<Directives, Failure> {
         let scratch = tempfile::tempdir().unwrap();
         let [secret, file] = ["secret", "file"].map(|name| scratch.path().join(name).display().to_string());
         std::fs::write(&secret, "a secret of the test").and_then(|()| std::fs::write(&file, bytes)).unwrap();
@@ -220,7 +220,7 @@ mod tests {
             format!(" --secret-file {secret}")
         };
         let line = format!("--join a {}{usual}", options.replace("FILE", &file));
-        super::directives(&parsed(&line).unwrap()).map(|text| Common::parse(&text))
+        super::directives(&parsed(&line).unwrap()).map(|text| Directives::parse(&text))
     }
 
     #[test]

@@ -7,9 +7,9 @@ use shoal_planner::facts::Facts;
 use shoal_planner::findings::Level;
 use shoal_planner::verdict::Remark;
 
-use super::common::Common;
 use super::machine::Machine;
 use super::report::Report;
+use crate::directives::Directives;
 use crate::progress::say;
 
 pub(super) const DIRECTIVE: &str = "maxmemory-servers";
@@ -27,7 +27,7 @@ pub(super) struct Held {
 
 impl Held {
     /// `None` if the saved number of shares suffices for this number of nodes.
-    pub(super) fn of(saved: &Common, nodes: usize) -> Option<Self> {
+    pub(super) fn of(saved: &Directives, nodes: usize) -> Option<Self> {
         let shares = String::from_utf8(saved.value(DIRECTIVE)?).ok()?.parse().ok()?;
         (1..nodes).contains(&shares).then_some(Self { shares, nodes })
     }
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn only_a_smaller_number_of_shares_is_held() {
-        let held = |text: &str| Held::of(&Common::parse(text.as_bytes()), 4).map(|held| held.shares);
+        let held = |text: &str| Held::of(&Directives::parse(text.as_bytes()), 4).map(|held| held.shares);
         assert_eq!(held("maxmemory-servers 1\nmaxmemory-servers 3\n"), Some(3));
         for text in ["", "maxmemory-servers 4", "maxmemory-servers 5", "maxmemory-servers 0"] {
             assert_eq!(held(text), None, "{text}");

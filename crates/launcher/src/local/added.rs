@@ -5,11 +5,11 @@ use shoal_protocol::cluster_nodes::parse_node;
 use std::collections::BTreeSet;
 use std::{fmt, fs};
 
-use super::directory::DataDirectory;
 use super::plan::Plan;
 use super::survey::{self, NodeReport};
 use super::{group, nodes};
 use crate::connection::{connect, connect_to};
+use crate::directory::DataDirectory;
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Added {

@@ -14,8 +14,9 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use shoal_system::facts::is_ending;
 
-use super::directory::DataDirectory;
+use super::certificates;
 use super::plan::Plan;
+use crate::directory::DataDirectory;
 use crate::options::ConsoleOptions;
 
 const PID_FILE: &str = "pid";
@@ -40,7 +41,7 @@ pub(super) fn start(directory: &DataDirectory, plan: &Plan, options: &ConsoleOpt
         let mut command = Command::new(std::env::current_exe()?);
         let port = plan.sentinel_ports().next().unwrap_or(plan.port);
         command.args(["console", &format!("127.0.0.1:{port}")]);
-        if let Some(files) = directory.certificates() {
+        if let Some(files) = certificates::find(directory) {
             command.args(["--tls", "--cacert"]).arg(files.authority);
         }
         Ok(command)

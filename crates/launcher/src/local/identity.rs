@@ -9,8 +9,8 @@ use std::{fs, io};
 
 use shoal_cluster::nodes_conf::NodesConf;
 
-use super::directory::DataDirectory;
 use super::plan::Plan;
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 
 /// The files with the identity and the data of a node.

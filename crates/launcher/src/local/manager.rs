@@ -11,10 +11,10 @@ use shoal_manager::{Access, Context, Entry, ErrorKind, KeyMoves, Login, Operator
 use shoal_planner::plans::create::plan_in_order;
 use shoal_protocol::value::Value;
 
-use super::directory::DataDirectory;
 use super::plan::Plan;
 use super::repair::POLL_INTERVAL;
 use crate::connection::{connect, needs_password, password};
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::progress::Interrupt;
 

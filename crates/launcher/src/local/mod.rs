@@ -13,8 +13,10 @@
 //! The planner chooses slots and roles, and the cluster manager forms the cluster and moves slots.
 
 mod added;
+mod certificates;
+mod configuration;
 mod console;
-pub(crate) mod directory;
+mod files;
 mod group;
 mod health;
 pub(crate) mod identity;
@@ -26,19 +28,21 @@ mod repair;
 mod report;
 mod resize;
 mod settings;
+mod state;
 mod steps;
 mod survey;
 
 use std::io::{self, Write};
 use std::time::Duration;
 
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::{Interrupt, Progress, say};
 use crate::stopping;
-use directory::{DataDirectory, State};
 use nodes::Nodes;
 use plan::Plan;
+use state::State;
 
 /// The interval between checks of the running nodes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -52,21 +56,22 @@ fn show(plan: &Plan, reports: &[survey::NodeReport]) {
 
 pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::new(&options.directory)?;
-    let lock = directory.lock()?;
+    let lock = files::lock(&directory)?;
     if options.fresh {
         refuse_to_erase_a_running_cluster(&directory)?;
         console::stop(&directory);
-        directory.erase()?;
+        files::erase(&directory)?;
     }
-    let saved = directory.load()?.map(|state| continue_with(&directory, &state, options)).transpose()?;
+    let saved =
+        state::load(&directory)?.map(|state| continue_with(&directory, &state, options)).transpose()?;
     if saved.is_none() {
-        directory.must_be_unused()?;
+        files::must_be_unused(&directory)?;
     }
     let mut plan = saved.map_or_else(|| Plan::of(options), Ok)?;
     if options.tls && saved.is_none() {
-        directory.make_certificates()?;
+        certificates::make(&directory)?;
     }
-    directory.use_certificates()?;
+    certificates::trust(&directory)?;
     if saved.is_some() {
         nodes::restore_pid_files(&directory, &plan);
         plan = with_changes(&directory, plan, options)?;
@@ -132,13 +137,14 @@ fn prepare(
     options: &UpOptions,
 ) -> Result<(), Failure> {
     let Some(saved) = saved else {
-        directory.prepare(plan)?;
+        configuration::prepare(directory, plan)?;
         if plan.is_cluster() && options.server_binary.is_none() {
             settings::provide_secret(directory, true)?;
         }
         if !plan.is_cluster() && options.server_binary.is_none() {
-            plan.ports()
-                .try_for_each(|port| directory.append_to_config(port, &group::shoal_line(plan, port)))?;
+            plan.ports().try_for_each(|port| {
+                configuration::append(directory, port, &group::shoal_line(plan, port))
+            })?;
         }
         return Ok(());
     };
@@ -146,8 +152,8 @@ fn prepare(
         resize::confirm(saved, plan, options)?;
         // The saved metrics ports may not fit the new size, if the options name other ones.
         let earlier = plan.with_services(saved.services).unwrap_or(*plan);
-        directory.save(&State::new(&earlier, true))?;
-        directory.restore(plan)?;
+        state::save(directory, &State::new(&earlier, true))?;
+        configuration::restore(directory, plan)?;
     }
     Ok(())
 }
@@ -182,7 +188,7 @@ fn bring_up(
     }
     // Services are saved only after the nodes have accepted them.
     if saved != Some(plan) {
-        directory.save(&State::new(plan, true))?;
+        state::save(directory, &State::new(plan, true))?;
     }
     if is_formed && plan.is_cluster() {
         remarks.extend(repair::repair(plan, progress, interrupt)?);
@@ -228,7 +234,7 @@ fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) 
             if plan.is_cluster() { "" } else { "--nodes, " }
         ));
     }
-    if options.tls && directory.certificates().is_none() {
+    if options.tls && certificates::find(directory).is_none() {
         return Err(format!(
             "the cluster in {} does not use TLS. `shoal up --tls --fresh{}` erases it and creates one that does.",
             directory.shown(),
@@ -244,7 +250,7 @@ fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) 
             shown = directory.shown()
         ));
     }
-    directory.restore(&plan)?;
+    configuration::restore(directory, &plan)?;
     Ok(plan)
 }
 
@@ -258,7 +264,7 @@ fn half_made(directory: &DataDirectory) -> Failure {
 }
 
 fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Failure> {
-    let Ok(Some(state)) = directory.load() else { return Ok(()) };
+    let Ok(Some(state)) = state::load(directory) else { return Ok(()) };
     nodes::restore_pid_files(directory, &state.plan()?);
     let running = nodes::running(directory, &state.plan()?);
     if running.is_empty() {
@@ -297,7 +303,7 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
         let is_interrupted = interrupt.wait(WATCH_INTERVAL);
         let ended = nodes.reap();
         // A launcher in another terminal can add and remove nodes.
-        plan = directory.existing().and_then(|state| state.plan()).unwrap_or(plan);
+        plan = state::existing(directory).and_then(|state| state.plan()).unwrap_or(plan);
         if is_interrupted {
             return finish(directory, &plan, Some(nodes), false);
         }
@@ -324,9 +330,9 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
 
 pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::new(&options.directory)?;
-    let plan = directory.existing()?.plan()?;
+    let plan = state::existing(&directory)?.plan()?;
     // Signals stop the nodes, so damaged certificates do not matter.
-    let _ = directory.use_certificates();
+    let _ = certificates::trust(&directory);
     nodes::restore_pid_files(&directory, &plan);
     if nodes::running(&directory, &plan).is_empty() {
         console::stop(&directory);
@@ -372,8 +378,8 @@ fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>, for
 
 pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::new(&options.directory)?;
-    let state = directory.existing()?;
-    directory.use_certificates()?;
+    let state = state::existing(&directory)?;
+    certificates::trust(&directory)?;
     let plan = state.plan()?;
     nodes::restore_pid_files(&directory, &plan);
     let reports = added::complete(&directory, &plan, survey::survey(&directory, &plan));

@@ -14,10 +14,10 @@ use shoal_client::ClientError;
 use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_protocol::info::info_field;
 
-use super::directory::DataDirectory;
 use super::plan::Plan;
 use super::settings;
 use crate::connection::connect;
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::UpOptions;
 use crate::ports;

@@ -227,9 +227,19 @@ fn size(options: &UpOptions) -> (u16, u16) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::options::tests::up_with;
+
+    pub(in crate::local) const PLAN: Plan = Plan {
+        port: 30001,
+        nodes: 6,
+        replicas: 1,
+        sentinels: 0,
+        is_durable: false,
+        wanted_nodes: None,
+        services: Services { metrics_port: 0, is_forwarding: false },
+    };
 
     #[test]
     fn nodes_left_over_are_replicas() {

@@ -10,11 +10,11 @@ use shoal_planner::verdict::Topic;
 use shoal_planner::{Verdict, Versions};
 use shoal_protocol::cluster_nodes::range_texts;
 
-use super::directory::DataDirectory;
 use super::group::NAME;
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport};
-use super::{console, health};
+use super::{certificates, console, health};
+use crate::directory::DataDirectory;
 
 /// The columns that only a cluster has: the slots and the id.
 const CLUSTER_COLUMNS: [usize; 2] = [2, 5];
@@ -54,7 +54,7 @@ pub(super) fn how_to_connect(directory: &DataDirectory, plan: &Plan, is_detached
         "Ctrl-C".into()
     };
     let port = plan.port;
-    let tls = directory.tls_options();
+    let tls = certificates::client_options(directory);
     let connect = if plan.is_cluster() {
         format!("shoal cli{tls} -c -p {port}   (or any Redis Cluster client, at 127.0.0.1:{port})")
     } else {
@@ -70,7 +70,7 @@ pub(super) fn how_to_connect(directory: &DataDirectory, plan: &Plan, is_detached
 pub(super) fn services(directory: &DataDirectory, plan: &Plan) -> String {
     let mut text = String::new();
     if let Some(port) = plan.forwarding_port(plan.port) {
-        let tls = directory.tls_options();
+        let tls = certificates::client_options(directory);
         let _ =
             writeln!(text, "Plain:    shoal cli{tls} -p {port}   (or any Redis client, at 127.0.0.1:{port})");
     }

@@ -14,13 +14,14 @@ use std::time::Duration;
 use shoal_client::ClientError;
 use shoal_protocol::info::info_field;
 
-use super::directory::{DataDirectory, State};
 use super::nodes::{Nodes, process_of};
 use super::plan::Plan;
 use super::repair::{self, View};
+use super::state::{self, State};
 use super::steps::{self, Resizing};
-use super::{added, manager, survey};
+use super::{added, configuration, files, manager, survey};
 use crate::connection::connect;
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::UpOptions;
 use crate::progress::{Interrupt, Progress};
@@ -225,7 +226,9 @@ impl Change<'_, '_> {
     /// Makes all nodes forget the node that has left the plan last, and moves its directory away.
     fn forget_removed(&mut self) -> Result<(), Failure> {
         let (plan, port) = (*self.plan, self.plan.port + self.plan.nodes);
-        if !self.directory.is_node(&port.to_string()) || process_of(self.directory, port).is_some() {
+        if !configuration::is_node(self.directory, &port.to_string())
+            || process_of(self.directory, port).is_some()
+        {
             return Ok(());
         }
         let has_forgotten = || {
@@ -242,11 +245,11 @@ impl Change<'_, '_> {
             !is_known && views.len() == usize::from(plan.nodes)
         };
         self.wait(has_forgotten, &format!("the nodes do not forget 127.0.0.1:{port}"))?;
-        self.directory.set_aside(port)
+        files::set_aside(self.directory, port)
     }
 
     fn save(&mut self, plan: Plan) -> Result<(), Failure> {
-        self.directory.save(&State::new(&plan, true))?;
+        state::save(self.directory, &State::new(&plan, true))?;
         *self.plan = plan;
         Ok(())
     }

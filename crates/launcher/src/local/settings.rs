@@ -8,8 +8,9 @@ use std::io::{self, Read};
 
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
-use super::directory::{DataDirectory, SECRET_FILE};
+use super::configuration;
 use super::plan::Plan;
+use crate::directory::{DataDirectory, SECRET_FILE};
 use crate::error::Failure;
 
 /// These names are relative to the directory of a node, because `include` would read `[` in a path as a
@@ -73,6 +74,6 @@ fn include(directory: &DataDirectory, port: u16, name: &str, lines: &str) -> Res
     if is_included || lines.is_empty() {
         Ok(())
     } else {
-        directory.append_to_config(port, &format!("\n{line}\n"))
+        configuration::append(directory, port, &format!("\n{line}\n"))
     }
 }

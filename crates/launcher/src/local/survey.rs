@@ -7,12 +7,12 @@ use shoal_client::{Client, ClientError};
 use shoal_planner::facts::{Facts, zones_in};
 use shoal_protocol::cluster_nodes::Node;
 
-use super::directory::DataDirectory;
 use super::group::{self, Watched};
 use super::nodes::{Nodes, process_of};
 use super::plan::Plan;
 use super::{added, health, repair};
 use crate::connection::connect;
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::progress::{Interrupt, Progress};
 

@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 
 use shoal_protocol::quoting::split_arguments;
 
-pub(super) const COMMON_FILE: &str = "shoal.conf";
+pub(crate) const COMMON_FILE: &str = "shoal.conf";
 
 /// The words of each directive. Its name is in lower case.
 #[derive(Debug, Default)]
-pub(super) struct Common(Vec<Vec<Vec<u8>>>);
+pub(crate) struct Directives(Vec<Vec<Vec<u8>>>);
 
-impl Common {
+impl Directives {
     /// Reads the file in the working directory. A missing file has no directives.
-    pub(super) fn read() -> Self {
+    pub(crate) fn read() -> Self {
         Self::parse(&std::fs::read(COMMON_FILE).unwrap_or_default())
     }
 
-    pub(super) fn parse(text: &[u8]) -> Self {
+    pub(crate) fn parse(text: &[u8]) -> Self {
         let directive = |line: &[u8]| {
             let mut words = split_arguments(line.trim_ascii()).ok()?;
             words.first_mut().filter(|name| !name.starts_with(b"#"))?.make_ascii_lowercase();
@@ -26,14 +26,14 @@ impl Common {
     }
 
     /// The names of the directives whose lines differ.
-    pub(super) fn differences(&self, other: &Self) -> BTreeSet<String> {
+    pub(crate) fn differences(&self, other: &Self) -> BTreeSet<String> {
         let names = self.0.iter().chain(&other.0).map(|words| &words[0]);
         let differs = |name: &&Vec<u8>| self.lines(name).ne(other.lines(name));
         names.filter(differs).map(|name| String::from_utf8_lossy(name).into_owned()).collect()
     }
 
     /// The first argument of the last line with this name.
-    pub(super) fn value(&self, name: &str) -> Option<Vec<u8>> {
+    pub(crate) fn value(&self, name: &str) -> Option<Vec<u8>> {
         self.lines(name.as_bytes()).last()?.get(1).cloned()
     }
 
@@ -48,8 +48,8 @@ mod tests {
 
     #[test]
     fn only_changed_directives_differ() {
-        let old = Common::parse(b"# a\nsave 1 1\nSAVE 2 2\nmaxmemory 1\nbind a\n");
-        let new = Common::parse(b"maxmemory \"2\"\r\nsave 1 1\nsave  2 2\n# it's b\ndurability disk\n");
+        let old = Directives::parse(b"# a\nsave 1 1\nSAVE 2 2\nmaxmemory 1\nbind a\n");
+        let new = Directives::parse(b"maxmemory \"2\"\r\nsave 1 1\nsave  2 2\n# it's b\ndurability disk\n");
         assert_eq!(Vec::from_iter(old.differences(&new)), ["bind", "durability", "maxmemory"]);
     }
 }

@@ -1,0 +1,41 @@
+//! The certificates of a local cluster with `--tls`.
+
+use std::fs;
+use std::sync::Arc;
+
+use shoal_tls::{MadeFiles, Settings, Tls, Trust};
+
+use crate::directory::DataDirectory;
+use crate::error::Failure;
+
+/// The directory of the certificates, if the nodes use TLS.
+pub(super) const TLS_DIRECTORY: &str = "shoal.tls";
+
+/// Makes certificates for the nodes of a new cluster and for its clients.
+pub(super) fn make(directory: &DataDirectory) -> Result<(), Failure> {
+    let path = directory.path(TLS_DIRECTORY);
+    let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
+    let made = fs::create_dir_all(&path).and_then(|()| shoal_tls::make_certificates(&path, "shoal", &hosts));
+    made.map(drop).map_err(|error| format!("cannot make certificates in {}: {error}", directory.shown()))
+}
+
+/// The certificates of a cluster with TLS.
+pub(super) fn find(directory: &DataDirectory) -> Option<MadeFiles> {
+    Some(MadeFiles::within(&directory.path(TLS_DIRECTORY))).filter(|files| files.authority.exists())
+}
+
+/// The options for clients of a cluster with TLS, with a leading space.
+pub(super) fn client_options(directory: &DataDirectory) -> String {
+    let Some(_) = find(directory) else { return String::new() };
+    format!(" --tls --cacert {}/{TLS_DIRECTORY}/ca.crt", directory.shown())
+}
+
+/// Uses TLS for the connections of this program, if the nodes do.
+pub(super) fn trust(directory: &DataDirectory) -> Result<(), Failure> {
+    let Some(files) = find(directory) else { return Ok(()) };
+    let file = files.authority.to_string_lossy().into_owned();
+    let trust = Trust::Files { file, directory: String::new() };
+    let tls = Tls::load(&Settings { trust, ..Settings::default() })?;
+    shoal_client::use_tls(Arc::new(tls), None);
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! The first `redis.conf` of each node of a local cluster. The file then belongs to the user.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+
+use shoal_protocol::quoting::{quote, split_arguments};
+use shoal_tls::MadeFiles;
+
+use super::plan::Plan;
+use super::state::{self, State};
+use super::{certificates, group, promise};
+use crate::directory::DataDirectory;
+use crate::error::Failure;
+
+/// The directives that a new node copies from an existing one, so that its keys are as safe as the others.
+/// Without `cluster-databases`, the node could not hold all keys.
+const STORAGE_DIRECTIVES: [&str; 6] =
+    ["cluster-databases", "appendonly", "appendfsync", "save", "maxmemory", "maxmemory-policy"];
+/// The beginning of every configuration file that this launcher writes.
+const MARK: &str = "# Written by `shoal up`.";
+/// The node timeout. It allows a failover within a few seconds, but is long enough for a busy machine.
+const NODE_TIMEOUT_MS: u32 = 2000;
+
+/// Creates the directories and configurations of all nodes, and the state file of a cluster that is not formed yet.
+pub(super) fn prepare(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
+    state::save(directory, &State::new(plan, false))?;
+    let mut level = promise::config_line(plan, &[]);
+    // Programs for one Redis expect its databases. Later nodes copy this line.
+    level.extend(plan.services.is_forwarding.then_some("cluster-databases 16\n"));
+    plan.ports().try_for_each(|port| prepare_node(directory, plan, port, None, &level))
+}
+
+/// Gives the nodes of a formed cluster what their start needs. A deleted directory is created again, and its node joins the
+/// cluster as a new one. Returns an error if that could cost data.
+pub(super) fn restore(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
+    let has = |port: u16, file: &str| directory.node_path(port).join(file).is_file();
+    let missing: Vec<u16> = plan.ports().filter(|port| !has(*port, "redis.conf")).collect();
+    let read = |port| Some((port, fs::read_to_string(directory.config_path(port)).ok()?));
+    let files: Vec<(u16, String)> = plan.ports().filter_map(read).collect();
+    let role = |port| group::lines_after_loss(plan, port, &files);
+    let gone = if plan.is_cluster() {
+        let is_lost = !plan.ports().any(|port| has(port, "nodes.conf"));
+        is_lost.then(|| "nodes.conf of every node".to_owned())
+    } else {
+        // A server that still has a snapshot or append-only files may have the newest data.
+        let has_data =
+            |port| has(port, "dump.rdb") || directory.node_path(port).join("appendonlydir").is_dir();
+        missing
+            .iter()
+            .find(|port| role(**port).is_none() || has_data(**port))
+            .map(|port| format!("{port}/redis.conf"))
+    };
+    if let Some(gone) = gone {
+        return Err(format!(
+            "in {}, {gone} is missing, so the data cannot be used. Restore the files from a copy, or run \
+             `shoal up --fresh{}` to erase everything and begin again.",
+            directory.shown(),
+            directory.option()
+        ));
+    }
+    let level = promise::config_line(plan, &files) + &storage_lines(plan, &files);
+    missing.into_iter().try_for_each(|port| prepare_node(directory, plan, port, role(port), &level))?;
+    plan.ports().try_for_each(|port| relocate(directory, port))
+}
+
+pub(super) fn append(directory: &DataDirectory, port: u16, lines: &str) -> Result<(), Failure> {
+    let path = directory.config_path(port);
+    let written =
+        File::options().append(true).open(&path).and_then(|mut file| file.write_all(lines.as_bytes()));
+    written.map_err(|error| format!("cannot change {}: {error}", path.display()))
+}
+
+/// Whether this entry is a node that the launcher created.
+pub(super) fn is_node(directory: &DataDirectory, name: &str) -> bool {
+    name.parse::<u16>().is_ok_and(|port| {
+        fs::read_to_string(directory.config_path(port)).is_ok_and(|text| text.starts_with(MARK))
+    })
+}
+
+/// Corrects the paths in the configuration of a node after the whole directory was moved or copied.
+fn relocate(directory: &DataDirectory, port: u16) -> Result<(), Failure> {
+    let path = directory.config_path(port);
+    let correct = || -> io::Result<()> {
+        let text = fs::read_to_string(&path)?;
+        let mut lines = text.lines().filter_map(|line| split_arguments(line.as_bytes()).ok());
+        let own = lines.rfind(|words| words.first().is_some_and(|name| name == b"dir"));
+        let Some(own) = own.and_then(|words| words.into_iter().nth(1)) else { return Ok(()) };
+        let own = PathBuf::from(OsString::from_vec(own));
+        let is_made_here = own.file_name() == directory.node_path(port).file_name();
+        let Some(old) = own.parent().filter(|old| is_made_here && *old != directory.root()) else {
+            return Ok(());
+        };
+        // A path without its quotes.
+        let shown = |path: &Path| {
+            let quoted = quote(path.as_os_str().as_encoded_bytes());
+            format!(
+                "{}/",
+                quoted.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(&quoted)
+            )
+        };
+        fs::write(&path, text.replace(&shown(old), &shown(directory.root())))
+    };
+    correct().map_err(|error| format!("cannot change {}: {error}", path.display()))
+}
+
+/// `level` has the lines about durability and persistence, or is empty.
+fn prepare_node(
+    directory: &DataDirectory,
+    plan: &Plan,
+    port: u16,
+    role: Option<String>,
+    level: &str,
+) -> Result<(), Failure> {
+    let level = if plan.is_sentinel(port) { "" } else { level };
+    let write = || -> io::Result<()> {
+        fs::create_dir_all(directory.node_path(port))?;
+        // A node must not start with a part of its configuration.
+        let temporary = directory.config_path(port).with_extension("tmp");
+        fs::write(&temporary, config_text(directory, plan, port, role) + level)?;
+        fs::rename(temporary, directory.config_path(port))
+    };
+    write().map_err(|error| format!("cannot make {}/{port}: {error}", directory.shown()))
+}
+
+/// `role` replaces the lines that a node of a group has at its first start.
+fn config_text(directory: &DataDirectory, plan: &Plan, port: u16, role: Option<String>) -> String {
+    let path = |path: PathBuf| quote(path.as_os_str().as_encoded_bytes());
+    let role = if plan.is_cluster() {
+        format!(
+            "cluster-enabled yes\ncluster-config-file nodes.conf\ncluster-node-timeout {NODE_TIMEOUT_MS}\n"
+        )
+    } else {
+        role.unwrap_or_else(|| group::config_lines(plan, port))
+    };
+    let ports = match certificates::find(directory) {
+        None => format!("port {port}"),
+        Some(MadeFiles { authority, certificate, key }) => format!(
+            "port 0\ntls-port {port}\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n\
+             tls-auth-clients optional\ntls-replication yes{}",
+            path(certificate),
+            path(key),
+            path(authority),
+            if plan.is_cluster() { "\ntls-cluster yes" } else { "" }
+        ),
+    };
+    format!(
+        "{MARK} It is yours now: add what you need, later runs leave it as it is.\n\
+         bind 127.0.0.1\n\
+         {ports}\n\
+         dir {}\n\
+         pidfile {}\n\
+         logfile {}\n\
+         {role}",
+        path(directory.node_path(port)),
+        path(directory.pid_path(port)),
+        path(directory.log_path(port)),
+    )
+}
+
+/// The lines about storage in the first configuration of a server among `files`.
+fn storage_lines(plan: &Plan, files: &[(u16, String)]) -> String {
+    let is_copied = |line: &&str| {
+        let name = line.split_whitespace().next().unwrap_or_default();
+        STORAGE_DIRECTIVES.iter().any(|directive| name.eq_ignore_ascii_case(directive))
+    };
+    let first = files.iter().find(|(port, _)| !plan.is_sentinel(*port));
+    first.iter().flat_map(|(_, text)| text.lines()).filter(is_copied).flat_map(|line| [line, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::files;
+    use crate::local::plan::tests::PLAN;
+
+    #[test]
+    fn only_servers_get_the_level() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        let plan = Plan { is_durable: true, ..Plan::with_sentinels(30001).unwrap() };
+        prepare(&directory, &plan).unwrap();
+        for lost in [30002, 30005] {
+            fs::remove_dir_all(directory.node_path(lost)).unwrap();
+        }
+        restore(&directory, &plan).unwrap();
+        for port in plan.ports() {
+            let text = fs::read_to_string(directory.config_path(port)).unwrap();
+            assert_eq!(text.contains("\ndurability disk\n"), !plan.is_sentinel(port), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_new_node_persists_like_the_first() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        prepare(&directory, &PLAN).unwrap();
+        fs::write(directory.node_path(30001).join("nodes.conf"), "").unwrap();
+        append(&directory, 30001, "appendonly yes\ncluster-port 7\nSAVE 1 1\n").unwrap();
+        let grown = PLAN.resized(7).unwrap();
+        restore(&directory, &grown).unwrap();
+        let expected = config_text(&directory, &grown, 30007, None) + "appendonly yes\nSAVE 1 1\n";
+        assert_eq!(fs::read_to_string(directory.config_path(30007)).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_moved_directory_is_found() {
+        let scratch = tempfile::tempdir().unwrap();
+        let (old, new) = (scratch.path().join("old \"data\""), scratch.path().join("new"));
+        let directory = DataDirectory::new(&old).unwrap();
+        files::lock(&directory).unwrap();
+        prepare(&directory, &PLAN).unwrap();
+        fs::write(directory.node_path(30002).join("nodes.conf"), "").unwrap();
+        fs::rename(&old, &new).unwrap();
+        fs::remove_dir_all(new.join("30003")).unwrap();
+        let directory = DataDirectory::new(&new).unwrap();
+        restore(&directory, &PLAN).unwrap();
+        for port in PLAN.ports() {
+            let text = fs::read_to_string(directory.config_path(port)).unwrap();
+            assert_eq!(text, config_text(&directory, &PLAN, port, None));
+        }
+    }
+}

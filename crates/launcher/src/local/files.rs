@@ -1,0 +1,134 @@
+//! The lock on the directory of a local cluster, and the removal of its files.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+
+use super::certificates::TLS_DIRECTORY;
+use super::configuration;
+use super::state::STATE_FILE;
+use crate::directory::{DataDirectory, Lock};
+use crate::error::Failure;
+
+const LOCK_FILE: &str = "shoal.lock";
+/// The directory that keeps the directories of removed nodes.
+const REMOVED_DIRECTORY: &str = "shoal.removed";
+
+/// Creates the directory and locks it against other launchers until the result is dropped.
+pub(super) fn lock(directory: &DataDirectory) -> Result<Lock, Failure> {
+    let open = || -> io::Result<File> {
+        fs::create_dir_all(directory.root())?;
+        File::create(directory.path(LOCK_FILE))
+    };
+    let file = open().map_err(|error| {
+        format!("cannot write to {}: {error}. Choose another directory with --dir.", directory.shown())
+    })?;
+    match file.try_lock() {
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(Lock(file)),
+        Err(TryLockError::WouldBlock) => Err(format!(
+            "another `shoal up` is at work in {}. Wait for it, or choose another directory with --dir.",
+            directory.shown()
+        )),
+    }
+}
+
+/// Returns an error if the directory contains files. Called when it has no state file.
+pub(super) fn must_be_unused(directory: &DataDirectory) -> Result<(), Failure> {
+    let names = entries(directory);
+    if names.is_empty() {
+        return Ok(());
+    }
+    if names.iter().any(|name| configuration::is_node(directory, name)) {
+        return Err(format!(
+            "{} is half made: it holds nodes but no {STATE_FILE}. Run `shoal up --fresh{}` to erase them and \
+             begin again, or choose another directory with --dir.",
+            directory.shown(),
+            directory.option()
+        ));
+    }
+    Err(format!(
+        "{} holds files that are not shoal's ({}). Choose another directory with --dir.",
+        directory.shown(),
+        names.join(", ")
+    ))
+}
+
+/// Moves the directory of a removed node away. It may contain files that the user still needs.
+pub(super) fn set_aside(directory: &DataDirectory, port: u16) -> Result<(), Failure> {
+    let removed = directory.path(REMOVED_DIRECTORY);
+    let mut places = (1..=u16::MAX).map(|number| removed.join(format!("{port}-{number}")));
+    let mut rename = || {
+        fs::create_dir_all(&removed)?;
+        let place = places.find(|place| !place.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+        fs::rename(directory.node_path(port), place)
+    };
+    rename().map_err(|error| {
+        format!("cannot move {}/{port} to {}: {error}", directory.shown(), removed.display())
+    })
+}
+
+/// Deletes the nodes, also removed ones, the certificates and the state file. Other files stay.
+pub(super) fn erase(directory: &DataDirectory) -> Result<(), Failure> {
+    for name in entries(directory) {
+        if configuration::is_node(directory, &name) {
+            let path = directory.path(&name);
+            fs::remove_dir_all(&path).map_err(|error| format!("cannot erase {}: {error}", path.display()))?;
+        }
+    }
+    let _ = fs::remove_dir_all(directory.path(TLS_DIRECTORY));
+    let _ = fs::remove_dir_all(directory.path(REMOVED_DIRECTORY));
+    let _ = fs::remove_file(directory.secret_path());
+    let _ = fs::remove_file(directory.path(STATE_FILE));
+    Ok(())
+}
+
+/// Lists the directory without the launcher's own files.
+fn entries(directory: &DataDirectory) -> Vec<String> {
+    let listed = fs::read_dir(directory.root()).into_iter().flatten().filter_map(Result::ok);
+    let mut names: Vec<_> = listed
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .filter(|name| !name.starts_with("shoal."))
+        .collect();
+    names.sort();
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::plan::tests::PLAN;
+    use crate::local::state;
+
+    #[test]
+    fn only_files_of_the_launcher_are_erased() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        assert!(state::load(&directory).unwrap().is_none());
+        must_be_unused(&directory).unwrap();
+        configuration::prepare(&directory, &PLAN).unwrap();
+        assert!(!state::load(&directory).unwrap().unwrap().is_formed);
+        assert!(
+            configuration::restore(&directory, &PLAN)
+                .unwrap_err()
+                .contains("nodes.conf of every node is missing")
+        );
+        fs::remove_file(scratch.path().join(STATE_FILE)).unwrap();
+        assert!(must_be_unused(&directory).unwrap_err().contains("half made"));
+        fs::create_dir(scratch.path().join("7000")).unwrap();
+        fs::write(scratch.path().join("notes"), "mine").unwrap();
+        erase(&directory).unwrap();
+        assert_eq!(entries(&directory), ["7000", "notes"]);
+        assert!(must_be_unused(&directory).unwrap_err().contains("not shoal's (7000, notes)"));
+    }
+
+    #[test]
+    fn one_launcher_at_a_time() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = DataDirectory::new(scratch.path()).unwrap();
+        let held = lock(&directory).unwrap();
+        assert!(lock(&directory).unwrap_err().contains("another `shoal up`"));
+        let inherited = held.0.try_clone().unwrap();
+        drop(held);
+        lock(&directory).unwrap();
+        drop(inherited);
+    }
+}
