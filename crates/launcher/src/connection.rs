@@ -1,19 +1,31 @@
 //! Connections to nodes.
 
 use std::ffi::OsString;
+use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_tls::{Identity, Settings, Tls, Trust};
 
-/// The time limit for connecting to a node and for its replies.
-const NODE_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::directives::Directives;
+use crate::directory::DataDirectory;
+use crate::options::Mode;
+
+/// The time limit for connecting to a node of a local cluster, and for its replies.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same with `--join`, where a silent node must not delay the restart of another.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The user of the password in `REDISCLI_AUTH`.
+pub(crate) const USER_VARIABLE: &str = "SHOAL_USER";
+/// A full server sends this error instead of any reply.
+pub(crate) const TOO_MANY_CLIENTS: &str = "max number of clients";
 
 pub(crate) fn connect(port: u16) -> Result<Client, ClientError> {
     connect_to(&Address::local(port))
 }
 
 pub(crate) fn connect_to(address: &Address) -> Result<Client, ClientError> {
-    let mut client = Client::connect(address, Timeouts::all(NODE_TIMEOUT))?;
+    let mut client = Client::connect(address, Timeouts::all(LOCAL_TIMEOUT))?;
     if let Some(password) = password() {
         // A new node refuses the password until it has the shared settings.
         client.call(&[b"AUTH", password.as_slice()])?;
@@ -26,10 +38,67 @@ pub(crate) fn password() -> Option<Vec<u8>> {
 }
 
 pub(crate) fn needs_password(port: u16) -> bool {
-    is_locked(Client::connect(&Address::local(port), Timeouts::all(NODE_TIMEOUT)).map_err(Into::into))
+    is_locked(Client::connect(&Address::local(port), Timeouts::all(LOCAL_TIMEOUT)).map_err(Into::into))
 }
 
 pub(crate) fn is_locked(client: Result<Client, ClientError>) -> bool {
     let reply = client.and_then(|mut client| client.run(&["PING"]));
     reply.is_err_and(|error| error.to_string().contains("NOAUTH"))
+}
+
+/// Connects to a node of this directory, if it runs. The socket in a copied directory could lead to the original.
+pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client, String> {
+    if directory.mode() == Mode::Local {
+        directory.process(port).ok_or("not running")?;
+        return Ok(connect(port)?);
+    }
+    directory.process(port).ok_or("is not running")?;
+    let common = directory.common();
+    let socket = directory.node_path(port).join("socket");
+    // A node that is starting has its configuration, and no socket yet.
+    let address = if socket.exists() || directory.config_path(port).exists() {
+        Address::Unix(socket)
+    } else {
+        use_certificates(&common)?;
+        let host = common.text("bind-source-addr").unwrap_or_else(|| "127.0.0.1".to_owned());
+        Address::Tcp { host, port: port.into() }
+    };
+    let mut client = Client::connect(&address, Timeouts::all(JOIN_TIMEOUT)).map_err(|_| "does not answer")?;
+    log_in(&mut client, &common).map_err(|error| format!("does not answer ({error})"))?;
+    Ok(client)
+}
+
+/// Tries the password of `REDISCLI_AUTH`, and the one with which the nodes have started. A refusal shows in later replies.
+pub(crate) fn log_in(client: &mut Client, common: &Directives) -> Result<(), ClientError> {
+    let user = std::env::var_os(USER_VARIABLE).map(OsString::into_encoded_bytes);
+    let logins = [(user, password()), (None, common.value("requirepass"))];
+    for (user, password) in logins.into_iter().filter_map(|(user, password)| Some((user, password?))) {
+        match client
+            .run(&Vec::from_iter([Some(b"AUTH".to_vec()), user, Some(password)].into_iter().flatten()))
+        {
+            Err(ClientError::Refused(text)) if !text.contains(TOO_MANY_CLIENTS) => {}
+            outcome => return outcome.map(drop),
+        }
+    }
+    Ok(())
+}
+
+/// Makes the TCP connections of this program use TLS, if the links between the nodes do.
+pub(crate) fn use_certificates(common: &Directives) -> Result<(), String> {
+    let text = |name| common.text(name).unwrap_or_default();
+    if !text("tls-cluster").eq_ignore_ascii_case("yes") {
+        return Ok(());
+    }
+    let client = Some(Identity {
+        certificate_file: text("tls-cert-file"),
+        key_file: text("tls-key-file"),
+        key_password: text("tls-key-file-pass"),
+    });
+    use_tls(client, Trust::Files { file: text("tls-ca-cert-file"), directory: text("tls-ca-cert-dir") })
+}
+
+/// Makes the TCP connections of this program use TLS.
+pub(crate) fn use_tls(client: Option<Identity>, trust: Trust) -> Result<(), String> {
+    shoal_client::use_tls(Arc::new(Tls::load(&Settings { client, trust, ..Settings::default() })?), None);
+    Ok(())
 }

@@ -1,19 +1,18 @@
-//! Reads `shoal.conf`, the directives of all nodes of this machine.
+//! Reads the configuration files of nodes.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use shoal_protocol::quoting::split_arguments;
-
-pub(crate) const COMMON_FILE: &str = "shoal.conf";
 
 /// The words of each directive. Its name is in lower case.
 #[derive(Debug, Default)]
 pub(crate) struct Directives(Vec<Vec<Vec<u8>>>);
 
 impl Directives {
-    /// Reads the file in the working directory. A missing file has no directives.
-    pub(crate) fn read() -> Self {
-        Self::parse(&std::fs::read(COMMON_FILE).unwrap_or_default())
+    /// Reads a file. A missing file has no directives.
+    pub(crate) fn read(file: &Path) -> Self {
+        Self::parse(&std::fs::read(file).unwrap_or_default())
     }
 
     pub(crate) fn parse(text: &[u8]) -> Self {
@@ -37,9 +36,20 @@ impl Directives {
         self.lines(name.as_bytes()).last()?.get(1).cloned()
     }
 
+    /// Works like [`Self::value`], for a value that is text.
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        String::from_utf8(self.value(name)?).ok()
+    }
+
     fn lines<'a>(&'a self, name: &'a [u8]) -> impl Iterator<Item = &'a Vec<Vec<u8>>> {
         self.0.iter().filter(move |words| words[0] == name)
     }
+}
+
+/// The text of a file without the lines whose directive `is_dropped` accepts.
+pub(crate) fn without(text: &[u8], is_dropped: impl Fn(&Directives) -> bool) -> Vec<u8> {
+    let lines = text.split_inclusive(|byte| *byte == b'\n');
+    lines.filter(|line| !is_dropped(&Directives::parse(line))).flatten().copied().collect()
 }
 
 #[cfg(test)]

@@ -1,20 +1,26 @@
-//! The data directory of the nodes of this machine.
+//! The data directory of the nodes of this machine. Each node has a directory there, with its port as the name.
 
-use std::fs::File;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use crate::error::Failure;
-use crate::options::DEFAULT_DIRECTORY;
+use shoal_cluster::nodes_conf::NodesConf;
 
-/// The working directory of the web console.
-const CONSOLE_DIRECTORY: &str = "shoal.console";
-/// The output of the last run of the cluster manager.
-const MANAGER_LOG: &str = "shoal.manager.log";
-pub(crate) const SECRET_FILE: &str = "shoal.secret";
+use crate::directives::Directives;
+use crate::error::Failure;
+use crate::options::{DEFAULT_DIRECTORY, Mode};
+use crate::process;
+
+/// The directives of all nodes. `shoal up` replaces this file.
+pub(crate) const COMMON_FILE: &str = "shoal.conf";
+/// The state file of a local cluster.
+pub(crate) const STATE_FILE: &str = "shoal.json";
+const LOG_END_MAX_BYTES: u64 = 4096;
 
 /// A data directory, which may not exist yet.
 #[derive(Debug)]
 pub(crate) struct DataDirectory {
+    mode: Mode,
     /// The path as the user wrote it.
     shown: PathBuf,
     root: PathBuf,
@@ -32,12 +38,31 @@ impl Drop for Lock {
 }
 
 impl DataDirectory {
+    /// The directory of a local cluster.
     pub(crate) fn new(path: &Path) -> Result<Self, Failure> {
         let absolute = std::path::absolute(path)
             .map_err(|error| format!("cannot use {} as --dir: {error}", path.display()))?;
         // The launcher identifies processes by their working directory, so symbolic links in the path must be resolved.
         let root = absolute.canonicalize().unwrap_or(absolute);
-        Ok(Self { shown: path.into(), root })
+        Ok(Self { mode: Mode::Local, shown: path.into(), root })
+    }
+
+    /// Makes the directory of `--join` the working directory, because the path of a socket must be short.
+    pub(crate) fn enter(path: &Path) -> Result<Self, Failure> {
+        std::env::set_current_dir(path)
+            .map_err(|error| format!("cannot enter {}: {error}", path.display()))?;
+        // Another user could neither see the nodes nor stop them.
+        if File::open(COMMON_FILE).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+            return Err(format!(
+                "the nodes in {} belong to another user. Run the command as that user.",
+                path.display()
+            ));
+        }
+        Ok(Self { mode: Mode::Join, shown: path.into(), root: ".".into() })
+    }
+
+    pub(crate) fn mode(&self) -> Mode {
+        self.mode
     }
 
     /// The path to show in messages.
@@ -45,9 +70,9 @@ impl DataDirectory {
         self.shown.display()
     }
 
-    /// The option that selects this directory, with a leading space. Empty for the default directory.
+    /// The option that selects this directory, with a leading space. Empty for the default one of a local cluster.
     pub(crate) fn option(&self) -> String {
-        if self.shown == Path::new(DEFAULT_DIRECTORY) {
+        if self.mode == Mode::Local && self.shown == Path::new(DEFAULT_DIRECTORY) {
             String::new()
         } else {
             format!(" --dir {}", self.shown.display())
@@ -78,15 +103,44 @@ impl DataDirectory {
         self.node_path(port).join("redis.pid")
     }
 
-    pub(crate) fn console_path(&self) -> PathBuf {
-        self.root.join(CONSOLE_DIRECTORY)
+    /// The directives of all nodes.
+    pub(crate) fn common(&self) -> Directives {
+        Directives::read(&self.path(COMMON_FILE))
     }
 
-    pub(crate) fn secret_path(&self) -> PathBuf {
-        self.root.join(SECRET_FILE)
+    /// The `nodes.conf` of a node, if the file is valid and complete.
+    pub(crate) fn nodes_conf(&self, port: u16) -> Option<NodesConf> {
+        let text = fs::read_to_string(self.node_path(port).join("nodes.conf")).ok()?;
+        NodesConf::parse(&text).ok()?.filter(|_| !NodesConf::is_cut_off(&text))
     }
 
-    pub(crate) fn manager_log_path(&self) -> PathBuf {
-        self.root.join(MANAGER_LOG)
+    /// The process of a node, if it runs.
+    pub(crate) fn process(&self, port: u16) -> Option<i32> {
+        let process = process::saved(&self.pid_path(port))?;
+        let own = self.node_path(port).canonicalize().ok()?;
+        let works_in = shoal_system::working_directory(process)?;
+        // Linux adds this word to the path of a deleted directory.
+        (works_in == own || works_in == own.with_file_name(format!("{port} (deleted)"))).then_some(process)
+    }
+
+    /// The last lines of the log of a node, each with an indentation.
+    pub(crate) fn log_end(&self, port: u16, count: usize) -> String {
+        let mut log = Vec::new();
+        let _ = File::open(self.log_path(port)).and_then(|mut file| {
+            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_END_MAX_BYTES)))?;
+            file.read_to_end(&mut log)
+        });
+        let log = String::from_utf8_lossy(&log);
+        let lines: Vec<&str> = log.lines().collect();
+        format!("  {}", lines[lines.len().saturating_sub(count)..].join("\n  "))
+    }
+
+    /// Changes a file in this directory with `write`, and names the file in an error.
+    pub(crate) fn write<T>(
+        &self,
+        name: &str,
+        write: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> Result<T, Failure> {
+        write(&self.path(name)).map_err(|error| format!("cannot write {}/{name}: {error}", self.shown()))
     }
 }

@@ -9,6 +9,7 @@ mod join;
 mod local;
 mod options;
 mod ports;
+mod process;
 mod progress;
 mod stopping;
 

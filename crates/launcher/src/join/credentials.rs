@@ -6,8 +6,9 @@ use shoal_client::Client;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::SecretText;
 
-use super::machine::Machine;
-use crate::directives::Directives;
+use super::machine;
+use crate::connection::connect_own;
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::progress::say;
 
@@ -15,22 +16,22 @@ const SECRETS: [&str; 2] = ["cluster-secret", "cluster-secret-previous"];
 const PASSWORD: &str = "requirepass";
 
 /// Saves the values on which all running nodes agree. Only its file can tell a new password, because the nodes ask for it.
-pub(super) fn review(machine: &Machine, password_file: Option<&Path>) -> Result<(), Failure> {
-    let ports = machine.ports();
+pub(super) fn review(directory: &DataDirectory, password_file: Option<&Path>) -> Result<(), Failure> {
+    let ports = machine::ports(directory);
     // The nodes of an earlier supervisor must not undo the options of this one.
-    if ports.iter().any(|port| !machine.outdated(*port).is_empty()) {
+    if ports.iter().any(|port| !machine::outdated(directory, *port).is_empty()) {
         return Ok(());
     }
-    let saved = Directives::read();
+    let saved = directory.common();
     let is_new = |name: &str, value: &[u8]| saved.value(name).unwrap_or_default() != value;
-    let mut nodes: Vec<Client> = ports.iter().filter_map(|port| machine.connect(*port).ok()).collect();
+    let mut nodes: Vec<Client> = ports.iter().filter_map(|port| connect_own(directory, *port).ok()).collect();
     if let Some(password) = password_file.and_then(read_again).filter(|password| is_new(PASSWORD, password))
         && !nodes.is_empty()
         && nodes
             .iter_mut()
             .all(|node| node.run(&["PING"]).is_err() && node.run(&[b"AUTH".as_slice(), &password]).is_ok())
     {
-        machine.save_directive(PASSWORD, &quote(&password))?;
+        machine::save_directive(directory, PASSWORD, &quote(&password))?;
     }
     for name in SECRETS {
         let mut values: Vec<Vec<u8>> = nodes.iter_mut().filter_map(|node| value_at(node, name)).collect();
@@ -38,7 +39,7 @@ pub(super) fn review(machine: &Machine, password_file: Option<&Path>) -> Result<
         if let [value] = &values[..]
             && is_new(name, value)
         {
-            machine.save_directive(name, &quote(value))?;
+            machine::save_directive(directory, name, &quote(value))?;
             say(&format!("The nodes have another {name} now. Give it to the next `shoal up` too.\n"));
         }
     }

@@ -1,12 +1,22 @@
 //! The supervisor's hold on its data directory. Other commands find the nodes only through the files there.
 
-use std::path::{Path, PathBuf};
+use std::fs::{File, TryLockError};
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use super::machine::{Machine, SUPERVISOR_FILE, is_marked};
-use crate::directory::Lock;
+use shoal_client::wait_for;
+
+use super::machine::{self, is_marked};
+use crate::directory::{DataDirectory, Lock};
 use crate::error::Failure;
 use crate::options::UpOptions;
+use crate::process;
 use crate::progress::say;
+
+/// The file with the process id of the supervisor, which also locks it.
+const SUPERVISOR_FILE: &str = "shoal.pid";
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Home {
     path: PathBuf,
@@ -17,22 +27,22 @@ pub(super) struct Home {
 impl Home {
     /// Locks the working directory, and writes its files. Also returns the ports of all nodes.
     pub(super) fn take(
-        machine: &Machine,
+        directory: &DataDirectory,
         options: &UpOptions,
         directives: Vec<u8>,
     ) -> Result<(Self, Vec<u16>), Failure> {
-        let path = std::env::current_dir()
-            .map_err(|error| format!("cannot find {}: {error}", machine.shown.display()))?;
-        let lock = Some(machine.lock()?);
-        let ports = machine.prepare(options, &directives)?;
+        let path =
+            std::env::current_dir().map_err(|error| format!("cannot find {}: {error}", directory.shown()))?;
+        let lock = Some(lock(directory)?);
+        let ports = machine::prepare(directory, options, &directives)?;
         Ok((Self { path, directives, lock }, ports))
     }
 
     /// Writes the lock or the whole directory again if it was deleted, unless another directory has taken its place.
-    pub(super) fn renew(&mut self, machine: &Machine, options: &UpOptions) -> Result<(), Failure> {
-        if is_marked(Path::new(".")) {
-            if !Path::new(SUPERVISOR_FILE).exists() {
-                self.lock = Some(machine.lock()?);
+    pub(super) fn renew(&mut self, directory: &DataDirectory, options: &UpOptions) -> Result<(), Failure> {
+        if is_marked(directory.root()) {
+            if !directory.path(SUPERVISOR_FILE).exists() {
+                self.lock = Some(lock(directory)?);
             }
             return Ok(());
         }
@@ -43,9 +53,38 @@ impl Home {
             .and_then(|()| std::env::set_current_dir(&self.path))
             .map_err(|error| format!("cannot make {}: {error}", self.path.display()))?;
         self.lock = None;
-        self.lock = Some(machine.lock()?);
-        machine.prepare(options, &self.directives)?;
-        say(&format!("{} was deleted while its nodes were running.\n", machine.shown.display()));
+        self.lock = Some(lock(directory)?);
+        machine::prepare(directory, options, &self.directives)?;
+        say(&format!("{} was deleted while its nodes were running.\n", directory.shown()));
         Ok(())
     }
+}
+
+/// Makes this process the only supervisor, until the result is dropped.
+pub(super) fn lock(directory: &DataDirectory) -> Result<Lock, Failure> {
+    let mut file =
+        directory.write(SUPERVISOR_FILE, |path| File::options().create(true).append(true).open(path))?;
+    // `shoal status` takes the lock for a moment.
+    let is_free = || !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    if wait_for("the lock", LOCK_TIMEOUT, is_free).is_err() {
+        return Err(format!(
+            "the nodes in {} are running already. `shoal status{}` shows them.",
+            directory.shown(),
+            directory.option()
+        ));
+    }
+    directory.write(SUPERVISOR_FILE, |_| {
+        file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()))
+    })?;
+    Ok(Lock(file))
+}
+
+/// The process of `shoal up`, if it runs.
+pub(super) fn holder(directory: &DataDirectory) -> Option<i32> {
+    let path = directory.path(SUPERVISOR_FILE);
+    let is_locked = matches!(File::open(&path).ok()?.try_lock_shared(), Err(TryLockError::WouldBlock));
+    let process = process::saved(&path).filter(|_| is_locked)?;
+    // A copy with hard links shares the lock of its original.
+    let is_hidden = shoal_system::working_directory(process).is_none();
+    (is_hidden || process::works_in(process, directory.root())).then_some(process)
 }

@@ -26,11 +26,11 @@ use std::time::Duration;
 
 use shoal_client::wait_for;
 
+use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::say;
 use home::Home;
-use machine::Machine;
 use report::Report;
 
 pub(crate) use machine::is_marked as owns;
@@ -49,20 +49,20 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     } else if options.detach {
         return detach(options, &directives);
     }
-    let machine = Machine::create(&options.directory, settings::first_port(options))?;
-    let (mut home, ports) = Home::take(&machine, options, directives)?;
+    let directory = machine::create(options)?;
+    let (mut home, ports) = Home::take(&directory, options, directives)?;
     say(&settings::remarks(options, &ports));
-    supervisor::run(&machine, options, &mut home, &ports)
+    supervisor::run(&directory, options, &mut home, &ports)
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.
 fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
     let failed = |error| format!("cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
-    let machine = Machine::create(&options.directory, settings::first_port(options))?;
+    let directory = machine::create(options)?;
     // Nodes of an earlier supervisor answer at once, so the report must not depend on the new process.
-    let lock = machine.lock()?;
-    machine.prepare(options, directives)?;
+    let lock = home::lock(&directory)?;
+    machine::prepare(&directory, options, directives)?;
     drop(lock);
     let output = File::create(OUTPUT_FILE).map_err(failed)?;
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
@@ -70,9 +70,11 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
     command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
     let mut child = command.spawn().map_err(failed)?;
     // A node that refuses the login runs too.
-    let runs = |port| machine.replies(port) || !machine.outdated(port).is_empty();
+    let runs = |port| machine::replies(&directory, port) || !machine::outdated(&directory, port).is_empty();
     let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {
-        Ok(None) => (machine.supervisor().is_some() && settings::ports(options).all(runs)).then_some(true),
+        Ok(None) => {
+            (home::holder(&directory).is_some() && settings::ports(options).all(runs)).then_some(true)
+        }
         _ => Some(false),
     });
     if has_started == Ok(false) {
@@ -80,32 +82,32 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
         let reason = output.split_once("shoal up: ").map_or(output.as_str(), |(_, reason)| reason);
         return Err(reason.trim_end().to_owned());
     }
-    say(&settings::remarks(options, &machine.ports()));
-    let report = Report::of_cluster(&machine);
-    say(&report.text(&machine, &report.verdict()));
+    say(&settings::remarks(options, &machine::ports(&directory)));
+    let report = Report::of_cluster(&directory);
+    say(&report.text(&directory, &report.verdict()));
     Ok(i32::from(has_started.is_err()))
 }
 
 /// Stops the nodes with a handover. With `force`, nodes that cannot save stop too.
 pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
-    let machine = Machine::open(&options.directory)?;
-    let report = Report::of_cluster(&machine);
+    let directory = DataDirectory::enter(&options.directory)?;
+    let report = Report::of_cluster(&directory);
     if report.is_stopped() {
-        say(&format!("No node in {} was running.\n{}", machine.shown.display(), stop::strangers(&machine)));
+        say(&format!("No node in {} was running.\n{}", directory.shown(), stop::strangers(&directory)));
         return Ok(0);
     }
     stop::warn(&report);
-    stop::hung_nodes(&machine, options.force);
-    stop::supervisor(&machine)?;
+    stop::hung_nodes(&directory, options.force);
+    stop::supervisor(&directory)?;
     // Nodes outlive a supervisor that was killed, or that could not stop them.
-    stop::nodes(&machine, options.force, |port| machine.process(port))
+    stop::nodes(&directory, options.force, |port| directory.process(port))
 }
 
 /// Shows the nodes of this machine, and the verdict on their cluster.
 pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
-    let machine = Machine::open(&options.directory)?;
-    let report = Report::of_cluster(&machine);
+    let directory = DataDirectory::enter(&options.directory)?;
+    let report = Report::of_cluster(&directory);
     let verdict = report.verdict();
-    say(&if options.json { report.json(&machine, &verdict) } else { report.text(&machine, &verdict) });
+    say(&if options.json { report.json(&directory, &verdict) } else { report.text(&directory, &verdict) });
     Ok(i32::from(verdict.fault().is_some()))
 }

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::Facts;
 use shoal_protocol::cluster_nodes::Node;
-use shoal_tls::{Identity, Settings, Tls, Trust};
 
-use super::machine::{TOO_MANY_CLIENTS, log_in};
+use crate::connection::{self, TOO_MANY_CLIENTS, log_in};
 use crate::directives::Directives;
 
 /// The time limit for a connection and for a reply.
@@ -29,10 +27,9 @@ pub(super) enum NoAnswer {
     Refused(String),
 }
 
-pub(super) fn ask(lines: &[&Node]) -> Answers {
-    let common = Directives::read();
-    let prepared = use_certificates(&common).map_err(NoAnswer::Refused);
-    let ask = |line: &Node| prepared.clone().and_then(|()| examine(line, &common));
+pub(super) fn ask(lines: &[&Node], common: &Directives) -> Answers {
+    let prepared = connection::use_certificates(common).map_err(NoAnswer::Refused);
+    let ask = |line: &Node| prepared.clone().and_then(|()| examine(line, common));
     let mut answers = Answers::new();
     for group in lines.chunks(PARALLEL_MAX) {
         std::thread::scope(|scope| {
@@ -97,20 +94,4 @@ fn examine(line: &Node, common: &Directives) -> Result<Facts, NoAnswer> {
         }
         _ => Ok(facts),
     }
-}
-
-/// Makes the TCP connections of this program use TLS, if the links between the nodes do.
-pub(super) fn use_certificates(common: &Directives) -> Result<(), String> {
-    let text = |name| String::from_utf8_lossy(&common.value(name).unwrap_or_default()).into_owned();
-    if !text("tls-cluster").eq_ignore_ascii_case("yes") {
-        return Ok(());
-    }
-    let client = Some(Identity {
-        certificate_file: text("tls-cert-file"),
-        key_file: text("tls-key-file"),
-        key_password: text("tls-key-file-pass"),
-    });
-    let trust = Trust::Files { file: text("tls-ca-cert-file"), directory: text("tls-ca-cert-dir") };
-    shoal_client::use_tls(Arc::new(Tls::load(&Settings { client, trust, ..Settings::default() })?), None);
-    Ok(())
 }

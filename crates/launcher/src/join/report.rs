@@ -12,10 +12,11 @@ use shoal_planner::verdict::{Remark, outlook};
 use shoal_planner::{Layout, Observation, Verdict, Versions};
 use shoal_protocol::cluster_nodes;
 
-use super::machine::Machine;
 use super::others::{self, Answers};
 use super::share::Held;
-use crate::directives::Directives;
+use super::{home, machine};
+use crate::connection::{USER_VARIABLE, connect_own};
+use crate::directory::DataDirectory;
 
 pub(super) struct Report {
     nodes: Vec<Node>,
@@ -37,21 +38,21 @@ struct Node {
 
 impl Report {
     /// Asks the nodes of this machine. The others are judged by what these say about them.
-    pub(super) fn of_machine(machine: &Machine) -> Self {
-        let node = |port| Node { port, process: machine.process(port), answer: machine.examine(port) };
-        let ports = machine.ports();
+    pub(super) fn of_machine(directory: &DataDirectory) -> Self {
+        let node = |port| Node { port, process: directory.process(port), answer: examine(directory, port) };
+        let ports = machine::ports(directory);
         Self {
-            held: Held::of(&Directives::read(), ports.len()),
-            outdated: ports.iter().flat_map(|port| machine.outdated(*port)).collect(),
+            held: Held::of(&directory.common(), ports.len()),
+            outdated: ports.iter().flat_map(|port| machine::outdated(directory, *port)).collect(),
             nodes: ports.into_iter().map(node).collect(),
-            supervisor: machine.supervisor(),
+            supervisor: home::holder(directory),
             others: Answers::new(),
         }
     }
 
     /// Asks all nodes of the cluster.
-    pub(super) fn of_cluster(machine: &Machine) -> Self {
-        let report = Self::of_machine(machine);
+    pub(super) fn of_cluster(directory: &DataDirectory) -> Self {
+        let report = Self::of_machine(directory);
         // A copy knows the nodes of its original, and must leave them alone.
         if report.facts().any(|facts| facts.identity_fault.is_some()) {
             return report;
@@ -59,7 +60,7 @@ impl Report {
         let is_asked = |line: &&cluster_nodes::Node| {
             report.own(line).is_none() && !line.has_flag("fail") && !line.host.is_empty()
         };
-        let others = others::ask(&report.view().filter(is_asked).collect::<Vec<_>>());
+        let others = others::ask(&report.view().filter(is_asked).collect::<Vec<_>>(), &directory.common());
         Self { others, ..report }
     }
 
@@ -141,9 +142,9 @@ impl Report {
         verdict
     }
 
-    pub(super) fn text(&self, machine: &Machine, verdict: &Verdict) -> String {
+    pub(super) fn text(&self, directory: &DataDirectory, verdict: &Verdict) -> String {
         if self.is_stopped() {
-            return format!("No node in {} is running.\n", machine.shown.display());
+            return format!("No node in {} is running.\n", directory.shown());
         }
         let mut text = format!("\n{:<7}{:<11}{:<9}REPLICA OF\n", "PORT", "ROLE", "PID");
         for node in &self.nodes {
@@ -169,7 +170,7 @@ impl Report {
         format!("{text}\n{}{remarks}{last}\n", outlook(&layout))
     }
 
-    pub(super) fn json(&self, machine: &Machine, verdict: &Verdict) -> String {
+    pub(super) fn json(&self, directory: &DataDirectory, verdict: &Verdict) -> String {
         let state = match verdict.fault() {
             None => "ok",
             Some(_) if self.is_stopped() => "stopped",
@@ -177,7 +178,7 @@ impl Report {
         };
         let layout = self.layout();
         let status = json!({
-            "directory": machine.shown.display().to_string(),
+            "directory": directory.shown().to_string(),
             "name": layout.name(),
             "state": state,
             "reason": verdict.fault().map(|fault| &fault.text),
@@ -278,4 +279,13 @@ impl Node {
             }),
         }
     }
+}
+
+/// The facts of a node and the nodes that it knows, or the reason why they are missing.
+fn examine(directory: &DataDirectory, port: u16) -> Result<(Facts, Vec<cluster_nodes::Node>), String> {
+    let mut client = connect_own(directory, port)?;
+    shoal_manager::examine(|words| client.text(words)).map_err(|error| match is_login_error(&error.to_string()) {
+        true => format!("refuses the login ({error}). Set REDISCLI_AUTH, and {USER_VARIABLE} for another user than default"),
+        false => format!("does not answer ({error})"),
+    })
 }

@@ -7,12 +7,14 @@ use shoal_planner::facts::Facts;
 use shoal_planner::findings::Level;
 use shoal_planner::verdict::Remark;
 
-use super::machine::Machine;
+use super::machine;
 use super::report::Report;
+use crate::connection::connect_own;
 use crate::directives::Directives;
+use crate::directory::DataDirectory;
 use crate::progress::say;
 
-pub(super) const DIRECTIVE: &str = "maxmemory-servers";
+pub(super) const SHARES: &str = "maxmemory-servers";
 /// The data must fill less than this part of the new limit, in percent. A fuller node would get a warning.
 const FILLED_MAX_PERCENT: u64 = 90;
 /// The same while the further nodes are spares. The shares do not overlap then, so a change can wait.
@@ -28,7 +30,7 @@ pub(super) struct Held {
 impl Held {
     /// `None` if the saved number of shares suffices for this number of nodes.
     pub(super) fn of(saved: &Directives, nodes: usize) -> Option<Self> {
-        let shares = String::from_utf8(saved.value(DIRECTIVE)?).ok()?.parse().ok()?;
+        let shares = saved.text(SHARES)?.parse().ok()?;
         (1..nodes).contains(&shares).then_some(Self { shares, nodes })
     }
 
@@ -41,11 +43,10 @@ impl Held {
     }
 
     /// Gives each node its own share, if no data exceed it.
-    pub(super) fn review(self, machine: &Machine, report: &Report) {
-        let (ports, facts) = (machine.ports(), Vec::from_iter(report.facts()));
+    pub(super) fn review(self, directory: &DataDirectory, report: &Report) {
+        let (ports, facts) = (machine::ports(directory), Vec::from_iter(report.facts()));
         let is_percentage = |port: &u16| {
-            let reply = machine
-                .connect(*port)
+            let reply = connect_own(directory, *port)
                 .ok()
                 .and_then(|mut client| client.run(&["CONFIG", "GET", "maxmemory"]).ok());
             reply.is_none_or(|reply| {
@@ -60,11 +61,12 @@ impl Held {
         {
             return;
         }
-        let words = ["CONFIG", "SET", DIRECTIVE, &self.nodes.to_string()];
+        let words = ["CONFIG", "SET", SHARES, &self.nodes.to_string()];
         let has_changed =
-            |port: &u16| machine.connect(*port).is_ok_and(|mut client| client.run(&words).is_ok());
+            |port: &u16| connect_own(directory, *port).is_ok_and(|mut client| client.run(&words).is_ok());
         // After a failure, the next review tries again.
-        if ports.iter().all(has_changed) && machine.save_directive(DIRECTIVE, &self.nodes.to_string()).is_ok()
+        if ports.iter().all(has_changed)
+            && machine::save_directive(directory, SHARES, &self.nodes.to_string()).is_ok()
         {
             say(&format!("The {} nodes of this machine now have equal shares of its memory.\n", self.nodes));
         }

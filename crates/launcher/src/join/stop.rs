@@ -7,9 +7,12 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use shoal_client::wait_for;
 
-use super::machine::{Machine, signal};
 use super::report::Report;
+use super::{home, machine};
+use crate::connection::connect_own;
+use crate::directory::DataDirectory;
 use crate::error::Failure;
+use crate::process::signal;
 use crate::progress::say;
 use crate::stopping::{self, News, Stopping};
 
@@ -32,11 +35,11 @@ pub(super) fn warn(report: &Report) {
 }
 
 /// A sentence about a process of another directory at the port of a stopped node. Empty without one.
-pub(super) fn strangers(machine: &Machine) -> String {
+pub(super) fn strangers(directory: &DataDirectory) -> String {
     let is_taken = |port: &u16| {
         TcpListener::bind(("0.0.0.0", *port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
     };
-    machine.ports().into_iter().find(is_taken).map_or_else(String::new, |port| {
+    machine::ports(directory).into_iter().find(is_taken).map_or_else(String::new, |port| {
         format!(
             "Another process uses port {port}. If the directory was moved, give its new path with --dir.\n"
         )
@@ -45,14 +48,14 @@ pub(super) fn strangers(machine: &Machine) -> String {
 
 /// Finds the nodes that hang, before any is told to stop. Later, a node that saves is just as silent.
 /// With `force`, kills them.
-pub(super) fn hung_nodes(machine: &Machine, force: bool) {
-    let hangs = |port: &u16| machine.process(*port).is_some() && !machine.replies(*port);
-    let mut ports: Vec<u16> = machine.ports().into_iter().filter(hangs).collect();
+pub(super) fn hung_nodes(directory: &DataDirectory, force: bool) {
+    let hangs = |port: &u16| directory.process(*port).is_some() && !machine::replies(directory, *port);
+    let mut ports: Vec<u16> = machine::ports(directory).into_iter().filter(hangs).collect();
     let _ = wait_for("an answer of all nodes", HANG_TIME, || {
         ports.retain(hangs);
         ports.is_empty()
     });
-    for (port, process) in ports.into_iter().filter_map(|port| Some((port, machine.process(port)?))) {
+    for (port, process) in ports.into_iter().filter_map(|port| Some((port, directory.process(port)?))) {
         let plan = if force { "Killing it." } else { "If it hangs, `shoal down --force` kills it." };
         say(&format!("The node on port {port} (pid {process}) does not answer. {plan}\n"));
         if force {
@@ -62,19 +65,19 @@ pub(super) fn hung_nodes(machine: &Machine, force: bool) {
 }
 
 /// Ends the supervisor, which first tries to stop its nodes.
-pub(super) fn supervisor(machine: &Machine) -> Result<(), Failure> {
-    let Some(process) = machine.supervisor() else { return Ok(()) };
+pub(super) fn supervisor(directory: &DataDirectory) -> Result<(), Failure> {
+    let Some(process) = home::holder(directory) else { return Ok(()) };
     say("Stopping the nodes one after another. Each primary hands over first…\n");
     signal(process, Signal::TERM);
     // Ctrl-Z may have suspended it.
     signal(process, Signal::CONT);
-    let nodes = u32::try_from(machine.ports().len()).unwrap_or(u32::MAX);
+    let nodes = u32::try_from(machine::ports(directory).len()).unwrap_or(u32::MAX);
     let (start, limit) = (Instant::now(), STOP_TIMEOUT.saturating_mul(nodes.saturating_add(1)));
-    while wait_for("the end of `shoal up`", NEWS_INTERVAL, || machine.supervisor().is_none()).is_err() {
+    while wait_for("the end of `shoal up`", NEWS_INTERVAL, || home::holder(directory).is_none()).is_err() {
         if start.elapsed() > limit {
             return Err(format!("`shoal up` (pid {process}) does not end. Kill it, and repeat the command."));
         }
-        let running = machine.ports().into_iter().filter(|port| machine.process(*port).is_some());
+        let running = machine::ports(directory).into_iter().filter(|port| directory.process(*port).is_some());
         let ports: Vec<String> = running.map(|port| port.to_string()).collect();
         say(&match &ports[..] {
             [] => format!("Waiting for the end of `shoal up` (pid {process})…\n"),
@@ -90,13 +93,13 @@ pub(super) fn supervisor(machine: &Machine) -> Result<(), Failure> {
 /// Stops the nodes one after another, because each handover needs the votes of the other primaries. `process` finds the
 /// process of a running node. With `force`, nodes that cannot save stop too.
 pub(super) fn nodes(
-    machine: &Machine,
+    directory: &DataDirectory,
     force: bool,
     mut process: impl FnMut(u16) -> Option<i32>,
 ) -> Result<i32, Failure> {
     let mut failures = Vec::new();
     let mut has_refusal = false;
-    for port in Report::of_machine(machine).primaries_last() {
+    for port in Report::of_machine(directory).primaries_last() {
         let Some(id) = process(port) else { continue };
         say(&format!("Stopping the node on port {port}…\n"));
         signal(id, Signal::TERM);
@@ -105,9 +108,9 @@ pub(super) fn nodes(
             if process(port).is_none() {
                 return (!shoal_system::facts::is_ending(id)).then_some(Ok(()));
             }
-            match stopping.review(start.elapsed(), || machine.connect(port).ok())? {
+            match stopping.review(start.elapsed(), || connect_own(directory, port).ok())? {
                 News::Works(work) => say(&format!("The node on port {port} {work}…\n")),
-                News::Refuses(_) if force && stopping::force(machine.connect(port).ok()) => {}
+                News::Refuses(_) if force && stopping::force(connect_own(directory, port).ok()) => {}
                 News::Refuses(reason) => return Some(Err(reason)),
             }
             None
@@ -119,14 +122,13 @@ pub(super) fn nodes(
                 has_refusal = true;
                 failures.push(format!("{node}, because {reason}."));
             }
-            Err(_) => failures.push(format!("{node}. {}", machine.log_end(port))),
+            Err(_) => failures.push(format!("{node}. {}", machine::log_end(directory, port))),
         }
     }
     if !failures.is_empty() {
-        failures
-            .extend(has_refusal.then(|| stopping::advice(&format!(" --dir {}", machine.shown.display()))));
+        failures.extend(has_refusal.then(|| stopping::advice(&directory.option())));
         return Err(failures.join("\n"));
     }
-    say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", machine.shown.display()));
+    say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", directory.shown()));
     Ok(0)
 }

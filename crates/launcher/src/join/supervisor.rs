@@ -11,12 +11,13 @@ use rustix::process::Signal;
 use shoal_system::signals::Signals;
 
 use super::home::Home;
-use super::machine::{Machine, signal};
 use super::report::Report;
 use super::settings::{self, SECRET_VARIABLE};
-use super::{credentials, stop};
+use super::{credentials, machine, stop};
+use crate::directory::{COMMON_FILE, DataDirectory};
 use crate::error::Failure;
 use crate::options::UpOptions;
+use crate::process::signal;
 use crate::progress::say;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -31,7 +32,7 @@ const WORKING: &str = "The nodes of this machine work, and the cluster has its g
 const STANDARD_OUTPUT: i32 = 1;
 
 struct Supervisor<'a> {
-    machine: &'a Machine,
+    directory: &'a DataDirectory,
     options: &'a UpOptions,
     /// The path of this program at the start. It stays valid when an upgrade replaces the file.
     program: PathBuf,
@@ -52,7 +53,7 @@ struct Node {
 
 /// Runs the nodes on these ports. Returns the exit code.
 pub(super) fn run(
-    machine: &Machine,
+    directory: &DataDirectory,
     options: &UpOptions,
     home: &mut Home,
     ports: &[u16],
@@ -62,7 +63,7 @@ pub(super) fn run(
             .map_err(|error| format!("cannot take over the signals: {error}"))?;
     let node = |&port| Node { port, child: None, start_at: Instant::now(), delay: Duration::ZERO };
     let mut supervisor = Supervisor {
-        machine,
+        directory,
         options,
         program: std::env::current_exe().map_err(|error| format!("cannot find this binary: {error}"))?,
         nodes: ports.iter().map(node).collect(),
@@ -76,19 +77,19 @@ pub(super) fn run(
             // The nodes open their logs again.
             ports
                 .iter()
-                .filter_map(|port| machine.process(*port))
+                .filter_map(|port| directory.process(*port))
                 .for_each(|process| signal(process, Signal::HUP));
         }
         if reported_at.elapsed() >= REPORT_INTERVAL {
             // The next round tries again.
-            let _ = home.renew(machine, options);
+            let _ = home.renew(directory, options);
             supervisor.report();
             reported_at = Instant::now();
         }
         std::thread::sleep(WATCH_INTERVAL);
     }
-    stop::warn(&Report::of_machine(machine));
-    stop::nodes(machine, false, |port| supervisor.process(port))
+    stop::warn(&Report::of_machine(directory));
+    stop::nodes(directory, false, |port| supervisor.process(port))
 }
 
 impl Supervisor<'_> {
@@ -99,9 +100,9 @@ impl Supervisor<'_> {
             let ended = match &mut node.child {
                 Some(child) => child.try_wait().ok().flatten().map(|status| format!("has ended ({status})")),
                 // A node of an earlier supervisor continues to run.
-                None if Instant::now() < node.start_at || self.machine.process(node.port).is_some() => None,
+                None if Instant::now() < node.start_at || self.directory.process(node.port).is_some() => None,
                 None => {
-                    let started = node.start(self.machine, self.options, &self.program);
+                    let started = node.start(self.directory, self.options, &self.program);
                     started.err().map(|error| format!("cannot start ({error})"))
                 }
             };
@@ -109,7 +110,7 @@ impl Supervisor<'_> {
             node.child = None;
             node.delay = next_delay(node.delay, node.start_at.elapsed());
             node.start_at = Instant::now() + node.delay;
-            let log = self.machine.log_end(node.port);
+            let log = machine::log_end(self.directory, node.port);
             say(&format!("The node on port {} {how}, and restarts in {:?}. {log}\n", node.port, node.delay));
             last_failure = Some(log);
         }
@@ -124,13 +125,13 @@ impl Supervisor<'_> {
     fn report(&mut self) {
         for (port, child) in self.nodes.iter().filter_map(|node| Some((node.port, node.child.as_ref()?))) {
             // After a failure, the report lacks the node.
-            let _ = self.machine.renew_process(port, child.id());
+            let _ = machine::renew_process(self.directory, port, child.id());
         }
         // The next report tries again.
-        let _ = credentials::review(self.machine, self.options.password_file.as_deref());
-        let report = Report::of_machine(self.machine);
+        let _ = credentials::review(self.directory, self.options.password_file.as_deref());
+        let report = Report::of_machine(self.directory);
         self.has_worked |= report.facts().next().is_some();
-        report.held.into_iter().for_each(|held| held.review(self.machine, &report));
+        report.held.into_iter().for_each(|held| held.review(self.directory, &report));
         let verdict = report.verdict();
         let summary = verdict.fault().map_or(WORKING, |fault| &fault.text);
         if summary != self.summary {
@@ -144,18 +145,23 @@ impl Supervisor<'_> {
         let node = self.nodes.iter_mut().find(|node| node.port == port);
         match node.and_then(|node| node.child.as_mut()) {
             Some(child) => i32::try_from(child.id()).ok().filter(|_| matches!(child.try_wait(), Ok(None))),
-            None => self.machine.process(port),
+            None => self.directory.process(port),
         }
     }
 }
 
 impl Node {
-    fn start(&mut self, machine: &Machine, options: &UpOptions, program: &Path) -> io::Result<()> {
+    fn start(&mut self, directory: &DataDirectory, options: &UpOptions, program: &Path) -> io::Result<()> {
         self.start_at = Instant::now();
         // An upgrade may have removed the directory of this release. Linux can still start the running program.
         let mut command = Command::new(if program.exists() { program } else { Path::new("/proc/self/exe") });
         command.arg0(program);
-        command.args(machine.prepare_node(self.port)?).env_remove(SECRET_VARIABLE);
+        machine::prepare_node(directory, self.port)?;
+        let line = format!(
+            "server redis.conf --include ../{COMMON_FILE} --daemonize no --pidfile redis.pid --logfile log \
+             --unixsocket socket --unixsocketperm 600"
+        );
+        command.args(line.split(' ')).env_remove(SECRET_VARIABLE);
         command.args(settings::port_arguments(options, self.port));
         let log = File::options().create(true).append(true).open(format!("{}/log", self.port))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

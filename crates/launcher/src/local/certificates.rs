@@ -1,10 +1,10 @@
 //! The certificates of a local cluster with `--tls`.
 
 use std::fs;
-use std::sync::Arc;
 
-use shoal_tls::{MadeFiles, Settings, Tls, Trust};
+use shoal_tls::{MadeFiles, Trust};
 
+use crate::connection;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
 
@@ -34,8 +34,5 @@ pub(super) fn client_options(directory: &DataDirectory) -> String {
 pub(super) fn trust(directory: &DataDirectory) -> Result<(), Failure> {
     let Some(files) = find(directory) else { return Ok(()) };
     let file = files.authority.to_string_lossy().into_owned();
-    let trust = Trust::Files { file, directory: String::new() };
-    let tls = Tls::load(&Settings { trust, ..Settings::default() })?;
-    shoal_client::use_tls(Arc::new(tls), None);
-    Ok(())
+    connection::use_tls(None, Trust::Files { file, directory: String::new() })
 }

@@ -6,12 +6,12 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use shoal_protocol::quoting::{quote, split_arguments};
+use shoal_protocol::quoting::quote;
 use shoal_tls::MadeFiles;
 
 use super::plan::Plan;
-use super::state::{self, State};
-use super::{certificates, group, promise};
+use super::{certificates, group, state};
+use crate::directives::Directives;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
 
@@ -26,8 +26,8 @@ const NODE_TIMEOUT_MS: u32 = 2000;
 
 /// Creates the directories and configurations of all nodes, and the state file of a cluster that is not formed yet.
 pub(super) fn prepare(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
-    state::save(directory, &State::new(plan, false))?;
-    let mut level = promise::config_line(plan, &[]);
+    state::save(directory, plan, false)?;
+    let mut level = storage_lines(plan, &[]);
     // Programs for one Redis expect its databases. Later nodes copy this line.
     level.extend(plan.services.is_forwarding.then_some("cluster-databases 16\n"));
     plan.ports().try_for_each(|port| prepare_node(directory, plan, port, None, &level))
@@ -61,7 +61,7 @@ pub(super) fn restore(directory: &DataDirectory, plan: &Plan) -> Result<(), Fail
             directory.option()
         ));
     }
-    let level = promise::config_line(plan, &files) + &storage_lines(plan, &files);
+    let level = storage_lines(plan, &files);
     missing.into_iter().try_for_each(|port| prepare_node(directory, plan, port, role(port), &level))?;
     plan.ports().try_for_each(|port| relocate(directory, port))
 }
@@ -85,9 +85,7 @@ fn relocate(directory: &DataDirectory, port: u16) -> Result<(), Failure> {
     let path = directory.config_path(port);
     let correct = || -> io::Result<()> {
         let text = fs::read_to_string(&path)?;
-        let mut lines = text.lines().filter_map(|line| split_arguments(line.as_bytes()).ok());
-        let own = lines.rfind(|words| words.first().is_some_and(|name| name == b"dir"));
-        let Some(own) = own.and_then(|words| words.into_iter().nth(1)) else { return Ok(()) };
+        let Some(own) = Directives::parse(text.as_bytes()).value("dir") else { return Ok(()) };
         let own = PathBuf::from(OsString::from_vec(own));
         let is_made_here = own.file_name() == directory.node_path(port).file_name();
         let Some(old) = own.parent().filter(|old| is_made_here && *old != directory.root()) else {
@@ -160,14 +158,18 @@ fn config_text(directory: &DataDirectory, plan: &Plan, port: u16, role: Option<S
     )
 }
 
-/// The lines about storage in the first configuration of a server among `files`.
+/// The lines about storage for a new server. It copies them from the first server among `files`, if there is one.
 fn storage_lines(plan: &Plan, files: &[(u16, String)]) -> String {
+    let Some((_, text)) = files.iter().find(|(port, _)| !plan.is_sentinel(*port)) else {
+        return if plan.is_durable { "durability disk\n" } else { "" }.to_owned();
+    };
     let is_copied = |line: &&str| {
         let name = line.split_whitespace().next().unwrap_or_default();
         STORAGE_DIRECTIVES.iter().any(|directive| name.eq_ignore_ascii_case(directive))
     };
-    let first = files.iter().find(|(port, _)| !plan.is_sentinel(*port));
-    first.iter().flat_map(|(_, text)| text.lines()).filter(is_copied).flat_map(|line| [line, "\n"]).collect()
+    let level = Directives::parse(text.as_bytes()).text("durability");
+    let level = level.map(|level| format!("durability {level}"));
+    level.as_deref().into_iter().chain(text.lines().filter(is_copied)).flat_map(|line| [line, "\n"]).collect()
 }
 
 #[cfg(test)]
@@ -221,5 +223,15 @@ mod tests {
             let text = fs::read_to_string(directory.config_path(port)).unwrap();
             assert_eq!(text, config_text(&directory, &PLAN, port, None));
         }
+    }
+
+    #[test]
+    fn a_lost_node_gets_the_level_of_the_others() {
+        let durable = Plan { is_durable: true, ..PLAN };
+        assert_eq!(storage_lines(&durable, &[]), "durability disk\n");
+        assert_eq!(storage_lines(&PLAN, &[]), "");
+        let edited = "durability disk\ndurability replicated\ndurability-timeout 9\n# durability async\n";
+        assert_eq!(storage_lines(&durable, &[(30002, edited.into())]), "durability replicated\n");
+        assert_eq!(storage_lines(&durable, &[(30002, "port 2\n".into())]), "");
     }
 }

@@ -8,17 +8,21 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
+use shoal_client::wait_for;
 use shoal_system::facts::is_ending;
 
 use super::certificates;
 use super::plan::Plan;
 use crate::directory::DataDirectory;
 use crate::options::ConsoleOptions;
+use crate::process;
 
+/// The working directory of the console.
+const DIRECTORY: &str = "shoal.console";
 const PID_FILE: &str = "pid";
 const OUTPUT_FILE: &str = "output";
 const LOG_FILE: &str = "log";
@@ -28,7 +32,6 @@ const PORT_IS_TAKEN: i32 = 1;
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that the console gets for each of the signals that end it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Starts the console, unless it runs with the right options. Returns a warning, because the cluster works without it.
 pub(super) fn start(directory: &DataDirectory, plan: &Plan, options: &ConsoleOptions) -> Option<String> {
@@ -46,29 +49,25 @@ pub(super) fn start(directory: &DataDirectory, plan: &Plan, options: &ConsoleOpt
         }
         Ok(command)
     };
-    launch(&directory.console_path(), &command, options).unwrap_or_else(|error| {
+    launch(&directory.path(DIRECTORY), &command, options).unwrap_or_else(|error| {
         Some(format!("the console does not start: {error}. The cluster runs without it."))
     })
 }
 
 /// The address of the running console, with its token.
 pub(super) fn address(directory: &DataDirectory) -> Option<String> {
-    let path = directory.console_path();
+    let path = directory.path(DIRECTORY);
     process_in(&path).and_then(|_| printed_address(&path))
 }
 
 /// Ends the console, if it runs, and deletes its token.
 pub(super) fn stop(directory: &DataDirectory) {
-    let path = directory.console_path();
+    let path = directory.path(DIRECTORY);
     for signal in [Signal::TERM, Signal::KILL] {
         let Some(process) = process_in(&path) else { break };
-        // An error means that the console has just ended by itself.
-        let _ = kill_process(process, signal);
-        let start = Instant::now();
-        let is_there = || process_in(&path).is_some() || is_ending(process.as_raw_pid());
-        while is_there() && start.elapsed() < STOP_TIMEOUT {
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        process::signal(process, signal);
+        let has_ended = || process_in(&path).is_none() && !is_ending(process);
+        let _ = wait_for("the end of the console", STOP_TIMEOUT, has_ended);
     }
     let _ = fs::remove_dir_all(path);
 }
@@ -112,24 +111,17 @@ fn spawn(path: &Path, mut command: Command) -> io::Result<Start> {
     // Ctrl-C in the terminal must reach only the launcher.
     command.current_dir(path).process_group(0).stdin(Stdio::null());
     let mut child = command.stdout(create(OUTPUT_FILE)?).stderr(create(LOG_FILE)?).spawn()?;
-    let listens = writeln!(pid_file, "{}", child.id()).and_then(|()| wait_for_address(path, &mut child));
-    if let Ok(true) = listens {
+    let saved = writeln!(pid_file, "{}", child.id());
+    let listens = || match child.try_wait() {
+        Ok(None) => printed_address(path).map(|_| true),
+        _ => Some(false),
+    };
+    if saved.is_ok() && wait_for("the address of the console", START_TIMEOUT, listens) == Ok(true) {
         return Ok(Start::Listens);
     }
     child.kill()?;
     let code = child.wait()?.code();
-    listens.map(|_| Start::Ended(code))
-}
-
-fn wait_for_address(path: &Path, child: &mut Child) -> io::Result<bool> {
-    let start = Instant::now();
-    while child.try_wait()?.is_none() && start.elapsed() < START_TIMEOUT {
-        if printed_address(path).is_some() {
-            return Ok(true);
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(false)
+    saved.map(|()| Start::Ended(code))
 }
 
 fn printed_address(path: &Path) -> Option<String> {
@@ -137,11 +129,8 @@ fn printed_address(path: &Path) -> Option<String> {
     Some(output.split_once('\n')?.0.strip_prefix("Console: ")?.to_owned())
 }
 
-/// The system may have given the saved id to another process, so the working directory must match.
-fn process_in(path: &Path) -> Option<Pid> {
-    let process: i32 = fs::read_to_string(path.join(PID_FILE)).ok()?.trim().parse().ok()?;
-    let works_in = shoal_system::working_directory(process)?;
-    Pid::from_raw(process).filter(|_| path.canonicalize().is_ok_and(|path| path == works_in))
+fn process_in(path: &Path) -> Option<i32> {
+    process::saved(&path.join(PID_FILE)).filter(|process| process::works_in(*process, path))
 }
 
 #[cfg(test)]
@@ -160,7 +149,7 @@ mod tests {
             command.args(["-c", script, "console"]);
             Ok(command)
         };
-        launch(&directory.console_path(), &command, options)
+        launch(&directory.path(DIRECTORY), &command, options)
     }
 
     #[test]
@@ -171,13 +160,13 @@ mod tests {
         let options = ConsoleOptions { port: Some(9), allows_changes: true, is_off: false };
         assert!(launch_script(&directory, script, &options).unwrap().unwrap().contains("port 9 is taken"));
         assert_eq!(address(&directory).unwrap(), "--port 0 --allow-changes");
-        let mode = fs::metadata(directory.console_path().join(OUTPUT_FILE)).unwrap().permissions().mode();
+        let mode = fs::metadata(directory.path(DIRECTORY).join(OUTPUT_FILE)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
 
-        let process = process_in(&directory.console_path()).unwrap();
+        let process = process_in(&directory.path(DIRECTORY)).unwrap();
         stop(&directory);
-        assert_eq!(shoal_system::working_directory(process.as_raw_pid()), None);
-        assert!(address(&directory).is_none() && !directory.console_path().exists());
+        assert_eq!(shoal_system::working_directory(process), None);
+        assert!(address(&directory).is_none() && !directory.path(DIRECTORY).exists());
     }
 
     #[test]

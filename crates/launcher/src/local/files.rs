@@ -5,8 +5,8 @@ use std::io;
 
 use super::certificates::TLS_DIRECTORY;
 use super::configuration;
-use super::state::STATE_FILE;
-use crate::directory::{DataDirectory, Lock};
+use super::settings::SECRET_FILE;
+use crate::directory::{DataDirectory, Lock, STATE_FILE};
 use crate::error::Failure;
 
 const LOCK_FILE: &str = "shoal.lock";
@@ -76,17 +76,20 @@ pub(super) fn erase(directory: &DataDirectory) -> Result<(), Failure> {
     }
     let _ = fs::remove_dir_all(directory.path(TLS_DIRECTORY));
     let _ = fs::remove_dir_all(directory.path(REMOVED_DIRECTORY));
-    let _ = fs::remove_file(directory.secret_path());
+    let _ = fs::remove_file(directory.path(SECRET_FILE));
     let _ = fs::remove_file(directory.path(STATE_FILE));
     Ok(())
 }
 
 /// Lists the directory without the launcher's own files.
 fn entries(directory: &DataDirectory) -> Vec<String> {
+    // A crash can leave the temporary copy of such a file.
+    let is_own =
+        |name: &str| name.starts_with("shoal.") || name.starts_with("temp-") && name.contains("-shoal.");
     let listed = fs::read_dir(directory.root()).into_iter().flatten().filter_map(Result::ok);
     let mut names: Vec<_> = listed
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .filter(|name| !name.starts_with("shoal."))
+        .filter(|name| !is_own(name))
         .collect();
     names.sort();
     names
@@ -115,6 +118,7 @@ mod tests {
         assert!(must_be_unused(&directory).unwrap_err().contains("half made"));
         fs::create_dir(scratch.path().join("7000")).unwrap();
         fs::write(scratch.path().join("notes"), "mine").unwrap();
+        fs::write(scratch.path().join("temp-7-shoal.json"), "").unwrap();
         erase(&directory).unwrap();
         assert_eq!(entries(&directory), ["7000", "notes"]);
         assert!(must_be_unused(&directory).unwrap_err().contains("not shoal's (7000, notes)"));

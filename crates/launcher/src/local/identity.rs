@@ -34,7 +34,7 @@ pub(super) fn set_aside_lost(
     stopped: &[u16],
 ) -> Result<Vec<String>, Failure> {
     let all: BTreeMap<u16, NodesConf> =
-        plan.ports().filter_map(|port| Some((port, read(&directory.node_path(port))?))).collect();
+        plan.ports().filter_map(|port| Some((port, directory.nodes_conf(port)?))).collect();
     let sound: BTreeMap<u16, &NodesConf> = all
         .iter()
         .filter(|(port, conf)| !is_copy(**port, conf, &all))
@@ -52,11 +52,6 @@ pub(super) fn set_aside_lost(
         }));
     }
     Ok(done)
-}
-
-pub(crate) fn read(node_path: &Path) -> Option<NodesConf> {
-    let text = fs::read_to_string(node_path.join("nodes.conf")).ok()?;
-    NodesConf::parse(&text).ok()?.filter(|_| !NodesConf::is_cut_off(&text))
 }
 
 /// Whether the file belongs to a node on another port, which still has the same id.

@@ -18,6 +18,8 @@ use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::progress::Interrupt;
 
+/// The output of the last run of the cluster manager.
+const LOG_FILE: &str = "shoal.manager.log";
 /// On a busy machine, a handshake can expire, and a node can refuse a command while its bus starts.
 const FORM_ATTEMPTS_MAX: u32 = 8;
 const FORM_ATTEMPT_TIME: Duration = Duration::from_secs(4);
@@ -126,10 +128,10 @@ fn run(
     manner: Manner,
     command: impl FnOnce(&Context) -> Outcome<i32>,
 ) -> Result<(), Failure> {
-    let log = directory.manager_log_path();
+    let log = directory.path(LOG_FILE);
     let (outcome, text) =
         shoal_terminal::frontend::with_progress(manner, |operator| command(&context(plan, operator.clone())));
-    fs::write(&log, &text).map_err(|error| format!("cannot write {}: {error}", log.display()))?;
+    directory.write(LOG_FILE, |path| fs::write(path, &text))?;
     let reason = match outcome {
         Ok(0) => return Ok(()),
         Ok(code) => format!("exit code {code}"),

@@ -19,7 +19,7 @@ mod console;
 mod files;
 mod group;
 mod health;
-pub(crate) mod identity;
+mod identity;
 mod manager;
 mod nodes;
 mod plan;
@@ -63,7 +63,7 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
         files::erase(&directory)?;
     }
     let saved =
-        state::load(&directory)?.map(|state| continue_with(&directory, &state, options)).transpose()?;
+        state::load(&directory)?.map(|state| continue_with(&directory, state, options)).transpose()?;
     if saved.is_none() {
         files::must_be_unused(&directory)?;
     }
@@ -152,7 +152,7 @@ fn prepare(
         resize::confirm(saved, plan, options)?;
         // The saved metrics ports may not fit the new size, if the options name other ones.
         let earlier = plan.with_services(saved.services).unwrap_or(*plan);
-        state::save(directory, &State::new(&earlier, true))?;
+        state::save(directory, &earlier, true)?;
         configuration::restore(directory, plan)?;
     }
     Ok(())
@@ -188,7 +188,7 @@ fn bring_up(
     }
     // Services are saved only after the nodes have accepted them.
     if saved != Some(plan) {
-        state::save(directory, &State::new(plan, true))?;
+        state::save(directory, plan, true)?;
     }
     if is_formed && plan.is_cluster() {
         remarks.extend(repair::repair(plan, progress, interrupt)?);
@@ -220,11 +220,11 @@ fn bring_up(
 }
 
 /// Returns the plan of an existing cluster. The options must match it.
-fn continue_with(directory: &DataDirectory, state: &State, options: &UpOptions) -> Result<Plan, Failure> {
+fn continue_with(directory: &DataDirectory, state: State, options: &UpOptions) -> Result<Plan, Failure> {
     if !state.is_formed {
         return Err(half_made(directory));
     }
-    let plan = state.plan()?;
+    let plan = state.plan?;
     if !plan.fits(options) {
         return Err(format!(
             "{} holds {plan}. Run `shoal up{}` without {}--replicas, --sentinel and --port to start it again, \
@@ -265,9 +265,9 @@ fn half_made(directory: &DataDirectory) -> Failure {
 
 fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Failure> {
     let Ok(Some(state)) = state::load(directory) else { return Ok(()) };
-    nodes::restore_pid_files(directory, &state.plan()?);
-    let running = nodes::running(directory, &state.plan()?);
-    if running.is_empty() {
+    let plan = state.plan?;
+    nodes::restore_pid_files(directory, &plan);
+    if nodes::running(directory, &plan).is_empty() {
         return Ok(());
     }
     Err(format!(
@@ -303,7 +303,7 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
         let is_interrupted = interrupt.wait(WATCH_INTERVAL);
         let ended = nodes.reap();
         // A launcher in another terminal can add and remove nodes.
-        plan = state::existing(directory).and_then(|state| state.plan()).unwrap_or(plan);
+        plan = state::existing(directory).and_then(|state| state.plan).unwrap_or(plan);
         if is_interrupted {
             return finish(directory, &plan, Some(nodes), false);
         }
@@ -315,7 +315,7 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
         }
         for (port, how) in ended {
             let was_removed = how == nodes::STOPPED && (plan.wanted_nodes.is_some() || !plan.has(port));
-            if was_removed || nodes::process_of(directory, port).is_some() {
+            if was_removed || directory.process(port).is_some() {
                 continue;
             }
             say(&format!(
@@ -330,7 +330,7 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
 
 pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::new(&options.directory)?;
-    let plan = state::existing(&directory)?.plan()?;
+    let plan = state::existing(&directory)?.plan?;
     // Signals stop the nodes, so damaged certificates do not matter.
     let _ = certificates::trust(&directory);
     nodes::restore_pid_files(&directory, &plan);
@@ -380,7 +380,7 @@ pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::new(&options.directory)?;
     let state = state::existing(&directory)?;
     certificates::trust(&directory)?;
-    let plan = state.plan()?;
+    let plan = state.plan?;
     nodes::restore_pid_files(&directory, &plan);
     let reports = added::complete(&directory, &plan, survey::survey(&directory, &plan));
     if !state.is_formed && reports.iter().all(|report| report.process.is_none()) {

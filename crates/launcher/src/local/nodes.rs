@@ -17,12 +17,13 @@ use shoal_protocol::info::info_field;
 use super::plan::Plan;
 use super::settings;
 use crate::connection::connect;
+use crate::directives::Directives;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::UpOptions;
-use crate::ports;
 use crate::progress::{Interrupt, Progress, say};
 use crate::stopping::{self, News, Stopping};
+use crate::{ports, process};
 
 /// The description of a process that has ended with success.
 pub(super) const STOPPED: &str = "has stopped";
@@ -52,39 +53,24 @@ pub(super) struct Nodes<'a> {
 
 /// Returns the running nodes with their process ids.
 pub(super) fn running(directory: &DataDirectory, plan: &Plan) -> Vec<(u16, i32)> {
-    plan.ports().filter_map(|port| Some((port, process_of(directory, port)?))).collect()
-}
-
-/// Returns the process of a node if it runs. The system may have given the saved process id to another process. So the
-/// working directory of the process must be the directory of the node.
-pub(super) fn process_of(directory: &DataDirectory, port: u16) -> Option<i32> {
-    confirmed(directory, port, saved_process(directory, port)?)
-}
-
-fn saved_process(directory: &DataDirectory, port: u16) -> Option<i32> {
-    fs::read_to_string(directory.pid_path(port)).ok()?.trim().parse().ok()
+    plan.ports().filter_map(|port| Some((port, directory.process(port)?))).collect()
 }
 
 /// Whether a node has written its process id, and has ended since. A node without one may only be slow.
 fn has_ended(directory: &DataDirectory, port: u16) -> bool {
-    saved_process(directory, port).is_some_and(|process| confirmed(directory, port, process).is_none())
+    process::saved(&directory.pid_path(port))
+        .is_some_and(|id| !process::works_in(id, &directory.node_path(port)))
 }
 
 /// Writes the deleted process ids of running nodes again.
 pub(super) fn restore_pid_files(directory: &DataDirectory, plan: &Plan) {
-    for port in plan.ports().filter(|port| process_of(directory, *port).is_none()) {
+    for port in plan.ports().filter(|port| directory.process(*port).is_none()) {
         let info = connect(port).and_then(|mut client| client.text(&["INFO", "server"])).unwrap_or_default();
-        let process =
-            info_field(&info, "process_id").and_then(|id| confirmed(directory, port, id.parse().ok()?));
-        if let Some(process) = process {
+        let process = info_field(&info, "process_id").and_then(|id| id.parse().ok());
+        if let Some(process) = process.filter(|id| process::works_in(*id, &directory.node_path(port))) {
             let _ = fs::write(directory.pid_path(port), format!("{process}\n"));
         }
     }
-}
-
-fn confirmed(directory: &DataDirectory, port: u16, process: i32) -> Option<i32> {
-    let works_in = shoal_system::working_directory(process)?;
-    (works_in == directory.node_path(port).canonicalize().ok()?).then_some(process)
 }
 
 /// A node that has not stopped.
@@ -120,7 +106,7 @@ fn stop_together(
 ) -> Vec<Left> {
     let find = |nodes: Option<&Nodes<'_>>| -> Vec<(u16, i32)> {
         // A node that has just started may not have written its process id yet.
-        let process = |port| process_of(directory, port).or_else(|| nodes?.child(port));
+        let process = |port| directory.process(port).or_else(|| nodes?.child(port));
         ports.iter().filter_map(|port| Some((*port, process(*port)?))).collect()
     };
     let start = Instant::now();
@@ -156,7 +142,7 @@ fn stop_together(
 impl<'a> Nodes<'a> {
     /// Finds out which nodes are already running.
     pub(super) fn find(directory: &'a DataDirectory, plan: &Plan, options: &UpOptions) -> Self {
-        let missing: Vec<u16> = plan.ports().filter(|port| process_of(directory, *port).is_none()).collect();
+        let missing: Vec<u16> = plan.ports().filter(|port| directory.process(*port).is_none()).collect();
         let were_running = missing.len() < plan.ports().count();
         let is_guest = were_running && plan.wanted_nodes.is_some();
         Self {
@@ -207,8 +193,11 @@ impl<'a> Nodes<'a> {
         ))
     }
 
+    /// The bus port in the configuration of a node.
     fn bus_port(&self, port: u16) -> Option<u16> {
-        self.plan.is_cluster().then(|| configured_bus_port(self.directory, port))
+        let own = Directives::read(&self.directory.config_path(port)).text("cluster-port");
+        let own = own.and_then(|own| own.parse().ok()).filter(|own| *own != 0);
+        self.plan.is_cluster().then(|| own.unwrap_or(port.saturating_add(BUS_PORT_OFFSET)))
     }
 
     /// Names the nodes with another bus port than usual.
@@ -239,7 +228,7 @@ impl<'a> Nodes<'a> {
         };
         // Other programs do not know the secret. But a node must agree with those that run.
         let wants_secret = if self.were_running {
-            settings::has_secret(self.directory, port)
+            settings::has_secret(self.directory)
         } else {
             self.server_binary.is_none()
         };
@@ -362,16 +351,11 @@ impl<'a> Nodes<'a> {
     }
 
     fn start_failure(&self, port: u16, how: &str) -> Failure {
-        let log = self.directory.log_path(port);
-        let text = fs::read(&log).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let lines: Vec<&str> = text.lines().collect();
-        let tail = lines.get(lines.len().saturating_sub(LOG_TAIL_LINES)..).unwrap_or_default();
         format!(
-            "node 127.0.0.1:{port} {how}. The end of its log, {}:\n\n  {}\n\nAfter you have removed the cause, run `shoal up{}` \
+            "node 127.0.0.1:{port} {how}. The end of its log, {}:\n\n{}\n\nAfter you have removed the cause, run `shoal up{}` \
              again (`--fresh` if this was its first start).",
-            log.display(),
-            tail.join("\n  "),
+            self.directory.log_path(port).display(),
+            self.directory.log_end(port, LOG_TAIL_LINES),
             self.directory.option()
         )
     }
@@ -398,14 +382,6 @@ fn describe(status: ExitStatus) -> String {
         (None, Some(signal)) => format!("was killed by signal {signal}"),
         (None, None) => "has ended".into(),
     }
-}
-
-/// The bus port in the configuration of a node.
-fn configured_bus_port(directory: &DataDirectory, port: u16) -> u16 {
-    let text = std::fs::read(directory.config_path(port)).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    let own = text.lines().rev().find_map(|line| line.strip_prefix("cluster-port ")?.trim().parse().ok());
-    own.filter(|own| *own != 0).unwrap_or(port.saturating_add(BUS_PORT_OFFSET))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The promise of `durability`: the level in the files of the nodes, and the line for the user.
+//! The promise of `durability`, as a line for the user.
 //!
 //! `--durable` only decides the first configuration. Users can change the level later, so the answers of the nodes count.
 
@@ -6,16 +6,6 @@ use shoal_planner::Durability;
 
 use super::plan::Plan;
 use super::survey::{Answer, NodeReport, Role};
-
-/// The line for the configuration of a server. `files` are the configurations of the other nodes, if they exist already.
-/// A node that has lost its directory gets their level.
-pub(super) fn config_line(plan: &Plan, files: &[(u16, String)]) -> String {
-    let level = match files.iter().find(|(port, _)| !plan.is_sentinel(*port)) {
-        Some((_, text)) => text.lines().rev().find_map(level_of_line),
-        None => plan.is_durable.then_some("disk"),
-    };
-    level.map(|level| format!("durability {level}\n")).unwrap_or_default()
-}
 
 /// Describes the promise of the weakest shard in one line. The text is empty if `durability` is not in use.
 pub(super) fn line(plan: &Plan, reports: &[NodeReport]) -> String {
@@ -46,11 +36,6 @@ fn primaries(reports: &[NodeReport]) -> impl Iterator<Item = &Answer> {
     answers.filter(|answer| {
         answer.role == Role::Primary && (answer.cluster_state.is_empty() || !answer.slots.is_empty())
     })
-}
-
-fn level_of_line(line: &str) -> Option<&str> {
-    let mut words = line.split_whitespace();
-    words.next().filter(|name| name.eq_ignore_ascii_case("durability")).and(words.next())
 }
 
 #[cfg(test)]
@@ -93,14 +78,5 @@ mod tests {
         assert!(with(plain.clone()).contains("async") && line(&PLAN, &plain).contains("async"));
         assert_eq!(line(&Plan { is_durable: false, ..PLAN }, &plain), "");
         assert_eq!(line(&PLAN, &[]), "");
-    }
-
-    #[test]
-    fn a_lost_node_gets_the_level_of_the_others() {
-        assert_eq!(config_line(&PLAN, &[]), "durability disk\n");
-        assert_eq!(config_line(&Plan { is_durable: false, ..PLAN }, &[]), "");
-        let edited = "durability disk\ndurability replicated\ndurability-timeout 9\n# durability async\n";
-        assert_eq!(config_line(&PLAN, &[(2, edited.into())]), "durability replicated\n");
-        assert_eq!(config_line(&PLAN, &[(2, "port 2\n".into())]), "");
     }
 }

@@ -14,12 +14,11 @@ use std::time::Duration;
 use shoal_client::ClientError;
 use shoal_protocol::info::info_field;
 
-use super::nodes::{Nodes, process_of};
+use super::nodes::Nodes;
 use super::plan::Plan;
 use super::repair::{self, View};
-use super::state::{self, State};
 use super::steps::{self, Resizing};
-use super::{added, configuration, files, manager, survey};
+use super::{added, configuration, files, manager, state, survey};
 use crate::connection::connect;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
@@ -227,7 +226,7 @@ impl Change<'_, '_> {
     fn forget_removed(&mut self) -> Result<(), Failure> {
         let (plan, port) = (*self.plan, self.plan.port + self.plan.nodes);
         if !configuration::is_node(self.directory, &port.to_string())
-            || process_of(self.directory, port).is_some()
+            || self.directory.process(port).is_some()
         {
             return Ok(());
         }
@@ -249,7 +248,7 @@ impl Change<'_, '_> {
     }
 
     fn save(&mut self, plan: Plan) -> Result<(), Failure> {
-        state::save(self.directory, &State::new(&plan, true))?;
+        state::save(self.directory, &plan, true)?;
         *self.plan = plan;
         Ok(())
     }

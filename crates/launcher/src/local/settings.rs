@@ -4,40 +4,35 @@
 //! the user restarts from that file then has all its settings.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::Read;
 
 use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::configuration;
 use super::plan::Plan;
-use crate::directory::{DataDirectory, SECRET_FILE};
+use crate::directory::{COMMON_FILE, DataDirectory};
 use crate::error::Failure;
 
-/// These names are relative to the directory of a node, because `include` would read `[` in a path as a
-/// pattern.
-const COMMON_FILE: &str = "../shoal.conf";
+pub(super) const SECRET_FILE: &str = "shoal.secret";
 const METRICS_FILE: &str = "shoal.metrics";
 
 /// Creates the file with a random `cluster-secret`, unless it exists.
 pub(super) fn provide_secret(directory: &DataDirectory, is_required: bool) -> Result<(), Failure> {
-    let path = directory.secret_path();
-    let write = || -> io::Result<()> {
+    if directory.path(SECRET_FILE).exists() {
+        return Ok(());
+    }
+    directory.write(SECRET_FILE, |path| {
         let mut bytes = [0; 16];
         File::open("/dev/urandom")?.read_exact(&mut bytes)?;
         let rule = if is_required { "cluster-secret-required yes\n" } else { "" };
         let text = format!("cluster-secret {:032x}\n{rule}", u128::from_le_bytes(bytes));
-        replace_private(&SystemDisk, &path, text.as_bytes())
-    };
-    if path.exists() {
-        return Ok(());
-    }
-    write().map_err(|error| format!("cannot write {}: {error}", path.display()))
+        replace_private(&SystemDisk, path, text.as_bytes())
+    })
 }
 
 /// Whether the nodes have got the secret at their last start.
-pub(super) fn has_secret(directory: &DataDirectory, port: u16) -> bool {
-    fs::read_to_string(directory.node_path(port).join(COMMON_FILE))
-        .is_ok_and(|text| text.contains(SECRET_FILE))
+pub(super) fn has_secret(directory: &DataDirectory) -> bool {
+    fs::read_to_string(directory.path(COMMON_FILE)).is_ok_and(|text| text.contains(SECRET_FILE))
 }
 
 /// Writes the settings of a node before its start.
@@ -52,14 +47,15 @@ pub(super) fn write(
         provide_secret(directory, false)?;
         common += "cluster-forwarding yes\ncluster-shared-settings yes\n";
     }
-    if plan.services.is_forwarding || wants_secret && directory.secret_path().exists() {
+    if plan.services.is_forwarding || wants_secret && directory.path(SECRET_FILE).exists() {
         common += &format!("include ../{SECRET_FILE}\n");
     }
-    include(directory, port, COMMON_FILE, &common)?;
+    include(directory, port, &format!("../{COMMON_FILE}"), &common)?;
     let metrics = plan.metrics_port(port).map(|port| format!("metrics-port {port}\n"));
     include(directory, port, METRICS_FILE, &metrics.unwrap_or_default())
 }
 
+/// `name` is relative to the directory of the node, because `include` would read `[` in a path as a pattern.
 fn include(directory: &DataDirectory, port: u16, name: &str, lines: &str) -> Result<(), Failure> {
     let line = format!("include {name}");
     let config = fs::read(directory.config_path(port)).unwrap_or_default();

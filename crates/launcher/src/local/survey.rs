@@ -8,7 +8,7 @@ use shoal_planner::facts::{Facts, zones_in};
 use shoal_protocol::cluster_nodes::Node;
 
 use super::group::{self, Watched};
-use super::nodes::{Nodes, process_of};
+use super::nodes::Nodes;
 use super::plan::Plan;
 use super::{added, health, repair};
 use crate::connection::connect;
@@ -99,7 +99,7 @@ impl NodeReport {
 /// Requests the status of all nodes.
 pub(super) fn survey(directory: &DataDirectory, plan: &Plan) -> Vec<NodeReport> {
     let report = |port| {
-        let process = process_of(directory, port);
+        let process = directory.process(port);
         let answer = match process {
             Some(_) => ask_node(connect(port), plan, plan.is_sentinel(port)),
             None => Err("not running".into()),
