@@ -4,6 +4,8 @@
 //! `shoal install-links` writes a short script with this name. The script contains the settings that users edit. It reads
 //! `config.sh` from the working directory and passes the settings to this program in environment variables. Unlike the
 //! original, this program waits until the nodes answer or have ended. Its exit code is 0 only on success.
+//!
+//! As with the original, the nodes share the working directory and are known only by their ports. So they have no supervisor.
 
 use shoal_client::{Client, ClientError};
 use shoal_cluster::config::BUS_PORT_OFFSET;
@@ -11,12 +13,13 @@ use std::env::VarError;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::connection::connect;
 use crate::error::Failure;
 use crate::ports;
+use crate::process::Program;
 use crate::progress::say;
 
 /// The timeout for nodes to answer after the start, and to end after a stop.
@@ -148,17 +151,6 @@ impl Settings {
         self.additional_options.get(at + 1).map(String::as_str)
     }
 
-    /// Returns the command that starts a node, without its options.
-    fn server_command(&self) -> Result<Command, Failure> {
-        if !self.server.is_empty() {
-            return Ok(Command::new(&self.server));
-        }
-        let binary = std::env::current_exe().map_err(|error| error.to_string())?;
-        let mut command = Command::new(binary);
-        command.arg("server");
-        Ok(command)
-    }
-
     fn connect(&self, port: u16) -> Result<Client, ClientError> {
         let mut client = connect(port)?;
         if let Some(password) = self.password() {
@@ -199,6 +191,7 @@ fn carry_out(settings: &Settings, words: &[String], cli: Cli) -> Result<i32, Fai
 }
 
 fn start(settings: &Settings) -> Result<i32, Failure> {
+    let program = Program::find(Some(&settings.server).filter(|path| !path.is_empty()).map(Path::new))?;
     for port in settings.ports() {
         say(&format!("Starting {port}\n"));
         if connect(port).is_ok() {
@@ -206,23 +199,21 @@ fn start(settings: &Settings) -> Result<i32, Failure> {
                 "something listens on port {port} already. `create-cluster stop` ends nodes that were started before."
             ));
         }
-        let mut command = settings.server_command()?;
+        let mut command = program.server();
         command.args(["--port", &port.to_string(), "--protected-mode", &settings.protected_mode]);
         command.args(["--cluster-enabled", "yes", "--cluster-config-file", &format!("nodes-{port}.conf")]);
         command.args(["--cluster-node-timeout", &settings.timeout_ms.to_string(), "--appendonly", "yes"]);
         command.args(["--appendfilename", &format!("appendonly-{port}.aof")]);
         command.args(["--appenddirname", &format!("appendonlydir-{port}")]);
         command.args(["--dbfilename", &format!("dump-{port}.rdb"), "--logfile", &format!("{port}.log")]);
-        if ports::is_lent(port.saturating_add(BUS_PORT_OFFSET))
-            && let Some(spare) = ports::spare()
-        {
+        if let Some(spare) = ports::instead_of(port.saturating_add(BUS_PORT_OFFSET)) {
             say(&format!("A connection occupies its bus port, so it gets {spare} this time\n"));
             command.args(["--cluster-port", &spare.to_string()]);
         }
-        command.args(["--daemonize", "yes"]).args(&settings.additional_options).stdin(Stdio::null());
+        command.args(["--daemonize", "yes"]).args(&settings.additional_options);
         let status = command
             .status()
-            .map_err(|error| format!("{} cannot be started: {error}", command.get_program().display()))?;
+            .map_err(|error| format!("{} cannot be started: {error}", program.path.display()))?;
         if !status.success() {
             return Err(format!("node {port} did not start: look at {port}.log."));
         }

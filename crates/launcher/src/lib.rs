@@ -12,6 +12,7 @@ mod ports;
 mod process;
 mod progress;
 mod stopping;
+mod supervisor;
 
 use std::ffi::OsString;
 use std::io::{self, Write};

@@ -18,7 +18,8 @@ pub(crate) fn is_lent(port: u16) -> bool {
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-/// A port that is free now.
-pub(crate) fn spare() -> Option<u16> {
-    Some(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?.local_addr().ok()?.port())
+/// Returns a port that is free now, if this bus port is lent.
+pub(crate) fn instead_of(bus_port: u16) -> Option<u16> {
+    let spare = is_lent(bus_port).then(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))?;
+    Some(spare.ok()?.local_addr().ok()?.port())
 }

@@ -85,6 +85,11 @@ impl Interrupt {
         }
     }
 
+    /// Whether SIGHUP has arrived since the last call.
+    pub(crate) fn take_hangup(&self) -> bool {
+        self.signals.take_hangup()
+    }
+
     /// Works like [`Self::wait`], but returns an error after a stop signal.
     pub(crate) fn pause(&mut self, time: Duration) -> Result<(), Failure> {
         if self.wait(time) { Err("interrupted.".into()) } else { Ok(()) }

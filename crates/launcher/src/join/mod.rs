@@ -18,7 +18,7 @@ mod report;
 mod settings;
 mod share;
 mod stop;
-mod supervisor;
+mod watch;
 
 use std::fs::File;
 use std::process::{Command, Stdio};
@@ -30,6 +30,7 @@ use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::say;
+use crate::supervisor::Supervisor;
 use home::Home;
 use report::Report;
 
@@ -52,7 +53,7 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     let directory = machine::create(options)?;
     let (mut home, ports) = Home::take(&directory, options, directives)?;
     say(&settings::remarks(options, &ports));
-    supervisor::run(&directory, options, &mut home, &ports)
+    watch::run(&directory, options, &mut home, &ports)
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.
@@ -100,7 +101,7 @@ pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
     stop::hung_nodes(&directory, options.force);
     stop::supervisor(&directory)?;
     // Nodes outlive a supervisor that was killed, or that could not stop them.
-    stop::nodes(&directory, options.force, |port| directory.process(port))
+    stop::nodes(&directory, &mut Supervisor::new(&directory), options.force)
 }
 
 /// Shows the nodes of this machine, and the verdict on their cluster.

@@ -37,10 +37,10 @@ pub(super) fn ports(options: &UpOptions) -> RangeInclusive<u16> {
 }
 
 /// The arguments that give the node on this port all its ports.
-pub(super) fn port_arguments(options: &UpOptions, port: u16) -> Vec<String> {
+pub(super) fn port_arguments(options: &UpOptions, port: u16) -> String {
     let metrics_port = metrics_port(options, port).unwrap_or(0);
     let client_port = if options.cert.is_none() { "--port" } else { "--port 0 --tls-port" };
-    format!("{client_port} {port} --metrics-port {metrics_port}").split(' ').map(str::to_owned).collect()
+    format!("{client_port} {port} --metrics-port {metrics_port}")
 }
 
 /// The port for the metrics of the node on this port.

@@ -9,15 +9,13 @@ use shoal_client::wait_for;
 
 use super::report::Report;
 use super::{home, machine};
-use crate::connection::connect_own;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::process::signal;
 use crate::progress::say;
-use crate::stopping::{self, News, Stopping};
+use crate::stopping;
+use crate::supervisor::{HANDOVER_TIMEOUT, Left, Supervisor};
 
-/// The time limit for one node to hand over and to save its data.
-const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// A node hangs if it is silent for this time.
 const HANG_TIME: Duration = Duration::from_secs(10);
 /// The interval between two lines about the wait for the supervisor.
@@ -72,7 +70,7 @@ pub(super) fn supervisor(directory: &DataDirectory) -> Result<(), Failure> {
     // Ctrl-Z may have suspended it.
     signal(process, Signal::CONT);
     let nodes = u32::try_from(machine::ports(directory).len()).unwrap_or(u32::MAX);
-    let (start, limit) = (Instant::now(), STOP_TIMEOUT.saturating_mul(nodes.saturating_add(1)));
+    let (start, limit) = (Instant::now(), HANDOVER_TIMEOUT.saturating_mul(nodes.saturating_add(1)));
     while wait_for("the end of `shoal up`", NEWS_INTERVAL, || home::holder(directory).is_none()).is_err() {
         if start.elapsed() > limit {
             return Err(format!("`shoal up` (pid {process}) does not end. Kill it, and repeat the command."));
@@ -90,45 +88,32 @@ pub(super) fn supervisor(directory: &DataDirectory) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Stops the nodes one after another, because each handover needs the votes of the other primaries. `process` finds the
-/// process of a running node. With `force`, nodes that cannot save stop too.
+/// Stops the nodes one after another, because each handover needs the votes of the other primaries. With `force`, nodes
+/// that cannot save stop too.
 pub(super) fn nodes(
     directory: &DataDirectory,
+    supervisor: &mut Supervisor<'_>,
     force: bool,
-    mut process: impl FnMut(u16) -> Option<i32>,
 ) -> Result<i32, Failure> {
-    let mut failures = Vec::new();
-    let mut has_refusal = false;
+    let mut left = Vec::new();
     for port in Report::of_machine(directory).primaries_last() {
-        let Some(id) = process(port) else { continue };
-        say(&format!("Stopping the node on port {port}…\n"));
-        signal(id, Signal::TERM);
-        let (start, mut stopping) = (Instant::now(), Stopping::default());
-        let outcome = wait_for("the end of a node", STOP_TIMEOUT, || {
-            if process(port).is_none() {
-                return (!shoal_system::facts::is_ending(id)).then_some(Ok(()));
-            }
-            match stopping.review(start.elapsed(), || connect_own(directory, port).ok())? {
-                News::Works(work) => say(&format!("The node on port {port} {work}…\n")),
-                News::Refuses(_) if force && stopping::force(connect_own(directory, port).ok()) => {}
-                News::Refuses(reason) => return Some(Err(reason)),
-            }
-            None
-        });
-        let node = format!("the node on port {port} (pid {id}) does not stop");
-        match outcome {
-            Ok(Ok(())) => {}
-            Ok(Err(reason)) => {
-                has_refusal = true;
-                failures.push(format!("{node}, because {reason}."));
-            }
-            Err(_) => failures.push(format!("{node}. {}", machine::log_end(directory, port))),
+        if supervisor.process(port).is_some() {
+            say(&format!("Stopping the node on port {port}…\n"));
+            left.extend(supervisor.stop(&[port], force));
         }
     }
-    if !failures.is_empty() {
-        failures.extend(has_refusal.then(|| stopping::advice(&directory.option())));
-        return Err(failures.join("\n"));
+    if left.is_empty() {
+        say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", directory.shown()));
+        return Ok(0);
     }
-    say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", directory.shown()));
-    Ok(0)
+    let describe = |Left { port, process, refusal }: &Left| {
+        let node = format!("the node on port {port} (pid {process}) does not stop");
+        match refusal {
+            Some(reason) => format!("{node}, because {reason}."),
+            None => format!("{node}. {}", machine::log_end(directory, *port)),
+        }
+    };
+    let advice =
+        left.iter().any(|node| node.refusal.is_some()).then(|| stopping::advice(&directory.option()));
+    Err(Vec::from_iter(left.iter().map(describe).chain(advice)).join("\n"))
 }

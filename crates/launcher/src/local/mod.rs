@@ -40,6 +40,7 @@ use crate::error::Failure;
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::{Interrupt, Progress, say};
 use crate::stopping;
+use crate::supervisor::{Left, Supervisor};
 use nodes::Nodes;
 use plan::Plan;
 use state::State;
@@ -76,8 +77,8 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
         nodes::restore_pid_files(&directory, &plan);
         plan = with_changes(&directory, plan, options)?;
     }
-    let mut nodes = Nodes::find(&directory, &plan, options);
-    if nodes.missing().is_empty() && plan.wanted_nodes.is_none() {
+    let mut nodes = Nodes::find(&directory, &plan, options)?;
+    if nodes.missing.is_empty() && plan.wanted_nodes.is_none() {
         return already_running(&directory, &plan, options);
     }
     nodes.check_ports()?;
@@ -89,7 +90,7 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     let (reports, mut remarks, is_healthy) = started.map_err(|failure| {
         if !nodes.is_guest {
             progress.show("Stopping the nodes", "");
-            nodes.stop_started();
+            nodes::stop(&mut nodes.supervisor, &plan, &nodes.missing, false);
             progress.end();
         }
         format!("{failure}\n{}", resize::reminder(&directory, &plan)).trim_end().to_owned()
@@ -107,7 +108,7 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     if nodes.is_detached {
         Ok(i32::from(!is_healthy))
     } else {
-        Ok(stay(&directory, plan, &mut nodes, &mut interrupt))
+        Ok(stay(&directory, plan, &mut nodes.supervisor, &mut interrupt))
     }
 }
 
@@ -174,7 +175,7 @@ fn bring_up(
     let is_formed = saved.is_some();
     let mut remarks = Vec::new();
     if is_formed && plan.is_cluster() {
-        remarks = identity::set_aside_lost(directory, plan, nodes.missing())?;
+        remarks = identity::set_aside_lost(directory, plan, &nodes.missing)?;
     }
     nodes.start_missing(progress)?;
     let mut failures = nodes.wait_for_answers(progress, interrupt)?;
@@ -298,14 +299,19 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
 }
 
 /// Waits for Ctrl-C and then stops all nodes. Reports nodes that end earlier.
-fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt: &mut Interrupt) -> i32 {
+fn stay(
+    directory: &DataDirectory,
+    mut plan: Plan,
+    supervisor: &mut Supervisor,
+    interrupt: &mut Interrupt,
+) -> i32 {
     loop {
         let is_interrupted = interrupt.wait(WATCH_INTERVAL);
-        let ended = nodes.reap();
+        let ended = supervisor.reap();
         // A launcher in another terminal can add and remove nodes.
         plan = state::existing(directory).and_then(|state| state.plan).unwrap_or(plan);
         if is_interrupted {
-            return finish(directory, &plan, Some(nodes), false);
+            return finish(directory, &plan, supervisor, false);
         }
         if nodes::running(directory, &plan).is_empty() {
             console::stop(directory);
@@ -313,14 +319,15 @@ fn stay(directory: &DataDirectory, mut plan: Plan, nodes: &mut Nodes, interrupt:
             say(if others.is_empty() { "All nodes have stopped.\n" } else { &others });
             return 0;
         }
-        for (port, how) in ended {
-            let was_removed = how == nodes::STOPPED && (plan.wanted_nodes.is_some() || !plan.has(port));
+        for (port, status) in ended {
+            let was_removed = status.success() && (plan.wanted_nodes.is_some() || !plan.has(port));
             if was_removed || directory.process(port).is_some() {
                 continue;
             }
             say(&format!(
-                "Node 127.0.0.1:{port} {how}. The other nodes keep running. Its log is {}. \
+                "Node 127.0.0.1:{port} {}. The other nodes keep running. Its log is {}. \
                  `shoal up --detach{}` in another terminal starts it again.\n",
+                nodes::describe(status),
                 directory.log_path(port).display(),
                 directory.option()
             ));
@@ -341,16 +348,16 @@ pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
         say(&format!("No node {whose} in {} is running.\n{others}", directory.shown()));
         return Ok(0);
     }
-    Ok(finish(&directory, &plan, None, options.force))
+    Ok(finish(&directory, &plan, &mut Supervisor::new(&directory), options.force))
 }
 
 /// Stops the console and all nodes, prints the result and returns the exit code.
-fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>, force: bool) -> i32 {
+fn finish(directory: &DataDirectory, plan: &Plan, supervisor: &mut Supervisor, force: bool) -> i32 {
     let running = nodes::running(directory, plan);
     say(&format!("\nStopping {} nodes…\n", running.len()));
     console::stop(directory);
     let added = added::find(directory, plan);
-    let left = nodes::stop(directory, plan, &plan.ports().collect::<Vec<_>>(), nodes, force);
+    let left = nodes::stop(supervisor, plan, &Vec::from_iter(plan.ports()), force);
     if left.is_empty() {
         let others = added::still_running(&added);
         let which = if others.is_empty() { "All nodes" } else { "The nodes of `shoal up`" };
@@ -361,7 +368,7 @@ fn finish(directory: &DataDirectory, plan: &Plan, nodes: Option<&mut Nodes>, for
         ));
         return 0;
     }
-    for nodes::Left { port, process, refusal } in left {
+    for Left { port, process, refusal } in left {
         let log = directory.log_path(port);
         let reason = match refusal {
             Some(reason) => format!(

@@ -1,15 +1,11 @@
-//! The processes of the nodes: start, search and stop.
+//! The start of the nodes of a local cluster, and the order in which they stop.
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use rustix::process::Pid;
 use shoal_client::ClientError;
 use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_protocol::info::info_field;
@@ -21,16 +17,13 @@ use crate::directives::Directives;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::UpOptions;
-use crate::progress::{Interrupt, Progress, say};
-use crate::stopping::{self, News, Stopping};
-use crate::{ports, process};
+use crate::ports;
+use crate::process::{self, Program};
+use crate::progress::{Interrupt, Progress};
+use crate::supervisor::{Left, Supervisor};
 
-/// The description of a process that has ended with success.
-pub(super) const STOPPED: &str = "has stopped";
 /// The timeout until the nodes answer. It includes the time to load a large dataset.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The timeout until the nodes have saved and stopped.
-const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of log lines to show when a node does not start.
 const LOG_TAIL_LINES: usize = 8;
@@ -44,9 +37,10 @@ pub(super) struct Nodes<'a> {
     /// Whether this launcher changes the size of a running cluster. It then leaves all nodes running, also after a failure.
     pub is_guest: bool,
     pub is_detached: bool,
-    server_binary: Option<PathBuf>,
-    missing: Vec<u16>,
-    children: Vec<(u16, Child)>,
+    pub supervisor: Supervisor<'a>,
+    /// The ports of the nodes that were not running.
+    pub missing: Vec<u16>,
+    program: Program,
     /// The nodes that were given another bus port, with that port.
     spare_ports: Vec<(u16, u16)>,
 }
@@ -73,94 +67,35 @@ pub(super) fn restore_pid_files(directory: &DataDirectory, plan: &Plan) {
     }
 }
 
-/// A node that has not stopped.
-pub(super) struct Left {
-    pub port: u16,
-    pub process: i32,
-    /// The reason, if the node has cancelled its shutdown.
-    pub refusal: Option<String>,
-}
-
-/// Stops the nodes on these ports and waits for their end. Returns the nodes that did not stop in time. `nodes` contains the
-/// child processes, whose exit status the launcher must collect. With `force`, nodes that cannot save stop too.
+/// Stops the nodes on these ports, and returns those that continue. With `force`, nodes that cannot save stop too.
 ///
 /// Stops Sentinels first, because they would replace a primary that stops.
-pub(super) fn stop(
-    directory: &DataDirectory,
-    plan: &Plan,
-    ports: &[u16],
-    mut nodes: Option<&mut Nodes<'_>>,
-    force: bool,
-) -> Vec<Left> {
+pub(super) fn stop(supervisor: &mut Supervisor<'_>, plan: &Plan, ports: &[u16], force: bool) -> Vec<Left> {
     let (sentinels, servers): (Vec<u16>, Vec<u16>) = ports.iter().partition(|port| plan.is_sentinel(**port));
-    let mut left = stop_together(directory, &sentinels, nodes.as_deref_mut(), force);
-    left.extend(stop_together(directory, &servers, nodes, force));
-    left
-}
-
-fn stop_together(
-    directory: &DataDirectory,
-    ports: &[u16],
-    mut nodes: Option<&mut Nodes<'_>>,
-    force: bool,
-) -> Vec<Left> {
-    let find = |nodes: Option<&Nodes<'_>>| -> Vec<(u16, i32)> {
-        // A node that has just started may not have written its process id yet.
-        let process = |port| directory.process(port).or_else(|| nodes?.child(port));
-        ports.iter().filter_map(|port| Some((*port, process(*port)?))).collect()
-    };
-    let start = Instant::now();
-    let (mut interrupted, mut refusals) = (BTreeMap::<i32, Stopping>::new(), BTreeMap::new());
-    loop {
-        if let Some(nodes) = nodes.as_deref_mut() {
-            nodes.reap();
-        }
-        let left = find(nodes.as_deref());
-        let have_ended = left.iter().all(|(port, _)| refusals.contains_key(port))
-            && !interrupted.keys().copied().any(shoal_system::facts::is_ending);
-        if have_ended || start.elapsed() > STOP_TIMEOUT {
-            let describe = |(port, process)| Left { port, process, refusal: refusals.remove(&port) };
-            return left.into_iter().map(describe).collect();
-        }
-        for (port, process) in left {
-            // Each process gets one signal. After a second one, Redis would end without its last snapshot.
-            let stopping = interrupted.entry(process).or_insert_with(|| {
-                interrupt(process);
-                Stopping::default()
-            });
-            match stopping.review(start.elapsed(), || connect(port).ok()) {
-                Some(News::Works(work)) => say(&format!("Node 127.0.0.1:{port} {work}…\n")),
-                Some(News::Refuses(_)) if force && stopping::force(connect(port).ok()) => {}
-                Some(News::Refuses(reason)) => drop(refusals.insert(port, reason)),
-                None => {}
-            }
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    [sentinels, servers].iter().flat_map(|ports| supervisor.stop(ports, force)).collect()
 }
 
 impl<'a> Nodes<'a> {
     /// Finds out which nodes are already running.
-    pub(super) fn find(directory: &'a DataDirectory, plan: &Plan, options: &UpOptions) -> Self {
+    pub(super) fn find(
+        directory: &'a DataDirectory,
+        plan: &Plan,
+        options: &UpOptions,
+    ) -> Result<Self, Failure> {
         let missing: Vec<u16> = plan.ports().filter(|port| directory.process(*port).is_none()).collect();
         let were_running = missing.len() < plan.ports().count();
         let is_guest = were_running && plan.wanted_nodes.is_some();
-        Self {
+        Ok(Self {
             directory,
             plan: *plan,
             were_running,
             is_guest,
             is_detached: options.detach || is_guest,
-            server_binary: options.server_binary.clone(),
+            supervisor: Supervisor::new(directory),
             missing,
-            children: Vec::new(),
+            program: Program::find(options.server_binary.as_deref())?,
             spare_ports: Vec::new(),
-        }
-    }
-
-    /// The ports of the nodes that are not running.
-    pub(super) fn missing(&self) -> &[u16] {
-        &self.missing
+        })
     }
 
     /// Returns an error if a missing node needs a port that is not free.
@@ -218,31 +153,18 @@ impl<'a> Nodes<'a> {
     }
 
     fn start(&mut self, port: u16) -> Result<(), Failure> {
-        let (program, first_argument) = match &self.server_binary {
-            Some(path) => (path.clone(), None),
-            None => {
-                let own = std::env::current_exe();
-                let own = own.map_err(|error| format!("cannot find this binary: {error}"))?;
-                (own, Some(OsString::from("server")))
-            }
-        };
         // Other programs do not know the secret. But a node must agree with those that run.
-        let wants_secret = if self.were_running {
-            settings::has_secret(self.directory)
-        } else {
-            self.server_binary.is_none()
-        };
+        let wants_secret =
+            if self.were_running { settings::has_secret(self.directory) } else { self.program.is_own };
         settings::write(self.directory, &self.plan, port, wants_secret)?;
         // The old file could be mistaken for the file of the new process.
         let _ = fs::remove_file(self.directory.pid_path(port));
-        let mut command = Command::new(&program);
-        command.args(&first_argument).arg(self.directory.config_path(port));
+        let mut command = self.program.server();
+        command.arg(self.directory.config_path(port));
         if self.plan.is_sentinel(port) {
             command.arg("--sentinel");
         }
-        if self.bus_port(port).is_some_and(ports::is_lent)
-            && let Some(spare) = ports::spare()
-        {
+        if let Some(spare) = self.bus_port(port).and_then(ports::instead_of) {
             command.args(["--cluster-port", &spare.to_string()]);
             self.spare_ports.push((port, spare));
         }
@@ -254,17 +176,9 @@ impl<'a> Nodes<'a> {
         }
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);
-        // Ctrl-C in the terminal must reach only the launcher, which then stops the nodes.
-        command.current_dir(self.directory.node_path(port)).process_group(0).stdin(Stdio::null());
-        let child = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.directory.log_path(port))
-            .and_then(|log| command.stdout(log.try_clone()?).stderr(log).spawn());
-        let child =
-            child.map_err(|error| format!("cannot start {} as node {port}: {error}", program.display()))?;
-        self.children.push((port, child));
-        Ok(())
+        let started = self.supervisor.start(port, command);
+        started
+            .map_err(|error| format!("cannot start {} as node {port}: {error}", self.program.path.display()))
     }
 
     /// Waits until every started node answers, or has failed. Returns the failures.
@@ -282,7 +196,7 @@ impl<'a> Nodes<'a> {
             let answered = self.missing.len() - waiting.len();
             progress
                 .show("Waiting for the nodes to answer", &format!("{answered} of {}", self.missing.len()));
-            for (port, how) in self.reap() {
+            for (port, status) in self.reap() {
                 // The other nodes open connections while this one starts.
                 if !retried.contains(&port) && self.bus_port(port).is_some_and(ports::is_lent) {
                     retried.push(port);
@@ -290,14 +204,15 @@ impl<'a> Nodes<'a> {
                     self.start(port)?;
                     continue;
                 }
-                failures.push(self.start_failure(port, &how));
+                failures.push(self.start_failure(port, &describe(status)));
                 waiting.retain(|other| *other != port);
             }
             if waiting.is_empty() {
                 return Ok(failures);
             }
             // A process that is still a child reports its own end.
-            let is_lost = |port: &u16| self.child(*port).is_none() && has_ended(self.directory, *port);
+            let is_lost =
+                |port: &u16| self.supervisor.child(*port).is_none() && has_ended(self.directory, *port);
             let ended: Vec<u16> = waiting.iter().copied().filter(is_lost).collect();
             failures.extend(ended.iter().map(|port| self.start_failure(*port, "ended")));
             waiting.retain(|port| !ended.contains(port));
@@ -308,46 +223,11 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Returns the child processes that have ended since the last call, and how they ended. Processes that only moved to the
-    /// background are left out.
-    pub(super) fn reap(&mut self) -> Vec<(u16, String)> {
-        let mut ended = Vec::new();
-        let is_detached = self.is_detached;
-        self.children.retain_mut(|(port, child)| match child.try_wait() {
-            Ok(Some(status)) => {
-                if !(is_detached && status.success()) {
-                    ended.push((*port, describe(status)));
-                }
-                false
-            }
-            _ => true,
-        });
+    /// Returns the started nodes that have ended since the last call. Processes that only moved to the background are left out.
+    pub(super) fn reap(&mut self) -> Vec<(u16, ExitStatus)> {
+        let mut ended = self.supervisor.reap();
+        ended.retain(|(_, status)| !(self.is_detached && status.success()));
         ended
-    }
-
-    /// The process that this launcher has started for a node, until [`Self::reap`] finds its end.
-    fn child(&self, port: u16) -> Option<i32> {
-        let (_, child) = self.children.iter().find(|(own, _)| *own == port)?;
-        i32::try_from(child.id()).ok()
-    }
-
-    /// Stops only the nodes that this launcher started.
-    pub(super) fn stop_started(&mut self) {
-        let started = self.missing.clone();
-        let directory = self.directory;
-        let plan = self.plan;
-        stop(directory, &plan, &started, Some(self), false);
-    }
-
-    /// Stops a node that leaves the cluster. [`Self::reap`] does not report it.
-    pub(super) fn dismiss(&mut self, port: u16) -> Result<(), Failure> {
-        if !stop_together(self.directory, &[port], None, false).is_empty() {
-            return Err(format!("node 127.0.0.1:{port} does not stop"));
-        }
-        for (_, mut child) in self.children.extract_if(.., |(own, _)| *own == port) {
-            let _ = child.wait();
-        }
-        Ok(())
     }
 
     fn start_failure(&self, port: u16, how: &str) -> Failure {
@@ -361,12 +241,6 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Sends SIGINT, which stops a node without a failover, unlike SIGTERM.
-fn interrupt(process_id: i32) {
-    // An error means that the node has just ended by itself.
-    let _ = Pid::from_raw(process_id).map(shoal_system::interrupt_gently);
-}
-
 fn answers(port: u16) -> bool {
     match connect(port).and_then(|mut client| client.run(&["PING"])) {
         Ok(_) => true,
@@ -375,9 +249,9 @@ fn answers(port: u16) -> bool {
     }
 }
 
-fn describe(status: ExitStatus) -> String {
+pub(super) fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(0), _) => STOPPED.into(),
+        (Some(0), _) => "has stopped".into(),
         (Some(code), _) => format!("has ended with exit code {code}"),
         (None, Some(signal)) => format!("was killed by signal {signal}"),
         (None, None) => "has ended".into(),
@@ -387,6 +261,7 @@ fn describe(status: ExitStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::process::{Command, Stdio};
 
     #[test]
     fn only_a_node_with_a_process_id_can_have_ended() {

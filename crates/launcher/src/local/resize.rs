@@ -208,7 +208,9 @@ impl Change<'_, '_> {
     /// Stops the last node, and takes it out of the plan and the cluster.
     fn remove(&mut self, port: u16) -> Result<(), Failure> {
         self.show(&format!("Removing 127.0.0.1:{port}"));
-        self.nodes.dismiss(port)?;
+        if !self.nodes.supervisor.stop(&[port], false).is_empty() {
+            return Err(format!("node 127.0.0.1:{port} does not stop"));
+        }
         // A failover may have promoted the node just before it stopped.
         let rest = Plan { nodes: self.plan.nodes - 1, ..*self.plan };
         let views = repair::views(&rest);

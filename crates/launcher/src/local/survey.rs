@@ -8,7 +8,7 @@ use shoal_planner::facts::{Facts, zones_in};
 use shoal_protocol::cluster_nodes::Node;
 
 use super::group::{self, Watched};
-use super::nodes::Nodes;
+use super::nodes::{self, Nodes};
 use super::plan::Plan;
 use super::{added, health, repair};
 use crate::connection::connect;
@@ -145,7 +145,8 @@ pub(super) fn wait_until_healthy(
             Err(reason) => reason,
         };
         progress.show("Waiting for a healthy cluster", &reason);
-        if let Some((port, how)) = nodes.reap().into_iter().next() {
+        if let Some((port, status)) = nodes.reap().into_iter().next() {
+            let how = nodes::describe(status);
             let log = directory.log_path(port);
             return Ok((reports, Some(format!("node 127.0.0.1:{port} {how}; its log is {}", log.display()))));
         }
