@@ -14,9 +14,9 @@ mod credentials;
 mod home;
 mod machine;
 mod others;
-mod report;
 mod settings;
 mod share;
+mod status;
 mod stop;
 mod watch;
 
@@ -32,7 +32,7 @@ use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::say;
 use crate::supervisor::Supervisor;
 use home::Home;
-use report::Report;
+use status::Status;
 
 pub(crate) use machine::is_marked as owns;
 
@@ -84,20 +84,20 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
         return Err(reason.trim_end().to_owned());
     }
     say(&settings::remarks(options, &machine::ports(&directory)));
-    let report = Report::of_cluster(&directory);
-    say(&report.text(&directory, &report.verdict()));
+    let status = Status::of_cluster(&directory);
+    say(&status.text(&directory, &status.verdict()));
     Ok(i32::from(has_started.is_err()))
 }
 
 /// Stops the nodes with a handover. With `force`, nodes that cannot save stop too.
 pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::enter(&options.directory)?;
-    let report = Report::of_cluster(&directory);
-    if report.is_stopped() {
+    let status = Status::of_cluster(&directory);
+    if status.is_stopped() {
         say(&format!("No node in {} was running.\n{}", directory.shown(), stop::strangers(&directory)));
         return Ok(0);
     }
-    stop::warn(&report);
+    stop::warn(&status);
     stop::hung_nodes(&directory, options.force);
     stop::supervisor(&directory)?;
     // Nodes outlive a supervisor that was killed, or that could not stop them.
@@ -107,8 +107,8 @@ pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
 /// Shows the nodes of this machine, and the verdict on their cluster.
 pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::enter(&options.directory)?;
-    let report = Report::of_cluster(&directory);
-    let verdict = report.verdict();
-    say(&if options.json { report.json(&directory, &verdict) } else { report.text(&directory, &verdict) });
+    let status = Status::of_cluster(&directory);
+    let verdict = status.verdict();
+    say(&if options.json { status.json(&directory, &verdict) } else { status.text(&directory, &verdict) });
     Ok(i32::from(verdict.fault().is_some()))
 }

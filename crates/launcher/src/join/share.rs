@@ -8,7 +8,7 @@ use shoal_planner::findings::Level;
 use shoal_planner::verdict::Remark;
 
 use super::machine;
-use super::report::Report;
+use super::status::Status;
 use crate::connection::connect_own;
 use crate::directives::Directives;
 use crate::directory::DataDirectory;
@@ -43,8 +43,8 @@ impl Held {
     }
 
     /// Gives each node its own share, if no data exceed it.
-    pub(super) fn review(self, directory: &DataDirectory, report: &Report) {
-        let (ports, facts) = (machine::ports(directory), Vec::from_iter(report.facts()));
+    pub(super) fn review(self, directory: &DataDirectory, status: &Status) {
+        let (ports, facts) = (machine::ports(directory), Vec::from_iter(status.facts()));
         let is_percentage = |port: &u16| {
             let reply = connect_own(directory, *port)
                 .ok()
@@ -57,7 +57,7 @@ impl Held {
             })
         };
         if facts.len() < self.nodes
-            || !self.may_end(&facts, report.in_use()) && ports.iter().any(is_percentage)
+            || !self.may_end(&facts, status.in_use()) && ports.iter().any(is_percentage)
         {
             return;
         }

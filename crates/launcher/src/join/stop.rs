@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use shoal_client::wait_for;
 
-use super::report::Report;
+use super::status::Status;
 use super::{home, machine};
 use crate::directory::DataDirectory;
 use crate::error::Failure;
@@ -22,8 +22,8 @@ const HANG_TIME: Duration = Duration::from_secs(10);
 const NEWS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Warns if the cluster cannot do without this machine. It is not a refusal, because scripts stop all machines in turn.
-pub(super) fn warn(report: &Report) {
-    if let Some(harm) = report.harm_of_stop() {
+pub(super) fn warn(status: &Status) {
+    if let Some(harm) = status.harm_of_stop() {
         let _ = writeln!(
             io::stderr(),
             "Warning: The cluster cannot serve all keys without this machine, because {harm}. Requests fail until \
@@ -96,7 +96,7 @@ pub(super) fn nodes(
     force: bool,
 ) -> Result<i32, Failure> {
     let mut left = Vec::new();
-    for port in Report::of_machine(directory).primaries_last() {
+    for port in Status::of_machine(directory).primaries_last() {
         if supervisor.process(port).is_some() {
             say(&format!("Stopping the node on port {port}…\n"));
             left.extend(supervisor.stop(&[port], force));

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::home::Home;
-use super::report::Report;
 use super::settings::{self, SECRET_VARIABLE};
+use super::status::Status;
 use super::{credentials, machine, stop};
 use crate::directory::{COMMON_FILE, DataDirectory};
 use crate::error::Failure;
@@ -81,7 +81,7 @@ pub(super) fn run(
             reported_at = Instant::now();
         }
     }
-    stop::warn(&Report::of_machine(directory));
+    stop::warn(&Status::of_machine(directory));
     stop::nodes(directory, &mut watch.supervisor, false)
 }
 
@@ -132,10 +132,10 @@ impl Watch<'_> {
         }
         // The next report tries again.
         let _ = credentials::review(self.directory, self.options.password_file.as_deref());
-        let report = Report::of_machine(self.directory);
-        self.has_worked |= report.facts().next().is_some();
-        report.held.into_iter().for_each(|held| held.review(self.directory, &report));
-        let verdict = report.verdict();
+        let status = Status::of_machine(self.directory);
+        self.has_worked |= status.facts().next().is_some();
+        status.held.into_iter().for_each(|held| held.review(self.directory, &status));
+        let verdict = status.verdict();
         let summary = verdict.fault().map_or(WORKING, |fault| &fault.text);
         if summary != self.summary {
             say(&format!("{summary}\n"));

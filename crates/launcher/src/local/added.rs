@@ -5,8 +5,8 @@ use shoal_protocol::cluster_nodes::parse_node;
 use std::collections::BTreeSet;
 use std::{fmt, fs};
 
+use super::launch::{self, NodeReport};
 use super::plan::Plan;
-use super::survey::{self, NodeReport};
 use super::{group, nodes};
 use crate::connection::{connect, connect_to};
 use crate::directory::DataDirectory;
@@ -58,7 +58,7 @@ pub(super) fn complete(
 ) -> Vec<NodeReport> {
     reports.retain(|report| report.added_host.is_none());
     for node in find(directory, plan) {
-        let answer = survey::ask_node(node.connect(), plan, node.is_sentinel);
+        let answer = launch::ask_node(node.connect(), plan, node.is_sentinel);
         // An own node can announce another address.
         let mut known = reports.iter().flat_map(|report| &report.answer);
         if !answer.as_ref().is_ok_and(|answer| known.any(|other| other.id == answer.id)) {

@@ -4,8 +4,8 @@ use shoal_client::{Client, ClientError};
 use shoal_planner::facts::Facts;
 use shoal_protocol::info::{info_field, property};
 
+use super::launch::{Answer, NodeReport, Role};
 use super::plan::Plan;
-use super::survey::{Answer, NodeReport, Role};
 
 /// The name of the group for clients of Sentinel.
 pub(super) const NAME: &str = "mymaster";

@@ -8,8 +8,8 @@ use shoal_protocol::cluster_nodes::{self, ranges};
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::group;
+use super::launch::{Answer, NodeReport, Role};
 use super::plan::Plan;
-use super::survey::{Answer, NodeReport, Role};
 
 /// The kinds of problems, in the order in which the launcher names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -218,7 +218,7 @@ fn promise(weakness: &Weakness<'_>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::survey::tests::read;
+    use super::super::launch::tests::read;
     use super::*;
 
     const WELL: &str = "cluster_state:ok\ncluster_known_nodes:99\n";

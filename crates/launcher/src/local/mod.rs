@@ -20,17 +20,17 @@ mod files;
 mod group;
 mod health;
 mod identity;
+mod launch;
 mod manager;
 mod nodes;
 mod plan;
 mod promise;
 mod repair;
-mod report;
 mod resize;
 mod settings;
 mod state;
+mod status;
 mod steps;
-mod survey;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -49,8 +49,8 @@ use state::State;
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Prints the table of the nodes, the promise of durable nodes, and the places that the cluster can lose.
-fn show(plan: &Plan, reports: &[survey::NodeReport]) {
-    say(&report::table(reports));
+fn show(plan: &Plan, reports: &[launch::NodeReport]) {
+    say(&status::table(reports));
     say(&promise::line(plan, reports));
     say(&health::outlook(&health::layout(plan, reports)));
 }
@@ -102,7 +102,7 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     remarks.extend(console::start(&directory, &plan, &options.console));
     drop(lock);
     show(&plan, &added::complete(&directory, &plan, reports));
-    say(&report::how_to_connect(&directory, &plan, nodes.is_detached));
+    say(&status::how_to_connect(&directory, &plan, nodes.is_detached));
     warn(remarks);
     say(&resize::reminder(&directory, &plan));
     if nodes.is_detached {
@@ -160,7 +160,7 @@ fn prepare(
 }
 
 /// The nodes, what the user should know, and whether the cluster is healthy.
-type Started = (Vec<survey::NodeReport>, Vec<String>, bool);
+type Started = (Vec<launch::NodeReport>, Vec<String>, bool);
 
 /// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old one is repaired, and
 /// gets its new size. If something is wrong with an old one, the healthy nodes continue.
@@ -204,9 +204,9 @@ fn bring_up(
     let is_complete = failures.is_empty();
     remarks.extend(failures);
     let (reports, problem) = if is_complete {
-        survey::wait_until_healthy(directory, plan, nodes, progress, interrupt)?
+        launch::wait_until_healthy(directory, plan, nodes, progress, interrupt)?
     } else {
-        (survey::survey(directory, plan), None)
+        (launch::survey(directory, plan), None)
     };
     progress.end();
     if let Some(problem) = &problem {
@@ -281,13 +281,13 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Fa
 fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
     if options.detach {
         warn(console::start(directory, plan, &options.console));
-        let reports = added::complete(directory, plan, survey::survey(directory, plan));
+        let reports = added::complete(directory, plan, launch::survey(directory, plan));
         show(plan, &reports);
-        say(&report::services(directory, plan));
+        say(&status::services(directory, plan));
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
         let verdict = health::verdict(plan, &reports);
         if verdict.fault().is_some() {
-            say(&report::summary(directory, plan, &reports, &verdict));
+            say(&status::summary(directory, plan, &reports, &verdict));
         }
         return Ok(0);
     }
@@ -389,17 +389,17 @@ pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     certificates::trust(&directory)?;
     let plan = state.plan?;
     nodes::restore_pid_files(&directory, &plan);
-    let reports = added::complete(&directory, &plan, survey::survey(&directory, &plan));
+    let reports = added::complete(&directory, &plan, launch::survey(&directory, &plan));
     if !state.is_formed && reports.iter().all(|report| report.process.is_none()) {
         return Err(half_made(&directory));
     }
     let verdict = health::verdict(&plan, &reports);
     if options.json {
-        say(&report::json(&directory, &plan, &reports, &verdict));
+        say(&status::json(&directory, &plan, &reports, &verdict));
     } else {
         show(&plan, &reports);
-        say(&report::services(&directory, &plan));
-        say(&report::summary(&directory, &plan, &reports, &verdict));
+        say(&status::services(&directory, &plan));
+        say(&status::summary(&directory, &plan, &reports, &verdict));
         say(&resize::reminder(&directory, &plan));
     }
     Ok(i32::from(verdict.fault().is_some()))

@@ -4,8 +4,8 @@
 
 use shoal_planner::Durability;
 
+use super::launch::{Answer, NodeReport, Role};
 use super::plan::Plan;
-use super::survey::{Answer, NodeReport, Role};
 
 /// Describes the promise of the weakest shard in one line. The text is empty if `durability` is not in use.
 pub(super) fn line(plan: &Plan, reports: &[NodeReport]) -> String {

@@ -18,7 +18,7 @@ use super::nodes::Nodes;
 use super::plan::Plan;
 use super::repair::{self, View};
 use super::steps::{self, Resizing};
-use super::{added, configuration, files, manager, state, survey};
+use super::{added, configuration, files, launch, manager, state};
 use crate::connection::connect;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
@@ -156,7 +156,7 @@ impl Change<'_, '_> {
         self.forget_removed()?;
         manager::end_migrations(self.plan)?;
         let (_, problem) =
-            survey::wait_until_healthy(self.directory, self.plan, self.nodes, self.progress, self.interrupt)?;
+            launch::wait_until_healthy(self.directory, self.plan, self.nodes, self.progress, self.interrupt)?;
         problem.map_or(Ok(()), |problem| Err(format!("the cluster is not healthy: {problem}")))?;
         let (plan, mut views) = (*self.plan, Vec::new());
         let have_agreed = || {

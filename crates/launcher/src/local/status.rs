@@ -11,8 +11,8 @@ use shoal_planner::{Verdict, Versions};
 use shoal_protocol::cluster_nodes::range_texts;
 
 use super::group::NAME;
+use super::launch::{Answer, NodeReport};
 use super::plan::Plan;
-use super::survey::{Answer, NodeReport};
 use super::{certificates, console, health};
 use crate::directory::DataDirectory;
 
@@ -199,7 +199,7 @@ fn row(report: &NodeReport) -> [String; 6] {
 
 #[cfg(test)]
 mod tests {
-    use super::super::survey::Role;
+    use super::super::launch::Role;
     use super::*;
 
     #[test]

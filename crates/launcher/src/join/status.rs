@@ -18,7 +18,7 @@ use super::{home, machine};
 use crate::connection::{USER_VARIABLE, connect_own};
 use crate::directory::DataDirectory;
 
-pub(super) struct Report {
+pub(super) struct Status {
     nodes: Vec<Node>,
     /// The process of `shoal up`.
     supervisor: Option<i32>,
@@ -36,7 +36,7 @@ struct Node {
     answer: Result<(Facts, Vec<cluster_nodes::Node>), String>,
 }
 
-impl Report {
+impl Status {
     /// Asks the nodes of this machine. The others are judged by what these say about them.
     pub(super) fn of_machine(directory: &DataDirectory) -> Self {
         let node = |port| Node { port, process: directory.process(port), answer: examine(directory, port) };
@@ -52,16 +52,16 @@ impl Report {
 
     /// Asks all nodes of the cluster.
     pub(super) fn of_cluster(directory: &DataDirectory) -> Self {
-        let report = Self::of_machine(directory);
+        let status = Self::of_machine(directory);
         // A copy knows the nodes of its original, and must leave them alone.
-        if report.facts().any(|facts| facts.identity_fault.is_some()) {
-            return report;
+        if status.facts().any(|facts| facts.identity_fault.is_some()) {
+            return status;
         }
         let is_asked = |line: &&cluster_nodes::Node| {
-            report.own(line).is_none() && !line.has_flag("fail") && !line.host.is_empty()
+            status.own(line).is_none() && !line.has_flag("fail") && !line.host.is_empty()
         };
-        let others = others::ask(&report.view().filter(is_asked).collect::<Vec<_>>(), &directory.common());
-        Self { others, ..report }
+        let others = others::ask(&status.view().filter(is_asked).collect::<Vec<_>>(), &directory.common());
+        Self { others, ..status }
     }
 
     /// The facts of the nodes of this machine that answer.
