@@ -6,13 +6,16 @@ mod directives;
 mod directory;
 mod error;
 mod join;
+mod layout;
 mod local;
 mod options;
 mod ports;
 mod process;
 mod progress;
+mod report;
 mod stopping;
 mod supervisor;
+mod survey;
 
 use std::ffi::OsString;
 use std::io::{self, Write};

@@ -84,8 +84,7 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
         return Err(reason.trim_end().to_owned());
     }
     say(&settings::remarks(options, &machine::ports(&directory)));
-    let status = Status::of_cluster(&directory);
-    say(&status.text(&directory, &status.verdict()));
+    say(&status::text(&directory, &Status::of_cluster(&directory).into_report()));
     Ok(i32::from(has_started.is_err()))
 }
 
@@ -107,8 +106,11 @@ pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
 /// Shows the nodes of this machine, and the verdict on their cluster.
 pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     let directory = DataDirectory::enter(&options.directory)?;
-    let status = Status::of_cluster(&directory);
-    let verdict = status.verdict();
-    say(&if options.json { status.json(&directory, &verdict) } else { status.text(&directory, &verdict) });
-    Ok(i32::from(verdict.fault().is_some()))
+    let report = Status::of_cluster(&directory).into_report();
+    say(&if options.json {
+        format!("{:#}\n", report.json(&directory))
+    } else {
+        status::text(&directory, &report)
+    });
+    Ok(report.exit_code())
 }

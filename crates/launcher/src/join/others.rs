@@ -10,57 +10,50 @@ use shoal_protocol::cluster_nodes::Node;
 
 use crate::connection::{self, TOO_MANY_CLIENTS, log_in};
 use crate::directives::Directives;
+use crate::layout::Reply;
 
 /// The time limit for a connection and for a reply.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of nodes that are asked at a time.
 const PARALLEL_MAX: usize = 128;
 
-/// The outcome for each node ID.
-pub(super) type Answers = BTreeMap<String, Result<Facts, NoAnswer>>;
+/// The outcomes by node ID.
+#[derive(Default)]
+pub(super) struct Others {
+    pub replies: BTreeMap<String, Reply>,
+    /// The reasons of the nodes that do not talk to this program. They count as not asked.
+    pub refusals: BTreeMap<String, String>,
+}
 
 #[derive(Clone, Debug)]
-pub(super) enum NoAnswer {
+enum NoAnswer {
     /// Clients and replicas would not reach the node either.
     Absent(String),
     /// The node may be well, but does not talk to this program. Protected mode is one cause.
     Refused(String),
 }
 
-pub(super) fn ask(lines: &[&Node], common: &Directives) -> Answers {
+pub(super) fn ask(lines: &[&Node], common: &Directives) -> Others {
     let prepared = connection::use_certificates(common).map_err(NoAnswer::Refused);
     let ask = |line: &Node| prepared.clone().and_then(|()| examine(line, common));
-    let mut answers = Answers::new();
+    let mut others = Others::default();
     for group in lines.chunks(PARALLEL_MAX) {
         std::thread::scope(|scope| {
             // Without a thread, a node is not asked.
             let spawn = |line| std::thread::Builder::new().spawn_scoped(scope, move || ask(line)).ok();
             let threads: Vec<_> = group.iter().filter_map(|line| Some((line, spawn(*line)?))).collect();
-            let join = |(line, thread): (&&Node, std::thread::ScopedJoinHandle<'_, _>)| {
-                Some((line.id.clone(), thread.join().ok()?))
-            };
-            answers.extend(threads.into_iter().filter_map(join));
+            for (line, thread) in threads {
+                let id = line.id.clone();
+                match thread.join() {
+                    Ok(Ok(facts)) => drop(others.replies.insert(id, Ok(facts))),
+                    Ok(Err(NoAnswer::Absent(cause))) => drop(others.replies.insert(id, Err(cause))),
+                    Ok(Err(NoAnswer::Refused(cause))) => drop(others.refusals.insert(id, cause)),
+                    Err(_) => {}
+                }
+            }
         });
     }
-    answers
-}
-
-/// An outcome as the answer of a node in a layout. A node that has refused counts as not asked.
-pub(super) fn for_planner(outcome: &Result<Facts, NoAnswer>) -> Option<Result<Facts, String>> {
-    match outcome {
-        Ok(facts) => Some(Ok(facts.clone())),
-        Err(NoAnswer::Absent(cause)) => Some(Err(cause.clone())),
-        Err(NoAnswer::Refused(_)) => None,
-    }
-}
-
-impl NoAnswer {
-    pub(super) fn refusal(&self) -> Option<&str> {
-        match self {
-            Self::Absent(_) => None,
-            Self::Refused(cause) => Some(cause),
-        }
-    }
+    others
 }
 
 impl From<ClientError> for NoAnswer {

@@ -135,8 +135,8 @@ impl Watch<'_> {
         let status = Status::of_machine(self.directory);
         self.has_worked |= status.facts().next().is_some();
         status.held.into_iter().for_each(|held| held.review(self.directory, &status));
-        let verdict = status.verdict();
-        let summary = verdict.fault().map_or(WORKING, |fault| &fault.text);
+        let reason = status.into_report().reason;
+        let summary = reason.as_deref().unwrap_or(WORKING);
         if summary != self.summary {
             say(&format!("{summary}\n"));
             summary.clone_into(&mut self.summary);

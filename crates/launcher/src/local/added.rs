@@ -5,11 +5,11 @@ use shoal_protocol::cluster_nodes::parse_node;
 use std::collections::BTreeSet;
 use std::{fmt, fs};
 
-use super::launch::{self, NodeReport};
 use super::plan::Plan;
 use super::{group, nodes};
 use crate::connection::{connect, connect_to};
 use crate::directory::DataDirectory;
+use crate::survey::{self, NodeReport};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Added {
@@ -58,10 +58,11 @@ pub(super) fn complete(
 ) -> Vec<NodeReport> {
     reports.retain(|report| report.added_host.is_none());
     for node in find(directory, plan) {
-        let answer = launch::ask_node(node.connect(), plan, node.is_sentinel);
+        let answer =
+            node.connect().and_then(|client| survey::ask(client, node.port, plan.form(node.is_sentinel)));
+        let answer = answer.map_err(String::from);
         // An own node can announce another address.
-        let mut known = reports.iter().flat_map(|report| &report.answer);
-        if !answer.as_ref().is_ok_and(|answer| known.any(|other| other.id == answer.id)) {
+        if !answer.as_ref().is_ok_and(|answer| survey::answers(&reports).any(|other| other.id == answer.id)) {
             reports.push(NodeReport { port: node.port, added_host: Some(node.host), process: None, answer });
         }
     }

@@ -1,28 +1,13 @@
 //! The group that `shoal up --sentinel` starts: a primary, its replicas, and the Sentinels that watch them.
 
-use shoal_client::{Client, ClientError};
-use shoal_planner::facts::Facts;
-use shoal_protocol::info::{info_field, property};
-
-use super::launch::{Answer, NodeReport, Role};
 use super::plan::Plan;
+use crate::survey::{NodeReport, Role};
 
 /// The name of the group for clients of Sentinel.
 pub(super) const NAME: &str = "mymaster";
 /// The time without an answer after which a Sentinel considers a node as down. It is long enough for a busy machine.
 const DOWN_AFTER_MS: u32 = 2000;
 const FAILOVER_TIMEOUT_MS: u32 = 10_000;
-
-/// What a Sentinel says about the group.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Watched {
-    /// The address of the primary.
-    pub primary: String,
-    pub is_up: bool,
-    pub replicas: usize,
-    /// The number of Sentinels, this one included.
-    pub sentinels: usize,
-}
 
 /// The lines that make a node what it is, for its first start.
 pub(super) fn config_lines(plan: &Plan, port: u16) -> String {
@@ -67,47 +52,11 @@ pub(super) fn shoal_line(plan: &Plan, port: u16) -> String {
     }
 }
 
-pub(super) fn ask(mut client: Client, is_sentinel: bool) -> Result<Answer, ClientError> {
-    let answer = if is_sentinel {
-        read_sentinel(client.text(&["SENTINEL", "MYID"])?, &client.text(&["INFO"])?)
-    } else {
-        read_server(&client.text(&["INFO"])?)
-    };
-    answer.ok_or(ClientError::UnexpectedReply)
-}
-
-fn read_server(info: &str) -> Option<Answer> {
-    let facts = Facts::read(info, "");
-    Some(Answer {
-        id: info_field(info, "run_id")?.into(),
-        role: if info_field(info, "role")? == "master" { Role::Primary } else { Role::Replica },
-        replica_of: facts.link.as_ref().map(|link| link.primary.clone()),
-        facts,
-        ..Answer::default()
-    })
-}
-
-fn read_sentinel(id: String, info: &str) -> Option<Answer> {
-    // master0:name=mymaster,status=ok,address=127.0.0.1:30001,slaves=2,sentinels=3
-    let line = info_field(info, "master0")?;
-    let field = |name| property(line, ',', name);
-    let watched = Watched {
-        primary: field("address")?.into(),
-        is_up: field("status")? == "ok",
-        replicas: field("slaves")?.parse().ok()?,
-        sentinels: field("sentinels")?.parse().ok()?,
-    };
-    let Facts { software, commit, .. } = Facts::read(info, "");
-    let facts = Facts { software, commit, ..Facts::default() };
-    Some(Answer { id, role: Role::Sentinel, watched: Some(watched), facts, ..Answer::default() })
-}
-
 /// Checks that the group has one primary, and that all Sentinels know the plan. The error is the first
 /// problem found.
 pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
-    let is_primary =
-        |report: &&NodeReport| report.answer.as_ref().is_ok_and(|answer| answer.role == Role::Primary);
-    let primary = match reports.iter().filter(is_primary).collect::<Vec<_>>()[..] {
+    let primary = match reports.iter().filter(|report| report.has_role(Role::Primary)).collect::<Vec<_>>()[..]
+    {
         [] => return Err("none of them is a primary".into()),
         [primary] => primary.address(),
         _ => return Err("there are two primaries".into()),
@@ -131,6 +80,7 @@ pub(super) fn health(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> 
 mod tests {
     use super::*;
     use crate::local::health::readiness;
+    use crate::survey::Answer;
 
     fn plan() -> Plan {
         Plan::with_sentinels(30001).unwrap()
@@ -141,11 +91,14 @@ mod tests {
     }
 
     fn server(port: u16, replication: &str) -> NodeReport {
-        report(port, read_server(&format!("run_id:aa\r\n{replication}")).unwrap())
+        report(port, Answer::of_server(port, &format!("run_id:aa\r\n{replication}")).unwrap())
     }
 
     fn sentinel(port: u16, line: &str) -> NodeReport {
-        report(port, read_sentinel("bb".into(), &format!("master0:name=mymaster,{line}\r\n")).unwrap())
+        report(
+            port,
+            Answer::of_sentinel(port, "bb".into(), &format!("master0:name=mymaster,{line}\r\n")).unwrap(),
+        )
     }
 
     #[test]
@@ -180,7 +133,7 @@ mod tests {
             sentinel(30006, view),
         ];
         assert_eq!(readiness(&plan(), &well), Ok(()));
-        assert_eq!(well[1].answer.as_ref().unwrap().replica_of.as_deref(), Some("127.0.0.1:30001"));
+        assert_eq!(well[1].answer.as_ref().unwrap().replica_of().as_deref(), Some("127.0.0.1:30001"));
         let cases = [
             (0, server(30001, replica), "127.0.0.1:30001 is not fed by its primary yet"),
             (1, server(30002, primary), "there are two primaries"),

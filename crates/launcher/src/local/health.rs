@@ -1,15 +1,16 @@
-//! Describes the nodes for the planner. Its verdict is that of `shoal status`, and its findings say what a start waits for.
+//! Judges a local cluster. The planner's verdict is that of `shoal status`, and its findings say what a start waits for.
 
 use shoal_planner::facts::Form;
 use shoal_planner::findings::{Level, Problem, Weakness, unfolded};
-use shoal_planner::verdict::{self, Remark, Topic};
-use shoal_planner::{Layout, Node, NodeFault, Observation, Place, Verdict};
-use shoal_protocol::cluster_nodes::{self, ranges};
+use shoal_planner::verdict::Remark;
+use shoal_planner::{Layout, Node, NodeFault, Verdict, Versions};
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::group;
-use super::launch::{Answer, NodeReport, Role};
 use super::plan::Plan;
+use crate::layout::{self, Source};
+use crate::report::Report;
+use crate::survey::{self, NodeReport, Role};
 
 /// The kinds of problems, in the order in which the launcher names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,40 +34,36 @@ pub(super) fn readiness(plan: &Plan, reports: &[NodeReport]) -> Result<(), Strin
         .map_or(Ok(()), |(_, text)| Err(text))
 }
 
-/// The planner's verdict, and the differences from the plan.
-pub(super) fn verdict(plan: &Plan, reports: &[NodeReport]) -> Verdict {
-    let mut layout = layout(plan, reports);
+/// Judges the nodes. The verdict is that of the planner, and the differences from the plan.
+pub(super) fn report(plan: &Plan, nodes: Vec<NodeReport>) -> Report {
+    let layout = layout(plan, &nodes);
+    let mut judged = layout.clone();
     if !plan.is_cluster() {
-        assign_group_roles(plan, reports, &mut layout);
+        assign_group_roles(plan, &nodes, &mut judged);
     }
-    let mut verdict = Verdict::of(&layout);
-    if let Some((_, text)) = unfinished(plan, reports).next().filter(|_| verdict.fault().is_none()) {
+    let mut verdict = Verdict::of(&judged);
+    if let Some((_, text)) = unfinished(plan, &nodes).next().filter(|_| verdict.fault().is_none()) {
         let text = format!("The nodes differ from those of `shoal up`: {text}.");
         verdict.add(Remark::new(Level::Warning, &text, "If this lasts, restart the nodes."));
     }
-    verdict
+    let reason = verdict.fault().map(|worst| match first_problem(plan, &nodes) {
+        Some((_, text)) => text,
+        None => worst.text.trim_end_matches('.').to_owned(),
+    });
+    let is_stopped = nodes.iter().all(|node| node.process.is_none() && node.answer.is_err());
+    Report { versions: Versions::of(&layout), nodes, layout, verdict, reason, is_stopped }
 }
 
-/// The short reason for a fault of this verdict.
-pub(super) fn reason(plan: &Plan, reports: &[NodeReport], verdict: &Verdict) -> Option<String> {
-    let worst = verdict.fault()?.text.trim_end_matches('.');
-    Some(first_problem(plan, reports).map_or_else(|| worst.to_owned(), |(_, text)| text))
-}
-
-/// The lines of [`verdict::outlook`], and the warnings about places. A cluster on one machine has none about machines.
-pub(super) fn outlook(layout: &Layout) -> String {
-    let remarks = Verdict::of(layout).remarks.into_iter().filter(|remark| remark.topic == Topic::Places);
-    let warnings: String =
-        remarks.map(|remark| format!("Warning:  {} {}\n", remark.text, remark.advice)).collect();
-    verdict::outlook(layout) + &warnings
+pub(super) fn layout(plan: &Plan, reports: &[NodeReport]) -> Layout {
+    let form = if plan.is_cluster() { Form::Cluster } else { Form::Sentinel };
+    layout::of(reports, Source::Answers(form))
 }
 
 /// Separates the Sentinels from the servers. While a primary answers, the silent servers count as its replicas.
 fn assign_group_roles(plan: &Plan, reports: &[NodeReport], layout: &mut Layout) {
-    let primary =
-        reports.iter().flat_map(|report| &report.answer).find(|answer| answer.role == Role::Primary);
+    let primary = survey::answers(reports).find(|answer| answer.role() == Role::Primary);
     for (mut node, report) in std::mem::take(&mut layout.nodes).into_iter().zip(reports) {
-        if report.is_sentinel() || report.added_host.is_none() && plan.is_sentinel(report.port) {
+        if report.has_role(Role::Sentinel) || report.added_host.is_none() && plan.is_sentinel(report.port) {
             layout.sentinels.push(node);
             continue;
         }
@@ -74,70 +71,6 @@ fn assign_group_roles(plan: &Plan, reports: &[NodeReport], layout: &mut Layout) 
             node.role = shoal_planner::Role::following(primary.map(|answer| answer.id.as_str()));
         }
         layout.nodes.push(node);
-    }
-}
-
-/// The reported nodes in their order, and then the working nodes that only they know.
-pub(super) fn layout(plan: &Plan, reports: &[NodeReport]) -> Layout {
-    let answers = || reports.iter().flat_map(|report| &report.answer);
-    let group_primary = answers().find(|answer| answer.role == Role::Primary).map_or("", |answer| &answer.id);
-    let first = answers().next();
-    let node = |report: &NodeReport| match &report.answer {
-        Ok(answer) => answering(&report.address(), answer, group_primary),
-        Err(reason) => absent(&report.address(), reason, first),
-    };
-    let mut nodes: Vec<Node> = reports.iter().map(node).collect();
-    // The own nodes share this machine, whichever addresses they announce.
-    let myself = first.iter().flat_map(|first| &first.view).find(|known| known.has_flag("myself"));
-    let is_own =
-        reports.iter().find(|report| report.answer.is_ok()).is_some_and(|report| report.added_host.is_none());
-    if let Some(myself) = myself.filter(|myself| is_own && !myself.host.is_empty()) {
-        for (node, _) in nodes.iter_mut().zip(reports).filter(|(_, report)| report.added_host.is_none()) {
-            node.place = Place::new(&node.place.zone, &myself.host);
-        }
-    }
-    let is_working = |known: &&cluster_nodes::Node| {
-        !known.flags.iter().any(|flag| matches!(&**flag, "disconnected" | "fail" | "fail?" | "handshake"))
-    };
-    for known in first.iter().flat_map(|first| &first.view).filter(is_working) {
-        if nodes.iter().all(|node| node.id != known.id) {
-            nodes.push(from_view(known, Observation::default()));
-        }
-    }
-    for node in nodes.iter_mut().filter(|node| node.facts().is_none()) {
-        node.place.zone = first.and_then(|first| first.zones.get(&node.id)).cloned().unwrap_or_default();
-    }
-    Layout {
-        nodes,
-        form: if plan.is_cluster() { Form::Cluster } else { Form::Sentinel },
-        ..Layout::default()
-    }
-}
-
-fn answering(address: &str, answer: &Answer, group_primary: &str) -> Node {
-    let mut node = Node::observe(&answer.id, address, Observation::of(Ok(answer.facts.clone())));
-    node.slots = ranges(&answer.slots);
-    if answer.role == Role::Replica {
-        node.role =
-            shoal_planner::Role::Replica(answer.primary_id.as_deref().unwrap_or(group_primary).into());
-    }
-    node
-}
-
-/// A node without an answer has the role and the slots that another node knows.
-fn absent(address: &str, reason: &str, witness: Option<&Answer>) -> Node {
-    let observed = Observation::of(Err(reason.to_owned()));
-    match witness.iter().flat_map(|answer| &answer.view).find(|known| known.address() == address) {
-        Some(known) => from_view(known, observed),
-        None => Node::observe(address, address, observed),
-    }
-}
-
-fn from_view(known: &cluster_nodes::Node, observed: Observation) -> Node {
-    Node {
-        role: shoal_planner::Role::following(known.primary_id.as_deref()),
-        slots: ranges(&known.slots),
-        ..Node::observe(&known.id, &known.address(), observed)
     }
 }
 
@@ -218,8 +151,8 @@ fn promise(weakness: &Weakness<'_>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::launch::tests::read;
     use super::*;
+    use crate::survey::tests::read;
 
     const WELL: &str = "cluster_state:ok\ncluster_known_nodes:99\n";
     const LINKED: &str = "role:slave\nmaster_link_status:up\n";

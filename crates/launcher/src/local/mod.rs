@@ -39,8 +39,10 @@ use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::{Interrupt, Progress, say};
+use crate::report::Report;
 use crate::stopping;
 use crate::supervisor::{Left, Supervisor};
+use crate::survey::NodeReport;
 use nodes::Nodes;
 use plan::Plan;
 use state::State;
@@ -48,11 +50,9 @@ use state::State;
 /// The interval between checks of the running nodes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Prints the table of the nodes, the promise of durable nodes, and the places that the cluster can lose.
-fn show(plan: &Plan, reports: &[launch::NodeReport]) {
-    say(&status::table(reports));
-    say(&promise::line(plan, reports));
-    say(&health::outlook(&health::layout(plan, reports)));
+/// Judges these nodes, and those that the user has added.
+fn report(directory: &DataDirectory, plan: &Plan, nodes: Vec<NodeReport>) -> Report {
+    health::report(plan, added::complete(directory, plan, nodes))
 }
 
 pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
@@ -101,7 +101,7 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
     }
     remarks.extend(console::start(&directory, &plan, &options.console));
     drop(lock);
-    show(&plan, &added::complete(&directory, &plan, reports));
+    say(&status::overview(&plan, &report(&directory, &plan, reports)));
     say(&status::how_to_connect(&directory, &plan, nodes.is_detached));
     warn(remarks);
     say(&resize::reminder(&directory, &plan));
@@ -160,7 +160,7 @@ fn prepare(
 }
 
 /// The nodes, what the user should know, and whether the cluster is healthy.
-type Started = (Vec<launch::NodeReport>, Vec<String>, bool);
+type Started = (Vec<NodeReport>, Vec<String>, bool);
 
 /// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old one is repaired, and
 /// gets its new size. If something is wrong with an old one, the healthy nodes continue.
@@ -206,7 +206,7 @@ fn bring_up(
     let (reports, problem) = if is_complete {
         launch::wait_until_healthy(directory, plan, nodes, progress, interrupt)?
     } else {
-        (launch::survey(directory, plan), None)
+        (nodes::survey(directory, plan), None)
     };
     progress.end();
     if let Some(problem) = &problem {
@@ -281,13 +281,12 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Fa
 fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
     if options.detach {
         warn(console::start(directory, plan, &options.console));
-        let reports = added::complete(directory, plan, launch::survey(directory, plan));
-        show(plan, &reports);
+        let report = report(directory, plan, nodes::survey(directory, plan));
+        say(&status::overview(plan, &report));
         say(&status::services(directory, plan));
         say(&format!("The cluster in {} was running already.\n", directory.shown()));
-        let verdict = health::verdict(plan, &reports);
-        if verdict.fault().is_some() {
-            say(&status::summary(directory, plan, &reports, &verdict));
+        if report.reason.is_some() {
+            say(&status::summary(directory, plan, &report));
         }
         return Ok(0);
     }
@@ -389,18 +388,20 @@ pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
     certificates::trust(&directory)?;
     let plan = state.plan?;
     nodes::restore_pid_files(&directory, &plan);
-    let reports = added::complete(&directory, &plan, launch::survey(&directory, &plan));
-    if !state.is_formed && reports.iter().all(|report| report.process.is_none()) {
+    let report = report(&directory, &plan, nodes::survey(&directory, &plan));
+    if !state.is_formed && report.nodes.iter().all(|node| node.process.is_none()) {
         return Err(half_made(&directory));
     }
-    let verdict = health::verdict(&plan, &reports);
     if options.json {
-        say(&status::json(&directory, &plan, &reports, &verdict));
+        let mut json = report.json(&directory);
+        json["wanted_nodes"] = plan.wanted_nodes.into();
+        json["console"] = console::address(&directory).into();
+        say(&format!("{json:#}\n"));
     } else {
-        show(&plan, &reports);
+        say(&status::overview(&plan, &report));
         say(&status::services(&directory, &plan));
-        say(&status::summary(&directory, &plan, &reports, &verdict));
+        say(&status::summary(&directory, &plan, &report));
         say(&resize::reminder(&directory, &plan));
     }
-    Ok(i32::from(verdict.fault().is_some()))
+    Ok(report.exit_code())
 }

@@ -21,6 +21,7 @@ use crate::ports;
 use crate::process::{self, Program};
 use crate::progress::{Interrupt, Progress};
 use crate::supervisor::{Left, Supervisor};
+use crate::survey::NodeReport;
 
 /// The timeout until the nodes answer. It includes the time to load a large dataset.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,6 +49,11 @@ pub(super) struct Nodes<'a> {
 /// Returns the running nodes with their process ids.
 pub(super) fn running(directory: &DataDirectory, plan: &Plan) -> Vec<(u16, i32)> {
     plan.ports().filter_map(|port| Some((port, directory.process(port)?))).collect()
+}
+
+/// Asks all nodes of the plan.
+pub(super) fn survey(directory: &DataDirectory, plan: &Plan) -> Vec<NodeReport> {
+    plan.ports().map(|port| NodeReport::of(directory, port, plan.form(plan.is_sentinel(port)))).collect()
 }
 
 /// Whether a node has written its process id, and has ended since. A node without one may only be slow.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use shoal_cluster::config::BUS_PORT_OFFSET;
+use shoal_planner::facts::Form;
 
 use crate::options::{NODES_MAX, UpOptions};
 
@@ -184,6 +185,15 @@ impl Plan {
 
     pub(super) const fn is_sentinel(&self, port: u16) -> bool {
         port >= self.port.saturating_add(self.nodes)
+    }
+
+    /// The kind of a node. Only a group has Sentinels.
+    pub(super) const fn form(&self, is_sentinel: bool) -> Form {
+        match is_sentinel {
+            _ if self.is_cluster() => Form::Cluster,
+            true => Form::Sentinel,
+            false => Form::Server,
+        }
     }
 
     /// The ports of the Sentinels.

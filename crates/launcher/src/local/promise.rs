@@ -4,8 +4,8 @@
 
 use shoal_planner::Durability;
 
-use super::launch::{Answer, NodeReport, Role};
 use super::plan::Plan;
+use crate::survey::{self, Answer, NodeReport, Role};
 
 /// Describes the promise of the weakest shard in one line. The text is empty if `durability` is not in use.
 pub(super) fn line(plan: &Plan, reports: &[NodeReport]) -> String {
@@ -30,11 +30,10 @@ pub(super) fn line(plan: &Plan, reports: &[NodeReport]) -> String {
     format!("Promise:  {text}\n")
 }
 
-/// The primaries with data. Only the nodes of a cluster have a cluster state, and there a primary needs slots.
+/// The primaries with data. In a cluster, they have slots.
 fn primaries(reports: &[NodeReport]) -> impl Iterator<Item = &Answer> {
-    let answers = reports.iter().flat_map(|report| &report.answer);
-    answers.filter(|answer| {
-        answer.role == Role::Primary && (answer.cluster_state.is_empty() || !answer.slots.is_empty())
+    survey::answers(reports).filter(|answer| {
+        answer.role() == Role::Primary && answer.myself().is_none_or(|own| !own.slots.is_empty())
     })
 }
 
@@ -64,13 +63,13 @@ mod tests {
         let info = format!(
             "durability:replicated\ndurability_holds:{holds}\ndurability_state:{state}\ndurability_members:{members}"
         );
-        vec![report(Answer { role: Role::Primary, facts: Facts::read(&info, ""), ..Answer::default() })]
+        vec![report(Answer { facts: Facts::read(&info, ""), ..Answer::default() })]
     }
 
     #[test]
     fn the_line_describes_the_weakest_shard() {
         let with = |other: Vec<NodeReport>| line(&PLAN, &[shard("ok", 3), other].concat());
-        let plain = vec![report(Answer { role: Role::Primary, ..Answer::default() })];
+        let plain = vec![report(Answer::default())];
         assert!(with(Vec::new()).starts_with("Promise:  durability replicated. A shard of 3 members"));
         assert!(with(shard("ok", 2)).contains("only with both"));
         assert!(with(shard("alone", 1)).contains("no copy"));

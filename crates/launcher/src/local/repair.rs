@@ -16,12 +16,12 @@ use shoal_protocol::cluster_nodes::{Node, parse_node, parse_nodes, range_texts};
 use shoal_protocol::info::info_field;
 use shoal_protocol::slot::SLOT_COUNT;
 
-use super::launch;
 use super::plan::Plan;
 use super::steps::{self, LocalNode};
 use crate::connection::{connect, is_locked};
 use crate::error::Failure;
 use crate::progress::{Interrupt, Progress};
+use crate::survey;
 
 /// The time limit for each step of a repair.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -114,7 +114,7 @@ pub(super) fn views(plan: &Plan) -> Vec<View> {
 }
 
 pub(super) fn view_of(port: u16) -> Option<View> {
-    View::read(port, &launch::nodes_when_loaded(&mut connect(port).ok()?).ok()?)
+    View::read(port, &survey::nodes_when_loaded(&mut connect(port).ok()?).ok()?)
 }
 
 pub(super) fn members(views: &[View]) -> Vec<LocalNode> {
