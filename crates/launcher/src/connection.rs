@@ -33,6 +33,11 @@ pub(crate) fn connect_to(address: &Address) -> Result<Client, ClientError> {
     Ok(client)
 }
 
+/// Sends one command to a node on 127.0.0.1, and returns its reply as text.
+pub(crate) fn call(port: u16, words: &[&str]) -> Result<String, ClientError> {
+    connect(port)?.text(words)
+}
+
 pub(crate) fn password() -> Option<Vec<u8>> {
     std::env::var_os("REDISCLI_AUTH").map(OsString::into_encoded_bytes)
 }

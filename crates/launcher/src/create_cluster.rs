@@ -20,12 +20,10 @@ use crate::connection::connect;
 use crate::error::Failure;
 use crate::ports;
 use crate::process::Program;
-use crate::progress::say;
+use crate::progress::{POLL_INTERVAL, say};
 
 /// The timeout for nodes to answer after the start, and to end after a stop.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval between checks of the nodes.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between updates of `watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of lines of CLUSTER NODES that `watch` shows.

@@ -9,6 +9,8 @@ use shoal_system::signals::Signals;
 use crate::error::Failure;
 
 const STANDARD_OUTPUT: i32 = 1;
+/// The interval between two questions to nodes during a wait.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress display on the standard error. On a terminal, one line changes. Elsewhere, each phase prints one line.
 #[derive(Debug)]
@@ -83,6 +85,22 @@ impl Interrupt {
             }
             let _ = self.wakes.read(&mut [0; 64]);
         }
+    }
+
+    /// Repeats a check until it succeeds. Returns whether it did in time, or an error after a stop signal.
+    pub(crate) fn wait_until(
+        &mut self,
+        limit: Duration,
+        mut is_done: impl FnMut() -> bool,
+    ) -> Result<bool, Failure> {
+        let start = Instant::now();
+        while !is_done() {
+            if start.elapsed() > limit {
+                return Ok(false);
+            }
+            self.pause(POLL_INTERVAL)?;
+        }
+        Ok(true)
     }
 
     /// Whether SIGHUP has arrived since the last call.

@@ -163,7 +163,12 @@ pub(crate) fn ask(mut client: Client, port: u16, form: Form) -> Result<Answer, C
             Answer::of_sentinel(port, client.text(&["SENTINEL", "MYID"])?, &client.text(&["INFO"])?)
         }
         Form::Cluster => {
-            nodes_when_loaded(&mut client)?;
+            match client.run(&["PING"]) {
+                Err(ClientError::Refused(text)) if !text.starts_with("LOADING") => {}
+                other => drop(other?),
+            }
+            // `examine` hides the reason why this command fails.
+            client.run(&["CLUSTER", "NODES"])?;
             let mut answer = examine(&mut client, port)?;
             if !answer.facts.zone.is_empty() {
                 answer.zones = zones_in(&client.call(&["CLUSTER", "SHARDS"])?);
@@ -172,15 +177,6 @@ pub(crate) fn ask(mut client: Client, port: u16, form: Form) -> Result<Answer, C
         }
     };
     answer.ok_or(ClientError::UnexpectedReply)
-}
-
-/// CLUSTER NODES of a node that has loaded its data.
-pub(crate) fn nodes_when_loaded(client: &mut Client) -> Result<String, ClientError> {
-    match client.run(&["PING"]) {
-        Err(ClientError::Refused(text)) if !text.starts_with("LOADING") => {}
-        other => drop(other?),
-    }
-    client.text(&["CLUSTER", "NODES"])
 }
 
 fn examine(client: &mut Client, port: u16) -> Result<Answer, ClientError> {

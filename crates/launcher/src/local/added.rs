@@ -7,7 +7,7 @@ use std::{fmt, fs};
 
 use super::plan::Plan;
 use super::{group, nodes};
-use crate::connection::{connect, connect_to};
+use crate::connection::{call, connect_to};
 use crate::directory::DataDirectory;
 use crate::survey::{self, NodeReport};
 
@@ -36,7 +36,7 @@ pub(super) fn find(directory: &DataDirectory, plan: &Plan) -> BTreeSet<Added> {
         Some(String::from_utf8_lossy(&fs::read(directory.node_path(port).join(name)).ok()?).into_owned())
     };
     let mut found: BTreeSet<Added> = if plan.is_cluster() {
-        let ask = |(port, _)| connect(port).ok()?.text(&["CLUSTER", "NODES"]).ok();
+        let ask = |(port, _)| call(port, &["CLUSTER", "NODES"]).ok();
         let text = nodes::running(directory, plan)
             .into_iter()
             .find_map(ask)

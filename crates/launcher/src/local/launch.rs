@@ -1,10 +1,10 @@
-//! Waits until a local cluster is healthy.
+//! The state of a start of a local cluster, and the wait until the cluster is healthy.
 
 use std::time::{Duration, Instant};
 
 use super::nodes::{self, Nodes};
 use super::plan::Plan;
-use super::{added, health, repair};
+use super::{added, health, repair, state};
 use crate::directory::DataDirectory;
 use crate::error::Failure;
 use crate::progress::{Interrupt, Progress};
@@ -18,47 +18,68 @@ const STUCK_GROUP_LIMIT: Duration = Duration::from_secs(60);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if the wait was in vain.
-pub(super) fn wait_until_healthy(
-    directory: &DataDirectory,
-    plan: &Plan,
-    nodes: &mut Nodes<'_>,
-    progress: &mut Progress,
-    interrupt: &mut Interrupt,
-) -> Result<(Vec<NodeReport>, Option<String>), Failure> {
-    let start = Instant::now();
-    let stuck_limit = if plan.is_cluster() { STUCK_LIMIT } else { STUCK_GROUP_LIMIT };
-    let (mut last_reason, mut changed_at) = (String::new(), start);
-    loop {
-        let mut reports = nodes::survey(directory, plan);
-        if !plan.is_cluster() {
-            // An added node may be the primary. One that does not run is not waited for.
-            reports = added::complete(directory, plan, reports);
-            reports.retain(|report| report.added_host.is_none() || report.answer.is_ok());
+/// A start in progress. `plan` always equals the state file, once the nodes have started.
+pub(super) struct Launch<'a> {
+    pub directory: &'a DataDirectory,
+    pub plan: Plan,
+    pub nodes: Nodes<'a>,
+    pub progress: Progress,
+    pub interrupt: Interrupt,
+}
+
+impl Launch<'_> {
+    /// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if the wait was in vain.
+    pub(super) fn wait_until_healthy(&mut self) -> Result<(Vec<NodeReport>, Option<String>), Failure> {
+        let Self { directory, plan, nodes, progress, interrupt } = self;
+        let start = Instant::now();
+        let stuck_limit = if plan.is_cluster() { STUCK_LIMIT } else { STUCK_GROUP_LIMIT };
+        let (mut last_reason, mut changed_at) = (String::new(), start);
+        loop {
+            let mut reports = nodes::survey(directory, plan);
+            if !plan.is_cluster() {
+                // An added node may be the primary. One that does not run is not waited for.
+                reports = added::complete(directory, plan, reports);
+                reports.retain(|report| report.added_host.is_none() || report.answer.is_ok());
+            }
+            let answers = || survey::answers(&reports);
+            let has_replicas_pending =
+                plan.nodes > plan.primaries() && answers().all(|answer| answer.role() != Role::Replica);
+            let reason = match health::readiness(plan, &reports) {
+                Ok(()) if has_replicas_pending => "no node is a replica yet".into(),
+                Ok(()) => return Ok((reports, None)),
+                Err(reason) => reason,
+            };
+            progress.show("Waiting for a healthy cluster", &reason);
+            if let Some((port, status)) = nodes.reap().into_iter().next() {
+                let how = nodes::describe(status);
+                let log = directory.log_path(port);
+                return Ok((
+                    reports,
+                    Some(format!("node 127.0.0.1:{port} {how}; its log is {}", log.display())),
+                ));
+            }
+            if reason != last_reason {
+                (last_reason, changed_at) = (reason, Instant::now());
+            }
+            let is_copying = |answer: &Answer| answer.facts.link.as_ref().is_some_and(|link| link.is_copying);
+            let is_stuck = changed_at.elapsed() > stuck_limit && !answers().any(is_copying);
+            if is_stuck || start.elapsed() > HEALTH_TIMEOUT {
+                let cause = if plan.is_cluster() { repair::missing_slots(plan) } else { None };
+                return Ok((reports, Some(cause.unwrap_or(last_reason))));
+            }
+            interrupt.pause(POLL_INTERVAL)?;
         }
-        let answers = || survey::answers(&reports);
-        let has_replicas_pending =
-            plan.nodes > plan.primaries() && answers().all(|answer| answer.role() != Role::Replica);
-        let reason = match health::readiness(plan, &reports) {
-            Ok(()) if has_replicas_pending => "no node is a replica yet".into(),
-            Ok(()) => return Ok((reports, None)),
-            Err(reason) => reason,
-        };
-        progress.show("Waiting for a healthy cluster", &reason);
-        if let Some((port, status)) = nodes.reap().into_iter().next() {
-            let how = nodes::describe(status);
-            let log = directory.log_path(port);
-            return Ok((reports, Some(format!("node 127.0.0.1:{port} {how}; its log is {}", log.display()))));
-        }
-        if reason != last_reason {
-            (last_reason, changed_at) = (reason, Instant::now());
-        }
-        let is_copying = |answer: &Answer| answer.facts.link.as_ref().is_some_and(|link| link.is_copying);
-        let is_stuck = changed_at.elapsed() > stuck_limit && !answers().any(is_copying);
-        if is_stuck || start.elapsed() > HEALTH_TIMEOUT {
-            let cause = if plan.is_cluster() { repair::missing_slots(plan) } else { None };
-            return Ok((reports, Some(cause.unwrap_or(last_reason))));
-        }
-        interrupt.pause(POLL_INTERVAL)?;
+    }
+
+    /// Prints a line that stays.
+    pub(super) fn show(&mut self, phase: &str) {
+        self.progress.show(phase, "");
+        self.progress.end();
+    }
+
+    pub(super) fn save(&mut self, plan: Plan) -> Result<(), Failure> {
+        state::save(self.directory, &plan, true)?;
+        self.plan = plan;
+        Ok(())
     }
 }

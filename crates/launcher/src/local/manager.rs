@@ -12,11 +12,10 @@ use shoal_planner::plans::create::plan_in_order;
 use shoal_protocol::value::Value;
 
 use super::plan::Plan;
-use super::repair::POLL_INTERVAL;
-use crate::connection::{connect, needs_password, password};
+use crate::connection::{call, connect, needs_password, password};
 use crate::directory::DataDirectory;
 use crate::error::Failure;
-use crate::progress::Interrupt;
+use crate::progress::{Interrupt, POLL_INTERVAL};
 
 /// The output of the last run of the cluster manager.
 const LOG_FILE: &str = "shoal.manager.log";
@@ -96,7 +95,7 @@ pub(super) fn end_migrations(plan: &Plan) -> Result<(), Failure> {
         }
         for port in busy {
             // Only the source of a migration can cancel it.
-            let _ = connect(port).and_then(|mut client| client.run(&["CLUSTER", "CANCELSLOTMIGRATIONS"]));
+            let _ = call(port, &["CLUSTER", "CANCELSLOTMIGRATIONS"]);
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -43,6 +43,7 @@ use crate::report::Report;
 use crate::stopping;
 use crate::supervisor::{Left, Supervisor};
 use crate::survey::NodeReport;
+use launch::Launch;
 use nodes::Nodes;
 use plan::Plan;
 use state::State;
@@ -77,15 +78,21 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
         nodes::restore_pid_files(&directory, &plan);
         plan = with_changes(&directory, plan, options)?;
     }
-    let mut nodes = Nodes::find(&directory, &plan, options)?;
+    let nodes = Nodes::find(&directory, &plan, options)?;
     if nodes.missing.is_empty() && plan.wanted_nodes.is_none() {
         return already_running(&directory, &plan, options);
     }
     nodes.check_ports()?;
     prepare(&directory, saved.as_ref(), &plan, options)?;
-    let mut progress = Progress::new();
-    let mut interrupt = Interrupt::install()?;
-    let started = bring_up(&directory, &mut plan, &mut nodes, saved.as_ref(), &mut progress, &mut interrupt);
+    let mut launch = Launch {
+        directory: &directory,
+        plan,
+        nodes,
+        progress: Progress::new(),
+        interrupt: Interrupt::install()?,
+    };
+    let started = bring_up(&mut launch, saved);
+    let Launch { plan, mut nodes, mut progress, mut interrupt, .. } = launch;
     progress.end();
     let (reports, mut remarks, is_healthy) = started.map_err(|failure| {
         if !nodes.is_guest {
@@ -164,14 +171,8 @@ type Started = (Vec<NodeReport>, Vec<String>, bool);
 
 /// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old one is repaired, and
 /// gets its new size. If something is wrong with an old one, the healthy nodes continue.
-fn bring_up(
-    directory: &DataDirectory,
-    plan: &mut Plan,
-    nodes: &mut Nodes,
-    saved: Option<&Plan>,
-    progress: &mut Progress,
-    interrupt: &mut Interrupt,
-) -> Result<Started, Failure> {
+fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Result<Started, Failure> {
+    let Launch { directory, plan, nodes, progress, interrupt } = launch;
     let is_formed = saved.is_some();
     let mut remarks = Vec::new();
     if is_formed && plan.is_cluster() {
@@ -188,15 +189,15 @@ fn bring_up(
         manager::form(plan, interrupt)?;
     }
     // Services are saved only after the nodes have accepted them.
-    if saved != Some(plan) {
+    if saved != Some(*plan) {
         state::save(directory, plan, true)?;
     }
     if is_formed && plan.is_cluster() {
         remarks.extend(repair::repair(plan, progress, interrupt)?);
     }
     if failures.is_empty() && plan.wanted_nodes.is_some() {
-        match (resize::Change { directory, plan, nodes, progress, interrupt }).finish() {
-            Err(failure) if interrupt.has_arrived => return Err(failure),
+        match resize::finish(launch) {
+            Err(failure) if launch.interrupt.has_arrived => return Err(failure),
             Err(failure) => failures.push(format!("{failure}. The nodes continue to run.")),
             Ok(()) => {}
         }
@@ -204,13 +205,12 @@ fn bring_up(
     let is_complete = failures.is_empty();
     remarks.extend(failures);
     let (reports, problem) = if is_complete {
-        launch::wait_until_healthy(directory, plan, nodes, progress, interrupt)?
+        launch.wait_until_healthy()?
     } else {
-        (nodes::survey(directory, plan), None)
+        (nodes::survey(launch.directory, &launch.plan), None)
     };
-    progress.end();
     if let Some(problem) = &problem {
-        let directory = directory.shown();
+        let directory = launch.directory.shown();
         let text = format!("the cluster is not healthy: {problem}. The logs are {directory}/PORT/log.");
         if !is_formed {
             return Err(text);

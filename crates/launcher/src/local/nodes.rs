@@ -12,7 +12,7 @@ use shoal_protocol::info::info_field;
 
 use super::plan::Plan;
 use super::settings;
-use crate::connection::connect;
+use crate::connection::call;
 use crate::directives::Directives;
 use crate::directory::DataDirectory;
 use crate::error::Failure;
@@ -65,7 +65,7 @@ fn has_ended(directory: &DataDirectory, port: u16) -> bool {
 /// Writes the deleted process ids of running nodes again.
 pub(super) fn restore_pid_files(directory: &DataDirectory, plan: &Plan) {
     for port in plan.ports().filter(|port| directory.process(*port).is_none()) {
-        let info = connect(port).and_then(|mut client| client.text(&["INFO", "server"])).unwrap_or_default();
+        let info = call(port, &["INFO", "server"]).unwrap_or_default();
         let process = info_field(&info, "process_id").and_then(|id| id.parse().ok());
         if let Some(process) = process.filter(|id| process::works_in(*id, &directory.node_path(port))) {
             let _ = fs::write(directory.pid_path(port), format!("{process}\n"));
@@ -248,7 +248,7 @@ impl<'a> Nodes<'a> {
 }
 
 fn answers(port: u16) -> bool {
-    match connect(port).and_then(|mut client| client.run(&["PING"])) {
+    match call(port, &["PING"]) {
         Ok(_) => true,
         Err(ClientError::Refused(error)) => !error.starts_with("LOADING"),
         Err(_) => false,

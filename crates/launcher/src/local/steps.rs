@@ -3,20 +3,14 @@
 //! The nodes with the highest ports leave, whatever their roles are. A step depends only on the present roles and slots. So
 //! a change continues after an interruption or a failover.
 
+use shoal_planner::facts::Form;
 use shoal_planner::steps::wanted_primaries;
-use shoal_planner::{self as planner, Goal, Layout, Next, Node, Role};
+use shoal_planner::{Goal, Layout, Next, Node, Place, Role, Step};
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::plan::Plan;
-
-/// A node of the cluster. Its port is its name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LocalNode {
-    pub port: u16,
-    /// The node that this one replicates.
-    pub primary: Option<u16>,
-    pub has_slots: bool,
-}
+use crate::layout::{self, Source};
+use crate::survey::{Answer, NodeReport};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Resizing {
@@ -42,103 +36,123 @@ pub(super) enum Resizing {
 ///
 /// # Errors
 /// The planner's reason why no step is possible.
-pub(super) fn next(
-    plan: &Plan,
-    members: &[LocalNode],
-    is_balanced: bool,
-) -> Result<Option<Resizing>, String> {
-    let leaving = members.iter().map(|member| member.port).filter(|port| !plan.has(*port));
+pub(super) fn next(plan: &Plan, members: &[Answer], is_balanced: bool) -> Result<Option<Resizing>, String> {
+    let leaving = members.iter().filter(|member| !plan.has(member.port));
     let goal = Goal {
         shards: plan.primaries().into(),
         replicas: plan.replicas.into(),
-        leaving: leaving.clone().map(|port| port.to_string()).collect(),
+        leaving: leaving.clone().map(|member| member.id.clone()).collect(),
         uses_all_nodes: true,
         ..Goal::default()
     };
-    let mut layout = layout(members);
+    let present = layout(members);
+    let mut layout = present.clone();
     // A released replica keeps its primary until it has its next task. That saves a reset.
-    while let Next::Step(planner::Step::Release(replica), _) = planner::next(&goal, &layout) {
+    while let Next::Step(Step::Release(replica), _) = shoal_planner::next(&goal, &layout) {
         let id = replica.id.clone();
         layout.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.role = Role::Primary);
     }
-    let owners: Vec<u16> = wanted_primaries(&goal, &layout).into_iter().map(port_of).collect();
-    let follower =
-        |port| members.iter().find(|member| member.primary == Some(port)).map(|member| member.port);
-    Ok(Some(match planner::next(&goal, &layout) {
-        Next::Step(planner::Step::Promote(replica), _) => Resizing::Promote(port_of(replica)),
-        Next::Step(planner::Step::Replicate { replica, primary }, _) => {
-            let replica = follower(port_of(replica)).unwrap_or(port_of(replica));
-            let primary = port_of(primary);
-            detach(members, &[primary]).unwrap_or(Resizing::Replicate { replica, primary })
-        }
-        Next::Step(planner::Step::MoveSlots { .. }, _) => balance(members, &owners),
+    let owners = wanted_primaries(&goal, &layout);
+    let follower = |id: &str| present.nodes.iter().find(|node| node.primary() == Some(id));
+    let replicate =
+        |replica, primary| Resizing::Replicate { replica: port_of(replica), primary: port_of(primary) };
+    Ok(Some(match shoal_planner::next(&goal, &layout) {
+        Next::Step(Step::Promote(replica), _) => Resizing::Promote(port_of(replica)),
+        Next::Step(Step::Replicate { replica, primary }, _) => detach(&present, &[primary])
+            .unwrap_or(replicate(follower(&replica.id).unwrap_or(replica), primary)),
+        Next::Step(Step::MoveSlots { .. }, _) => balance(&present, &owners),
         Next::Step(step, _) => return Err(format!("`shoal up` cannot take this step: {step}")),
         Next::Wait(obstacle) => return Err(obstacle.to_string().trim_end_matches('.').to_owned()),
-        Next::Reached if !is_balanced => balance(members, &owners),
-        Next::Reached => match leaving.max() {
-            Some(last) => {
-                (follower(last).zip(owners.first())).map_or(Resizing::Remove(last), |(replica, &primary)| {
-                    Resizing::Replicate { replica, primary }
-                })
-            }
-            None => return Ok(None),
-        },
+        Next::Reached if !is_balanced => balance(&present, &owners),
+        Next::Reached => {
+            let Some(last) = leaving.max_by_key(|member| member.port) else { return Ok(None) };
+            let moved = follower(&last.id).zip(owners.first());
+            moved.map_or(Resizing::Remove(last.port), |(replica, primary)| replicate(replica, primary))
+        }
     }))
 }
 
 /// The primary that a further node follows.
-pub(super) fn primary_for(port: u16, members: &[LocalNode]) -> Option<u16> {
-    let owns_slots = |port| members.iter().any(|member| member.port == port && member.has_slots);
-    let counts =
-        |member: &LocalNode| member.port == port || owns_slots(member.primary.unwrap_or(member.port));
-    let layout = layout(&members.iter().copied().filter(counts).collect::<Vec<_>>());
-    let goal = Goal { shards: layout.owners().count(), uses_all_nodes: true, ..Goal::default() };
-    match planner::next(&goal, &layout) {
-        Next::Step(planner::Step::Replicate { primary, .. }, _) => Some(port_of(primary)),
+pub(super) fn primary_for(port: u16, members: &[Answer]) -> Option<u16> {
+    let mut layout = layout(members);
+    let owners = Vec::from_iter(layout.owners().map(|owner| owner.id.clone()));
+    let is_in_shard = |node: &Node| owners.iter().any(|id| id == node.primary().unwrap_or(&node.id));
+    layout.nodes.retain(|node| port_of(node) == port || is_in_shard(node));
+    let goal = Goal { shards: owners.len(), uses_all_nodes: true, ..Goal::default() };
+    match shoal_planner::next(&goal, &layout) {
+        Next::Step(Step::Replicate { primary, .. }, _) => Some(port_of(primary)),
         _ => None,
     }
 }
 
-/// The id of a node is its port. Each owner gets an equal share, so a move does not change the choice of
-/// shards.
-fn layout(members: &[LocalNode]) -> Layout {
-    let owners = members.iter().filter(|member| member.has_slots).count();
-    let bound = |rank: usize| (rank * usize::from(SLOT_COUNT)).div_ceil(owners) as u16;
-    let mut shares = (0..owners).map(|rank| (bound(rank), bound(rank + 1) - 1));
-    let node = |member: &LocalNode| Node {
-        id: member.port.to_string(),
-        address: format!("127.0.0.1:{}", member.port),
-        role: Role::following(member.primary.map(|port| port.to_string()).as_deref()),
-        slots: shares.by_ref().take(member.has_slots.into()).collect(),
-        ..Node::default()
+/// The members without their places, which are the user's matter. Each owner gets an equal share, so a move does not change
+/// the choice of shards.
+fn layout(members: &[Answer]) -> Layout {
+    let report = |own: &Answer| NodeReport {
+        port: own.port,
+        added_host: None,
+        process: None,
+        answer: Ok(own.clone()),
     };
-    Layout { nodes: members.iter().map(node).collect(), ..Layout::default() }
+    let mut layout = layout::of(&Vec::from_iter(members.iter().map(report)), Source::Answers(Form::Cluster));
+    layout.nodes.truncate(members.len());
+    layout.nodes.iter_mut().for_each(|node| node.place = Place::default());
+    let owners = layout.owners().count();
+    let bound = |rank: usize| (rank * usize::from(SLOT_COUNT)).div_ceil(owners) as u16;
+    for (rank, owner) in layout.nodes.iter_mut().filter(|node| node.has_slots()).enumerate() {
+        owner.slots = vec![(bound(rank), bound(rank + 1) - 1)];
+    }
+    layout
 }
 
 fn port_of(node: &Node) -> u16 {
-    node.id.parse().unwrap_or_default()
+    node.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or_default()
 }
 
 /// The step for the first of these future primaries that is still a replica.
-fn detach(members: &[LocalNode], ports: &[u16]) -> Option<Resizing> {
-    let replica = members.iter().find(|member| ports.contains(&member.port) && member.primary.is_some())?;
-    Some(Resizing::Detach(replica.port))
+fn detach(present: &Layout, primaries: &[&Node]) -> Option<Resizing> {
+    let is_due =
+        |node: &&Node| node.primary().is_some() && primaries.iter().any(|primary| primary.id == node.id);
+    present.nodes.iter().find(is_due).map(|replica| Resizing::Detach(port_of(replica)))
 }
 
 /// The manager makes all moves of the planner together.
-fn balance(members: &[LocalNode], owners: &[u16]) -> Resizing {
-    let primaries = members.iter().filter(|member| member.primary.is_none());
-    let (targets, others): (Vec<&LocalNode>, Vec<_>) =
-        primaries.partition(|member| owners.contains(&member.port));
-    detach(members, owners).unwrap_or_else(|| Resizing::Balance {
-        drained: others.iter().map(|other| other.port).collect(),
-        has_empty_target: targets.iter().any(|target| !target.has_slots),
+fn balance(present: &Layout, owners: &[&Node]) -> Resizing {
+    let is_drained =
+        |node: &&Node| node.primary().is_none() && owners.iter().all(|owner| owner.id != node.id);
+    detach(present, owners).unwrap_or_else(|| Resizing::Balance {
+        drained: present.nodes.iter().filter(is_drained).map(port_of).collect(),
+        has_empty_target: owners.iter().any(|owner| !owner.has_slots()),
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_protocol::cluster_nodes;
+
+    /// A node of the cluster. Its port is its name.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    struct LocalNode {
+        port: u16,
+        /// The node that this one replicates.
+        primary: Option<u16>,
+        has_slots: bool,
+    }
+
+    fn answers(members: &[LocalNode]) -> Vec<Answer> {
+        let answer = |member: &LocalNode| {
+            let myself = cluster_nodes::Node {
+                id: member.port.to_string(),
+                flags: vec![if member.primary.is_some() { "slave" } else { "master" }.into()],
+                primary_id: member.primary.map(|port| port.to_string()),
+                slots: Vec::from_iter(member.has_slots.then_some(member.port)),
+                ..cluster_nodes::Node::default()
+            };
+            Answer { port: member.port, id: myself.id.clone(), view: vec![myself], ..Answer::default() }
+        };
+        members.iter().map(answer).collect()
+    }
 
     /// One word per node from port 1 on: `P` has slots, `-` is an empty primary, and a number is the primary of a replica.
     fn members(text: &str) -> Vec<LocalNode> {
@@ -196,7 +210,7 @@ mod tests {
         let (goal, first) = (Plan::new(1, nodes, replicas).unwrap(), members.clone());
         let mut steps = Vec::new();
         while let Some(step) =
-            next(&goal, &members, steps.iter().any(|step| matches!(step, Resizing::Balance { .. })))
+            next(&goal, &answers(&members), steps.iter().any(|step| matches!(step, Resizing::Balance { .. })))
                 .unwrap_or_else(|error| panic!("{first:?} to {nodes}: {error}"))
         {
             apply(&step, &mut members);
@@ -238,8 +252,8 @@ mod tests {
 
     #[test]
     fn a_further_node_follows_the_smallest_shard() {
-        assert_eq!(primary_for(6, &members("P P P 1 3 - - 7")), Some(2));
-        assert_eq!(primary_for(2, &members("- -")), None);
+        assert_eq!(primary_for(6, &answers(&members("P P P 1 3 - - 7"))), Some(2));
+        assert_eq!(primary_for(2, &answers(&members("- -"))), None);
     }
 
     #[test]
