@@ -9,6 +9,7 @@ use shoal_tls::{Identity, Settings, Tls, Trust};
 
 use crate::directives::Directives;
 use crate::directory::DataDirectory;
+use crate::error::{Outcome, error};
 use crate::options::Mode;
 
 /// The time limit for connecting to a node of a local cluster, and for its replies.
@@ -64,7 +65,7 @@ pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client
     let address = if socket.exists() || directory.config_path(port).exists() {
         Address::Unix(socket)
     } else {
-        use_certificates(&common)?;
+        use_certificates(&common).map_err(|error| error.text)?;
         let host = common.text("bind-source-addr").unwrap_or_else(|| "127.0.0.1".to_owned());
         Address::Tcp { host, port: port.into() }
     };
@@ -89,7 +90,7 @@ pub(crate) fn log_in(client: &mut Client, common: &Directives) -> Result<(), Cli
 }
 
 /// Makes the TCP connections of this program use TLS, if the links between the nodes do.
-pub(crate) fn use_certificates(common: &Directives) -> Result<(), String> {
+pub(crate) fn use_certificates(common: &Directives) -> Outcome {
     let text = |name| common.text(name).unwrap_or_default();
     if !text("tls-cluster").eq_ignore_ascii_case("yes") {
         return Ok(());
@@ -103,7 +104,8 @@ pub(crate) fn use_certificates(common: &Directives) -> Result<(), String> {
 }
 
 /// Makes the TCP connections of this program use TLS.
-pub(crate) fn use_tls(client: Option<Identity>, trust: Trust) -> Result<(), String> {
-    shoal_client::use_tls(Arc::new(Tls::load(&Settings { client, trust, ..Settings::default() })?), None);
+pub(crate) fn use_tls(client: Option<Identity>, trust: Trust) -> Outcome {
+    let tls = Tls::load(&Settings { client, trust, ..Settings::default() });
+    shoal_client::use_tls(Arc::new(tls.map_err(|text| error!(File, "{text}"))?), None);
     Ok(())
 }

@@ -17,7 +17,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::connection::connect;
-use crate::error::Failure;
+use crate::error::{Error, Outcome, error, fail};
 use crate::ports;
 use crate::process::Program;
 use crate::progress::{POLL_INTERVAL, say};
@@ -93,7 +93,7 @@ pub fn create_cluster_main(arguments: Vec<OsString>, cli: Cli) -> i32 {
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let settings = Settings::read(&|name| std::env::var(name));
     crate::run("create-cluster", Ok((settings, words, cli)), |(settings, words, cli)| {
-        carry_out(settings.as_ref()?, words, *cli)
+        carry_out(settings.as_ref().map_err(Error::clone)?, words, *cli)
     })
 }
 
@@ -113,13 +113,13 @@ struct Settings {
 }
 
 impl Settings {
-    fn read(variable: &dyn Fn(&str) -> Result<String, VarError>) -> Result<Self, String> {
+    fn read(variable: &dyn Fn(&str) -> Result<String, VarError>) -> Outcome<Self> {
         let text = |name: &str, default: &str| variable(name).unwrap_or_else(|_| default.to_owned());
         let number = |name: &str, default: &str, most: u64| {
             let text = text(name, default);
             let number = text.trim().parse::<u64>().ok().filter(|number| *number <= most);
             number.ok_or_else(|| {
-                format!("the setting {name} is '{text}': it has to be a number of at most {most}.")
+                error!("the setting {name} is '{text}': it has to be a number of at most {most}.")
             })
         };
         let options = text("ADDITIONAL_OPTIONS", "");
@@ -135,7 +135,7 @@ impl Settings {
         };
         match settings.port.checked_add(settings.nodes) {
             Some(_) => Ok(settings),
-            None => Err("PORT and NODES are too large together: the last port is 65535.".to_owned()),
+            None => fail!("PORT and NODES are too large together: the last port is 65535."),
         }
     }
 
@@ -168,7 +168,7 @@ impl Settings {
     }
 }
 
-fn carry_out(settings: &Settings, words: &[String], cli: Cli) -> Result<i32, Failure> {
+fn carry_out(settings: &Settings, words: &[String], cli: Cli) -> Outcome<i32> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
         ["start"] => start(settings),
@@ -188,14 +188,14 @@ fn carry_out(settings: &Settings, words: &[String], cli: Cli) -> Result<i32, Fai
     }
 }
 
-fn start(settings: &Settings) -> Result<i32, Failure> {
+fn start(settings: &Settings) -> Outcome<i32> {
     let program = Program::find(Some(&settings.server).filter(|path| !path.is_empty()).map(Path::new))?;
     for port in settings.ports() {
         say(&format!("Starting {port}\n"));
         if connect(port).is_ok() {
-            return Err(format!(
+            fail!(
                 "something listens on port {port} already. `create-cluster stop` ends nodes that were started before."
-            ));
+            );
         }
         let mut command = program.server();
         command.args(["--port", &port.to_string(), "--protected-mode", &settings.protected_mode]);
@@ -211,16 +211,16 @@ fn start(settings: &Settings) -> Result<i32, Failure> {
         command.args(["--daemonize", "yes"]).args(&settings.additional_options);
         let status = command
             .status()
-            .map_err(|error| format!("{} cannot be started: {error}", program.path.display()))?;
+            .map_err(|error| error!(Process, "{} cannot be started: {error}", program.path.display()))?;
         if !status.success() {
-            return Err(format!("node {port} did not start: look at {port}.log."));
+            fail!(Process, "node {port} did not start: look at {port}.log.");
         }
     }
     wait(settings, "do not answer: look at their logs", |port| settings.text(port, &["PING"]).is_ok())
 }
 
 /// Waits until `holds` is true for every port.
-fn wait(settings: &Settings, complaint: &str, holds: impl Fn(u16) -> bool) -> Result<i32, Failure> {
+fn wait(settings: &Settings, complaint: &str, holds: impl Fn(u16) -> bool) -> Outcome<i32> {
     let deadline = Instant::now() + READY_TIMEOUT;
     let mut rest: Vec<u16> = settings.ports().collect();
     loop {
@@ -230,13 +230,13 @@ fn wait(settings: &Settings, complaint: &str, holds: impl Fn(u16) -> bool) -> Re
         }
         if Instant::now() > deadline {
             let ports: Vec<String> = rest.iter().map(u16::to_string).collect();
-            return Err(format!("nodes {} {complaint}.", ports.join(", ")));
+            fail!(Cluster, "nodes {} {complaint}.", ports.join(", "));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn create(settings: &Settings, is_forced: bool, cli: Cli) -> Result<i32, Failure> {
+fn create(settings: &Settings, is_forced: bool, cli: Cli) -> Outcome<i32> {
     let mut words = settings.login();
     words.extend(["--cluster".into(), "create".into()]);
     words.extend(settings.ports().map(|port| OsString::from(format!("{}:{port}", settings.cluster_host))));
@@ -256,40 +256,40 @@ fn create(settings: &Settings, is_forced: bool, cli: Cli) -> Result<i32, Failure
     wait(settings, "are not ready: `create-cluster call cluster info` shows more", serves)
 }
 
-fn stop(settings: &Settings) -> Result<i32, Failure> {
+fn stop(settings: &Settings) -> Outcome<i32> {
     for port in settings.ports() {
         say(&format!("Stopping {port}\n"));
         // A node that does not answer has already ended. A node that stops closes the connection.
         let stopped = settings.connect(port).and_then(|mut client| client.run(&["SHUTDOWN", "NOSAVE"]));
         if let Err(ClientError::Refused(error)) = stopped {
-            return Err(format!("node {port} does not stop: {error}"));
+            fail!(Process, "node {port} does not stop: {error}");
         }
     }
     wait(settings, "have not ended", |port| connect(port).is_err())
 }
 
-fn watch(settings: &Settings) -> Result<i32, Failure> {
+fn watch(settings: &Settings) -> Outcome<i32> {
     let first = settings.port + 1;
     loop {
         let nodes = settings.text(first, &["CLUSTER", "NODES"]);
-        let nodes = nodes.map_err(|error| format!("node {first}: {error}"))?;
+        let nodes = nodes.map_err(|error| error!(Cluster, "node {first}: {error}"))?;
         let lines: Vec<&str> = nodes.lines().take(WATCH_LINES).collect();
         say(&format!("\x1b[H\x1b[2J{}\n", lines.join("\n")));
         std::thread::sleep(WATCH_INTERVAL);
     }
 }
 
-fn tail(settings: &Settings, id: &str) -> Result<i32, Failure> {
+fn tail(settings: &Settings, id: &str) -> Outcome<i32> {
     match id.parse::<u16>().ok().filter(|id| (1..=settings.nodes).contains(id)) {
         Some(id) => Err(follow(settings.port + id..=settings.port + id)),
-        None => Err(format!("node {id} does not exist. The nodes have the numbers 1 to {}.", settings.nodes)),
+        None => fail!("node {id} does not exist. The nodes have the numbers 1 to {}.", settings.nodes),
     }
 }
 
 /// Replaces this process with `tail -f`. Returns only if that fails.
-fn follow(ports: std::ops::RangeInclusive<u16>) -> Failure {
+fn follow(ports: std::ops::RangeInclusive<u16>) -> Error {
     let error = Command::new("tail").arg("-f").args(ports.map(|port| format!("{port}.log"))).exec();
-    format!("tail: {error}")
+    error!("tail: {error}")
 }
 
 /// Sends a command to all nodes and returns the highest exit code.
@@ -305,12 +305,10 @@ fn call(settings: &Settings, command: &[&str], cli: Cli) -> i32 {
 }
 
 /// Deletes the logs. With `takes_data`, also deletes the data and the cluster configuration.
-fn clean(settings: &Settings, takes_data: bool) -> Result<i32, Failure> {
+fn clean(settings: &Settings, takes_data: bool) -> Outcome<i32> {
     for port in settings.ports() {
         if takes_data && connect(port).is_ok() {
-            return Err(format!(
-                "node {port} is running: `create-cluster stop` first. Nothing was deleted of it."
-            ));
+            fail!("node {port} is running: `create-cluster stop` first. Nothing was deleted of it.");
         }
         let data = DATA_FILES.iter().filter(|_| takes_data);
         for name in std::iter::once(&"PORT.log").chain(data) {
@@ -321,7 +319,7 @@ fn clean(settings: &Settings, takes_data: bool) -> Result<i32, Failure> {
             if let Err(error) = removed
                 && error.kind() != std::io::ErrorKind::NotFound
             {
-                return Err(format!("cannot delete {name}: {error}"));
+                fail!(File, "cannot delete {name}: {error}");
             }
         }
     }
@@ -332,7 +330,7 @@ fn clean(settings: &Settings, takes_data: bool) -> Result<i32, Failure> {
 mod tests {
     use super::*;
 
-    fn settings(pairs: &[(&str, &str)]) -> Result<Settings, String> {
+    fn settings(pairs: &[(&str, &str)]) -> Outcome<Settings> {
         Settings::read(&|name| {
             let found = pairs.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| (*value).to_owned()).ok_or(VarError::NotPresent)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use shoal_cluster::nodes_conf::NodesConf;
 
 use crate::directives::Directives;
-use crate::error::Failure;
+use crate::error::{OrFail, Outcome, fail};
 use crate::options::{DEFAULT_DIRECTORY, Mode};
 use crate::process;
 
@@ -39,24 +39,20 @@ impl Drop for Lock {
 
 impl DataDirectory {
     /// The directory of a local cluster.
-    pub(crate) fn new(path: &Path) -> Result<Self, Failure> {
-        let absolute = std::path::absolute(path)
-            .map_err(|error| format!("cannot use {} as --dir: {error}", path.display()))?;
+    pub(crate) fn new(path: &Path) -> Outcome<Self> {
+        let absolute =
+            std::path::absolute(path).or_fail(format!("cannot use {} as --dir", path.display()))?;
         // The launcher identifies processes by their working directory, so symbolic links in the path must be resolved.
         let root = absolute.canonicalize().unwrap_or(absolute);
         Ok(Self { mode: Mode::Local, shown: path.into(), root })
     }
 
     /// Makes the directory of `--join` the working directory, because the path of a socket must be short.
-    pub(crate) fn enter(path: &Path) -> Result<Self, Failure> {
-        std::env::set_current_dir(path)
-            .map_err(|error| format!("cannot enter {}: {error}", path.display()))?;
+    pub(crate) fn enter(path: &Path) -> Outcome<Self> {
+        std::env::set_current_dir(path).or_fail(format!("cannot enter {}", path.display()))?;
         // Another user could neither see the nodes nor stop them.
         if File::open(COMMON_FILE).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
-            return Err(format!(
-                "the nodes in {} belong to another user. Run the command as that user.",
-                path.display()
-            ));
+            fail!("the nodes in {} belong to another user. Run the command as that user.", path.display());
         }
         Ok(Self { mode: Mode::Join, shown: path.into(), root: ".".into() })
     }
@@ -136,11 +132,7 @@ impl DataDirectory {
     }
 
     /// Changes a file in this directory with `write`, and names the file in an error.
-    pub(crate) fn write<T>(
-        &self,
-        name: &str,
-        write: impl FnOnce(&Path) -> io::Result<T>,
-    ) -> Result<T, Failure> {
-        write(&self.path(name)).map_err(|error| format!("cannot write {}/{name}: {error}", self.shown()))
+    pub(crate) fn write<T>(&self, name: &str, write: impl FnOnce(&Path) -> io::Result<T>) -> Outcome<T> {
+        write(&self.path(name)).or_fail(format!("cannot write {}/{name}", self.shown()))
     }
 }

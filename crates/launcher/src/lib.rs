@@ -21,7 +21,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 
 pub use create_cluster::{create_cluster_main, script as create_cluster_script};
-use error::Failure;
+use error::{Outcome, fail};
 use options::{DirectoryOptions, Mode, UpOptions};
 
 /// Runs `shoal up` and returns the exit code.
@@ -39,27 +39,27 @@ pub fn status_main(arguments: Vec<OsString>) -> i32 {
     run("status", options::status(&arguments), status)
 }
 
-fn up(options: &UpOptions) -> Result<i32, Failure> {
+fn up(options: &UpOptions) -> Outcome<i32> {
     match options.mode {
         Mode::Join => join::up(options),
-        Mode::Local if join::owns(&options.directory) => Err(format!(
+        Mode::Local if join::owns(&options.directory) => fail!(
             "{} holds nodes of a cluster of several machines. Repeat the command with --join, or choose another \
              directory with --dir.",
             options.directory.display()
-        )),
+        ),
         Mode::Local => local::up(options),
     }
 }
 
-fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
+fn down(options: &DirectoryOptions) -> Outcome<i32> {
     if join::owns(&options.directory) { join::down(options) } else { local::down(options) }
 }
 
-fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
+fn status(options: &DirectoryOptions) -> Outcome<i32> {
     if join::owns(&options.directory) { join::status(options) } else { local::status(options) }
 }
 
-fn run<T>(command: &str, options: Result<T, i32>, body: fn(&T) -> Result<i32, Failure>) -> i32 {
+fn run<T>(command: &str, options: Result<T, i32>, body: fn(&T) -> Outcome<i32>) -> i32 {
     match options.map(|options| body(&options)) {
         Ok(Ok(code)) | Err(code) => code,
         Ok(Err(failure)) => {

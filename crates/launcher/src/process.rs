@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::error::Failure;
+use crate::error::{Outcome, error};
 
 /// The process id in a file.
 pub(crate) fn saved(file: &Path) -> Option<i32> {
@@ -34,10 +34,10 @@ pub(crate) struct Program {
 
 impl Program {
     /// Returns `other`, such as a `redis-server`, or else this program.
-    pub(crate) fn find(other: Option<&Path>) -> Result<Self, Failure> {
+    pub(crate) fn find(other: Option<&Path>) -> Outcome<Self> {
         let path = other.map_or_else(std::env::current_exe, |other| Ok(other.into()));
         Ok(Self {
-            path: path.map_err(|error| format!("cannot find this binary: {error}"))?,
+            path: path.map_err(|error| error!(Process, "cannot find this binary: {error}"))?,
             is_own: other.is_none(),
         })
     }

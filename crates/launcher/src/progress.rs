@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use shoal_system::signals::Signals;
 
-use crate::error::Failure;
+use crate::error::{Outcome, error, fail};
 
 const STANDARD_OUTPUT: i32 = 1;
 /// The interval between two questions to nodes during a wait.
@@ -57,18 +57,18 @@ pub(crate) struct Interrupt {
     signals: Signals,
     wakes: UnixStream,
     /// Whether a wait has seen a stop signal. All later waits then end at once.
-    pub has_arrived: bool,
+    has_arrived: bool,
 }
 
 impl Interrupt {
-    pub(crate) fn install() -> Result<Self, Failure> {
+    pub(crate) fn install() -> Outcome<Self> {
         let installed =
             Signals::install(|text| shoal_system::write_descriptor(STANDARD_OUTPUT, text.as_bytes()))
                 .and_then(|(signals, wakes)| {
                     wakes.set_nonblocking(false)?;
                     Ok(Self { signals, wakes, has_arrived: false })
                 });
-        installed.map_err(|error| format!("cannot take over the signals: {error}"))
+        installed.map_err(|error| error!(Process, "cannot take over the signals: {error}"))
     }
 
     /// Waits for this time or until a stop signal arrives. Returns whether a signal arrived.
@@ -88,11 +88,7 @@ impl Interrupt {
     }
 
     /// Repeats a check until it succeeds. Returns whether it did in time, or an error after a stop signal.
-    pub(crate) fn wait_until(
-        &mut self,
-        limit: Duration,
-        mut is_done: impl FnMut() -> bool,
-    ) -> Result<bool, Failure> {
+    pub(crate) fn wait_until(&mut self, limit: Duration, mut is_done: impl FnMut() -> bool) -> Outcome<bool> {
         let start = Instant::now();
         while !is_done() {
             if start.elapsed() > limit {
@@ -109,8 +105,8 @@ impl Interrupt {
     }
 
     /// Works like [`Self::wait`], but returns an error after a stop signal.
-    pub(crate) fn pause(&mut self, time: Duration) -> Result<(), Failure> {
-        if self.wait(time) { Err("interrupted.".into()) } else { Ok(()) }
+    pub(crate) fn pause(&mut self, time: Duration) -> Outcome {
+        if self.wait(time) { fail!(Interrupted, "interrupted.") } else { Ok(()) }
     }
 }
 

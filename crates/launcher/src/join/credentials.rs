@@ -9,14 +9,14 @@ use shoal_protocol::secret_text::SecretText;
 use super::machine;
 use crate::connection::connect_own;
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::Outcome;
 use crate::progress::say;
 
 const SECRETS: [&str; 2] = ["cluster-secret", "cluster-secret-previous"];
 const PASSWORD: &str = "requirepass";
 
 /// Saves the values on which all running nodes agree. Only its file can tell a new password, because the nodes ask for it.
-pub(super) fn review(directory: &DataDirectory, password_file: Option<&Path>) -> Result<(), Failure> {
+pub(super) fn review(directory: &DataDirectory, password_file: Option<&Path>) -> Outcome {
     let ports = machine::ports(directory);
     // The nodes of an earlier supervisor must not undo the options of this one.
     if ports.iter().any(|port| !machine::outdated(directory, *port).is_empty()) {

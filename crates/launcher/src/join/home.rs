@@ -9,7 +9,7 @@ use shoal_client::wait_for;
 
 use super::machine::{self, is_marked};
 use crate::directory::{DataDirectory, Lock};
-use crate::error::Failure;
+use crate::error::{OrFail, Outcome, fail};
 use crate::options::UpOptions;
 use crate::process;
 use crate::progress::say;
@@ -30,16 +30,15 @@ impl Home {
         directory: &DataDirectory,
         options: &UpOptions,
         directives: Vec<u8>,
-    ) -> Result<(Self, Vec<u16>), Failure> {
-        let path =
-            std::env::current_dir().map_err(|error| format!("cannot find {}: {error}", directory.shown()))?;
+    ) -> Outcome<(Self, Vec<u16>)> {
+        let path = std::env::current_dir().or_fail(format!("cannot find {}", directory.shown()))?;
         let lock = Some(lock(directory)?);
         let ports = machine::prepare(directory, options, &directives)?;
         Ok((Self { path, directives, lock }, ports))
     }
 
     /// Writes the lock or the whole directory again if it was deleted, unless another directory has taken its place.
-    pub(super) fn renew(&mut self, directory: &DataDirectory, options: &UpOptions) -> Result<(), Failure> {
+    pub(super) fn renew(&mut self, directory: &DataDirectory, options: &UpOptions) -> Outcome {
         if is_marked(directory.root()) {
             if !directory.path(SUPERVISOR_FILE).exists() {
                 self.lock = Some(lock(directory)?);
@@ -51,7 +50,7 @@ impl Home {
         }
         std::fs::create_dir_all(&self.path)
             .and_then(|()| std::env::set_current_dir(&self.path))
-            .map_err(|error| format!("cannot make {}: {error}", self.path.display()))?;
+            .or_fail(format!("cannot make {}", self.path.display()))?;
         self.lock = None;
         self.lock = Some(lock(directory)?);
         machine::prepare(directory, options, &self.directives)?;
@@ -61,17 +60,17 @@ impl Home {
 }
 
 /// Makes this process the only supervisor, until the result is dropped.
-pub(super) fn lock(directory: &DataDirectory) -> Result<Lock, Failure> {
+pub(super) fn lock(directory: &DataDirectory) -> Outcome<Lock> {
     let mut file =
         directory.write(SUPERVISOR_FILE, |path| File::options().create(true).append(true).open(path))?;
     // `shoal status` takes the lock for a moment.
     let is_free = || !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
     if wait_for("the lock", LOCK_TIMEOUT, is_free).is_err() {
-        return Err(format!(
+        fail!(
             "the nodes in {} are running already. `shoal status{}` shows them.",
             directory.shown(),
             directory.option()
-        ));
+        );
     }
     directory.write(SUPERVISOR_FILE, |_| {
         file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()))

@@ -16,7 +16,7 @@ use super::share::{Held, SHARES};
 use crate::connection::connect_own;
 use crate::directives::{self, Directives};
 use crate::directory::{COMMON_FILE, DataDirectory, STATE_FILE};
-use crate::error::Failure;
+use crate::error::{Outcome, error, fail};
 use crate::options::{NODES_MAX, UpOptions};
 
 const MARK_FILE: &str = "shoal.join";
@@ -32,21 +32,22 @@ pub(crate) fn is_marked(directory: &Path) -> bool {
 }
 
 /// Enters a new directory, or one whose nodes begin at the first port of the options.
-pub(super) fn create(options: &UpOptions) -> Result<DataDirectory, Failure> {
+pub(super) fn create(options: &UpOptions) -> Outcome<DataDirectory> {
     let shown = options.directory.display();
-    fs::create_dir_all(&options.directory)
-        .map_err(|error| format!("cannot make {shown}: {error}. Choose another directory with --dir."))?;
+    fs::create_dir_all(&options.directory).map_err(|error| {
+        error!(File, "cannot make {shown}: {error}. Choose another directory with --dir.")
+    })?;
     let directory = DataDirectory::enter(&options.directory)?;
     if !is_marked(directory.root()) {
         if directory.path(STATE_FILE).exists() || !ports(&directory).is_empty() {
-            return Err(format!("{shown} holds other nodes. Choose another directory with --dir."));
+            fail!("{shown} holds other nodes. Choose another directory with --dir.");
         }
         return Ok(directory);
     }
     match saved_port() {
         Some(saved) if saved == settings::first_port(options) => Ok(directory),
-        Some(saved) => Err(format!("the nodes in {shown} begin at port {saved}. Use --port {saved}.")),
-        None => Err(format!("{shown}/{MARK_FILE} cannot be read (another version?).")),
+        Some(saved) => fail!("the nodes in {shown} begin at port {saved}. Use --port {saved}."),
+        None => fail!(File, "{shown}/{MARK_FILE} cannot be read (another version?)."),
     }
 }
 
@@ -55,15 +56,15 @@ pub(super) fn prepare(
     directory: &DataDirectory,
     options: &UpOptions,
     directives: &[u8],
-) -> Result<Vec<u16>, Failure> {
+) -> Outcome<Vec<u16>> {
     let mark = json!({"version": MARK_VERSION, "port": settings::first_port(options)});
     directory.write(MARK_FILE, |path| replace(&SystemDisk, path, format!("{mark}\n").as_bytes()))?;
     for port in settings::ports(options) {
         if let Some(original) = original_of(directory, port) {
-            return Err(format!(
+            fail!(
                 "{}/{port} is a copy of the node on port {original}. Move it away; a new node starts empty.",
                 directory.shown()
-            ));
+            );
         }
         directory.write(&port.to_string(), |path| fs::create_dir_all(path))?;
     }
@@ -89,7 +90,7 @@ pub(super) fn outdated(directory: &DataDirectory, port: u16) -> BTreeSet<String>
 }
 
 /// Changes a directive for later starts of nodes.
-pub(super) fn save_directive(directory: &DataDirectory, name: &str, value: &str) -> Result<(), Failure> {
+pub(super) fn save_directive(directory: &DataDirectory, name: &str, value: &str) -> Outcome {
     directory.write(COMMON_FILE, |path| {
         let mut text = directives::without(&fs::read(path)?, |line| line.value(name).is_some());
         text.extend(format!("{name} {value}\n").bytes());
@@ -140,7 +141,7 @@ pub(super) fn log_end(directory: &DataDirectory, port: u16) -> String {
 }
 
 /// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these directives.
-fn mark_outdated(directory: &DataDirectory, port: u16, changed: &BTreeSet<String>) -> Result<(), Failure> {
+fn mark_outdated(directory: &DataDirectory, port: u16, changed: &BTreeSet<String>) -> Outcome {
     let Some(process) = directory.process(port).filter(|_| !changed.is_empty()) else { return Ok(()) };
     let names = Vec::from_iter(changed | &outdated(directory, port)).join(" ");
     directory

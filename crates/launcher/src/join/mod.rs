@@ -27,7 +27,7 @@ use std::time::Duration;
 use shoal_client::wait_for;
 
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{Outcome, error, fail};
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::say;
 use crate::supervisor::Supervisor;
@@ -42,7 +42,7 @@ const OUTPUT_FILE: &str = "shoal.log";
 /// Marks the process that `--detach` has started.
 const DETACHED_VARIABLE: &str = "SHOAL_UP_DETACHED";
 
-pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
+pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
     let directives = settings::directives(options)?;
     if std::env::var_os(DETACHED_VARIABLE).is_some() {
         // The end of the terminal must not reach this process.
@@ -57,8 +57,8 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.
-fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
-    let failed = |error| format!("cannot start in the background: {error}");
+fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
+    let failed = |error| error!(Process, "cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
     let directory = machine::create(options)?;
     // Nodes of an earlier supervisor answer at once, so the report must not depend on the new process.
@@ -81,7 +81,7 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
     if has_started == Ok(false) {
         let output = std::fs::read_to_string(OUTPUT_FILE).unwrap_or_default();
         let reason = output.split_once("shoal up: ").map_or(output.as_str(), |(_, reason)| reason);
-        return Err(reason.trim_end().to_owned());
+        fail!(Process, "{}", reason.trim_end());
     }
     say(&settings::remarks(options, &machine::ports(&directory)));
     say(&status::text(&directory, &Status::of_cluster(&directory).into_report()));
@@ -89,7 +89,7 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Result<i32, Failure> {
 }
 
 /// Stops the nodes with a handover. With `force`, nodes that cannot save stop too.
-pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
+pub(crate) fn down(options: &DirectoryOptions) -> Outcome<i32> {
     let directory = DataDirectory::enter(&options.directory)?;
     let status = Status::of_cluster(&directory);
     if status.is_stopped() {
@@ -104,7 +104,7 @@ pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
 }
 
 /// Shows the nodes of this machine, and the verdict on their cluster.
-pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
+pub(crate) fn status(options: &DirectoryOptions) -> Outcome<i32> {
     let directory = DataDirectory::enter(&options.directory)?;
     let report = Status::of_cluster(&directory).into_report();
     say(&if options.json {

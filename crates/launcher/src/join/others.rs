@@ -34,7 +34,7 @@ enum NoAnswer {
 }
 
 pub(super) fn ask(lines: &[&Node], common: &Directives) -> Others {
-    let prepared = connection::use_certificates(common).map_err(NoAnswer::Refused);
+    let prepared = connection::use_certificates(common).map_err(|error| NoAnswer::Refused(error.text));
     let ask = |line: &Node| prepared.clone().and_then(|()| examine(line, common));
     let mut others = Others::default();
     for group in lines.chunks(PARALLEL_MAX) {

@@ -9,7 +9,7 @@ use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::{SecretText, warning_about};
 
 use crate::directives::Directives;
-use crate::error::Failure;
+use crate::error::{OrFail, Outcome, fail};
 use crate::options::UpOptions;
 
 pub(super) const SECRET_VARIABLE: &str = "SHOAL_CLUSTER_SECRET";
@@ -49,14 +49,14 @@ fn metrics_port(options: &UpOptions, port: u16) -> Option<u16> {
 }
 
 /// The directives of all nodes. Reads the files that the options name.
-pub(super) fn directives(options: &UpOptions) -> Result<Vec<u8>, Failure> {
+pub(super) fn directives(options: &UpOptions) -> Outcome<Vec<u8>> {
     check_ports(options)?;
     let SecretText { secret, undecoded } = confidential(options.secret_file.as_deref(), SECRET_VARIABLE)?;
     if secret.len() < SECRET_MIN_BYTES {
-        return Err(format!(
+        fail!(
             "the nodes need a secret of at least {SECRET_MIN_BYTES} characters, equal on all machines. Put \
              it into {SECRET_VARIABLE}, or name its file with --secret-file. `openssl rand -hex 16` makes one."
-        ));
+        );
     }
     let mut lines = cluster_lines(options);
     let _ = writeln!(lines, "cluster-secret {}", quote(&secret));
@@ -74,7 +74,7 @@ pub(super) fn directives(options: &UpOptions) -> Result<Vec<u8>, Failure> {
     Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
 }
 
-fn tls_lines(options: &UpOptions) -> Result<String, Failure> {
+fn tls_lines(options: &UpOptions) -> Outcome<String> {
     let mut lines = String::new();
     let files = [
         ("tls-cert-file", &options.cert),
@@ -85,7 +85,7 @@ fn tls_lines(options: &UpOptions) -> Result<String, Failure> {
         let Some(file) = file else { continue };
         read(file)?;
         // Each node has its own working directory. Links are not resolved, because a renewal may change their targets.
-        let path = std::path::absolute(file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let path = std::path::absolute(file).or_fail(file.display())?;
         let _ = writeln!(lines, "{directive} {}", quote(path.as_os_str().as_encoded_bytes()));
     }
     lines.extend(options.cert.is_some().then_some("tls-cluster yes\ntls-replication yes\n"));
@@ -93,26 +93,27 @@ fn tls_lines(options: &UpOptions) -> Result<String, Failure> {
 }
 
 /// Refuses a `dir` in the file of `--config` that leads all nodes into one directory.
-fn check_directory(options: &UpOptions, further: &Directives) -> Result<(), Failure> {
+fn check_directory(options: &UpOptions, further: &Directives) -> Outcome {
     match further.value("dir") {
-        Some(path) if node_count(options) > 1 && (path.starts_with(b"/") || path.starts_with(b"..")) => Err(
-            "the file of --config sets dir, but each node needs its own directory. Remove that line, and choose \
+        Some(path) if node_count(options) > 1 && (path.starts_with(b"/") || path.starts_with(b"..")) => {
+            fail!(
+                "the file of --config sets dir, but each node needs its own directory. Remove that line, and choose \
              the place of the data with --dir."
-                .to_owned(),
-        ),
+            )
+        }
         _ => Ok(()),
     }
 }
 
-fn check_ports(options: &UpOptions) -> Result<(), Failure> {
+fn check_ports(options: &UpOptions) -> Outcome {
     let last = *ports(options).end();
     if last > PORT_MAX {
-        return Err(format!("the ports of the nodes must not pass {PORT_MAX}. Choose a lower --port."));
+        fail!("the ports of the nodes must not pass {PORT_MAX}. Choose a lower --port.");
     }
     let Some(first_metrics) = metrics_port(options, first_port(options)) else { return Ok(()) };
     match metrics_port(options, last) {
         Some(last_metrics) if last_metrics < first_port(options) || first_metrics > last => Ok(()),
-        _ => Err("the ports from --metrics-port on overlap those of the nodes, or pass 65535.".to_owned()),
+        _ => fail!("the ports from --metrics-port on overlap those of the nodes, or pass 65535."),
     }
 }
 
@@ -175,14 +176,14 @@ fn with_port(name: &str, port: u16) -> String {
 }
 
 /// The text of a file in any usual encoding, or else of a variable of the environment. Empty without both.
-fn confidential(file: Option<&Path>, variable: &str) -> Result<SecretText, Failure> {
+fn confidential(file: Option<&Path>, variable: &str) -> Outcome<SecretText> {
     let Some(file) = file else {
         return Ok(SecretText { secret: value_of(variable), undecoded: None });
     };
     let bytes = read(file)?;
     let SecretText { secret, .. } = SecretText::read(&bytes);
     if secret.is_empty() {
-        return Err(format!("{} is empty.", file.display()));
+        fail!(File, "{} is empty.", file.display());
     }
     Ok(SecretText { undecoded: Some(bytes.trim_ascii().to_vec()).filter(|bytes| *bytes != secret), secret })
 }
@@ -191,8 +192,8 @@ fn value_of(variable: &str) -> Vec<u8> {
     std::env::var_os(variable).unwrap_or_default().into_encoded_bytes()
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    std::fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
+fn read(file: &Path) -> Outcome<Vec<u8>> {
+    std::fs::read(file).or_fail(format!("cannot read {}", file.display()))
 }
 
 #[cfg(test)]
@@ -210,7 +211,7 @@ mod tests {
     }
 
     /// The directives for these options. `FILE` in them is a file with these bytes.
-    fn directives(options: &str, bytes: &[u8]) -> Result<Directives, Failure> {
+    fn directives(options: &str, bytes: &[u8]) -> Outcome<Directives> {
         let scratch = tempfile::tempdir().unwrap();
         let [secret, file] = ["secret", "file"].map(|name| scratch.path().join(name).display().to_string());
         std::fs::write(&secret, "a secret of the test").and_then(|()| std::fs::write(&file, bytes)).unwrap();
@@ -251,7 +252,7 @@ mod tests {
             [("DIR /var/lib/redis", true), ("dir \"../a\"", true), ("dir ./\n# dir /a", false)]
         {
             let outcome = directives("--config FILE", text.as_bytes());
-            assert_eq!(outcome.is_err_and(|reason| reason.contains("sets dir")), is_refused, "{text}");
+            assert_eq!(outcome.is_err_and(|reason| reason.text.contains("sets dir")), is_refused, "{text}");
         }
     }
 

@@ -10,7 +10,7 @@ use shoal_client::wait_for;
 use super::status::Status;
 use super::{home, machine};
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{Outcome, fail};
 use crate::process::signal;
 use crate::progress::say;
 use crate::stopping;
@@ -63,7 +63,7 @@ pub(super) fn hung_nodes(directory: &DataDirectory, force: bool) {
 }
 
 /// Ends the supervisor, which first tries to stop its nodes.
-pub(super) fn supervisor(directory: &DataDirectory) -> Result<(), Failure> {
+pub(super) fn supervisor(directory: &DataDirectory) -> Outcome {
     let Some(process) = home::holder(directory) else { return Ok(()) };
     say("Stopping the nodes one after another. Each primary hands over first…\n");
     signal(process, Signal::TERM);
@@ -73,7 +73,7 @@ pub(super) fn supervisor(directory: &DataDirectory) -> Result<(), Failure> {
     let (start, limit) = (Instant::now(), HANDOVER_TIMEOUT.saturating_mul(nodes.saturating_add(1)));
     while wait_for("the end of `shoal up`", NEWS_INTERVAL, || home::holder(directory).is_none()).is_err() {
         if start.elapsed() > limit {
-            return Err(format!("`shoal up` (pid {process}) does not end. Kill it, and repeat the command."));
+            fail!(Process, "`shoal up` (pid {process}) does not end. Kill it, and repeat the command.");
         }
         let running = machine::ports(directory).into_iter().filter(|port| directory.process(*port).is_some());
         let ports: Vec<String> = running.map(|port| port.to_string()).collect();
@@ -90,11 +90,7 @@ pub(super) fn supervisor(directory: &DataDirectory) -> Result<(), Failure> {
 
 /// Stops the nodes one after another, because each handover needs the votes of the other primaries. With `force`, nodes
 /// that cannot save stop too.
-pub(super) fn nodes(
-    directory: &DataDirectory,
-    supervisor: &mut Supervisor<'_>,
-    force: bool,
-) -> Result<i32, Failure> {
+pub(super) fn nodes(directory: &DataDirectory, supervisor: &mut Supervisor<'_>, force: bool) -> Outcome<i32> {
     let mut left = Vec::new();
     for port in Status::of_machine(directory).primaries_last() {
         if supervisor.process(port).is_some() {
@@ -115,5 +111,5 @@ pub(super) fn nodes(
     };
     let advice =
         left.iter().any(|node| node.refusal.is_some()).then(|| stopping::advice(&directory.option()));
-    Err(Vec::from_iter(left.iter().map(describe).chain(advice)).join("\n"))
+    fail!(Process, "{}", Vec::from_iter(left.iter().map(describe).chain(advice)).join("\n"))
 }

@@ -12,7 +12,7 @@ use super::settings::{self, SECRET_VARIABLE};
 use super::status::Status;
 use super::{credentials, machine, stop};
 use crate::directory::{COMMON_FILE, DataDirectory};
-use crate::error::Failure;
+use crate::error::{Outcome, fail};
 use crate::options::UpOptions;
 use crate::process::{Program, signal};
 use crate::progress::{Interrupt, say};
@@ -52,7 +52,7 @@ pub(super) fn run(
     options: &UpOptions,
     home: &mut Home,
     ports: &[u16],
-) -> Result<i32, Failure> {
+) -> Outcome<i32> {
     let mut interrupt = Interrupt::install()?;
     let mut watch = Watch {
         directory,
@@ -87,7 +87,7 @@ pub(super) fn run(
 
 impl Watch<'_> {
     /// Starts the nodes whose time has come. Fails if no node can start, which means that the options are wrong.
-    fn restart_ended(&mut self) -> Result<(), Failure> {
+    fn restart_ended(&mut self) -> Outcome {
         let mut ended = BTreeMap::from_iter(self.supervisor.reap());
         let mut last_failure = None;
         for (&port, start) in &mut self.starts {
@@ -116,7 +116,7 @@ impl Watch<'_> {
             |(port, start): (&u16, &Start)| self.supervisor.child(*port).is_none() && !start.delay.is_zero();
         match last_failure {
             Some(log) if !self.has_worked && self.starts.iter().all(has_failed) => {
-                Err(format!("no node can start. {log}"))
+                fail!(Process, "no node can start. {log}")
             }
             _ => Ok(()),
         }

@@ -13,7 +13,7 @@ use super::plan::Plan;
 use super::{certificates, group, state};
 use crate::directives::Directives;
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{OrFail, Outcome, fail};
 
 /// The directives that a new node copies from an existing one, so that its keys are as safe as the others.
 /// Without `cluster-databases`, the node could not hold all keys.
@@ -25,7 +25,7 @@ const MARK: &str = "# Written by `shoal up`.";
 const NODE_TIMEOUT_MS: u32 = 2000;
 
 /// Creates the directories and configurations of all nodes, and the state file of a cluster that is not formed yet.
-pub(super) fn prepare(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
+pub(super) fn prepare(directory: &DataDirectory, plan: &Plan) -> Outcome {
     state::save(directory, plan, false)?;
     let mut level = storage_lines(plan, &[]);
     // Programs for one Redis expect its databases. Later nodes copy this line.
@@ -35,7 +35,7 @@ pub(super) fn prepare(directory: &DataDirectory, plan: &Plan) -> Result<(), Fail
 
 /// Gives the nodes of a formed cluster what their start needs. A deleted directory is created again, and its node joins the
 /// cluster as a new one. Returns an error if that could cost data.
-pub(super) fn restore(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
+pub(super) fn restore(directory: &DataDirectory, plan: &Plan) -> Outcome {
     let has = |port: u16, file: &str| directory.node_path(port).join(file).is_file();
     let missing: Vec<u16> = plan.ports().filter(|port| !has(*port, "redis.conf")).collect();
     let read = |port| Some((port, fs::read_to_string(directory.config_path(port)).ok()?));
@@ -54,23 +54,23 @@ pub(super) fn restore(directory: &DataDirectory, plan: &Plan) -> Result<(), Fail
             .map(|port| format!("{port}/redis.conf"))
     };
     if let Some(gone) = gone {
-        return Err(format!(
+        fail!(
             "in {}, {gone} is missing, so the data cannot be used. Restore the files from a copy, or run \
              `shoal up --fresh{}` to erase everything and begin again.",
             directory.shown(),
             directory.option()
-        ));
+        );
     }
     let level = storage_lines(plan, &files);
     missing.into_iter().try_for_each(|port| prepare_node(directory, plan, port, role(port), &level))?;
     plan.ports().try_for_each(|port| relocate(directory, port))
 }
 
-pub(super) fn append(directory: &DataDirectory, port: u16, lines: &str) -> Result<(), Failure> {
+pub(super) fn append(directory: &DataDirectory, port: u16, lines: &str) -> Outcome {
     let path = directory.config_path(port);
     let written =
         File::options().append(true).open(&path).and_then(|mut file| file.write_all(lines.as_bytes()));
-    written.map_err(|error| format!("cannot change {}: {error}", path.display()))
+    written.or_fail(format!("cannot change {}", path.display()))
 }
 
 /// Whether this entry is a node that the launcher created.
@@ -81,7 +81,7 @@ pub(super) fn is_node(directory: &DataDirectory, name: &str) -> bool {
 }
 
 /// Corrects the paths in the configuration of a node after the whole directory was moved or copied.
-fn relocate(directory: &DataDirectory, port: u16) -> Result<(), Failure> {
+fn relocate(directory: &DataDirectory, port: u16) -> Outcome {
     let path = directory.config_path(port);
     let correct = || -> io::Result<()> {
         let text = fs::read_to_string(&path)?;
@@ -101,7 +101,7 @@ fn relocate(directory: &DataDirectory, port: u16) -> Result<(), Failure> {
         };
         fs::write(&path, text.replace(&shown(old), &shown(directory.root())))
     };
-    correct().map_err(|error| format!("cannot change {}: {error}", path.display()))
+    correct().or_fail(format!("cannot change {}", path.display()))
 }
 
 /// `level` has the lines about durability and persistence, or is empty.
@@ -111,7 +111,7 @@ fn prepare_node(
     port: u16,
     role: Option<String>,
     level: &str,
-) -> Result<(), Failure> {
+) -> Outcome {
     let level = if plan.is_sentinel(port) { "" } else { level };
     let write = || -> io::Result<()> {
         fs::create_dir_all(directory.node_path(port))?;
@@ -120,7 +120,7 @@ fn prepare_node(
         fs::write(&temporary, config_text(directory, plan, port, role) + level)?;
         fs::rename(temporary, directory.config_path(port))
     };
-    write().map_err(|error| format!("cannot make {}/{port}: {error}", directory.shown()))
+    write().or_fail(format!("cannot make {}/{port}", directory.shown()))
 }
 
 /// `role` replaces the lines that a node of a group has at its first start.

@@ -7,53 +7,53 @@ use super::certificates::TLS_DIRECTORY;
 use super::configuration;
 use super::settings::SECRET_FILE;
 use crate::directory::{DataDirectory, Lock, STATE_FILE};
-use crate::error::Failure;
+use crate::error::{OrFail, Outcome, error, fail};
 
 const LOCK_FILE: &str = "shoal.lock";
 /// The directory that keeps the directories of removed nodes.
 const REMOVED_DIRECTORY: &str = "shoal.removed";
 
 /// Creates the directory and locks it against other launchers until the result is dropped.
-pub(super) fn lock(directory: &DataDirectory) -> Result<Lock, Failure> {
+pub(super) fn lock(directory: &DataDirectory) -> Outcome<Lock> {
     let open = || -> io::Result<File> {
         fs::create_dir_all(directory.root())?;
         File::create(directory.path(LOCK_FILE))
     };
     let file = open().map_err(|error| {
-        format!("cannot write to {}: {error}. Choose another directory with --dir.", directory.shown())
+        error!(File, "cannot write to {}: {error}. Choose another directory with --dir.", directory.shown())
     })?;
     match file.try_lock() {
         Ok(()) | Err(TryLockError::Error(_)) => Ok(Lock(file)),
-        Err(TryLockError::WouldBlock) => Err(format!(
+        Err(TryLockError::WouldBlock) => fail!(
             "another `shoal up` is at work in {}. Wait for it, or choose another directory with --dir.",
             directory.shown()
-        )),
+        ),
     }
 }
 
 /// Returns an error if the directory contains files. Called when it has no state file.
-pub(super) fn must_be_unused(directory: &DataDirectory) -> Result<(), Failure> {
+pub(super) fn must_be_unused(directory: &DataDirectory) -> Outcome {
     let names = entries(directory);
     if names.is_empty() {
         return Ok(());
     }
     if names.iter().any(|name| configuration::is_node(directory, name)) {
-        return Err(format!(
+        fail!(
             "{} is half made: it holds nodes but no {STATE_FILE}. Run `shoal up --fresh{}` to erase them and \
              begin again, or choose another directory with --dir.",
             directory.shown(),
             directory.option()
-        ));
+        );
     }
-    Err(format!(
+    fail!(
         "{} holds files that are not shoal's ({}). Choose another directory with --dir.",
         directory.shown(),
         names.join(", ")
-    ))
+    )
 }
 
 /// Moves the directory of a removed node away. It may contain files that the user still needs.
-pub(super) fn set_aside(directory: &DataDirectory, port: u16) -> Result<(), Failure> {
+pub(super) fn set_aside(directory: &DataDirectory, port: u16) -> Outcome {
     let removed = directory.path(REMOVED_DIRECTORY);
     let mut places = (1..=u16::MAX).map(|number| removed.join(format!("{port}-{number}")));
     let mut rename = || {
@@ -61,17 +61,15 @@ pub(super) fn set_aside(directory: &DataDirectory, port: u16) -> Result<(), Fail
         let place = places.find(|place| !place.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
         fs::rename(directory.node_path(port), place)
     };
-    rename().map_err(|error| {
-        format!("cannot move {}/{port} to {}: {error}", directory.shown(), removed.display())
-    })
+    rename().or_fail(format!("cannot move {}/{port} to {}", directory.shown(), removed.display()))
 }
 
 /// Deletes the nodes, also removed ones, the certificates and the state file. Other files stay.
-pub(super) fn erase(directory: &DataDirectory) -> Result<(), Failure> {
+pub(super) fn erase(directory: &DataDirectory) -> Outcome {
     for name in entries(directory) {
         if configuration::is_node(directory, &name) {
             let path = directory.path(&name);
-            fs::remove_dir_all(&path).map_err(|error| format!("cannot erase {}: {error}", path.display()))?;
+            fs::remove_dir_all(&path).or_fail(format!("cannot erase {}", path.display()))?;
         }
     }
     let _ = fs::remove_dir_all(directory.path(TLS_DIRECTORY));
@@ -112,16 +110,17 @@ mod tests {
         assert!(
             configuration::restore(&directory, &PLAN)
                 .unwrap_err()
+                .text
                 .contains("nodes.conf of every node is missing")
         );
         fs::remove_file(scratch.path().join(STATE_FILE)).unwrap();
-        assert!(must_be_unused(&directory).unwrap_err().contains("half made"));
+        assert!(must_be_unused(&directory).unwrap_err().text.contains("half made"));
         fs::create_dir(scratch.path().join("7000")).unwrap();
         fs::write(scratch.path().join("notes"), "mine").unwrap();
         fs::write(scratch.path().join("temp-7-shoal.json"), "").unwrap();
         erase(&directory).unwrap();
         assert_eq!(entries(&directory), ["7000", "notes"]);
-        assert!(must_be_unused(&directory).unwrap_err().contains("not shoal's (7000, notes)"));
+        assert!(must_be_unused(&directory).unwrap_err().text.contains("not shoal's (7000, notes)"));
     }
 
     #[test]
@@ -129,7 +128,7 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let directory = DataDirectory::new(scratch.path()).unwrap();
         let held = lock(&directory).unwrap();
-        assert!(lock(&directory).unwrap_err().contains("another `shoal up`"));
+        assert!(lock(&directory).unwrap_err().text.contains("another `shoal up`"));
         let inherited = held.0.try_clone().unwrap();
         drop(held);
         lock(&directory).unwrap();

@@ -11,7 +11,7 @@ use shoal_cluster::nodes_conf::NodesConf;
 
 use super::plan::Plan;
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{OrFail, Outcome};
 
 /// The files with the identity and the data of a node.
 const FILES: [&str; 7] = [
@@ -32,7 +32,7 @@ pub(super) fn set_aside_lost(
     directory: &DataDirectory,
     plan: &Plan,
     stopped: &[u16],
-) -> Result<Vec<String>, Failure> {
+) -> Outcome<Vec<String>> {
     let all: BTreeMap<u16, NodesConf> =
         plan.ports().filter_map(|port| Some((port, directory.nodes_conf(port)?))).collect();
     let sound: BTreeMap<u16, &NodesConf> = all
@@ -43,7 +43,7 @@ pub(super) fn set_aside_lost(
     let mut done = Vec::new();
     for &port in stopped.iter().filter(|port| !sound.contains_key(port) && is_replaceable(**port, &sound)) {
         let moved = set_aside(&directory.node_path(port))
-            .map_err(|error| format!("cannot move the files in {}/{port}: {error}", directory.shown()))?;
+            .or_fail(format!("cannot move the files in {}/{port}", directory.shown()))?;
         done.extend(moved.map(|place| {
             format!(
                 "127.0.0.1:{port} had no valid nodes.conf of its own. Its old files are in {}.",

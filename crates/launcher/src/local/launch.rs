@@ -6,7 +6,7 @@ use super::nodes::{self, Nodes};
 use super::plan::Plan;
 use super::{added, health, repair, state};
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::Outcome;
 use crate::progress::{Interrupt, Progress};
 use crate::survey::{self, Answer, NodeReport, Role};
 
@@ -29,7 +29,7 @@ pub(super) struct Launch<'a> {
 
 impl Launch<'_> {
     /// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if the wait was in vain.
-    pub(super) fn wait_until_healthy(&mut self) -> Result<(Vec<NodeReport>, Option<String>), Failure> {
+    pub(super) fn wait_until_healthy(&mut self) -> Outcome<(Vec<NodeReport>, Option<String>)> {
         let Self { directory, plan, nodes, progress, interrupt } = self;
         let start = Instant::now();
         let stuck_limit = if plan.is_cluster() { STUCK_LIMIT } else { STUCK_GROUP_LIMIT };
@@ -77,7 +77,7 @@ impl Launch<'_> {
         self.progress.end();
     }
 
-    pub(super) fn save(&mut self, plan: Plan) -> Result<(), Failure> {
+    pub(super) fn save(&mut self, plan: Plan) -> Outcome {
         state::save(self.directory, &plan, true)?;
         self.plan = plan;
         Ok(())

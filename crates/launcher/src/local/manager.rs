@@ -7,14 +7,14 @@ use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_manager::fix::{self, Fix};
 use shoal_manager::operator::Manner;
 use shoal_manager::rebalance::Rebalance;
-use shoal_manager::{Access, Context, Entry, ErrorKind, KeyMoves, Login, Operator, Outcome, create};
+use shoal_manager::{Access, Context, Entry, KeyMoves, Login, Operator, create};
 use shoal_planner::plans::create::plan_in_order;
 use shoal_protocol::value::Value;
 
 use super::plan::Plan;
 use crate::connection::{call, connect, needs_password, password};
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{Outcome, error, fail};
 use crate::progress::{Interrupt, POLL_INTERVAL};
 
 /// The output of the last run of the cluster manager.
@@ -26,7 +26,7 @@ const FORM_ATTEMPT_TIME: Duration = Duration::from_secs(4);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Assigns slots to the primaries, connects all nodes, and attaches the replicas.
-pub(super) fn form(plan: &Plan, interrupt: &mut Interrupt) -> Result<(), Failure> {
+pub(super) fn form(plan: &Plan, interrupt: &mut Interrupt) -> Outcome {
     let addresses: Vec<String> = plan.ports().map(address).collect();
     let roles = plan_in_order(plan.nodes.into(), plan.primaries().into());
     let mut context = context(plan, Operator::default());
@@ -36,12 +36,13 @@ pub(super) fn form(plan: &Plan, interrupt: &mut Interrupt) -> Result<(), Failure
         if attempts == FORM_ATTEMPTS_MAX {
             let first = plan.port + BUS_PORT_OFFSET;
             return Err(match error.kind {
-                ErrorKind::Timeout => format!(
+                shoal_manager::ErrorKind::Timeout => error!(
+                    Cluster,
                     "the nodes did not get to know each other: 127.0.0.1 must let through the ports {first} \
                      to {}. Then run `shoal up --fresh`.",
                     first + plan.nodes - 1
                 ),
-                _ => format!("the nodes do not form a cluster: {error}"),
+                _ => error!(Cluster, "the nodes do not form a cluster: {error}"),
             });
         }
         interrupt.pause(POLL_INTERVAL * attempts * attempts)?;
@@ -56,11 +57,11 @@ pub(super) fn rebalance(
     plan: &Plan,
     drained: &[u16],
     has_empty_target: bool,
-) -> Result<(), Failure> {
+) -> Outcome {
     let command = Rebalance {
         use_empty_primaries: has_empty_target,
         weights: drained.iter().map(|port| format!("127.0.0.1:{port}=0")).collect(),
-        ..Rebalance::new(Entry::parse(&address(plan.port))?)
+        ..Rebalance::new(entry(plan)?)
     };
     // After Ctrl-C, the nodes must not stop in the middle of a migration.
     run(directory, plan, "rebalance", Manner::default(), |context| {
@@ -71,9 +72,9 @@ pub(super) fn rebalance(
 
 /// Completes the slots that an interrupted move with MIGRATE has left open. For a program, the manager asks
 /// no question and so makes no guess about data.
-pub(super) fn close_slots(directory: &DataDirectory, plan: &Plan) -> Result<(), Failure> {
+pub(super) fn close_slots(directory: &DataDirectory, plan: &Plan) -> Outcome {
     let command = Fix {
-        entry: Entry::parse(&address(plan.port))?,
+        entry: entry(plan)?,
         searches_multiple_owners: false,
         gives_up_unreachable: false,
         owner: None,
@@ -85,13 +86,13 @@ pub(super) fn close_slots(directory: &DataDirectory, plan: &Plan) -> Result<(), 
 }
 
 /// Cancels atomic migrations and waits for their end. They outlive a launcher that was killed.
-pub(super) fn end_migrations(plan: &Plan) -> Result<(), Failure> {
+pub(super) fn end_migrations(plan: &Plan) -> Outcome {
     let start = Instant::now();
     loop {
         let busy: Vec<u16> = plan.ports().filter(|port| is_migrating(*port)).collect();
         let Some(first) = busy.first() else { return Ok(()) };
         if start.elapsed() > CANCEL_TIMEOUT {
-            return Err(format!("a slot migration of 127.0.0.1:{first} does not end"));
+            fail!(Cluster, "a slot migration of 127.0.0.1:{first} does not end");
         }
         for port in busy {
             // Only the source of a migration can cancel it.
@@ -114,6 +115,10 @@ fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
+fn entry(plan: &Plan) -> Outcome<Entry> {
+    Entry::parse(&address(plan.port)).map_err(|error| error!("{error}"))
+}
+
 fn context(plan: &Plan, operator: Operator) -> Context {
     let password = password().filter(|_| needs_password(plan.port));
     Context::new(Access::new(Login { user: None, password }), operator)
@@ -125,8 +130,8 @@ fn run(
     plan: &Plan,
     name: &str,
     manner: Manner,
-    command: impl FnOnce(&Context) -> Outcome<i32>,
-) -> Result<(), Failure> {
+    command: impl FnOnce(&Context) -> shoal_manager::Outcome<i32>,
+) -> Outcome {
     let log = directory.path(LOG_FILE);
     let (outcome, text) =
         shoal_terminal::frontend::with_progress(manner, |operator| command(&context(plan, operator.clone())));
@@ -136,5 +141,5 @@ fn run(
         Ok(code) => format!("exit code {code}"),
         Err(error) => error.to_string(),
     };
-    Err(format!("`--cluster {name}` has failed (see {}): {}", log.display(), reason.trim_end_matches('.')))
+    fail!(Cluster, "`--cluster {name}` has failed (see {}): {}", log.display(), reason.trim_end_matches('.'))
 }

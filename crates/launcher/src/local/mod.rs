@@ -36,7 +36,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{Error, ErrorKind, Outcome, error, fail};
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::{Interrupt, Progress, say};
 use crate::report::Report;
@@ -56,7 +56,7 @@ fn report(directory: &DataDirectory, plan: &Plan, nodes: Vec<NodeReport>) -> Rep
     health::report(plan, added::complete(directory, plan, nodes))
 }
 
-pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
+pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
     let directory = DataDirectory::new(&options.directory)?;
     let lock = files::lock(&directory)?;
     if options.fresh {
@@ -100,7 +100,8 @@ pub(crate) fn up(options: &UpOptions) -> Result<i32, Failure> {
             nodes::stop(&mut nodes.supervisor, &plan, &nodes.missing, false);
             progress.end();
         }
-        format!("{failure}\n{}", resize::reminder(&directory, &plan)).trim_end().to_owned()
+        let text = format!("{failure}\n{}", resize::reminder(&directory, &plan));
+        Error { text: text.trim_end().to_owned(), ..failure }
     })?;
     if !nodes.were_running {
         // The console of an earlier start may have other options.
@@ -126,24 +127,19 @@ fn warn(remarks: impl IntoIterator<Item = String>) {
 }
 
 /// Returns the saved plan with the size and the services that the options ask for.
-fn with_changes(directory: &DataDirectory, saved: Plan, options: &UpOptions) -> Result<Plan, Failure> {
+fn with_changes(directory: &DataDirectory, saved: Plan, options: &UpOptions) -> Outcome<Plan> {
     let plan = resize::requested(directory, saved, options)?.with_services(saved.services.with(options))?;
     if plan.services != saved.services && !nodes::running(directory, &saved).is_empty() {
-        return Err(format!(
+        fail!(
             "--forwarding and --metrics-port take effect when the nodes start. Stop them first with `shoal down{}`.",
             directory.option()
-        ));
+        );
     }
     Ok(plan)
 }
 
 /// Writes the files of new nodes, and the goal of a change. `saved` is the plan of an existing cluster.
-fn prepare(
-    directory: &DataDirectory,
-    saved: Option<&Plan>,
-    plan: &Plan,
-    options: &UpOptions,
-) -> Result<(), Failure> {
+fn prepare(directory: &DataDirectory, saved: Option<&Plan>, plan: &Plan, options: &UpOptions) -> Outcome {
     let Some(saved) = saved else {
         configuration::prepare(directory, plan)?;
         if plan.is_cluster() && options.server_binary.is_none() {
@@ -171,7 +167,7 @@ type Started = (Vec<NodeReport>, Vec<String>, bool);
 
 /// Starts the missing nodes, and waits until the cluster is healthy. A new cluster is formed first. An old one is repaired, and
 /// gets its new size. If something is wrong with an old one, the healthy nodes continue.
-fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Result<Started, Failure> {
+fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Outcome<Started> {
     let Launch { directory, plan, nodes, progress, interrupt } = launch;
     let is_formed = saved.is_some();
     let mut remarks = Vec::new();
@@ -197,13 +193,13 @@ fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Result<Started, Fai
     }
     if failures.is_empty() && plan.wanted_nodes.is_some() {
         match resize::finish(launch) {
-            Err(failure) if launch.interrupt.has_arrived => return Err(failure),
-            Err(failure) => failures.push(format!("{failure}. The nodes continue to run.")),
+            Err(failure) if failure.kind == ErrorKind::Interrupted => return Err(failure),
+            Err(failure) => failures.push(error!(Cluster, "{failure}. The nodes continue to run.")),
             Ok(()) => {}
         }
     }
     let is_complete = failures.is_empty();
-    remarks.extend(failures);
+    remarks.extend(failures.into_iter().map(|failure| failure.text));
     let (reports, problem) = if is_complete {
         launch.wait_until_healthy()?
     } else {
@@ -213,7 +209,7 @@ fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Result<Started, Fai
         let directory = launch.directory.shown();
         let text = format!("the cluster is not healthy: {problem}. The logs are {directory}/PORT/log.");
         if !is_formed {
-            return Err(text);
+            fail!(Cluster, "{text}");
         }
         remarks.push(format!("{text} The nodes continue to run."));
     }
@@ -221,42 +217,42 @@ fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Result<Started, Fai
 }
 
 /// Returns the plan of an existing cluster. The options must match it.
-fn continue_with(directory: &DataDirectory, state: State, options: &UpOptions) -> Result<Plan, Failure> {
+fn continue_with(directory: &DataDirectory, state: State, options: &UpOptions) -> Outcome<Plan> {
     if !state.is_formed {
         return Err(half_made(directory));
     }
     let plan = state.plan?;
     if !plan.fits(options) {
-        return Err(format!(
+        fail!(
             "{} holds {plan}. Run `shoal up{}` without {}--replicas, --sentinel and --port to start it again, \
              `shoal up --fresh …` to erase it, or choose another directory with --dir.",
             directory.shown(),
             directory.option(),
             if plan.is_cluster() { "" } else { "--nodes, " }
-        ));
+        );
     }
     if options.tls && certificates::find(directory).is_none() {
-        return Err(format!(
+        fail!(
             "the cluster in {} does not use TLS. `shoal up --tls --fresh{}` erases it and creates one that does.",
             directory.shown(),
             directory.option()
-        ));
+        );
     }
     if options.durable && !plan.is_durable {
-        return Err(format!(
+        fail!(
             "{shown} was created without --durable. To keep its data, add `durability disk` to {shown}/PORT/redis.conf \
              of each server, and start it again without --durable. `shoal up --durable --fresh{}{}` erases it and begins again.",
             if plan.is_cluster() { "" } else { " --sentinel" },
             directory.option(),
             shown = directory.shown()
-        ));
+        );
     }
     configuration::restore(directory, &plan)?;
     Ok(plan)
 }
 
-fn half_made(directory: &DataDirectory) -> Failure {
-    format!(
+fn half_made(directory: &DataDirectory) -> Error {
+    error!(
         "{} is half made: an earlier `shoal up` did not get as far as a cluster. There is nothing to lose: run \
          `shoal up --fresh{}` to begin again.",
         directory.shown(),
@@ -264,21 +260,21 @@ fn half_made(directory: &DataDirectory) -> Failure {
     )
 }
 
-fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Result<(), Failure> {
+fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Outcome {
     let Ok(Some(state)) = state::load(directory) else { return Ok(()) };
     let plan = state.plan?;
     nodes::restore_pid_files(directory, &plan);
     if nodes::running(directory, &plan).is_empty() {
         return Ok(());
     }
-    Err(format!(
+    fail!(
         "the cluster in {} is running. Stop it with `shoal down{}` before you erase it with --fresh.",
         directory.shown(),
         directory.option()
-    ))
+    )
 }
 
-fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Result<i32, Failure> {
+fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Outcome<i32> {
     if options.detach {
         warn(console::start(directory, plan, &options.console));
         let report = report(directory, plan, nodes::survey(directory, plan));
@@ -290,11 +286,11 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
         }
         return Ok(0);
     }
-    Err(format!(
+    fail!(
         "the cluster in {} is running already. `shoal status{option}` shows it, `shoal down{option}` stops it.",
         directory.shown(),
         option = directory.option()
-    ))
+    )
 }
 
 /// Waits for Ctrl-C and then stops all nodes. Reports nodes that end earlier.
@@ -334,7 +330,7 @@ fn stay(
     }
 }
 
-pub(crate) fn down(options: &DirectoryOptions) -> Result<i32, Failure> {
+pub(crate) fn down(options: &DirectoryOptions) -> Outcome<i32> {
     let directory = DataDirectory::new(&options.directory)?;
     let plan = state::existing(&directory)?.plan?;
     // Signals stop the nodes, so damaged certificates do not matter.
@@ -382,7 +378,7 @@ fn finish(directory: &DataDirectory, plan: &Plan, supervisor: &mut Supervisor, f
     1
 }
 
-pub(crate) fn status(options: &DirectoryOptions) -> Result<i32, Failure> {
+pub(crate) fn status(options: &DirectoryOptions) -> Outcome<i32> {
     let directory = DataDirectory::new(&options.directory)?;
     let state = state::existing(&directory)?;
     certificates::trust(&directory)?;

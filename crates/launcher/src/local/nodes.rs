@@ -15,7 +15,7 @@ use super::settings;
 use crate::connection::call;
 use crate::directives::Directives;
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{Error, Outcome, error, fail};
 use crate::options::UpOptions;
 use crate::ports;
 use crate::process::{self, Program};
@@ -83,11 +83,7 @@ pub(super) fn stop(supervisor: &mut Supervisor<'_>, plan: &Plan, ports: &[u16], 
 
 impl<'a> Nodes<'a> {
     /// Finds out which nodes are already running.
-    pub(super) fn find(
-        directory: &'a DataDirectory,
-        plan: &Plan,
-        options: &UpOptions,
-    ) -> Result<Self, Failure> {
+    pub(super) fn find(directory: &'a DataDirectory, plan: &Plan, options: &UpOptions) -> Outcome<Self> {
         let missing: Vec<u16> = plan.ports().filter(|port| directory.process(*port).is_none()).collect();
         let were_running = missing.len() < plan.ports().count();
         let is_guest = were_running && plan.wanted_nodes.is_some();
@@ -105,7 +101,7 @@ impl<'a> Nodes<'a> {
     }
 
     /// Returns an error if a missing node needs a port that is not free.
-    pub(super) fn check_ports(&self) -> Result<(), Failure> {
+    pub(super) fn check_ports(&self) -> Outcome {
         let bus_port = |port: u16| self.bus_port(port).filter(|port| !ports::is_lent(*port));
         let of_node = |port: u16| {
             [Some(port), bus_port(port), self.plan.metrics_port(port), self.plan.forwarding_port(port)]
@@ -126,12 +122,12 @@ impl<'a> Nodes<'a> {
         if taken.is_empty() {
             return Ok(());
         }
-        Err(format!(
+        fail!(
             "these ports of 127.0.0.1 are in use by other programs: {}. Stop those (`ss -atnp` shows them), or choose \
              other ports with --port (a cluster made for other ports needs --dir too){}.",
             taken.join(", "),
             if self.plan.services.metrics_port == 0 { "" } else { " or --metrics-port" }
-        ))
+        )
     }
 
     /// The bus port in the configuration of a node.
@@ -150,7 +146,7 @@ impl<'a> Nodes<'a> {
         })
     }
 
-    pub(super) fn start_missing(&mut self, progress: &mut Progress) -> Result<(), Failure> {
+    pub(super) fn start_missing(&mut self, progress: &mut Progress) -> Outcome {
         for (index, port) in self.missing.clone().into_iter().enumerate() {
             progress.show("Starting the nodes", &format!("{index} of {} started", self.missing.len()));
             self.start(port)?;
@@ -158,7 +154,7 @@ impl<'a> Nodes<'a> {
         Ok(())
     }
 
-    fn start(&mut self, port: u16) -> Result<(), Failure> {
+    fn start(&mut self, port: u16) -> Outcome {
         // Other programs do not know the secret. But a node must agree with those that run.
         let wants_secret =
             if self.were_running { settings::has_secret(self.directory) } else { self.program.is_own };
@@ -183,8 +179,9 @@ impl<'a> Nodes<'a> {
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);
         let started = self.supervisor.start(port, command);
-        started
-            .map_err(|error| format!("cannot start {} as node {port}: {error}", self.program.path.display()))
+        started.map_err(|error| {
+            error!(Process, "cannot start {} as node {port}: {error}", self.program.path.display())
+        })
     }
 
     /// Waits until every started node answers, or has failed. Returns the failures.
@@ -192,7 +189,7 @@ impl<'a> Nodes<'a> {
         &mut self,
         progress: &mut Progress,
         interrupt: &mut Interrupt,
-    ) -> Result<Vec<Failure>, Failure> {
+    ) -> Outcome<Vec<Error>> {
         let mut failures = Vec::new();
         let start = Instant::now();
         let mut waiting = self.missing.clone();
@@ -236,8 +233,9 @@ impl<'a> Nodes<'a> {
         ended
     }
 
-    fn start_failure(&self, port: u16, how: &str) -> Failure {
-        format!(
+    fn start_failure(&self, port: u16, how: &str) -> Error {
+        error!(
+            Process,
             "node 127.0.0.1:{port} {how}. The end of its log, {}:\n\n{}\n\nAfter you have removed the cause, run `shoal up{}` \
              again (`--fresh` if this was its first start).",
             self.directory.log_path(port).display(),

@@ -5,6 +5,7 @@ use std::fmt;
 use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_planner::facts::Form;
 
+use crate::error::{Outcome, fail};
 use crate::options::{NODES_MAX, UpOptions};
 
 /// The difference between the port for plain clients and the client port of a node.
@@ -60,7 +61,7 @@ impl Services {
 
 impl Plan {
     /// Creates the plan of a new cluster or group.
-    pub(super) fn of(options: &UpOptions) -> Result<Self, String> {
+    pub(super) fn of(options: &UpOptions) -> Outcome<Self> {
         let port = options.port.unwrap_or(DEFAULT_PORT);
         let (nodes, replicas) = size(options);
         let plan =
@@ -81,26 +82,26 @@ impl Plan {
     ///
     /// # Errors
     /// The reason why the plan is impossible, and a possible alternative.
-    pub(super) fn new(port: u16, nodes: u16, replicas: u16) -> Result<Self, String> {
+    pub(super) fn new(port: u16, nodes: u16, replicas: u16) -> Outcome<Self> {
         let plan = Self { port, nodes, replicas, ..Self::default() };
         if nodes > NODES_MAX {
-            return Err(format!("--nodes {nodes} is more than the {NODES_MAX} that fit one machine."));
+            fail!("--nodes {nodes} is more than the {NODES_MAX} that fit one machine.");
         }
         if plan.primaries() < PRIMARIES_MIN {
             let needed = u32::from(PRIMARIES_MIN) * (u32::from(replicas) + 1);
-            return Err(format!(
+            fail!(
                 "{nodes} nodes with {replicas} replicas per primary make {} primaries; `shoal up` needs \
                  {PRIMARIES_MIN} at least. Use --nodes {needed} or more, or fewer --replicas.",
                 plan.primaries()
-            ));
+            );
         }
         let last = u32::from(port) + u32::from(nodes) - 1 + u32::from(BUS_PORT_OFFSET);
         if port == 0 || last > u32::from(u16::MAX) {
             let highest = u32::from(u16::MAX) - u32::from(BUS_PORT_OFFSET) - u32::from(nodes) + 1;
-            return Err(format!(
+            fail!(
                 "--port {port} leaves no room: each node uses its port and its port + {BUS_PORT_OFFSET}. \
                  Choose one from 1 to {highest}."
-            ));
+            );
         }
         Ok(plan)
     }
@@ -109,11 +110,11 @@ impl Plan {
     ///
     /// # Errors
     /// There are too few ports from this one on.
-    pub(super) fn with_sentinels(port: u16) -> Result<Self, String> {
+    pub(super) fn with_sentinels(port: u16) -> Outcome<Self> {
         let (nodes, replicas, sentinels) = (GROUP_REPLICAS + 1, GROUP_REPLICAS, GROUP_SENTINELS);
         let highest = u16::MAX - (nodes + sentinels - 1);
         if port == 0 || port > highest {
-            return Err(format!("--port {port} leaves no room. Choose one from 1 to {highest}."));
+            fail!("--port {port} leaves no room. Choose one from 1 to {highest}.");
         }
         Ok(Self { port, nodes, replicas, sentinels, ..Self::default() })
     }
@@ -122,14 +123,14 @@ impl Plan {
     ///
     /// # Errors
     /// No such cluster is possible with the same first port and the same number of replicas.
-    pub(super) fn resized(self, wanted: u16) -> Result<Self, String> {
+    pub(super) fn resized(self, wanted: u16) -> Outcome<Self> {
         let least = PRIMARIES_MIN * (self.replicas + 1);
         let most = NODES_MAX.min(u16::MAX - BUS_PORT_OFFSET - self.port + 1);
         if !(least..=most).contains(&wanted) {
-            return Err(format!(
+            fail!(
                 "{self} cannot change to {wanted} nodes. It needs {PRIMARIES_MIN} primaries, and two ports per node. \
                  Use --nodes {least} to {most}."
-            ));
+            );
         }
         Ok(Self { nodes: self.nodes.max(wanted), wanted_nodes: Some(wanted), ..self })
     }
@@ -143,10 +144,10 @@ impl Plan {
     ///
     /// # Errors
     /// The services are not possible with these nodes or ports.
-    pub(super) fn with_services(self, services: Services) -> Result<Self, String> {
+    pub(super) fn with_services(self, services: Services) -> Outcome<Self> {
         let plan = Self { services, ..self };
         if services.is_forwarding && !plan.is_cluster() {
-            return Err(format!("--forwarding needs a cluster, but this is {plan}."));
+            fail!("--forwarding needs a cluster, but this is {plan}.");
         }
         let (first, count) = (services.metrics_port, plan.nodes + plan.sentinels);
         let offsets = [
@@ -156,10 +157,10 @@ impl Plan {
         ];
         let overlaps = |(offset, is_used): (u16, bool)| is_used && first.abs_diff(plan.port + offset) < count;
         if first != 0 && (first.checked_add(count - 1).is_none() || offsets.into_iter().any(overlaps)) {
-            return Err(format!(
+            fail!(
                 "the metrics need {count} ports from {first} on, which must be below 65536 and differ from the other \
                  ports of the nodes. Choose another --metrics-port."
-            ));
+            );
         }
         Ok(plan)
     }
@@ -258,13 +259,13 @@ pub(super) mod tests {
 
     #[test]
     fn impossible_plans_say_what_to_do() {
-        assert!(Plan::new(30001, 4, 1).unwrap_err().contains("--nodes 6"));
-        assert!(Plan::new(30001, 6, 65535).unwrap_err().contains("--nodes"));
-        assert!(Plan::new(55531, 6, 1).unwrap_err().contains("1 to 55530"));
+        assert!(Plan::new(30001, 4, 1).unwrap_err().text.contains("--nodes 6"));
+        assert!(Plan::new(30001, 6, 65535).unwrap_err().text.contains("--nodes"));
+        assert!(Plan::new(55531, 6, 1).unwrap_err().text.contains("1 to 55530"));
         assert!(Plan::new(55530, 6, 1).is_ok());
         assert!(Plan::new(0, 6, 1).is_err());
         assert!(Plan::new(1, 1001, 1).is_err());
-        assert!(Plan::with_sentinels(65531).unwrap_err().contains("1 to 65530"));
+        assert!(Plan::with_sentinels(65531).unwrap_err().text.contains("1 to 65530"));
     }
 
     #[test]
@@ -273,7 +274,7 @@ pub(super) mod tests {
         let sizes = |wanted| plan.resized(wanted).map(|plan| (plan.nodes, plan.goal().nodes));
         assert_eq!((sizes(6), sizes(10)), (Ok((8, 6)), Ok((10, 10))));
         for wanted in [0, 5, 11, u16::MAX] {
-            assert!(sizes(wanted).unwrap_err().ends_with("Use --nodes 6 to 10."), "{wanted}");
+            assert!(sizes(wanted).unwrap_err().text.ends_with("Use --nodes 6 to 10."), "{wanted}");
         }
     }
 

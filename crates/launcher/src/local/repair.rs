@@ -16,7 +16,7 @@ use shoal_protocol::slot::SLOT_COUNT;
 use super::plan::Plan;
 use super::steps;
 use crate::connection::{call, connect, is_locked};
-use crate::error::Failure;
+use crate::error::{Outcome, fail};
 use crate::progress::{Interrupt, Progress};
 use crate::survey::{self, Answer, Role};
 
@@ -28,12 +28,12 @@ pub(super) fn repair(
     plan: &Plan,
     progress: &mut Progress,
     interrupt: &mut Interrupt,
-) -> Result<Vec<String>, Failure> {
+) -> Outcome<Vec<String>> {
     // During a change of size, empty nodes are new, and the change gives them their roles.
     let is_changing = plan.wanted_nodes.is_some();
     // The new nodes would otherwise form a cluster of their own.
     if is_changing && plan.ports().map(connect).any(is_locked) {
-        return Err("the nodes need a password. Give it in REDISCLI_AUTH".into());
+        fail!("the nodes need a password. Give it in REDISCLI_AUTH");
     }
     announce_bus_ports(&ask_all(plan));
     // This comes before strangers meet. A new node on the port of a lost one refuses its replicas only as long as it is a stranger.
@@ -169,7 +169,7 @@ fn strangers(all: &[Answer]) -> Vec<&Answer> {
 
 /// Replaces nodes that cannot come back, because another node has their port now. Their replicas take over, and all nodes forget
 /// them. Returns a sentence about each takeover.
-fn replace_lost(plan: &Plan, interrupt: &mut Interrupt) -> Result<Vec<String>, Failure> {
+fn replace_lost(plan: &Plan, interrupt: &mut Interrupt) -> Outcome<Vec<String>> {
     let all = ask_all(plan);
     let is_taken = |port: u16| all.iter().any(|answer| answer.port == port);
     let is_lost = |node: &&Node| match u16::try_from(node.port) {
@@ -190,7 +190,7 @@ fn replace_lost(plan: &Plan, interrupt: &mut Interrupt) -> Result<Vec<String>, F
 }
 
 /// Gives the slots of a lost node to its replica with the newest data. Returns a sentence about it, or `None` after a failure.
-fn take_over(lost: &Node, all: &[Answer], interrupt: &mut Interrupt) -> Result<Option<String>, Failure> {
+fn take_over(lost: &Node, all: &[Answer], interrupt: &mut Interrupt) -> Outcome<Option<String>> {
     let heirs = Vec::from_iter(all.iter().filter(|answer| answer.primary_id() == Some(&lost.id)));
     let Some(heir) = newest(&heirs) else { return Ok(None) };
     let owner = || heirs.iter().map(|heir| heir.port).find(|port| has_slots(*port));
@@ -219,7 +219,7 @@ fn newest<'a>(replicas: &[&'a Answer]) -> Option<&'a Answer> {
 }
 
 /// Makes an empty node a replica. Returns a sentence about it.
-fn make_replica(plan: &Plan, port: u16, interrupt: &mut Interrupt) -> Result<Option<String>, Failure> {
+fn make_replica(plan: &Plan, port: u16, interrupt: &mut Interrupt) -> Outcome<Option<String>> {
     let all = ask_all(plan);
     let primary = steps::primary_for(port, &all);
     let Some(primary) = all.iter().find(|answer| Some(answer.port) == primary) else { return Ok(None) };

@@ -22,7 +22,7 @@ use super::steps::{self, Resizing};
 use super::{added, configuration, files, manager};
 use crate::connection::{call, connect};
 use crate::directory::DataDirectory;
-use crate::error::Failure;
+use crate::error::{Error, Outcome, error, fail};
 use crate::options::UpOptions;
 use crate::progress::Interrupt;
 use crate::survey::Answer;
@@ -35,12 +35,12 @@ const STEPS_PER_NODE_MAX: u32 = 8;
 const SAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns the plan with the number of nodes that the options ask for as its goal. Changes nothing.
-pub(super) fn requested(directory: &DataDirectory, plan: Plan, options: &UpOptions) -> Result<Plan, Failure> {
+pub(super) fn requested(directory: &DataDirectory, plan: Plan, options: &UpOptions) -> Outcome<Plan> {
     let Some(wanted) = options.nodes.filter(|wanted| *wanted != plan.goal().nodes) else { return Ok(plan) };
     let changed = plan.resized(wanted)?;
     let refuse = |obstacle: String, advice: &str| match plan.wanted_nodes {
-        Some(_) => Err(format!("{obstacle}. {}", reminder(directory, &plan).trim_end())),
-        None => Err(format!("{obstacle}. {advice}")),
+        Some(_) => fail!("{obstacle}. {}", reminder(directory, &plan).trim_end()),
+        None => fail!("{obstacle}. {advice}"),
     };
     if let Some(node) = added::find(directory, &plan).first() {
         let obstacle = format!("the cluster has the node {node}, which `shoal up` does not manage");
@@ -56,7 +56,7 @@ pub(super) fn requested(directory: &DataDirectory, plan: Plan, options: &UpOptio
 }
 
 /// Asks the user, if `changed` removes nodes that `saved` keeps. Returns an error unless the answer is yes.
-pub(super) fn confirm(saved: &Plan, changed: &Plan, options: &UpOptions) -> Result<(), Failure> {
+pub(super) fn confirm(saved: &Plan, changed: &Plan, options: &UpOptions) -> Outcome {
     let goal = changed.goal();
     if options.yes || goal.nodes >= saved.goal().nodes {
         return Ok(());
@@ -68,14 +68,14 @@ pub(super) fn confirm(saved: &Plan, changed: &Plan, options: &UpOptions) -> Resu
         leaving.join(", ")
     );
     if !io::stdin().is_terminal() {
-        return Err(format!("{effect} Add --yes to confirm this. Nothing was changed."));
+        fail!("{effect} Add --yes to confirm this. Nothing was changed.");
     }
     let _ = write!(io::stderr(), "{effect} Continue? [y/N] ");
     let mut answer = String::new();
     let _ = io::stdin().read_line(&mut answer);
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err("nothing was changed.".into()),
+        _ => fail!("nothing was changed."),
     }
 }
 
@@ -91,7 +91,7 @@ pub(super) fn reminder(directory: &DataDirectory, plan: &Plan) -> String {
 }
 
 /// Carries out steps until the cluster matches the goal of the plan.
-pub(super) fn finish(launch: &mut Launch<'_>) -> Result<(), Failure> {
+pub(super) fn finish(launch: &mut Launch<'_>) -> Outcome {
     let mut attempts = 0;
     let mut is_balanced = false;
     for _ in 0..u32::from(launch.plan.nodes) * STEPS_PER_NODE_MAX {
@@ -107,11 +107,11 @@ pub(super) fn finish(launch: &mut Launch<'_>) -> Result<(), Failure> {
             Err(_) => attempts += 1,
         }
     }
-    Err("the roles of the nodes keep changing".into())
+    fail!(Cluster, "the roles of the nodes keep changing")
 }
 
 /// Carries out the next step, and returns it.
-fn advance(launch: &mut Launch<'_>, is_balanced: bool) -> Result<Option<Resizing>, Failure> {
+fn advance(launch: &mut Launch<'_>, is_balanced: bool) -> Outcome<Option<Resizing>> {
     let members = settle(launch)?;
     let Some(step) = steps::next(&launch.plan.goal(), &members, is_balanced)? else { return Ok(None) };
     match step {
@@ -146,13 +146,13 @@ fn advance(launch: &mut Launch<'_>, is_balanced: bool) -> Result<Option<Resizing
 }
 
 /// Waits until the cluster is healthy, no slot moves, and all nodes agree. Returns their answers.
-fn settle(launch: &mut Launch<'_>) -> Result<Vec<Answer>, Failure> {
+fn settle(launch: &mut Launch<'_>) -> Outcome<Vec<Answer>> {
     let plan = launch.plan;
     // An interrupted removal comes first, because a durable shard may wait for the stopped member.
     forget_removed(launch)?;
     manager::end_migrations(&plan)?;
     if let (_, Some(problem)) = launch.wait_until_healthy()? {
-        return Err(format!("the cluster is not healthy: {problem}"));
+        fail!(Cluster, "the cluster is not healthy: {problem}");
     }
     let mut all = Vec::new();
     let have_agreed = || {
@@ -162,13 +162,13 @@ fn settle(launch: &mut Launch<'_>) -> Result<Vec<Answer>, Failure> {
     wait(launch, have_agreed, "the nodes do not agree about their members, roles and slots")?;
     if all.iter().any(|answer| answer.facts.open_slots > 0) {
         manager::close_slots(launch.directory, &plan)?;
-        return Err("a slot is open".into());
+        fail!(Cluster, "a slot is open");
     }
     Ok(all)
 }
 
 /// Writes a snapshot, unless the node has no save points.
-fn save_snapshot(port: u16, interrupt: &mut Interrupt) -> Result<(), Failure> {
+fn save_snapshot(port: u16, interrupt: &mut Interrupt) -> Outcome {
     let points = connect(port).and_then(|mut client| client.run(&["CONFIG", "GET", "save"]));
     let points = points.map_err(|error| refused(port, "CONFIG GET save", &error))?;
     if points.field("save").and_then(|points| points.as_bytes()).is_some_and(<[u8]>::is_empty) {
@@ -187,16 +187,16 @@ fn save_snapshot(port: u16, interrupt: &mut Interrupt) -> Result<(), Failure> {
         info_field(&info, "rdb_bgsave_in_progress") != Some("1")
     })?;
     if !has_ended || info_field(&info, "rdb_last_bgsave_status") != Some("ok") {
-        return Err(format!("127.0.0.1:{port} cannot write a snapshot"));
+        fail!(Cluster, "127.0.0.1:{port} cannot write a snapshot");
     }
     Ok(())
 }
 
 /// Stops the last node, and takes it out of the plan and the cluster.
-fn remove(launch: &mut Launch<'_>, port: u16) -> Result<(), Failure> {
+fn remove(launch: &mut Launch<'_>, port: u16) -> Outcome {
     launch.show(&format!("Removing 127.0.0.1:{port}"));
     if !launch.nodes.supervisor.stop(&[port], false).is_empty() {
-        return Err(format!("node 127.0.0.1:{port} does not stop"));
+        fail!(Process, "node 127.0.0.1:{port} does not stop");
     }
     // A failover may have promoted the node just before it stopped.
     let rest = Plan { nodes: launch.plan.nodes - 1, ..launch.plan };
@@ -205,14 +205,14 @@ fn remove(launch: &mut Launch<'_>, port: u16) -> Result<(), Failure> {
     if all.len() < usize::from(rest.nodes)
         || known.any(|node| node.port == i64::from(port) && !node.slots.is_empty())
     {
-        return Err(format!("the cluster has changed while 127.0.0.1:{port} stopped"));
+        fail!(Cluster, "the cluster has changed while 127.0.0.1:{port} stopped");
     }
     launch.save(rest)?;
     forget_removed(launch)
 }
 
 /// Makes all nodes forget the node that has left the plan last, and moves its directory away.
-fn forget_removed(launch: &mut Launch<'_>) -> Result<(), Failure> {
+fn forget_removed(launch: &mut Launch<'_>) -> Outcome {
     let Launch { directory, plan, .. } = *launch;
     let port = plan.port + plan.nodes;
     if !configuration::is_node(directory, &port.to_string()) || directory.process(port).is_some() {
@@ -228,8 +228,8 @@ fn forget_removed(launch: &mut Launch<'_>) -> Result<(), Failure> {
     files::set_aside(directory, port)
 }
 
-fn wait(launch: &mut Launch<'_>, is_done: impl FnMut() -> bool, complaint: &str) -> Result<(), Failure> {
-    if launch.interrupt.wait_until(STEP_TIMEOUT, is_done)? { Ok(()) } else { Err(complaint.into()) }
+fn wait(launch: &mut Launch<'_>, is_done: impl FnMut() -> bool, complaint: &str) -> Outcome {
+    if launch.interrupt.wait_until(STEP_TIMEOUT, is_done)? { Ok(()) } else { fail!(Cluster, "{complaint}") }
 }
 
 /// Whether each node knows exactly these nodes, with the roles and slots that they report themselves.
@@ -245,10 +245,10 @@ fn agree(all: &[Answer]) -> bool {
     })
 }
 
-fn order(port: u16, words: &[&str]) -> Result<String, Failure> {
+fn order(port: u16, words: &[&str]) -> Outcome<String> {
     call(port, words).map_err(|error| refused(port, &words.join(" "), &error))
 }
 
-fn refused(port: u16, command: &str, error: &ClientError) -> Failure {
-    format!("node 127.0.0.1:{port} refuses `{command}`: {error}")
+fn refused(port: u16, command: &str, error: &ClientError) -> Error {
+    error!(Cluster, "node 127.0.0.1:{port} refuses `{command}`: {error}")
 }

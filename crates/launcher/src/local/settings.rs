@@ -11,13 +11,13 @@ use shoal_system::disk::{SystemDisk, replace, replace_private};
 use super::configuration;
 use super::plan::Plan;
 use crate::directory::{COMMON_FILE, DataDirectory};
-use crate::error::Failure;
+use crate::error::{OrFail, Outcome};
 
 pub(super) const SECRET_FILE: &str = "shoal.secret";
 const METRICS_FILE: &str = "shoal.metrics";
 
 /// Creates the file with a random `cluster-secret`, unless it exists.
-pub(super) fn provide_secret(directory: &DataDirectory, is_required: bool) -> Result<(), Failure> {
+pub(super) fn provide_secret(directory: &DataDirectory, is_required: bool) -> Outcome {
     if directory.path(SECRET_FILE).exists() {
         return Ok(());
     }
@@ -36,12 +36,7 @@ pub(super) fn has_secret(directory: &DataDirectory) -> bool {
 }
 
 /// Writes the settings of a node before its start.
-pub(super) fn write(
-    directory: &DataDirectory,
-    plan: &Plan,
-    port: u16,
-    wants_secret: bool,
-) -> Result<(), Failure> {
+pub(super) fn write(directory: &DataDirectory, plan: &Plan, port: u16, wants_secret: bool) -> Outcome {
     let mut common = String::new();
     if plan.services.is_forwarding {
         provide_secret(directory, false)?;
@@ -56,7 +51,7 @@ pub(super) fn write(
 }
 
 /// `name` is relative to the directory of the node, because `include` would read `[` in a path as a pattern.
-fn include(directory: &DataDirectory, port: u16, name: &str, lines: &str) -> Result<(), Failure> {
+fn include(directory: &DataDirectory, port: u16, name: &str, lines: &str) -> Outcome {
     let line = format!("include {name}");
     let config = fs::read(directory.config_path(port)).unwrap_or_default();
     let is_included = String::from_utf8_lossy(&config).lines().any(|other| other.trim() == line);
@@ -64,8 +59,7 @@ fn include(directory: &DataDirectory, port: u16, name: &str, lines: &str) -> Res
     let old = fs::read_to_string(&path).ok();
     let text = format!("# `shoal up` replaces this file.\n{lines}");
     if old.map_or(is_included || !lines.is_empty(), |old| old != text) {
-        replace(&SystemDisk, &path, text.as_bytes())
-            .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        replace(&SystemDisk, &path, text.as_bytes()).or_fail(format!("cannot write {}", path.display()))?;
     }
     if is_included || lines.is_empty() {
         Ok(())

@@ -8,7 +8,7 @@ use shoal_system::disk::{SystemDisk, replace};
 
 use super::plan::{Plan, Services};
 use crate::directory::{DataDirectory, STATE_FILE};
-use crate::error::Failure;
+use crate::error::{Outcome, error, fail};
 
 /// The version of the state file of a cluster.
 const CLUSTER_VERSION: u64 = 1;
@@ -19,16 +19,17 @@ const GROUP_VERSION: u64 = 2;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct State {
     /// The plan, or the reason why the saved one is impossible.
-    pub plan: Result<Plan, Failure>,
+    pub plan: Outcome<Plan>,
     /// Whether the nodes have formed a cluster.
     pub is_formed: bool,
 }
 
 /// Loads the state of the cluster. `None` without a state file.
-pub(super) fn load(directory: &DataDirectory) -> Result<Option<State>, Failure> {
+pub(super) fn load(directory: &DataDirectory) -> Outcome<Option<State>> {
     match fs::read_to_string(directory.path(STATE_FILE)) {
         Ok(text) => decode(&text).map(Some).ok_or_else(|| {
-            format!(
+            error!(
+                File,
                 "{}/{STATE_FILE} cannot be read (another version?). Run `shoal up --fresh{}` to erase the \
                  cluster, or choose another directory with --dir.",
                 directory.shown(),
@@ -36,19 +37,19 @@ pub(super) fn load(directory: &DataDirectory) -> Result<Option<State>, Failure> 
             )
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("cannot read {}/{STATE_FILE}: {error}", directory.shown())),
+        Err(error) => fail!(File, "cannot read {}/{STATE_FILE}: {error}", directory.shown()),
     }
 }
 
 /// Loads the state of the cluster. Returns an error if there is none.
-pub(super) fn existing(directory: &DataDirectory) -> Result<State, Failure> {
+pub(super) fn existing(directory: &DataDirectory) -> Outcome<State> {
     load(directory)?.ok_or_else(|| {
-        format!("{} has no cluster. `shoal up{}` creates one.", directory.shown(), directory.option())
+        error!("{} has no cluster. `shoal up{}` creates one.", directory.shown(), directory.option())
     })
 }
 
 /// Writes the state file atomically. After a crash the file contains the old or the new state.
-pub(super) fn save(directory: &DataDirectory, plan: &Plan, is_formed: bool) -> Result<(), Failure> {
+pub(super) fn save(directory: &DataDirectory, plan: &Plan, is_formed: bool) -> Outcome {
     directory.write(STATE_FILE, |path| replace(&SystemDisk, path, encode(plan, is_formed).as_bytes()))
 }
 

@@ -9,6 +9,7 @@ use shoal_planner::{Goal, Layout, Next, Node, Place, Role, Step};
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::plan::Plan;
+use crate::error::{Outcome, fail};
 use crate::layout::{self, Source};
 use crate::survey::{Answer, NodeReport};
 
@@ -36,7 +37,7 @@ pub(super) enum Resizing {
 ///
 /// # Errors
 /// The planner's reason why no step is possible.
-pub(super) fn next(plan: &Plan, members: &[Answer], is_balanced: bool) -> Result<Option<Resizing>, String> {
+pub(super) fn next(plan: &Plan, members: &[Answer], is_balanced: bool) -> Outcome<Option<Resizing>> {
     let leaving = members.iter().filter(|member| !plan.has(member.port));
     let goal = Goal {
         shards: plan.primaries().into(),
@@ -61,8 +62,8 @@ pub(super) fn next(plan: &Plan, members: &[Answer], is_balanced: bool) -> Result
         Next::Step(Step::Replicate { replica, primary }, _) => detach(&present, &[primary])
             .unwrap_or(replicate(follower(&replica.id).unwrap_or(replica), primary)),
         Next::Step(Step::MoveSlots { .. }, _) => balance(&present, &owners),
-        Next::Step(step, _) => return Err(format!("`shoal up` cannot take this step: {step}")),
-        Next::Wait(obstacle) => return Err(obstacle.to_string().trim_end_matches('.').to_owned()),
+        Next::Step(step, _) => fail!(Cluster, "`shoal up` cannot take this step: {step}"),
+        Next::Wait(obstacle) => fail!(Cluster, "{}", obstacle.to_string().trim_end_matches('.')),
         Next::Reached if !is_balanced => balance(&present, &owners),
         Next::Reached => {
             let Some(last) = leaving.max_by_key(|member| member.port) else { return Ok(None) };
