@@ -1,5 +1,6 @@
 //! The data directory of the nodes of this machine. Each node has a directory there, with its port as the name.
 
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -59,11 +60,6 @@ impl DataDirectory {
 
     pub(crate) fn mode(&self) -> Mode {
         self.mode
-    }
-
-    /// The path to show in messages.
-    pub(crate) fn shown(&self) -> std::path::Display<'_> {
-        self.shown.display()
     }
 
     /// The option that selects this directory, with a leading space. Empty for the default one of a local cluster.
@@ -133,6 +129,13 @@ impl DataDirectory {
 
     /// Changes a file in this directory with `write`, and names the file in an error.
     pub(crate) fn write<T>(&self, name: &str, write: impl FnOnce(&Path) -> io::Result<T>) -> Outcome<T> {
-        write(&self.path(name)).or_fail(format!("cannot write {}/{name}", self.shown()))
+        write(&self.path(name)).or_fail(format!("cannot write {self}/{name}"))
+    }
+}
+
+/// The path as the user wrote it.
+impl fmt::Display for DataDirectory {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.shown.display().fmt(formatter)
     }
 }

@@ -18,7 +18,8 @@ mod supervisor;
 mod survey;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+
+use shoal_terminal::err;
 
 pub use create_cluster::{create_cluster_main, script as create_cluster_script};
 use error::{Outcome, fail};
@@ -63,7 +64,7 @@ fn run<T>(command: &str, options: Result<T, i32>, body: fn(&T) -> Outcome<i32>) 
     match options.map(|options| body(&options)) {
         Ok(Ok(code)) | Err(code) => code,
         Ok(Err(failure)) => {
-            let _ = writeln!(io::stderr(), "shoal {command}: {failure}");
+            err!("shoal {command}: {failure}");
             1
         }
     }

@@ -39,7 +39,7 @@ impl Report {
             Some(_) => "degraded",
         };
         json!({
-            "directory": directory.shown().to_string(),
+            "directory": directory.to_string(),
             "name": self.layout.name(),
             "state": state,
             "reason": self.reason,

@@ -31,7 +31,7 @@ impl Home {
         options: &UpOptions,
         directives: Vec<u8>,
     ) -> Outcome<(Self, Vec<u16>)> {
-        let path = std::env::current_dir().or_fail(format!("cannot find {}", directory.shown()))?;
+        let path = std::env::current_dir().or_fail(format!("cannot find {directory}"))?;
         let lock = Some(lock(directory)?);
         let ports = machine::prepare(directory, options, &directives)?;
         Ok((Self { path, directives, lock }, ports))
@@ -54,7 +54,7 @@ impl Home {
         self.lock = None;
         self.lock = Some(lock(directory)?);
         machine::prepare(directory, options, &self.directives)?;
-        say(&format!("{} was deleted while its nodes were running.\n", directory.shown()));
+        say(&format!("{directory} was deleted while its nodes were running.\n"));
         Ok(())
     }
 }
@@ -67,8 +67,7 @@ pub(super) fn lock(directory: &DataDirectory) -> Outcome<Lock> {
     let is_free = || !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
     if wait_for("the lock", LOCK_TIMEOUT, is_free).is_err() {
         fail!(
-            "the nodes in {} are running already. `shoal status{}` shows them.",
-            directory.shown(),
+            "the nodes in {directory} are running already. `shoal status{}` shows them.",
             directory.option()
         );
     }

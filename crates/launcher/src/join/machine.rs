@@ -62,8 +62,7 @@ pub(super) fn prepare(
     for port in settings::ports(options) {
         if let Some(original) = original_of(directory, port) {
             fail!(
-                "{}/{port} is a copy of the node on port {original}. Move it away; a new node starts empty.",
-                directory.shown()
+                "{directory}/{port} is a copy of the node on port {original}. Move it away; a new node starts empty."
             );
         }
         directory.write(&port.to_string(), |path| fs::create_dir_all(path))?;
@@ -137,7 +136,7 @@ pub(super) fn replies(directory: &DataDirectory, port: u16) -> bool {
 
 /// The end of the log of a node, with its path.
 pub(super) fn log_end(directory: &DataDirectory, port: u16) -> String {
-    format!("The end of {}/{port}/log:\n{}", directory.shown(), directory.log_end(port, LOG_END_LINES))
+    format!("The end of {directory}/{port}/log:\n{}", directory.log_end(port, LOG_END_LINES))
 }
 
 /// Records that a node, if it still runs under an earlier supervisor, lacks the new values of these directives.

@@ -93,7 +93,7 @@ pub(crate) fn down(options: &DirectoryOptions) -> Outcome<i32> {
     let directory = DataDirectory::enter(&options.directory)?;
     let status = Status::of_cluster(&directory);
     if status.is_stopped() {
-        say(&format!("No node in {} was running.\n{}", directory.shown(), stop::strangers(&directory)));
+        say(&format!("No node in {directory} was running.\n{}", stop::strangers(&directory)));
         return Ok(0);
     }
     stop::warn(&status);

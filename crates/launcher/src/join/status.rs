@@ -156,7 +156,7 @@ impl Status {
 /// The output of `shoal status`. The last line has the verdict.
 pub(super) fn text(directory: &DataDirectory, report: &Report) -> String {
     if report.is_stopped {
-        return format!("No node in {} is running.\n", directory.shown());
+        return format!("No node in {directory} is running.\n");
     }
     let Report { nodes, layout, verdict, .. } = report;
     let remarks: String = verdict.remarks.iter().map(Remark::to_string).collect();

@@ -1,11 +1,12 @@
 //! Stops the supervisor and the nodes of this machine, and says what that waits for.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use shoal_client::wait_for;
+use shoal_terminal::err;
 
 use super::status::Status;
 use super::{home, machine};
@@ -24,8 +25,7 @@ const NEWS_INTERVAL: Duration = Duration::from_secs(5);
 /// Warns if the cluster cannot do without this machine. It is not a refusal, because scripts stop all machines in turn.
 pub(super) fn warn(status: &Status) {
     if let Some(harm) = status.harm_of_stop() {
-        let _ = writeln!(
-            io::stderr(),
+        err!(
             "Warning: The cluster cannot serve all keys without this machine, because {harm}. Requests fail until \
              enough nodes run again."
         );
@@ -99,7 +99,7 @@ pub(super) fn nodes(directory: &DataDirectory, supervisor: &mut Supervisor<'_>, 
         }
     }
     if left.is_empty() {
-        say(&format!("The nodes of this machine have stopped. The data stays in {}.\n", directory.shown()));
+        say(&format!("The nodes of this machine have stopped. The data stays in {directory}.\n"));
         return Ok(0);
     }
     let describe = |Left { port, process, refusal }: &Left| {

@@ -16,7 +16,7 @@ pub(super) fn make(directory: &DataDirectory) -> Outcome {
     let path = directory.path(TLS_DIRECTORY);
     let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let made = fs::create_dir_all(&path).and_then(|()| shoal_tls::make_certificates(&path, "shoal", &hosts));
-    made.map(drop).or_fail(format!("cannot make certificates in {}", directory.shown()))
+    made.map(drop).or_fail(format!("cannot make certificates in {directory}"))
 }
 
 /// The certificates of a cluster with TLS.
@@ -27,7 +27,7 @@ pub(super) fn find(directory: &DataDirectory) -> Option<MadeFiles> {
 /// The options for clients of a cluster with TLS, with a leading space.
 pub(super) fn client_options(directory: &DataDirectory) -> String {
     let Some(_) = find(directory) else { return String::new() };
-    format!(" --tls --cacert {}/{TLS_DIRECTORY}/ca.crt", directory.shown())
+    format!(" --tls --cacert {directory}/{TLS_DIRECTORY}/ca.crt")
 }
 
 /// Uses TLS for the connections of this program, if the nodes do.

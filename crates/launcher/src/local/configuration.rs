@@ -55,9 +55,8 @@ pub(super) fn restore(directory: &DataDirectory, plan: &Plan) -> Outcome {
     };
     if let Some(gone) = gone {
         fail!(
-            "in {}, {gone} is missing, so the data cannot be used. Restore the files from a copy, or run \
+            "in {directory}, {gone} is missing, so the data cannot be used. Restore the files from a copy, or run \
              `shoal up --fresh{}` to erase everything and begin again.",
-            directory.shown(),
             directory.option()
         );
     }
@@ -120,7 +119,7 @@ fn prepare_node(
         fs::write(&temporary, config_text(directory, plan, port, role) + level)?;
         fs::rename(temporary, directory.config_path(port))
     };
-    write().or_fail(format!("cannot make {}/{port}", directory.shown()))
+    write().or_fail(format!("cannot make {directory}/{port}"))
 }
 
 /// `role` replaces the lines that a node of a group has at its first start.

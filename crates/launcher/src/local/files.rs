@@ -20,13 +20,12 @@ pub(super) fn lock(directory: &DataDirectory) -> Outcome<Lock> {
         File::create(directory.path(LOCK_FILE))
     };
     let file = open().map_err(|error| {
-        error!(File, "cannot write to {}: {error}. Choose another directory with --dir.", directory.shown())
+        error!(File, "cannot write to {directory}: {error}. Choose another directory with --dir.")
     })?;
     match file.try_lock() {
         Ok(()) | Err(TryLockError::Error(_)) => Ok(Lock(file)),
         Err(TryLockError::WouldBlock) => fail!(
-            "another `shoal up` is at work in {}. Wait for it, or choose another directory with --dir.",
-            directory.shown()
+            "another `shoal up` is at work in {directory}. Wait for it, or choose another directory with --dir."
         ),
     }
 }
@@ -39,15 +38,13 @@ pub(super) fn must_be_unused(directory: &DataDirectory) -> Outcome {
     }
     if names.iter().any(|name| configuration::is_node(directory, name)) {
         fail!(
-            "{} is half made: it holds nodes but no {STATE_FILE}. Run `shoal up --fresh{}` to erase them and \
+            "{directory} is half made: it holds nodes but no {STATE_FILE}. Run `shoal up --fresh{}` to erase them and \
              begin again, or choose another directory with --dir.",
-            directory.shown(),
             directory.option()
         );
     }
     fail!(
-        "{} holds files that are not shoal's ({}). Choose another directory with --dir.",
-        directory.shown(),
+        "{directory} holds files that are not shoal's ({}). Choose another directory with --dir.",
         names.join(", ")
     )
 }
@@ -61,7 +58,7 @@ pub(super) fn set_aside(directory: &DataDirectory, port: u16) -> Outcome {
         let place = places.find(|place| !place.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
         fs::rename(directory.node_path(port), place)
     };
-    rename().or_fail(format!("cannot move {}/{port} to {}", directory.shown(), removed.display()))
+    rename().or_fail(format!("cannot move {directory}/{port} to {}", removed.display()))
 }
 
 /// Deletes the nodes, also removed ones, the certificates and the state file. Other files stay.

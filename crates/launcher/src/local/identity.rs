@@ -43,7 +43,7 @@ pub(super) fn set_aside_lost(
     let mut done = Vec::new();
     for &port in stopped.iter().filter(|port| !sound.contains_key(port) && is_replaceable(**port, &sound)) {
         let moved = set_aside(&directory.node_path(port))
-            .or_fail(format!("cannot move the files in {}/{port}", directory.shown()))?;
+            .or_fail(format!("cannot move the files in {directory}/{port}"))?;
         done.extend(moved.map(|place| {
             format!(
                 "127.0.0.1:{port} had no valid nodes.conf of its own. Its old files are in {}.",

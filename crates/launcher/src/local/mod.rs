@@ -32,8 +32,9 @@ mod state;
 mod status;
 mod steps;
 
-use std::io::{self, Write};
 use std::time::Duration;
+
+use shoal_terminal::err;
 
 use crate::directory::DataDirectory;
 use crate::error::{Error, ErrorKind, Outcome, error, fail};
@@ -122,7 +123,7 @@ pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
 
 fn warn(remarks: impl IntoIterator<Item = String>) {
     for remark in remarks {
-        let _ = writeln!(io::stderr(), "shoal up: {remark}");
+        err!("shoal up: {remark}");
     }
 }
 
@@ -206,7 +207,7 @@ fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Outcome<Started> {
         (nodes::survey(launch.directory, &launch.plan), None)
     };
     if let Some(problem) = &problem {
-        let directory = launch.directory.shown();
+        let directory = launch.directory;
         let text = format!("the cluster is not healthy: {problem}. The logs are {directory}/PORT/log.");
         if !is_formed {
             fail!(Cluster, "{text}");
@@ -224,27 +225,24 @@ fn continue_with(directory: &DataDirectory, state: State, options: &UpOptions) -
     let plan = state.plan?;
     if !plan.fits(options) {
         fail!(
-            "{} holds {plan}. Run `shoal up{}` without {}--replicas, --sentinel and --port to start it again, \
+            "{directory} holds {plan}. Run `shoal up{}` without {}--replicas, --sentinel and --port to start it again, \
              `shoal up --fresh …` to erase it, or choose another directory with --dir.",
-            directory.shown(),
             directory.option(),
             if plan.is_cluster() { "" } else { "--nodes, " }
         );
     }
     if options.tls && certificates::find(directory).is_none() {
         fail!(
-            "the cluster in {} does not use TLS. `shoal up --tls --fresh{}` erases it and creates one that does.",
-            directory.shown(),
+            "the cluster in {directory} does not use TLS. `shoal up --tls --fresh{}` erases it and creates one that does.",
             directory.option()
         );
     }
     if options.durable && !plan.is_durable {
         fail!(
-            "{shown} was created without --durable. To keep its data, add `durability disk` to {shown}/PORT/redis.conf \
+            "{directory} was created without --durable. To keep its data, add `durability disk` to {directory}/PORT/redis.conf \
              of each server, and start it again without --durable. `shoal up --durable --fresh{}{}` erases it and begins again.",
             if plan.is_cluster() { "" } else { " --sentinel" },
-            directory.option(),
-            shown = directory.shown()
+            directory.option()
         );
     }
     configuration::restore(directory, &plan)?;
@@ -253,9 +251,8 @@ fn continue_with(directory: &DataDirectory, state: State, options: &UpOptions) -
 
 fn half_made(directory: &DataDirectory) -> Error {
     error!(
-        "{} is half made: an earlier `shoal up` did not get as far as a cluster. There is nothing to lose: run \
+        "{directory} is half made: an earlier `shoal up` did not get as far as a cluster. There is nothing to lose: run \
          `shoal up --fresh{}` to begin again.",
-        directory.shown(),
         directory.option()
     )
 }
@@ -268,8 +265,7 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Outcome {
         return Ok(());
     }
     fail!(
-        "the cluster in {} is running. Stop it with `shoal down{}` before you erase it with --fresh.",
-        directory.shown(),
+        "the cluster in {directory} is running. Stop it with `shoal down{}` before you erase it with --fresh.",
         directory.option()
     )
 }
@@ -280,15 +276,14 @@ fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) 
         let report = report(directory, plan, nodes::survey(directory, plan));
         say(&status::overview(plan, &report));
         say(&status::services(directory, plan));
-        say(&format!("The cluster in {} was running already.\n", directory.shown()));
+        say(&format!("The cluster in {directory} was running already.\n"));
         if report.reason.is_some() {
             say(&status::summary(directory, plan, &report));
         }
         return Ok(0);
     }
     fail!(
-        "the cluster in {} is running already. `shoal status{option}` shows it, `shoal down{option}` stops it.",
-        directory.shown(),
+        "the cluster in {directory} is running already. `shoal status{option}` shows it, `shoal down{option}` stops it.",
         option = directory.option()
     )
 }
@@ -340,7 +335,7 @@ pub(crate) fn down(options: &DirectoryOptions) -> Outcome<i32> {
         console::stop(&directory);
         let others = added::still_running(&added::find(&directory, &plan));
         let whose = if others.is_empty() { "of the cluster" } else { "of `shoal up`" };
-        say(&format!("No node {whose} in {} is running.\n{others}", directory.shown()));
+        say(&format!("No node {whose} in {directory} is running.\n{others}"));
         return Ok(0);
     }
     Ok(finish(&directory, &plan, &mut Supervisor::new(&directory), options.force))
@@ -357,8 +352,7 @@ fn finish(directory: &DataDirectory, plan: &Plan, supervisor: &mut Supervisor, f
         let others = added::still_running(&added);
         let which = if others.is_empty() { "All nodes" } else { "The nodes of `shoal up`" };
         say(&format!(
-            "{which} have stopped. The data stays in {}; `shoal up{}` starts the cluster again with this data.\n{others}",
-            directory.shown(),
+            "{which} have stopped. The data stays in {directory}; `shoal up{}` starts the cluster again with this data.\n{others}",
             directory.option()
         ));
         return 0;
@@ -373,7 +367,7 @@ fn finish(directory: &DataDirectory, plan: &Plan, supervisor: &mut Supervisor, f
             ),
             None => format!("; see {}. `kill -9 {process}` ends it without saving.", log.display()),
         };
-        let _ = writeln!(io::stderr(), "Node 127.0.0.1:{port} (pid {process}) does not stop{reason}");
+        err!("Node 127.0.0.1:{port} (pid {process}) does not stop{reason}");
     }
     1
 }

@@ -47,10 +47,7 @@ pub(super) fn requested(directory: &DataDirectory, plan: Plan, options: &UpOptio
         return refuse(obstacle, "Remove that node first, or change the cluster with `shoal cli --cluster`.");
     }
     if let Some(port) = changed.ports().find(|port| !plan.has(*port) && directory.node_path(*port).exists()) {
-        return refuse(
-            format!("a new node needs {}/{port}, which exists already", directory.shown()),
-            "Move it away.",
-        );
+        return refuse(format!("a new node needs {directory}/{port}, which exists already"), "Move it away.");
     }
     Ok(changed)
 }

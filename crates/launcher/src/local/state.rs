@@ -30,22 +30,20 @@ pub(super) fn load(directory: &DataDirectory) -> Outcome<Option<State>> {
         Ok(text) => decode(&text).map(Some).ok_or_else(|| {
             error!(
                 File,
-                "{}/{STATE_FILE} cannot be read (another version?). Run `shoal up --fresh{}` to erase the \
+                "{directory}/{STATE_FILE} cannot be read (another version?). Run `shoal up --fresh{}` to erase the \
                  cluster, or choose another directory with --dir.",
-                directory.shown(),
                 directory.option()
             )
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => fail!(File, "cannot read {}/{STATE_FILE}: {error}", directory.shown()),
+        Err(error) => fail!(File, "cannot read {directory}/{STATE_FILE}: {error}"),
     }
 }
 
 /// Loads the state of the cluster. Returns an error if there is none.
 pub(super) fn existing(directory: &DataDirectory) -> Outcome<State> {
-    load(directory)?.ok_or_else(|| {
-        error!("{} has no cluster. `shoal up{}` creates one.", directory.shown(), directory.option())
-    })
+    load(directory)?
+        .ok_or_else(|| error!("{directory} has no cluster. `shoal up{}` creates one.", directory.option()))
 }
 
 /// Writes the state file atomically. After a crash the file contains the old or the new state.
