@@ -39,6 +39,12 @@ pub(crate) fn call(port: u16, words: &[&str]) -> Result<String, ClientError> {
     connect(port)?.text(words)
 }
 
+/// The value of a directive in a running node.
+pub(crate) fn directive_at(node: &mut Client, name: &str) -> Result<Vec<u8>, ClientError> {
+    let reply = node.run(&["CONFIG", "GET", name])?;
+    Ok(reply.field(name).and_then(|value| value.as_bytes()).ok_or(ClientError::UnexpectedReply)?.to_vec())
+}
+
 pub(crate) fn password() -> Option<Vec<u8>> {
     std::env::var_os("REDISCLI_AUTH").map(OsString::into_encoded_bytes)
 }

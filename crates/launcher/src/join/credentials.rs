@@ -7,7 +7,7 @@ use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::SecretText;
 
 use super::machine;
-use crate::connection::connect_own;
+use crate::connection::{connect_own, directive_at};
 use crate::directory::DataDirectory;
 use crate::error::Outcome;
 use crate::progress::say;
@@ -34,7 +34,8 @@ pub(super) fn review(directory: &DataDirectory, password_file: Option<&Path>) ->
         machine::save_directive(directory, PASSWORD, &quote(&password))?;
     }
     for name in SECRETS {
-        let mut values: Vec<Vec<u8>> = nodes.iter_mut().filter_map(|node| value_at(node, name)).collect();
+        let mut values: Vec<Vec<u8>> =
+            nodes.iter_mut().filter_map(|node| directive_at(node, name).ok()).collect();
         values.dedup();
         if let [value] = &values[..]
             && is_new(name, value)
@@ -50,8 +51,4 @@ pub(super) fn review(directory: &DataDirectory, password_file: Option<&Path>) ->
 fn read_again(file: &Path) -> Option<Vec<u8>> {
     let bytes = file.is_file().then(|| std::fs::read(file))?.ok()?;
     Some(SecretText::read(&bytes).secret)
-}
-
-fn value_at(node: &mut Client, name: &str) -> Option<Vec<u8>> {
-    Some(node.run(&["CONFIG", "GET", name]).ok()?.field(name)?.as_bytes()?.to_vec())
 }

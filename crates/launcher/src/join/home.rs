@@ -60,7 +60,7 @@ impl Home {
 }
 
 /// Makes this process the only supervisor, until the result is dropped.
-pub(super) fn lock(directory: &DataDirectory) -> Outcome<Lock> {
+fn lock(directory: &DataDirectory) -> Outcome<Lock> {
     let mut file =
         directory.write(SUPERVISOR_FILE, |path| File::options().create(true).append(true).open(path))?;
     // `shoal status` takes the lock for a moment.

@@ -48,7 +48,7 @@ pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
         // The end of the terminal must not reach this process.
         let _ = rustix::process::setsid();
     } else if options.detach {
-        return detach(options, &directives);
+        return detach(options, directives);
     }
     let directory = machine::create(options)?;
     let (mut home, ports) = Home::take(&directory, options, directives)?;
@@ -57,14 +57,12 @@ pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.
-fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
+fn detach(options: &UpOptions, directives: Vec<u8>) -> Outcome<i32> {
     let failed = |error| error!(Process, "cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
     let directory = machine::create(options)?;
     // Nodes of an earlier supervisor answer at once, so the report must not depend on the new process.
-    let lock = home::lock(&directory)?;
-    machine::prepare(&directory, options, directives)?;
-    drop(lock);
+    drop(Home::take(&directory, options, directives)?);
     let output = File::create(OUTPUT_FILE).map_err(failed)?;
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
     command.arg("up").args(&options.arguments).env(DETACHED_VARIABLE, "1").current_dir(origin);

@@ -9,7 +9,7 @@ use shoal_planner::verdict::Remark;
 
 use super::machine;
 use super::status::Status;
-use crate::connection::connect_own;
+use crate::connection::{connect_own, directive_at};
 use crate::directives::Directives;
 use crate::directory::DataDirectory;
 use crate::progress::say;
@@ -46,15 +46,9 @@ impl Held {
     pub(super) fn review(self, directory: &DataDirectory, status: &Status) {
         let (ports, facts) = (machine::ports(directory), Vec::from_iter(status.facts()));
         let is_percentage = |port: &u16| {
-            let reply = connect_own(directory, *port)
-                .ok()
-                .and_then(|mut client| client.run(&["CONFIG", "GET", "maxmemory"]).ok());
-            reply.is_none_or(|reply| {
-                reply
-                    .field("maxmemory")
-                    .and_then(|value| value.as_text())
-                    .is_none_or(|text| text.ends_with('%'))
-            })
+            let limit =
+                connect_own(directory, *port).and_then(|mut node| Ok(directive_at(&mut node, "maxmemory")?));
+            limit.ok().is_none_or(|limit| limit.ends_with(b"%"))
         };
         if facts.len() < self.nodes
             || !self.may_end(&facts, status.in_use()) && ports.iter().any(is_percentage)

@@ -130,7 +130,7 @@ fn config_text(directory: &DataDirectory, plan: &Plan, port: u16, role: Option<S
             "cluster-enabled yes\ncluster-config-file nodes.conf\ncluster-node-timeout {NODE_TIMEOUT_MS}\n"
         )
     } else {
-        role.unwrap_or_else(|| group::config_lines(plan, port))
+        role.unwrap_or_else(|| group::lines_for(plan, port, plan.port))
     };
     let ports = match certificates::find(directory) {
         None => format!("port {port}"),

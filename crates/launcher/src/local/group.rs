@@ -9,11 +9,6 @@ pub(super) const NAME: &str = "mymaster";
 const DOWN_AFTER_MS: u32 = 2000;
 const FAILOVER_TIMEOUT_MS: u32 = 10_000;
 
-/// The lines that make a node what it is, for its first start.
-pub(super) fn config_lines(plan: &Plan, port: u16) -> String {
-    lines_for(plan, port, plan.port)
-}
-
 /// The lines for a node that has lost its directory. `files` are the configurations of the other nodes. Returns `None` if
 /// all servers or all Sentinels are lost.
 pub(super) fn lines_after_loss(plan: &Plan, port: u16, files: &[(u16, String)]) -> Option<String> {
@@ -27,7 +22,8 @@ pub(super) fn lines_after_loss(plan: &Plan, port: u16, files: &[(u16, String)]) 
     Some(if files.iter().any(|(_, text)| text.contains(&own)) { lines + &own } else { lines })
 }
 
-fn lines_for(plan: &Plan, port: u16, primary: u16) -> String {
+/// The lines that give a node its role at its first start.
+pub(super) fn lines_for(plan: &Plan, port: u16, primary: u16) -> String {
     if !plan.is_sentinel(port) {
         return if port == primary { String::new() } else { format!("replicaof 127.0.0.1 {primary}\n") };
     }
@@ -103,9 +99,9 @@ mod tests {
 
     #[test]
     fn each_node_gets_its_role() {
-        assert_eq!(config_lines(&plan(), 30001), "");
-        assert_eq!(config_lines(&plan(), 30003), "replicaof 127.0.0.1 30001\n");
-        let lines = config_lines(&plan(), 30004);
+        assert_eq!(lines_for(&plan(), 30001, 30001), "");
+        assert_eq!(lines_for(&plan(), 30003, 30001), "replicaof 127.0.0.1 30001\n");
+        let lines = lines_for(&plan(), 30004, 30001);
         assert!(lines.starts_with("sentinel monitor mymaster 127.0.0.1 30001 2\n"), "{lines}");
         assert!(lines.ends_with("sentinel known-replica mymaster 127.0.0.1 30003\n"), "{lines}");
     }
