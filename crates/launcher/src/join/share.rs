@@ -8,7 +8,6 @@ use shoal_planner::findings::Level;
 use shoal_planner::verdict::Remark;
 
 use super::machine;
-use super::status::Status;
 use crate::connection::{connect_own, directive_at};
 use crate::directives::Directives;
 use crate::directory::DataDirectory;
@@ -43,16 +42,14 @@ impl Held {
     }
 
     /// Gives each node its own share, if no data exceed it.
-    pub(super) fn review(self, directory: &DataDirectory, status: &Status) {
-        let (ports, facts) = (machine::ports(directory), Vec::from_iter(status.facts()));
+    pub(super) fn review(self, directory: &DataDirectory, facts: &[&Facts], in_use: usize) {
+        let ports = machine::ports(directory);
         let is_percentage = |port: &u16| {
             let limit =
                 connect_own(directory, *port).and_then(|mut node| Ok(directive_at(&mut node, "maxmemory")?));
             limit.ok().is_none_or(|limit| limit.ends_with(b"%"))
         };
-        if facts.len() < self.nodes
-            || !self.may_end(&facts, status.in_use()) && ports.iter().any(is_percentage)
-        {
+        if facts.len() < self.nodes || !self.may_end(facts, in_use) && ports.iter().any(is_percentage) {
             return;
         }
         let words = ["CONFIG", "SET", SHARES, &self.nodes.to_string()];

@@ -133,8 +133,9 @@ impl Watch<'_> {
         // The next report tries again.
         let _ = credentials::review(self.directory, self.options.password_file.as_deref());
         let status = Status::of_machine(self.directory);
-        self.has_worked |= status.facts().next().is_some();
-        status.held.into_iter().for_each(|held| held.review(self.directory, &status));
+        let facts = Vec::from_iter(status.facts());
+        self.has_worked |= !facts.is_empty();
+        status.held.into_iter().for_each(|held| held.review(self.directory, &facts, status.in_use()));
         let reason = status.into_report().reason;
         let summary = reason.as_deref().unwrap_or(WORKING);
         if summary != self.summary {
