@@ -58,7 +58,7 @@ pub(crate) fn is_locked(client: Result<Client, ClientError>) -> bool {
     reply.is_err_and(|error| error.to_string().contains("NOAUTH"))
 }
 
-/// Connects to a node of this directory, if it runs. The socket in a copied directory could lead to the original.
+/// Connects to a node only if it runs in this directory. A copied socket could lead to the original.
 pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client, String> {
     if directory.mode() == Mode::Local {
         directory.process(port).ok_or("not running")?;

@@ -5,7 +5,8 @@
 //! `config.sh` from the working directory and passes the settings to this program in environment variables. Unlike the
 //! original, this program waits until the nodes answer or have ended. Its exit code is 0 only on success.
 //!
-//! As with the original, the nodes share the working directory and are known only by their ports. So they have no supervisor.
+//! As with the original, the nodes share the working directory and are known only by their ports. So they
+//! have no supervisor.
 
 use shoal_client::{Client, ClientError};
 use shoal_cluster::config::BUS_PORT_OFFSET;

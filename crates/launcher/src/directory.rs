@@ -1,4 +1,4 @@
-//! The data directory of the nodes of this machine. Each node has a directory there, with its port as the name.
+//! The data directory of the nodes of this machine. Each node has a directory there, named by its port.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -62,7 +62,7 @@ impl DataDirectory {
         self.mode
     }
 
-    /// The option that selects this directory, with a leading space. Empty for the default one of a local cluster.
+    /// The option that selects this directory, with a leading space. Empty for the local default.
     pub(crate) fn option(&self) -> String {
         if self.mode == Mode::Local && self.shown == Path::new(DEFAULT_DIRECTORY) {
             String::new()

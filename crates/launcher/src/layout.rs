@@ -1,7 +1,7 @@
 //! Describes the nodes for the planner.
 //!
-//! The collector of the manager begins at one node that answers. The launcher must also describe nodes that are
-//! stopped or apart, and Sentinels.
+//! The collector of the manager begins at one node that answers. The launcher must also describe nodes that
+//! are stopped or apart, and Sentinels.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,16 @@
 //! `shoal up`, `shoal down` and `shoal status`, which manage the nodes on this machine.
+//!
+//! The launcher has two modes. They share their parts, and differ in who decides about roles and restarts.
+//!
+//! | modules | concern |
+//! |---|---|
+//! | `local` | a cluster on 127.0.0.1. It does not heal, so the user can change roles and add nodes of Redis |
+//! | `join` | the nodes of this machine in a cluster that heals itself |
+//! | `options` | the options of both modes |
+//! | `supervisor`, `stopping`, `process` | the start, the watch and the stop of processes |
+//! | `survey`, `layout`, `report` | the answers of the nodes, their layout, and the output |
+//! | `directory`, `directives`, `connection`, `ports` | the files and sockets of the nodes |
+//! | `create_cluster` | the replacement for the script of Redis |
 
 mod connection;
 mod create_cluster;

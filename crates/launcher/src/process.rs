@@ -1,4 +1,4 @@
-//! The processes of nodes and of the console. Each has a file with its id, and a working directory of its own.
+//! The processes of nodes and of the console. Each has a file with its id, and its own working directory.
 
 use std::fs;
 use std::os::unix::process::CommandExt;

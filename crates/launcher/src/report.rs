@@ -1,5 +1,5 @@
-//! The report about the nodes of a directory, as a table and as JSON. Scripts read both, so each mode keeps its
-//! columns and fields.
+//! The report about the nodes of a directory, as a table and as JSON. Scripts read both, so each mode keeps
+//! its columns and fields.
 
 use serde_json::{Value, json};
 use shoal_manager::{domains_json, goal_json, remarks_json, versions_json};

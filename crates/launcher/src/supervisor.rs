@@ -1,6 +1,6 @@
 //! Starts, watches and stops the processes of the nodes in a data directory.
 //!
-//! The supervisor finds nodes through their process ids, so it can also stop those that another launcher has started.
+//! The supervisor finds nodes through their process ids, so it can also stop those of another launcher.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -74,7 +74,8 @@ impl<'a> Supervisor<'a> {
         })
     }
 
-    /// Stops these nodes together, and returns those that continue. With `force`, nodes that cannot save stop too.
+    /// Stops these nodes together, and returns those that continue. `force` also stops those that cannot
+    /// save.
     /// [`Self::reap`] does not report the nodes.
     pub(crate) fn stop(&mut self, ports: &[u16], force: bool) -> Vec<Left> {
         let directory = self.directory;
@@ -113,7 +114,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// After SIGTERM, a primary hands over to a replica. A local cluster stops as a whole, and keeps its roles.
+    /// After SIGTERM, a primary hands over. A local cluster stops as a whole, and keeps its roles.
     fn request_stop(&self, process: i32) {
         match self.directory.mode() {
             // An error means that the node has just ended by itself.

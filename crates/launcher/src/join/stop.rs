@@ -88,8 +88,8 @@ pub(super) fn supervisor(directory: &DataDirectory) -> Outcome {
     Ok(())
 }
 
-/// Stops the nodes one after another, because each handover needs the votes of the other primaries. With `force`, nodes
-/// that cannot save stop too.
+/// Stops the nodes one after another, because each handover needs the votes of the other primaries. With
+/// `force`, nodes that cannot save stop too.
 pub(super) fn nodes(directory: &DataDirectory, supervisor: &mut Supervisor<'_>, force: bool) -> Outcome<i32> {
     let mut left = Vec::new();
     for port in Status::of_machine(directory).primaries_last() {

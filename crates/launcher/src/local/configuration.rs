@@ -157,7 +157,7 @@ fn config_text(directory: &DataDirectory, plan: &Plan, port: u16, role: Option<S
     )
 }
 
-/// The lines about storage for a new server. It copies them from the first server among `files`, if there is one.
+/// The lines about storage for a new server. It copies them from the first server among `files`, if any.
 fn storage_lines(plan: &Plan, files: &[(u16, String)]) -> String {
     let Some((_, text)) = files.iter().find(|(port, _)| !plan.is_sentinel(*port)) else {
         return if plan.is_durable { "durability disk\n" } else { "" }.to_owned();

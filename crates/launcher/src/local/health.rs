@@ -1,4 +1,4 @@
-//! Judges a local cluster. The planner's verdict is that of `shoal status`, and its findings say what a start waits for.
+//! Judges a local cluster. The planner's findings also say what a start waits for.
 
 use shoal_planner::facts::Form;
 use shoal_planner::findings::{Level, Problem, Weakness, unfolded};

@@ -73,7 +73,7 @@ pub(super) fn restore_pid_files(directory: &DataDirectory, plan: &Plan) {
     }
 }
 
-/// Stops the nodes on these ports, and returns those that continue. With `force`, nodes that cannot save stop too.
+/// Stops the nodes on these ports, and returns those that continue.
 ///
 /// Stops Sentinels first, because they would replace a primary that stops.
 pub(super) fn stop(supervisor: &mut Supervisor<'_>, plan: &Plan, ports: &[u16], force: bool) -> Vec<Left> {
@@ -226,7 +226,8 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Returns the started nodes that have ended since the last call. Processes that only moved to the background are left out.
+    /// Returns the started nodes that have ended since the last call. Processes that only moved to the
+    /// background are left out.
     pub(super) fn reap(&mut self) -> Vec<(u16, ExitStatus)> {
         let mut ended = self.supervisor.reap();
         ended.retain(|(_, status)| !(self.is_detached && status.success()));

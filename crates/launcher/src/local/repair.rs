@@ -67,7 +67,7 @@ pub(super) fn has_slots(port: u16) -> bool {
     ask(port).is_some_and(|answer| !answer.slots().is_empty())
 }
 
-/// Tells these nodes to forget the members that `is_meant` accepts. Returns whether none of them knew such a member.
+/// Tells these nodes to forget the members that `is_meant` accepts. Returns whether none knew one.
 pub(super) fn forget(all: &[Answer], is_meant: impl Fn(&Node) -> bool) -> bool {
     let mut is_forgotten = true;
     for answer in all {

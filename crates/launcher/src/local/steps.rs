@@ -86,8 +86,8 @@ pub(super) fn primary_for(port: u16, members: &[Answer]) -> Option<u16> {
     }
 }
 
-/// The members without their places, which are the user's matter. Each owner gets an equal share, so a move does not change
-/// the choice of shards.
+/// The members without their places, which are the user's matter. Each owner gets an equal share, so a move
+/// does not change the choice of shards.
 fn layout(members: &[Answer]) -> Layout {
     let report = |own: &Answer| NodeReport {
         port: own.port,
