@@ -12,7 +12,8 @@
 //!                   ◀ -ERR                                ▶ SYNC   ◀ $… snapshot
 //! ▶ PSYNC id next FAILOVER                                asks the other node to become the primary; no SYNC after an error
 //! ```
-//! Empty lines keep the connection alive while the primary prepares a snapshot.
+//! Empty lines keep the connection alive while the primary prepares a snapshot. Tools greet the primary in their own
+//! ways, and begin at PSYNC or SYNC.
 
 use crate::id::ReplicationId;
 use crate::introduction::{Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
@@ -27,6 +28,8 @@ pub(crate) const VALKEY_VERSION: &[u8] = b"9.1.2";
 
 /// The maximum length of a line from the primary.
 pub const LINE_MAX_BYTES: usize = 1024;
+
+const SYNC: &[u8] = b"SYNC\r\n";
 
 /// The position from which a stream can continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +126,7 @@ enum Phase {
     AwaitVersion { is_introduced: bool },
     AwaitNodeName,
     AwaitPsync,
-    AwaitHeader { origin: Option<(ReplicationId, u64)> },
+    AwaitHeader,
     Over,
 }
 
@@ -133,18 +136,57 @@ pub struct Handshake {
     settings: HandshakeSettings,
     phase: Phase,
     lines: LineReader,
+    /// The stream is useless without its offsets, so SYNC cannot replace PSYNC.
+    needs_origin: bool,
+    origin: Option<(ReplicationId, u64)>,
+    refusal: Option<String>,
 }
 
 impl Handshake {
+    /// The request that names the forms of snapshots and streams that Shoal reads.
+    pub const CAPABILITIES: [&[u8]; 7] =
+        [b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", ARRAYS_CAPABILITY];
+    /// The request with which Valkey chooses the format of its snapshot. Redis refuses it.
+    pub const VERSION: [&[u8]; 3] = [b"REPLCONF", b"version", VALKEY_VERSION];
+
     /// Starts the handshake on a new connection. The first output is the greeting.
     pub fn new(settings: HandshakeSettings, outputs: &mut Vec<Output>) -> Self {
         outputs.push(Output::Send(encode(&[b"PING"])));
-        Self { settings, phase: Phase::AwaitPong, lines: LineReader::default() }
+        Self::at(Phase::AwaitPong, settings)
+    }
+
+    /// Starts with PSYNC, after the greeting of a tool. The handshake fails if the primary names no offset.
+    pub fn with_psync(resume: Option<Resume>, outputs: &mut Vec<Output>) -> Self {
+        let settings = HandshakeSettings { resume, ..HandshakeSettings::default() };
+        let mut handshake = Self { needs_origin: true, ..Self::at(Phase::AwaitPsync, settings) };
+        handshake.send_psync(outputs);
+        handshake
+    }
+
+    /// Starts with SYNC, after the greeting of a tool.
+    pub fn with_sync(outputs: &mut Vec<Output>) -> Self {
+        outputs.push(Output::Send(SYNC.to_vec()));
+        Self::at(Phase::AwaitHeader, HandshakeSettings::default())
+    }
+
+    fn at(phase: Phase, settings: HandshakeSettings) -> Self {
+        let lines = LineReader::default();
+        Self { settings, phase, lines, needs_origin: false, origin: None, refusal: None }
     }
 
     /// Whether the greeting is over, and PSYNC was sent.
     pub fn awaits_data(&self) -> bool {
-        matches!(self.phase, Phase::AwaitPsync | Phase::AwaitHeader { .. })
+        matches!(self.phase, Phase::AwaitPsync | Phase::AwaitHeader)
+    }
+
+    /// The origin of [`Output::Snapshot`]. The primary names it before it prepares the snapshot, which can take long.
+    pub fn origin(&self) -> Option<(ReplicationId, u64)> {
+        self.origin
+    }
+
+    /// The line of the primary that has caused [`Output::Failed`]. `None` if that line was too long.
+    pub fn refusal(&self) -> Option<&str> {
+        self.refusal.as_deref()
     }
 
     /// Handles bytes from the primary. Returns how many of them belong to the handshake. After the handshake, a snapshot or the
@@ -183,8 +225,7 @@ impl Handshake {
             let address = settings.announced_address.as_bytes();
             bytes.extend_from_slice(&encode(&[b"REPLCONF", b"ip-address", address]));
         }
-        let mut words: Vec<&[u8]> =
-            vec![b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", ARRAYS_CAPABILITY];
+        let mut words = Self::CAPABILITIES.to_vec();
         if settings.has_dual_channel {
             words.extend([b"capa".as_slice(), b"dual-channel"]);
         }
@@ -192,7 +233,7 @@ impl Handshake {
             words.extend([b"capa", INTRODUCTION_CAPABILITY]);
         }
         bytes.extend_from_slice(&encode(&words));
-        bytes.extend_from_slice(&encode(&[b"REPLCONF", b"version", VALKEY_VERSION]));
+        bytes.extend_from_slice(&encode(&Self::VERSION));
         outputs.push(Output::Send(bytes));
     }
 
@@ -268,12 +309,13 @@ impl Handshake {
             return;
         }
         if let Some(rest) = line.strip_prefix(b"+FULLRESYNC") {
-            let origin = parse_origin(rest);
-            match &origin {
+            self.origin = parse_origin(rest);
+            match &self.origin {
                 Some((id, offset)) => notice(outputs, format!("Full resync from master: {id}:{offset}")),
+                None if self.needs_origin => return self.fail(Failure::Refused, outputs),
                 None => warn(outputs, "Master replied with wrong +FULLRESYNC syntax.".to_owned()),
             }
-            self.phase = Phase::AwaitHeader { origin };
+            self.phase = Phase::AwaitHeader;
         } else if let Some(rest) = line.strip_prefix(b"+CONTINUE") {
             self.handle_continue(rest, outputs);
         } else if line == b"+DUALCHANNELSYNC" && self.settings.has_dual_channel {
@@ -300,12 +342,12 @@ impl Handshake {
                         .to_owned(),
                 );
             }
-            if self.settings.is_failover {
+            if self.settings.is_failover || self.needs_origin {
                 return self.fail(Failure::Refused, outputs);
             }
             notice(outputs, "Retrying with SYNC...".to_owned());
-            outputs.push(Output::Send(b"SYNC\r\n".to_vec()));
-            self.phase = Phase::AwaitHeader { origin: None };
+            outputs.push(Output::Send(SYNC.to_vec()));
+            self.phase = Phase::AwaitHeader;
         }
     }
 
@@ -320,12 +362,7 @@ impl Handshake {
         outputs.push(Output::Continue(id));
     }
 
-    fn handle_header(
-        &mut self,
-        origin: Option<(ReplicationId, u64)>,
-        line: &[u8],
-        outputs: &mut Vec<Output>,
-    ) {
+    fn handle_header(&mut self, line: &[u8], outputs: &mut Vec<Output>) {
         let Some(&first) = line.first() else { return };
         if first == b'-' {
             warn(outputs, format!("MASTER aborted replication with an error: {}", show(&line[1..])));
@@ -341,7 +378,7 @@ impl Handshake {
             return self.fail(Failure::Refused, outputs);
         };
         self.phase = Phase::Over;
-        outputs.push(Output::Snapshot { origin, framing });
+        outputs.push(Output::Snapshot { origin: self.origin, framing });
     }
 
     fn fail(&mut self, failure: Failure, outputs: &mut Vec<Output>) {
@@ -384,8 +421,11 @@ impl ByLine for Handshake {
             Phase::AwaitVersion { .. } => self.send_psync(outputs),
             Phase::AwaitNodeName => self.handle_node_name(line, outputs),
             Phase::AwaitPsync => self.handle_psync(line, outputs),
-            Phase::AwaitHeader { origin } => self.handle_header(origin, line, outputs),
+            Phase::AwaitHeader => self.handle_header(line, outputs),
             Phase::Over => {}
+        }
+        if self.is_over() && matches!(outputs.last(), Some(Output::Failed(_))) {
+            self.refusal = Some(String::from_utf8_lossy(line).into_owned());
         }
     }
 
@@ -639,6 +679,29 @@ mod tests {
             let settings = HandshakeSettings { expectation: Some(expectation.clone()), ..settings() };
             let (outputs, _) = run(settings, format!("+PONG\r\n+OK\r\n{replies}").as_bytes(), 7);
             assert_eq!(outputs.last().unwrap(), expected, "{replies}");
+        }
+    }
+
+    #[test]
+    fn a_tool_learns_the_origin_before_the_snapshot_is_ready() {
+        let mut outputs = Vec::new();
+        let mut handshake = Handshake::with_psync(None, &mut outputs);
+        assert_eq!(outputs.last(), Some(&Output::Send(encode(&[b"PSYNC", b"?", b"-1"]))));
+        handshake.receive(format!("\n+FULLRESYNC {ID} 17\r\n\n").as_bytes(), &mut outputs);
+        let origin = ReplicationId::parse(ID.as_bytes()).map(|id| (id, 17));
+        assert_eq!(handshake.origin(), origin);
+        assert_eq!(handshake.receive(b"$5\r\nREDIS", &mut outputs), 4);
+        assert_eq!(outputs.last(), Some(&Output::Snapshot { origin, framing: Framing::Length(5) }));
+    }
+
+    #[test]
+    fn a_tool_gets_the_refusal_of_psync_instead_of_a_stream_without_offsets() {
+        for line in ["-ERR unknown command", "-NOPERM no", "-LOADING", "+FULLRESYNC x 1", "+CONTINUE"] {
+            let mut outputs = Vec::new();
+            let mut handshake = Handshake::with_psync(None, &mut outputs);
+            handshake.receive(format!("{line}\r\n").as_bytes(), &mut outputs);
+            assert_eq!(handshake.refusal(), Some(line));
+            assert!(!outputs.contains(&Output::Send(SYNC.to_vec())), "{line}");
         }
     }
 
