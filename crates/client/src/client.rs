@@ -180,6 +180,25 @@ impl Client {
         Ok(count)
     }
 
+    /// Shows the next bytes to `take`, which returns how many of them it uses. The others stay for the next read.
+    ///
+    /// # Errors
+    /// The connection ended or no byte arrived in time.
+    pub fn receive_part(&mut self, take: impl FnOnce(&[u8]) -> usize) -> Result<(), ClientError> {
+        let rest = self.decoder.take_rest();
+        let bytes = if rest.is_empty() {
+            let count = self.stream.read(&mut self.chunk)?;
+            &self.chunk[..count]
+        } else {
+            &rest
+        };
+        if bytes.is_empty() {
+            return Err(self.explained(ClientError::Closed));
+        }
+        self.decoder.feed(&bytes[take(bytes)..]);
+        Ok(())
+    }
+
     /// Sets the time limit for each read. `None` means no limit.
     ///
     /// # Errors

@@ -8,10 +8,11 @@ use crate::error::fail;
 use crate::servers::replication_ids;
 use crate::{Error, ErrorKind, Outcome, Target};
 use shoal_client::{Address, Client, ClientError, Timeouts};
-use shoal_manager::{Access, snapshot};
+use shoal_manager::Access;
+use shoal_manager::snapshot::{self, Answer, Snapshot};
 use shoal_protocol::cluster_nodes::parse_nodes;
 use shoal_protocol::info::{info_field, info_number};
-use shoal_replication::ARRAYS_CAPABILITY;
+use shoal_replication::{Handshake, ReplicationId, Resume};
 use shoal_spanning::Slots;
 use std::fs::File;
 use std::io::Write as _;
@@ -33,8 +34,6 @@ const PROBE_TIME: Duration = Duration::from_millis(500);
 const FAREWELL_TIME: Duration = Duration::from_millis(800);
 /// The size from which bytes go to the recorder at once.
 const PIECE_BYTES: usize = 256 * 1024;
-/// The newest Valkey whose snapshots a restore reads.
-const VALKEY_VERSION: &str = "9.1.2";
 const BROKEN_SNAPSHOT: &str = "the connection has ended during the snapshot. The server's log has the reason. On a slow line, \
     the writes meanwhile can exceed `client-output-buffer-limit replica`";
 
@@ -167,16 +166,8 @@ impl Reader {
     /// Returns whether the server writes marks. Older servers refuse what they do not know.
     fn greet(&self, client: &mut Client) -> Outcome<bool> {
         client.call(&["CLIENT", "SETNAME", "shoal-backup"])?;
-        client.run(&[
-            b"REPLCONF",
-            b"capa".as_slice(),
-            b"eof",
-            b"capa",
-            b"psync2",
-            b"capa",
-            ARRAYS_CAPABILITY,
-        ])?;
-        client.call(&["REPLCONF", "version", VALKEY_VERSION])?;
+        client.run(&Handshake::CAPABILITIES)?;
+        client.call(&Handshake::VERSION)?;
         Ok(client.call(&["REPLCONF", "backup", &self.lease_s.to_string()])?.as_error().is_none())
     }
 
@@ -188,46 +179,41 @@ impl Reader {
         keys: u64,
     ) -> Outcome<(u64, Option<(u64, i64)>)> {
         client.set_reply_timeout(Some(SILENCE_LIMIT)).map_err(ClientError::from)?;
-        match &wish {
-            Some(wish) => {
-                client.send(&["PSYNC", &wish.replication_id, &wish.offset.saturating_add(1).to_string()])?;
-            }
-            None => client.send(&["PSYNC", "?", "-1"])?,
-        }
-        let reply = String::from_utf8_lossy(&snapshot::read_line(client)?).into_owned();
-        match (reply.split(' ').collect::<Vec<_>>().as_slice(), wish) {
-            (["+CONTINUE", id @ ..], Some(Continuation { timeline, replication_id, offset, last })) => {
-                let replication_id = id.first().map_or(replication_id, |id| (*id).to_owned());
+        let resume = wish.as_ref().and_then(|wish| {
+            let id = ReplicationId::parse(wish.replication_id.as_bytes())?;
+            Some(Resume { id, next_offset: wish.offset.saturating_add(1) })
+        });
+        let mut receiver = snapshot::Receiver::psync(client, resume)?;
+        match (receiver.answer()?, wish) {
+            (Answer::Continued(id), Some(Continuation { timeline, replication_id, offset, last })) => {
+                let replication_id = id.map_or(replication_id, |id| id.to_string());
                 self.report(Report::Continued { timeline, offset, replication_id })?;
                 Ok((offset, Some(last)))
             }
-            (["+FULLRESYNC", id, offset], _) => {
-                let origin =
-                    offset.parse().map_err(|_| ErrorKind::Server.error(format!("it replies {reply}")))?;
-                self.report(Report::Began { replication_id: (*id).to_owned(), origin, keys })?;
-                self.take_snapshot(client)?;
+            (Answer::Continued(_), None) => {
+                unreachable!("the handshake continues only a stream that was asked for")
+            }
+            (Answer::Snapshot(id, origin), _) => {
+                self.report(Report::Began { replication_id: id.to_string(), origin, keys })?;
+                self.take_snapshot(self.target.spool_file()?, receiver.snapshot()?)?;
                 Ok((origin, None))
             }
-            _ => {
+            (Answer::Refused(reply), _) => {
                 Err(Error::of_reply(reply.trim_start_matches('-'))
                     .reworded(|text| format!("it replies {text}")))
             }
         }
     }
 
-    fn take_snapshot(&self, client: &mut Client) -> Outcome {
-        let (mut file, mut checksum) = (self.target.spool_file()?, Xxh3::new());
-        let broken = |_| ErrorKind::Server.error(BROKEN_SNAPSHOT);
-        let payload = snapshot::announcement(client)?;
-        // The errors of the manager have other kinds.
-        let mut written = Ok(());
-        let bytes = snapshot::transfer(client, payload, |piece| {
+    fn take_snapshot(&self, mut file: File, mut snapshot: Snapshot<'_>) -> Outcome {
+        let mut checksum = Xxh3::new();
+        while let Some(piece) = snapshot.next_piece().map_err(|_| ErrorKind::Server.error(BROKEN_SNAPSHOT))? {
             checksum.update(piece);
-            written = self.slots().and_then(|_| file.write_all(piece).map_err(Error::of_spool));
-            Ok(written.clone()?)
-        });
-        let bytes = written.and(bytes.map_err(broken))?;
-        self.report(Report::Snapshot { file, bytes, checksum: checksum.digest() })
+            // This ends a reader that is no longer needed.
+            self.slots()?;
+            file.write_all(piece).map_err(Error::of_spool)?;
+        }
+        self.report(Report::Snapshot { file, bytes: snapshot.received_bytes(), checksum: checksum.digest() })
     }
 
     fn follow(

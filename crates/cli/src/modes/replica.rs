@@ -4,7 +4,7 @@ use super::{call, connection};
 use crate::format::OutputFormat;
 use crate::session::Session;
 use shoal_manager::operator::Manner;
-use shoal_manager::snapshot::{self, Payload};
+use shoal_manager::snapshot::{Framing, Snapshot};
 use shoal_terminal::exit::Outcome;
 use shoal_terminal::frontend::attend;
 use shoal_terminal::output::err;
@@ -34,20 +34,20 @@ pub(super) fn configure(session: &mut Session, name: &str, value: &str) -> Outco
 /// Starts replication on the session's connection and prints the commands that come.
 pub(crate) fn follow(session: &mut Session) -> Outcome {
     let connection = connection(session)?;
-    let payload = attend(Manner::default(), |_| snapshot::start(connection))?;
-    match payload {
-        Payload::Length(length) => {
-            err!("SYNC with master, discarding {length} bytes of bulk transfer...");
-        }
-        Payload::Mark(_) => {
-            err!("SYNC with master, discarding bytes of bulk transfer until EOF marker...");
-        }
+    let mut snapshot = attend(Manner::default(), |_| Snapshot::sync(connection))?;
+    match snapshot.framing() {
+        Framing::Length(length) => err!("SYNC with master, discarding {length} bytes of bulk transfer..."),
+        Framing::Mark(_) => err!("SYNC with master, discarding bytes of bulk transfer until EOF marker..."),
     }
-    let count = attend(Manner::default(), |_| snapshot::transfer(connection, payload, |_| Ok(())))?;
-    match payload {
-        Payload::Length(_) => err!("SYNC done. Logging commands from master."),
-        Payload::Mark(mark) => {
-            err!("SYNC done after {} bytes. Logging commands from master.", count + mark.len() as u64);
+    attend(Manner::default(), |_| {
+        while snapshot.next_piece()?.is_some() {}
+        Ok(())
+    })?;
+    match snapshot.framing() {
+        Framing::Length(_) => err!("SYNC done. Logging commands from master."),
+        Framing::Mark(mark) => {
+            let count = snapshot.received_bytes() + mark.len() as u64;
+            err!("SYNC done after {count} bytes. Logging commands from master.");
             std::thread::sleep(ONLINE_DELAY);
             err!("sending REPLCONF ACK 0");
             // The primary does not reply to this command.
