@@ -1,8 +1,7 @@
-//! Copies chosen keys from RDB files into others. No value is in memory as a whole, unless it is one string.
+//! Copies chosen keys from RDB files into others.
 
-use crate::error::fail;
 use crate::{Error, ErrorKind, Outcome};
-use shoal_formats::rdb::{RdbEvent, RdbString, RdbWriter, ValueLayout};
+use shoal_formats::rdb::{ModuleKey, RdbCopier, RdbEvent, RdbString, RdbWriter};
 use shoal_manager::Operator;
 use shoal_manager::restore::read_events;
 use shoal_spanning::{Ledger, Record};
@@ -11,8 +10,6 @@ use std::fs::File;
 use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::path::Path;
-
-const PIECE_BYTES: usize = 256 * 1024;
 
 /// The part of a snapshot before its keys.
 #[derive(Default)]
@@ -26,14 +23,7 @@ pub(super) struct Head {
 }
 
 /// An RDB file that is being written.
-pub(super) struct Output<'a> {
-    writer: RdbWriter,
-    database: Option<u64>,
-    keys: u64,
-    sink: Sink<'a>,
-}
-
-type Sink<'a> = Box<dyn FnMut(&[u8]) -> Outcome + 'a>;
+pub(super) type Output<'a> = RdbCopier<'a, Error>;
 
 pub(super) fn head(path: &Path) -> Outcome<Head> {
     let mut head = Head::default();
@@ -75,7 +65,7 @@ pub(super) fn keys(
             _ => None,
         };
         chosen = key.map_or(chosen, |key| route(database, key));
-        chosen.map_or(Ok(()), |(output, database)| outputs[output].take(database, &event))?;
+        chosen.map_or(Ok(()), |(output, database)| outputs[output].copy(database, &event))?;
         Ok(ControlFlow::Continue(()))
     })
 }
@@ -88,59 +78,31 @@ pub(super) fn names(operator: &Operator, path: &Path, mut see: impl FnMut(u64, &
     })
 }
 
-impl<'a> Output<'a> {
-    /// For a reader in this process, so without compression.
-    pub fn to_sink(version: u16, sink: impl FnMut(&[u8]) -> Outcome + 'a) -> Self {
-        Self { writer: RdbWriter::new(version, false, true), database: None, keys: 0, sink: Box::new(sink) }
-    }
+/// Fills one output, and finishes it. `route` returns the new database of each key that it wants.
+pub(super) fn keys_into(
+    operator: &Operator,
+    path: &Path,
+    output: Output<'_>,
+    mut route: impl FnMut(u64, &[u8]) -> Option<u64>,
+) -> Outcome {
+    let mut outputs = [output];
+    keys(operator, path, &mut outputs, |database, key| Some((0, route(database, key)?)))?;
+    outputs.into_iter().try_for_each(|output| output.finish().map(drop))
+}
 
-    pub fn to_file(path: &Path, version: u16, libraries: &[Vec<u8>]) -> Outcome<Self> {
-        let mut file = File::create(path).map_err(Error::of_spool)?;
-        let mut writer = RdbWriter::new(version, true, true);
-        writer.aux("redis-bits", RdbString::Integer(64));
-        libraries.iter().for_each(|code| writer.function(code));
-        let sink = move |bytes: &[u8]| file.write_all(bytes).map_err(Error::of_spool);
-        Ok(Self { writer, database: None, keys: 0, sink: Box::new(sink) })
-    }
+pub(super) fn to_file(path: &Path, version: u16, libraries: &[Vec<u8>]) -> Outcome<Output<'static>> {
+    let mut file = File::create(path).map_err(Error::of_spool)?;
+    let mut writer = RdbWriter::new(version, true, true);
+    writer.aux("redis-bits", RdbString::Integer(64));
+    libraries.iter().for_each(|code| writer.function(code));
+    Ok(RdbCopier::new(writer, move |bytes| file.write_all(bytes).map_err(Error::of_spool)))
+}
 
-    /// Returns the number of keys.
-    pub fn finish(mut self) -> Outcome<u64> {
-        self.writer.end();
-        self.drain()?;
-        Ok(self.keys)
-    }
-
-    fn take(&mut self, database: u64, event: &RdbEvent<'_>) -> Outcome {
-        if matches!(event, RdbEvent::Entry(_) | RdbEvent::Open(_)) {
-            self.keys += 1;
-            if self.database.replace(database) != Some(database) {
-                self.writer.select_database(database);
-            }
-        }
-        match event {
-            RdbEvent::Entry(entry) => self.writer.entry(entry.key, entry.notes, entry.value),
-            // The fields have absolute expiries. With a base of 0, the file keeps them as they are.
-            RdbEvent::Open(open)
-                if matches!(open.layout, ValueLayout::TimedHash | ValueLayout::ValkeyTimedHash) =>
-            {
-                self.writer.open_timed_hash(open.key, open.notes, 0, open.count);
-            }
-            RdbEvent::Open(open) => self.writer.open(open.key, open.notes, open.layout, open.count),
-            RdbEvent::Element(element) => self.writer.element(element),
-            RdbEvent::ModuleEntry { key, .. } => {
-                fail!(Refused: "The key {} belongs to a module; it cannot be restored. --match can leave it out.", key.escape_ascii());
-            }
-            _ => {}
-        }
-        if self.writer.pending_bytes() >= PIECE_BYTES { self.drain() } else { Ok(()) }
-    }
-
-    fn drain(&mut self) -> Outcome {
-        let mut outcome = Ok(());
-        self.writer.drain(&mut |bytes| {
-            outcome = (self.sink)(bytes);
-            outcome.is_ok()
-        });
-        outcome
+impl From<ModuleKey> for Error {
+    fn from(ModuleKey(key): ModuleKey) -> Self {
+        let key = key.escape_ascii();
+        ErrorKind::Refused.error(format!(
+            "The key {key} belongs to a module; it cannot be restored. --match can leave it out."
+        ))
     }
 }

@@ -1,12 +1,12 @@
 //! Runs the stream of a timeline with the handlers of the server. Only the keys that it uses are in memory.
 
 use super::commands::{self, command_of};
-use super::copy::{self, Head, Output};
+use super::copy::{self, Head};
 use super::download::LocalTimeline;
 use super::first_pass::UsedKeys;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::function_payload;
-use shoal_formats::rdb::{FormatNeed, VERSION, VERSION_OF_REDIS_7_0};
+use shoal_formats::rdb::{FormatNeed, RdbCopier, RdbWriter, VERSION, VERSION_OF_REDIS_7_0};
 use shoal_manager::Operator;
 use shoal_manager::restore::library_name;
 use shoal_protocol::command::{Flags, Properties};
@@ -89,12 +89,11 @@ impl Replay {
                     .map(drop)
                     .map_err(|error| ErrorKind::Damaged.error(format!("Cannot load a snapshot: {error}")))
             };
-            let mut outputs = [Output::to_sink(head.version, load)];
-            let is_used = |database, key: &[u8]| database < used.databases as u64 && used.contains(key);
-            copy::keys(operator, &timeline.snapshot, &mut outputs, |database, key| {
-                is_used(database, key).then_some((0, database))
+            // The reader is in this process, so compression would gain nothing.
+            let output = RdbCopier::new(RdbWriter::new(head.version, false, true), load);
+            copy::keys_into(operator, &timeline.snapshot, output, |database, key| {
+                (database < used.databases as u64 && used.contains(key)).then_some(database)
             })?;
-            outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
         }
         let mut ledger = Ledger::default();
         head.records.into_iter().for_each(|record| _ = ledger.apply(record));

@@ -1,6 +1,6 @@
 //! Turns the timelines of one time into ordinary RDB files. Each key is in one of them.
 
-use super::copy::{self, Output};
+use super::copy;
 use super::cut::{self, Cut, History};
 use super::download::{self, LocalTimeline};
 use super::first_pass::{self, UsedKeys};
@@ -10,7 +10,7 @@ use crate::error::fail;
 use crate::slots::{Holding, minus};
 use crate::{Error, Outcome, Target, labels, periods};
 use shoal_config::RenamedCommand;
-use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4};
+use shoal_formats::rdb::common_version;
 use shoal_manager::Operator;
 use shoal_manager::restore::library_name;
 use shoal_protocol::glob::{self, Case};
@@ -113,12 +113,15 @@ pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, s
     let mut databases = BTreeSet::new();
     for (index, file) in files.iter_mut().enumerate() {
         let moved = scratch.join(format!("{index}.moved"));
-        let mut outputs = [Output::to_file(&moved, copy::head(file)?.version, &[])?];
-        copy::keys(operator, file, &mut outputs, |database, _| {
-            databases.insert(database);
-            Some((0, into))
-        })?;
-        outputs.into_iter().try_for_each(|output| output.finish().map(drop))?;
+        copy::keys_into(
+            operator,
+            file,
+            copy::to_file(&moved, copy::head(file)?.version, &[])?,
+            |database, _| {
+                databases.insert(database);
+                Some(into)
+            },
+        )?;
         std::fs::remove_file(std::mem::replace(file, moved)).map_err(Error::of_spool)?;
     }
     if databases.len() > 1 {
@@ -148,11 +151,10 @@ pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: 
 
 /// Copies the selected keys of a snapshot into a new file.
 pub(super) fn select(operator: &Operator, snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
-    let mut outputs = [Output::to_file(path, copy::head(snapshot)?.version, &[])?];
-    copy::keys(operator, snapshot, &mut outputs, |database, key| {
-        selection.has(database, key).then_some((0, database))
-    })?;
-    outputs.into_iter().try_for_each(|output| output.finish().map(drop))
+    let output = copy::to_file(path, copy::head(snapshot)?.version, &[])?;
+    copy::keys_into(operator, snapshot, output, |database, key| {
+        selection.has(database, key).then_some(database)
+    })
 }
 
 struct Shard<'a> {
@@ -186,8 +188,7 @@ impl Shard<'_> {
         libraries.retain(|_| self.selection.has_all_keys() && !holding.own.is_empty());
         agree(&mut libraries, known);
         let version = common_version(version, copy::head(&changed)?.version);
-        let mut outputs =
-            [Output::to_file(path, version, &libraries)?, Output::to_file(&arrived, version, &[])?];
+        let mut outputs = [copy::to_file(path, version, &libraries)?, copy::to_file(&arrived, version, &[])?];
         let mut route = |database, key: &[u8]| {
             let output = self.selection.has(database, key).then(|| output_of(holding, key))?;
             if output.is_none() && strays.len() < STRAYS_MAX {
@@ -225,12 +226,6 @@ fn agree(libraries: &mut [Vec<u8>], known: &mut Vec<Vec<u8>>) {
     }
 }
 
-/// The version of a file with the values of two others. Only the newest formats of Redis have all types.
-fn common_version(one: u16, other: u16) -> u16 {
-    let is_newest = |version: &u16| (VERSION_OF_REDIS_7_4 + 1..VALKEY_VERSION_MIN).contains(version);
-    [one, other].into_iter().filter(is_newest).max().unwrap_or(one.max(other))
-}
-
 /// Adds the keys of importing slots to the file of their shard, unless another shard has them too.
 fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathBuf>]) -> Outcome {
     let mut wanted: BTreeSet<(u64, Vec<u8>)> = BTreeSet::new();
@@ -244,7 +239,7 @@ fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathB
         staged.iter().zip(arrivals).filter_map(|(shard, arrived)| Some((shard, arrived.as_ref()?)))
     {
         let (head, joined) = (copy::head(&shard.path)?, shard.path.with_extension("joined"));
-        let mut outputs = [Output::to_file(&joined, head.version, &head.libraries)?];
+        let mut outputs = [copy::to_file(&joined, head.version, &head.libraries)?];
         copy::keys(operator, &shard.path, &mut outputs, |database, _| Some((0, database)))?;
         copy::keys(operator, arrived, &mut outputs, |database, key| {
             wanted.remove(&(database, key.to_vec())).then_some((0, database))

@@ -1,4 +1,4 @@
-//! RDB, the snapshot format of Redis. This module has a writer and an incremental reader.
+//! RDB, the snapshot format of Redis. This module has a writer, an incremental reader and a copier of keys.
 //!
 //! ```text
 //! REDIS0011                                  nine bytes: magic and version
@@ -17,6 +17,7 @@
 //! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written by Valkey 9.
 
 mod array;
+mod copier;
 mod cursor;
 mod element;
 mod fuzz;
@@ -31,6 +32,7 @@ mod value_reader;
 mod writer;
 
 pub use array::ArrayValue;
+pub use copier::{ModuleKey, RdbCopier, common_version};
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};
 pub use fuzz::fuzz_rdb;
 pub use layout::ValueLayout;

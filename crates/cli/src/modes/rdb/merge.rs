@@ -1,53 +1,44 @@
 //! Makes one snapshot of those of several primaries.
 
-use shoal_formats::rdb::{RdbEvent, RdbOpen, RdbReader, RdbWriter, ValueLayout};
+use shoal_formats::rdb::{RdbCopier, RdbEvent, RdbReader, RdbWriter, common_version};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// The number of bytes that are read or written at a time.
+/// The number of bytes that are read at a time.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Writes a snapshot with the keys of all parts, in the newest of their formats. All primaries of a cluster have the same
+/// Writes a snapshot with the keys of all parts, in a format for all of them. All primaries of a cluster have the same
 /// functions, so they come from the first part.
 ///
 /// # Errors
 /// A part is damaged or has keys of modules, or the system reports an error.
 pub(super) fn merge(parts: &[PathBuf], mut output: impl Write) -> io::Result<()> {
-    let mut newest = 0;
-    for part in parts {
-        read(part, |event| {
-            if let RdbEvent::Begin { version } = event {
-                newest = newest.max(version);
-            }
-            Ok(false)
-        })?;
-    }
-    let mut writer = RdbWriter::new(newest, true, true);
+    let mut common = 0;
+    let mut libraries = Vec::new();
     for (index, part) in parts.iter().enumerate() {
         read(part, |event| {
             match event {
-                RdbEvent::Function(code) if index == 0 => writer.function(code),
-                RdbEvent::SelectDatabase(database) => writer.select_database(database),
-                RdbEvent::Entry(entry) => writer.entry(entry.key, entry.notes, entry.value),
-                RdbEvent::Open(RdbOpen { key, layout, count, notes }) => match layout {
-                    // The fields have absolute expiries, which a base of 0 keeps.
-                    ValueLayout::TimedHash | ValueLayout::ValkeyTimedHash => {
-                        writer.open_timed_hash(key, notes, 0, count);
-                    }
-                    _ => writer.open(key, notes, layout, count),
-                },
-                RdbEvent::Element(element) => writer.element(&element),
+                RdbEvent::Begin { version } => common = common_version(common, version),
+                RdbEvent::Function(code) if index == 0 => libraries.push(code.to_vec()),
                 _ => {}
             }
-            if writer.pending_bytes() >= PIECE_BYTES {
-                drain(&mut writer, &mut output)?;
-            }
-            Ok(true)
+            Ok(!matches!(event, RdbEvent::SelectDatabase(_)))
         })?;
     }
-    writer.end();
-    drain(&mut writer, &mut output)?;
+    let mut writer = RdbWriter::new(common, true, true);
+    libraries.iter().for_each(|code| writer.function(code));
+    let mut copier = RdbCopier::new(writer, |bytes| output.write_all(bytes));
+    for part in parts {
+        let mut database = 0;
+        read(part, |event| {
+            if let RdbEvent::SelectDatabase(index) = event {
+                database = index;
+            }
+            copier.copy(database, &event).map(|()| true)
+        })?;
+    }
+    copier.finish()?;
     output.flush()
 }
 
@@ -65,13 +56,4 @@ fn read(path: &Path, mut visit: impl FnMut(RdbEvent<'_>) -> io::Result<bool>) ->
         }
     }
     Ok(())
-}
-
-fn drain(writer: &mut RdbWriter, output: &mut impl Write) -> io::Result<()> {
-    let mut result = Ok(());
-    writer.drain(&mut |bytes| {
-        result = output.write_all(bytes);
-        result.is_ok()
-    });
-    result
 }
