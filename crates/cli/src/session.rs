@@ -17,7 +17,7 @@ use crate::options::{Options, ProtocolChoice};
 use crate::text::lossy;
 use hints::Hints;
 use replies::Replies;
-use shoal_client::{Address, Client, ClientError, io_error_text};
+use shoal_client::{Address, Client, ClientError, io_error_text, redirection_in};
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
 use shoal_terminal::exit::{Exit, Outcome, fail};
@@ -429,7 +429,7 @@ impl Session {
         };
         if let Value::Error(text) = &value
             && self.options.cluster_mode
-            && let Some(redirection) = Redirection::parse(text)
+            && let Some(redirection) = redirection_in(text, &self.options.server.host)
         {
             if self.can_change_node() {
                 self.redirect(redirection);
@@ -489,10 +489,7 @@ impl Session {
     }
 
     fn redirect(&mut self, redirection: Redirection) {
-        // A node that does not know its own address sends an empty host. This means the current host.
-        if !redirection.host.is_empty() {
-            self.options.server.host = redirection.host;
-        }
+        self.options.server.host = redirection.host;
         self.options.server.port = redirection.port.into();
         if self.interactive {
             let (host, port) = (&self.options.server.host, self.options.server.port);

@@ -1,9 +1,10 @@
-//! One blocking client for the command line, the launcher, the tests and the tools, and one function that waits for a
-//! condition.
+//! One blocking client for the command line, the launcher, the tests and the tools. Also has the map of slots for a client of a
+//! cluster, and one function that waits for a condition.
 
 mod address;
 mod client;
 mod error;
+mod slot_map;
 mod stream;
 mod tls;
 mod wait;
@@ -11,6 +12,7 @@ mod wait;
 pub use address::{Address, Timeouts};
 pub use client::Client;
 pub use error::{ClientError, io_error_text};
+pub use slot_map::{SlotMap, redirection_in};
 pub use stream::{Preferences, begin_connecting, prefer, sort_addresses};
 pub use tls::{secure, use_tls, uses_tls};
 pub use wait::{Probe, TimedOut, wait_for};

@@ -7,7 +7,7 @@ use crate::hints::{Side, WITHOUT_TLS, hint_on};
 use crate::node::{Node, parse_nodes};
 use crate::operator::{Operator, log};
 use crate::timeouts::{Deadline, shown};
-use shoal_client::{Address, Client, ClientError, Timeouts, io_error_text, uses_tls};
+use shoal_client::{Address, Client, ClientError, SlotMap, Timeouts, io_error_text, uses_tls};
 use shoal_planner::layout::is_login_error;
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::SLOT_COUNT;
@@ -492,6 +492,15 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// The owners of the slots, as indexes of members.
+    pub(crate) fn slot_map(&self) -> SlotMap {
+        let mut map = SlotMap::new(self.nodes());
+        for (index, member) in self.members.iter().enumerate() {
+            map.add_alias(index, &member.announced_host);
+        }
+        map
     }
 
     /// The nodes without their connections.

@@ -9,9 +9,9 @@ use crate::node::{Node, parse_address};
 use crate::operator::{Unit, log, out};
 use crate::progress::Progress;
 use crate::{check, databases, node_settings, value_types};
+use shoal_client::SlotMap;
 use shoal_planner::plans::step::{self, Action, Arrival, ArrivalRules, PlannedStep};
 use shoal_protocol::info::{database_sizes, info_number};
-use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use std::collections::BTreeMap;
 
 #[derive(Clone)]
@@ -50,12 +50,12 @@ pub fn run(command: &Import, context: &Context) -> Outcome<i32> {
         let list = left_out.join(" and database ");
         log!(context.operator, Warning, "*** The keys in database {list} of the source are left out\n");
     }
-    let owners = owners(&cluster)?;
+    let map = cluster.slot_map();
     prepare(&mut cluster, &mut source, &used)?;
     let progress = Progress::new("Importing", Unit::Keys, u64::try_from(size).ok(), context);
     databases::scan(&mut source, &used, |source, keys| {
         for key in keys {
-            let owner = &cluster.members[owners[usize::from(key_slot(key))]].node;
+            let owner = cluster.node(owner_of(key, &map)?);
             progress.aside(|| {
                 out!(context.operator, "Migrating {} to {}: ", String::from_utf8_lossy(key), owner.address());
                 migrate(source, owner, key, command.rules, context)?;
@@ -144,13 +144,13 @@ pub(crate) fn planned(
     let size = source.size()?;
     let bytes_per_key = info_number(&info, "used_memory_dataset") / size.max(1);
     let bytes_per_key = u64::try_from(bytes_per_key).unwrap_or(0);
-    let owners = owners(cluster)?;
+    let map = cluster.slot_map();
     let mut seen = vec![(0, 0); cluster.members.len()];
     let used: Vec<u64> = Databases::of(cluster, &info)?.imported.into_keys().collect();
     databases::scan(&mut source, &used, |source, keys| {
         let mut asked = vec![0; cluster.members.len()];
         for key in keys {
-            let at = owners[usize::from(key_slot(key))];
+            let at = owner_of(key, &map)?;
             cluster.members[at].select(source.database())?;
             cluster.members[at].connection.queue(&[b"EXISTS".as_slice(), key]);
             asked[at] += 1;
@@ -204,16 +204,9 @@ fn connect(host: &str, port: i64, command: &Import, context: &Context) -> Outcom
         .map_err(|error| error.with_hint(shoal_client::uses_tls().then_some(SOURCE_WITH_TLS)))
 }
 
-/// The primary of every slot.
-fn owners(cluster: &Cluster) -> Outcome<Vec<usize>> {
-    let mut owners = vec![None; usize::from(SLOT_COUNT)];
-    for index in cluster.primaries() {
-        cluster.node(index).slots.iter().for_each(|slot| owners[usize::from(*slot)] = Some(index));
-    }
-    owners
-        .into_iter()
-        .collect::<Option<Vec<_>>>()
-        .ok_or_else(|| Error::new(ErrorKind::Refused, "A slot has no owner."))
+/// The check before the command has found an owner for every slot.
+fn owner_of(key: &[u8], map: &SlotMap) -> Outcome<usize> {
+    map.owner_of(key).ok_or_else(|| Error::new(ErrorKind::Refused, "A slot has no owner."))
 }
 
 fn migrate(

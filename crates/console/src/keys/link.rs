@@ -5,8 +5,9 @@ use crate::http::Refusal;
 use crate::nodes::Peer;
 use crate::text::{Id, bytes_of, shown};
 use serde::Deserialize;
-use shoal_client::{Client, ClientError};
+use shoal_client::{Client, ClientError, redirection_in};
 use shoal_manager::Access;
+use shoal_protocol::address::host_of;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
 use std::io::ErrorKind;
@@ -109,8 +110,7 @@ impl<'a> Servers<'a> {
     /// Returns the node that an error names, and whether the error is ASK.
     fn redirected(self, from: &Peer, error: &ClientError) -> Option<(&'a Peer, bool)> {
         let ClientError::Refused(text) = error else { return None };
-        let Redirection { is_ask, host, port, .. } = Redirection::parse(text.as_bytes())?;
-        let host = if host.is_empty() { from.address.rsplit_once(':')?.0 } else { &host };
+        let Redirection { is_ask, host, port, .. } = redirection_in(text.as_bytes(), host_of(&from.address))?;
         let address = format!("{host}:{port}");
         Some((self.peers.iter().find(|peer| peer.address == address)?, is_ask))
     }

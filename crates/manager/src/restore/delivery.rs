@@ -3,11 +3,10 @@
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};
 use crate::error::{Outcome, fail};
-use crate::node::parse_address;
 use crate::timeouts::Deadline;
-use shoal_client::Address;
+use shoal_client::{Address, SlotMap, redirection_in};
 use shoal_protocol::info::{info_count, info_field};
-use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -67,8 +66,7 @@ pub(super) struct Delivery<'a> {
     pub cluster: &'a mut Cluster,
     pub context: &'a Context,
     locate: Option<&'a mut Locate>,
-    /// The member that owns each slot.
-    owners: Vec<Option<usize>>,
+    map: SlotMap,
     links: Vec<Link>,
     answers: Vec<Answer>,
     /// The requests to repeat, and the reason of the last one.
@@ -94,15 +92,14 @@ impl<'a> Delivery<'a> {
         context: &'a Context,
         locate: Option<&'a mut Locate>,
     ) -> Outcome<Self> {
-        let (owners, links, answers, again) = Default::default();
         let mut delivery = Self {
             cluster,
             context,
             locate,
-            owners,
-            links,
-            answers,
-            again,
+            map: SlotMap::default(),
+            links: Vec::new(),
+            answers: Vec::new(),
+            again: Vec::new(),
             trouble: String::new(),
             is_stale: false,
         };
@@ -136,7 +133,7 @@ impl<'a> Delivery<'a> {
 
     /// The primary of a key, if one can be reached.
     pub fn link_of(&self, key: &[u8]) -> Option<&Link> {
-        self.links.get(self.owners[usize::from(key_slot(key))]?)
+        self.links.get(self.map.owner_of(key)?)
     }
 
     /// The links to the members that have slots.
@@ -211,7 +208,7 @@ impl<'a> Delivery<'a> {
 
     fn queue(&mut self, request: Request) -> Outcome {
         let slot = key_slot(request.key());
-        let Some(at) = request.asked.or(self.owners[usize::from(slot)]) else {
+        let Some(at) = request.asked.or(self.map.owner(slot)) else {
             (self.trouble, self.is_stale) = (format!("The slot {slot} has no working primary."), true);
             self.again.push(request);
             return Ok(());
@@ -264,31 +261,19 @@ impl<'a> Delivery<'a> {
     fn must_repeat(&mut self, at: usize, request: &mut Request, reply: &Value) -> bool {
         let Value::Error(text) = reply else { return false };
         let text = String::from_utf8_lossy(text);
-        let named = |address: &str| {
-            let (host, port, _) = parse_address(address)?;
-            let is_named = |member: &LinkedNode| {
-                member.node.port == port && [&member.node.host, &member.announced_host].contains(&&host)
-            };
-            self.cluster.members.iter().position(is_named)
-        };
-        match text.split(' ').collect::<Vec<_>>().as_slice() {
-            ["MOVED", _, address] => {
-                match named(address).filter(|owner| has_slots(&self.cluster.members[*owner])) {
-                    Some(owner) => self.owners[usize::from(key_slot(request.key()))] = Some(owner),
-                    None => self.is_stale = true,
-                }
-            }
-            ["ASK", _, address] => {
+        let code = text.split(' ').next().unwrap_or_default();
+        match redirection_in(text.as_bytes(), &self.map.node(at).host) {
+            Some(ask) if ask.is_ask => {
                 // The reply can have a host name, which the members lack.
-                let slot = key_slot(request.key());
-                let imports =
-                    |member: &LinkedNode| member.node.importing.iter().any(|(other, _)| *other == slot);
-                request.asked = named(address).or_else(|| self.cluster.members.iter().position(imports));
+                let imports = |member: &LinkedNode| member.node.importing.contains_key(&ask.slot);
+                request.asked =
+                    self.map.follow(&ask).or_else(|| self.cluster.members.iter().position(imports));
                 self.is_stale |= request.asked.is_none();
             }
-            ["READONLY", ..] => self.is_stale = true,
-            [code, ..] if PASSING.contains(code) => {}
-            _ => return false,
+            Some(moved) => self.is_stale |= self.map.follow(&moved).is_none(),
+            None if code == "READONLY" => self.is_stale = true,
+            None if PASSING.contains(&code) => {}
+            None => return false,
         }
         self.trouble = format!(
             "Node {} refused the key {}: {text}",
@@ -326,16 +311,10 @@ impl<'a> Delivery<'a> {
 
     /// Asks all members for their facts.
     fn learn(&mut self) {
-        self.owners = vec![None; usize::from(SLOT_COUNT)];
+        self.map = self.cluster.slot_map();
         (self.links, self.is_stale) = (Vec::new(), false);
         for at in 0..self.cluster.members.len() {
             let member = &mut self.cluster.members[at];
-            member
-                .node
-                .slots
-                .iter()
-                .filter(|_| has_slots(member))
-                .for_each(|slot| self.owners[usize::from(*slot)] = Some(at));
             let reply = member.call(&["INFO"]);
             let info = reply.as_ref().ok().and_then(Value::as_text).unwrap_or_default();
             // A server outside a cluster has all slots here, also after it has become a replica.

@@ -9,11 +9,10 @@
 use super::super::primaries;
 use crate::session::{Complaints, Session};
 use crate::text::lossy;
-use shoal_client::Client;
-use shoal_protocol::cluster_nodes::Node;
+use shoal_client::{Client, SlotMap, redirection_in};
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::request::{Limits, Request, RequestReader};
-use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 use shoal_protocol::{Command, CommandId, keys};
 use shoal_terminal::exit::{Exit, OrFail, Outcome, fail};
@@ -41,8 +40,8 @@ struct Unit {
     slot: Option<u16>,
     /// The command concerns all primaries.
     is_for_all: bool,
-    /// The address that takes the unit although it does not own the slot yet.
-    asked: Option<(String, i64)>,
+    /// The ASK that names the node that takes the unit, although it does not own the slot yet.
+    asked: Option<Redirection>,
 }
 
 #[derive(Debug, Default)]
@@ -53,9 +52,9 @@ struct Totals {
 
 /// The nodes of the cluster with their connections.
 struct Nodes {
-    all: Vec<(Node, Client)>,
-    /// The index of the owner of each slot.
-    owners: Vec<usize>,
+    map: SlotMap,
+    /// In the order of the map.
+    connections: Vec<Client>,
 }
 
 /// Sends all commands of the input. If any reply is an error, the exit code is 1.
@@ -161,14 +160,10 @@ fn add(
 
 impl Nodes {
     fn find(session: &mut Session) -> Outcome<Self> {
-        let mut all = Vec::new();
-        let mut owners = vec![0; usize::from(SLOT_COUNT)];
-        for node in primaries::find(session)? {
-            node.slots.iter().for_each(|slot| owners[usize::from(*slot)] = all.len());
-            let connection = connect(session, &node.host, node.port)?;
-            all.push((node, connection));
-        }
-        Ok(Self { all, owners })
+        let nodes = primaries::find(session)?;
+        let connections =
+            nodes.iter().map(|node| connect(session, &node.host, node.port)).collect::<Outcome<_>>()?;
+        Ok(Self { map: SlotMap::new(nodes), connections })
     }
 
     /// Sends the units, and counts their replies. Repeats those that a node does not take.
@@ -180,7 +175,7 @@ impl Nodes {
             for unit in &units {
                 places.push(self.send(unit, session)?);
             }
-            for (_, connection) in &mut self.all {
+            for connection in &mut self.connections {
                 connection.flush().or_else(|error| fail!("Error writing to the server: {error}"))?;
             }
             let mut again = Vec::new();
@@ -191,7 +186,8 @@ impl Nodes {
                 });
                 match obstacle.filter(|_| !is_last) {
                     Some(error) => {
-                        unit.asked = asked_address(&error, &session.options.server.host);
+                        let redirection = redirection_in(error.as_bytes(), &self.map.node(place).host);
+                        unit.asked = redirection.filter(|redirection| redirection.is_ask);
                         again.push(unit);
                     }
                     None => totals.count(&replies),
@@ -209,34 +205,35 @@ impl Nodes {
     /// Queues a unit for its node. Returns the index of the node.
     fn send(&mut self, unit: &Unit, session: &Session) -> Outcome<usize> {
         if unit.is_for_all {
-            self.all.iter_mut().for_each(|(_, connection)| connection.queue(&unit.commands[0]));
+            self.connections.iter_mut().for_each(|connection| connection.queue(&unit.commands[0]));
             return Ok(0);
         }
-        let owner = unit.slot.map_or(0, |slot| self.owners[usize::from(slot)]);
-        let Some((host, port)) = &unit.asked else {
-            unit.commands.iter().for_each(|words| self.all[owner].1.queue(words));
-            return Ok(owner);
-        };
-        let known = self.all.iter().position(|(node, _)| node.host == *host && node.port == *port);
-        let place = match known {
-            Some(place) => place,
-            None => {
-                self.all.push((Node::at(host, *port), connect(session, host, *port)?));
-                self.all.len() - 1
-            }
+        let place = match &unit.asked {
+            None => unit.slot.and_then(|slot| self.map.owner(slot)).unwrap_or(0),
+            Some(asked) => match self.map.follow(asked) {
+                Some(place) => place,
+                None => {
+                    self.connections.push(connect(session, &asked.host, asked.port.into())?);
+                    self.map.add(&asked.host, asked.port)
+                }
+            },
         };
         for words in &unit.commands {
-            self.all[place].1.queue(&["ASKING"]);
-            self.all[place].1.queue(words);
+            if unit.asked.is_some() {
+                self.connections[place].queue(&["ASKING"]);
+            }
+            self.connections[place].queue(words);
         }
         Ok(place)
     }
 
     /// The replies to a unit.
     fn receive(&mut self, unit: &Unit, place: usize) -> Outcome<Vec<Value>> {
-        let count = self.all.len();
+        let count = self.connections.len();
         let mut next = |place: usize| {
-            self.all[place].1.receive().or_else(|error| fail!("Error reading replies from server: {error}"))
+            self.connections[place]
+                .receive()
+                .or_else(|error| fail!("Error reading replies from server: {error}"))
         };
         if unit.is_for_all {
             let replies = (0..count).map(next).collect::<Outcome<Vec<_>>>()?;
@@ -274,12 +271,6 @@ fn connect(session: &Session, host: &str, port: i64) -> Outcome<Client> {
     own.connection.take().ok_or(Exit(1))
 }
 
-/// The address in an ASK error.
-fn asked_address(error: &str, current_host: &str) -> Option<(String, i64)> {
-    let Redirection { host, port, .. } = Redirection::parse(error.as_bytes()).filter(|found| found.is_ask)?;
-    Some((if host.is_empty() { current_host.to_owned() } else { host }, port.into()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -310,12 +301,5 @@ mod tests {
         let units = units("MULTI\nINCR b\nDISCARD\nSCRIPT LOAD x\nSELECT 0\n");
         let shapes: Vec<_> = units.iter().map(|unit| (unit.commands.len(), unit.is_for_all)).collect();
         assert_eq!(shapes, [(3, false), (1, true), (1, false)]);
-    }
-
-    #[test]
-    fn addresses_are_read() {
-        assert_eq!(asked_address("ASK 5 10.0.0.1:7000", "h"), Some(("10.0.0.1".to_owned(), 7000)));
-        assert_eq!(asked_address("ASK 5 :7000", "h"), Some(("h".to_owned(), 7000)));
-        assert_eq!(asked_address("MOVED 5 10.0.0.1:7000", "h"), None);
     }
 }
