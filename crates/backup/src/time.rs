@@ -5,7 +5,9 @@ use crate::{ErrorKind, Outcome};
 use chrono::{DateTime, Local, NaiveDateTime, SecondsFormat, TimeZone as _};
 use std::path::Path;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
+
+pub use shoal_manager::now_ms;
 
 /// Numbers from this one on are milliseconds. As seconds, they would be after the year 5000.
 const FIRST_MS: u64 = 100_000_000_000;
@@ -27,10 +29,6 @@ const LAYOUTS: [&str; 9] = [
 /// The directories in which `chrono` looks for a zone.
 const ZONE_DIRECTORIES: [&str; 4] =
     ["/usr/share/zoneinfo", "/share/zoneinfo", "/etc/zoneinfo", "/usr/share/lib/zoneinfo"];
-
-pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
-}
 
 /// The time since the first call. No change of the clock affects it.
 pub(crate) fn uptime_ms() -> u64 {

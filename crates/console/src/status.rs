@@ -75,7 +75,7 @@ fn cells(row: &Row<'_>) -> [String; 9] {
         Some(format!("{indent}{address}")),
         Some(role(row)),
         Some(row.state().to_owned()),
-        row.has_slots().then(|| member.slot_count().to_string()),
+        member.has_slots().then(|| member.slot_count().to_string()),
         facts.map(|facts| facts.keys().to_string()),
         facts.map(|facts| shown_bytes(facts.memory_bytes)),
         facts.and(row.rates).map(|rates| format!("{:.0}", rates.requests)),
@@ -88,11 +88,11 @@ fn cells(row: &Row<'_>) -> [String; 9] {
 fn role(row: &Row<'_>) -> String {
     let is_unused = |facts: &Facts| facts.link.is_none() && facts.followers.is_empty() && facts.keys() == 0;
     let is_spare =
-        !row.has_slots() && row.facts.is_some_and(|facts| facts.goal.is_some() && is_unused(facts));
-    match &row.member.group {
+        !row.member.has_slots() && row.facts.is_some_and(|facts| facts.goal.is_some() && is_unused(facts));
+    match &row.member.observed.group {
         Some((name, _)) => format!("primary of {name}"),
         None if is_spare => "spare".to_owned(),
-        None => row.member.role.name().to_owned(),
+        None => row.role.name().to_owned(),
     }
 }
 

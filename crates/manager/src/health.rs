@@ -315,31 +315,31 @@ pub fn goal_json(GoalReport { shards, replicas, state, detail }: &GoalReport) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::convert;
+    use crate::layout::{convert, listed};
     use crate::node::parse_nodes;
     use crate::operator::{Manner, Transcript};
     use shoal_planner::facts::Facts;
 
     /// A node with the id `nPORT`. The ports 1 and 2 are primaries with slots, 3 has no slots, and the others
     /// follow 1.
-    fn node(port: u16) -> cluster_nodes::Node {
+    fn node(port: u16) -> Node {
         let role = match port {
             1 | 2 => format!("master - 0 0 1 connected {port}"),
             3 => "master - 0 0 1 connected".to_owned(),
             _ => "slave n1 0 0 1 connected".to_owned(),
         };
-        parse_nodes(&format!("n{port} h:{port}@1 {role}\n")).unwrap().remove(0)
+        listed(&parse_nodes(&format!("n{port} h:{port}@1 {role}\n")).unwrap()[0], &[].into())
     }
 
     fn answer(port: u16, level: &str, state: &str, more: &str) -> Node {
         let holds = u8::from(state == "ok");
         let info = format!("durability:{level}\ndurability_holds:{holds}\ndurability_state:{state}\n{more}");
         let link = if port > 3 { "role:slave\n" } else { "" };
-        convert(&node(port), Ok(Facts::read(&format!("{link}{info}"), "")))
+        convert(node(port), Ok(Facts::read(&format!("{link}{info}"), "")))
     }
 
     fn layout(answers: &[Node], silent: &[u16]) -> Layout {
-        let silent = silent.iter().map(|port| convert(&node(*port), Err(String::new())));
+        let silent = silent.iter().map(|port| convert(node(*port), Err(String::new())));
         Layout { nodes: answers.iter().cloned().chain(silent).collect(), ..Layout::default() }
     }
 

@@ -1,18 +1,35 @@
-//! Collects the facts of all nodes for the planner.
+//! Collects the nodes of a [`Layout`] for the planner. A node is first [`listed`] by another one, and then [`answered`].
 
 use crate::client::{CallError, Cluster, LinkedNode};
-use crate::node::{Node, parse_nodes, ranges};
+use crate::node::{Node, parse_nodes};
+use crate::timeouts::now_ms;
 use shoal_planner::facts::{Facts, zones_in};
-use shoal_planner::{Layout, Observation, Place, Progress, Role};
+use shoal_planner::{Layout, Observation, Place, Standing};
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Converts a line of CLUSTER NODES to a node that was not asked yet. `zones` is the result of [`zones_in`].
+pub fn listed(line: &Node, zones: &BTreeMap<String, String>) -> shoal_planner::Node {
+    let mut node = shoal_planner::Node::of_line(line, None);
+    node.progress.stays_replica = line.has_flag("nofailover");
+    node.place.zone = zones.get(&line.id).cloned().unwrap_or_default();
+    node
+}
+
+/// Adds the facts of a node, or the reason why it gave none. Without facts, the node keeps its listed zone.
+pub fn answered(node: shoal_planner::Node, answer: Option<Result<Facts, String>>) -> shoal_planner::Node {
+    let observed = Observation { answer: answer.map(|answer| answer.map(Box::new)), ..node.observed };
+    let mut asked = shoal_planner::Node::observe(&node.id, &node.address, observed);
+    if asked.facts().is_none() {
+        asked.place.zone = node.place.zone;
+    }
+    shoal_planner::Node { role: node.role, slots: node.slots, progress: node.progress, ..asked }
+}
 
 /// Asks a cluster node for all that a verdict needs. Also returns the nodes that it knows. `ask` sends one command.
 ///
 /// # Errors
 /// The node does not answer INFO.
 pub fn examine<E>(mut ask: impl FnMut(&[&str]) -> Result<String, E>) -> Result<(Facts, Vec<Node>), E> {
-    let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
     let asked_ms = now_ms();
     let info = ask(&["INFO"])?;
     let answered_ms = now_ms();
@@ -42,17 +59,15 @@ pub(crate) fn collect(cluster: &mut Cluster) -> Layout {
     let zones = if has_zones && !cluster.unreachable.is_empty() { zones(cluster) } else { BTreeMap::new() };
     for absent in cluster.unreachable.iter().filter(|node| !node.has_flag("handshake")) {
         let reason = cluster.login_errors.get(&absent.id).map_or("it cannot be reached", String::as_str);
-        let mut node = convert(absent, Err(reason.to_owned()));
-        node.place.zone = zones.get(&node.id).cloned().unwrap_or_default();
-        nodes.push(node);
+        nodes.push(convert(listed(absent, &zones), Err(reason.to_owned())));
     }
     Layout { nodes, ..Layout::default() }
 }
 
 pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
     let info = member.call(&["INFO"]).map_err(|error| error.to_string());
-    let mut node =
-        convert(&member.node, info.map(|info| Facts::read(&info.as_text().unwrap_or_default(), "")));
+    let answer = info.map(|info| Facts::read(&info.as_text().unwrap_or_default(), ""));
+    let mut node = convert(listed(&member.node, &BTreeMap::new()), answer);
     // The user may know this machine by another name than the other nodes do.
     if !member.announced_host.is_empty() {
         node.place = Place::new(&node.place.zone, &member.announced_host);
@@ -60,13 +75,10 @@ pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
     node
 }
 
-pub(crate) fn convert(node: &Node, answer: Result<Facts, String>) -> shoal_planner::Node {
-    shoal_planner::Node {
-        progress: Progress { stays_replica: node.has_flag("nofailover"), ..Progress::default() },
-        role: Role::following(node.primary_id.as_deref()),
-        slots: ranges(&node.slots),
-        ..shoal_planner::Node::observe(&node.id, &node.address(), Observation::of(answer))
-    }
+/// The manager judges a node only by its own connection. The check has its own words for the flags of failure.
+pub(crate) fn convert(mut node: shoal_planner::Node, answer: Result<Facts, String>) -> shoal_planner::Node {
+    node.observed.standing = Standing::Trusted;
+    answered(node, Some(answer))
 }
 
 fn zones(cluster: &mut Cluster) -> BTreeMap<String, String> {

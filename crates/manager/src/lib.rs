@@ -12,7 +12,7 @@
 //! | `plan`, `change` | the steps of a command, shown before they run |
 //! | `inspect`, `create`, `fix`, `reshard` and others | one command each |
 //! | `check`, `joining`, `moving`, `atomic_moves` | the work that commands share |
-//! | `client`, `databases`, `costs`, `node_settings` and others | questions to nodes |
+//! | `client`, `layout`, `snapshot`, `databases`, `costs`, `node_settings` and others | questions to nodes |
 //! | `context`, `access`, `operator`, `error` | the input and the output |
 
 mod access;
@@ -41,7 +41,7 @@ pub mod import;
 mod info;
 pub mod inspect;
 mod joining;
-mod layout;
+pub mod layout;
 mod links;
 pub mod membership;
 mod moving;
@@ -73,4 +73,4 @@ pub use moving::KeyMoves;
 pub use operator::Operator;
 pub use progress::Progress;
 pub use shoal_planner::plans::step::ArrivalRules;
-pub use timeouts::TimeLimits;
+pub use timeouts::{TimeLimits, now_ms};

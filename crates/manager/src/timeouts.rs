@@ -10,7 +10,7 @@
 use crate::context::Context;
 use crate::control::Control;
 use crate::error::{Error, ErrorKind, Outcome};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The maximum time for a MIGRATE, as a multiple of its timeout. The server restarts the timeout for every part of a large
 /// value.
@@ -98,6 +98,11 @@ impl Deadline {
         };
         Error::in_output(kind, format!("[ERR] {when} {missing}\n      {advice}"))
     }
+}
+
+/// The clock of this machine, in milliseconds since 1970.
+pub fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 /// Formats a time in whole seconds or in milliseconds.

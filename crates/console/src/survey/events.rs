@@ -6,9 +6,9 @@
 use super::topology::{KnownServer, Role, Topology};
 use crate::text::{count, field_text};
 use serde_json::{Value as Json, json};
-use shoal_planner::Standing;
 use shoal_planner::facts::Form;
 use shoal_planner::findings::Level;
+use shoal_planner::{Node, Standing};
 use shoal_protocol::value::Value;
 use std::collections::VecDeque;
 
@@ -110,8 +110,8 @@ impl Events {
 
     /// Adds the differences between two topologies.
     pub fn compare(&mut self, now_ms: u64, old: &Topology, new: &Topology) {
-        for member in &new.members {
-            let Some(earlier) = old.find(&member.id) else {
+        for server @ KnownServer { node: member, .. } in &new.members {
+            let Some(KnownServer { node: earlier, .. }) = old.find(&member.id) else {
                 self.add(
                     now_ms,
                     Level::Note,
@@ -122,13 +122,15 @@ impl Events {
             };
             let changes = [
                 standing_change(earlier, member, new.form),
-                role_change(earlier, member, old, new).or_else(|| slots_change(earlier, member)),
+                role_change(earlier, server, old, new).or_else(|| slots_change(earlier, member)),
             ];
             for (level, text, cause) in changes.into_iter().flatten() {
                 self.add(now_ms, level, format!("{} {text}", member.address), &cause);
             }
         }
-        for member in old.members.iter().filter(|member| new.find(&member.id).is_none()) {
+        for member in
+            old.members.iter().map(|member| &member.node).filter(|member| new.find(&member.id).is_none())
+        {
             self.add(
                 now_ms,
                 Level::Note,
@@ -155,9 +157,9 @@ impl Events {
 /// The level of an event, its text after the address, and its cause.
 type Difference = Option<(Level, String, String)>;
 
-fn standing_change(earlier: &KnownServer, member: &KnownServer, form: Form) -> Difference {
-    let (level, text, cause) = match (member.standing, form) {
-        _ if member.standing == earlier.standing => return None,
+fn standing_change(earlier: &Node, member: &Node, form: Form) -> Difference {
+    let (level, text, cause) = match (member.observed.standing, form) {
+        _ if member.observed.standing == earlier.observed.standing => return None,
         (Standing::Trusted, _) => (Level::Well, "is reachable again", "it answered the other nodes"),
         (Standing::Suspected, Form::Sentinel) => {
             (Level::Warning, "is suspected", "it did not answer a Sentinel in time")
@@ -174,7 +176,7 @@ fn standing_change(earlier: &KnownServer, member: &KnownServer, form: Form) -> D
 }
 
 /// Only the first and the last slot are events, because slots that move one by one would fill the list.
-fn slots_change(earlier: &KnownServer, member: &KnownServer) -> Difference {
+fn slots_change(earlier: &Node, member: &Node) -> Difference {
     let (text, cause) = match (earlier.slots.is_empty(), member.slots.is_empty()) {
         (true, false) => ("got its first slots", "a manager gave them to it"),
         (false, true) => ("has no slots any more", "a failover or a manager gave them to other nodes"),
@@ -183,12 +185,12 @@ fn slots_change(earlier: &KnownServer, member: &KnownServer) -> Difference {
     Some((Level::Note, text.to_owned(), cause.to_owned()))
 }
 
-fn role_change(earlier: &KnownServer, member: &KnownServer, old: &Topology, new: &Topology) -> Difference {
-    let (text, cause) = match (&earlier.primary, &member.primary) {
+fn role_change(earlier: &Node, member: &KnownServer, old: &Topology, new: &Topology) -> Difference {
+    let (text, cause) = match (earlier.primary(), member.node.primary()) {
         (Some(primary), None) if member.role == Role::Primary => {
             ("became a primary".to_owned(), format!("it took the place of {}", old.address_of(primary)))
         }
-        (before, Some(primary)) if *before != member.primary => (
+        (before, Some(primary)) if before != Some(primary) => (
             format!("became a replica of {}", new.address_of(primary)),
             "a failover or an operator gave it this primary".to_owned(),
         ),

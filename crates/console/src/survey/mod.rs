@@ -18,9 +18,10 @@ mod watch;
 
 pub(crate) use load::is_request;
 pub(crate) use picture::{Picture, Row};
+pub(crate) use shoal_manager::now_ms;
 pub(crate) use shoal_planner::facts::Form;
 pub(crate) use shoal_planner::findings::Level;
-pub(crate) use watch::{Watch, now_ms};
+pub(crate) use watch::Watch;
 
 use events::{Events, Logged, SAME_EVENT_MS};
 use load::Load;
@@ -101,7 +102,7 @@ impl Survey {
     }
 
     fn wanted(&self) -> impl Iterator<Item = &String> {
-        let members = self.topology.members.iter().map(|member| &member.address);
+        let members = self.topology.members.iter().map(|member| &member.node.address);
         let needs_seed =
             self.topology.members.is_empty() || self.doubtful_seed().is_some() || self.pool().is_some();
         members.chain(needs_seed.then_some(&self.seed))
@@ -244,7 +245,7 @@ impl Survey {
         let is_replica = reading.facts.link.is_some();
         if view.form == Form::Server && self.topology.form == Form::Server {
             // A replica knows less than its primary did.
-            if is_replica && view.members.iter().all(|member| self.topology.find(&member.id).is_some()) {
+            if is_replica && view.members.iter().all(|member| self.topology.find(&member.node.id).is_some()) {
                 return;
             }
             self.keep_absent_servers(&mut view, now_ms);
@@ -260,15 +261,17 @@ impl Survey {
 
     /// Keeps the servers that the primary no longer lists, unless they have chosen another role.
     fn keep_absent_servers(&self, view: &mut Topology, now_ms: u64) {
-        let Some(primary) = view.members.first().map(|primary| primary.id.clone()) else { return };
+        let Some(primary) = view.members.first().map(|primary| primary.node.id.clone()) else { return };
         let follows = |link: &Link| !link.is_up || link.primary == primary;
-        for member in &self.topology.members {
+        for KnownServer { node: member, .. } in &self.topology.members {
             let Some(node) = self.nodes.get(&member.address) else { continue };
             let is_kept = match &node.problem {
                 Some((_, since_ms)) => now_ms.saturating_sub(*since_ms) < ABSENT_MS,
                 None => node.facts().and_then(|facts| facts.link.as_ref()).is_some_and(follows),
             };
-            if is_kept && !view.members.iter().any(|other| self.is_alias(&member.address, &other.address)) {
+            if is_kept
+                && !view.members.iter().any(|other| self.is_alias(&member.address, &other.node.address))
+            {
                 view.add(KnownServer::at(&member.address, Role::Replica, Some(&primary)));
             }
         }

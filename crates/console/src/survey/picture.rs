@@ -6,6 +6,7 @@ use super::{Observed, Survey};
 use crate::nodes::Peer;
 use serde_json::{Value as Json, json};
 use shoal_manager::entrance::PoolServer;
+use shoal_manager::layout::answered;
 use shoal_manager::{domains_json, goal_json, remarks_json};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
@@ -28,7 +29,9 @@ pub(crate) struct Picture<'a> {
 
 /// A member, and what it says about itself.
 pub(crate) struct Row<'a> {
-    pub member: &'a KnownServer,
+    /// The node as the lead lists it.
+    pub member: &'a Node,
+    pub role: Role,
     /// The id of the primary of its shard. For a primary or a Sentinel, this is its own id.
     pub shard: &'a str,
     /// `None` if the member has a problem, or has not been asked yet.
@@ -45,16 +48,18 @@ pub(crate) struct Row<'a> {
 impl<'a> Picture<'a> {
     pub(super) fn new(survey: &'a Survey) -> Self {
         let topology = &survey.topology;
-        let row = |member: &'a KnownServer| {
-            let primary = member.primary.as_deref().and_then(|id| topology.find(id));
-            let head = primary.filter(|primary| primary.role == Role::Primary).unwrap_or(member);
-            let mut row = Row::new(member, &head.id, survey.nodes.get(&member.address));
-            let of_primary = primary.and_then(|primary| survey.nodes.get(&primary.address)?.facts());
+        let row = |server: &'a KnownServer| {
+            let member = &server.node;
+            let primary = member.primary().and_then(|id| topology.find(id));
+            let head = primary.filter(|primary| primary.role == Role::Primary).unwrap_or(server);
+            let mut row = Row::new(server, &head.node.id, survey.nodes.get(&member.address));
+            let of_primary = primary.and_then(|primary| survey.nodes.get(&primary.node.address)?.facts());
             row.lag_bytes = of_primary.and_then(|primary| row.facts?.lag_bytes(&member.address, primary));
             // Shorter addresses come first, so that port 9999 precedes port 10000.
-            let place =
-                |member: &'a KnownServer| (member.role, member.address.len(), &member.address, &member.id);
-            ((head.slots.first().map_or(u16::MAX, |range| range.0), place(head), place(member)), row)
+            let place = |KnownServer { node, role }: &'a KnownServer| {
+                (*role, node.address.len(), &node.address, &node.id)
+            };
+            ((head.node.slots.first().map_or(u16::MAX, |range| range.0), place(head), place(server)), row)
         };
         let mut rows: Vec<_> = topology.members.iter().map(row).collect();
         rows.sort_by_key(|(place, _)| *place);
@@ -72,7 +77,7 @@ impl<'a> Picture<'a> {
     }
 
     pub fn layout(&self) -> Layout {
-        let sentinels = self.rows.iter().filter(|row| row.member.role == Role::Sentinel);
+        let sentinels = self.rows.iter().filter(|row| row.role == Role::Sentinel);
         let outsider = self
             .outsider
             .map(|facts| Node::observe(self.seed, self.seed, Observation::of(Ok(facts.clone()))));
@@ -120,7 +125,7 @@ impl<'a> Picture<'a> {
         }
         let peer = |row: &Row<'_>| Peer {
             address: row.member.address.clone(),
-            is_primary: row.member.role == Role::Primary && (self.form != Form::Cluster || row.has_slots()),
+            is_primary: row.role == Role::Primary && (self.form != Form::Cluster || row.member.has_slots()),
             slots: row.member.slots.clone(),
             problem: row.problem.map(str::to_owned),
         };
@@ -128,7 +133,7 @@ impl<'a> Picture<'a> {
     }
 
     pub fn servers(&self) -> impl Iterator<Item = &Row<'a>> {
-        self.rows.iter().filter(|row| row.member.role != Role::Sentinel)
+        self.rows.iter().filter(|row| row.role != Role::Sentinel)
     }
 
     /// The sums over all servers that answer. Keys count at their primaries.
@@ -165,11 +170,13 @@ impl<'a> Picture<'a> {
 }
 
 impl<'a> Row<'a> {
-    fn new(member: &'a KnownServer, shard: &'a str, observed: Option<&'a Observed>) -> Self {
+    fn new(server: &'a KnownServer, shard: &'a str, observed: Option<&'a Observed>) -> Self {
+        let KnownServer { node: ref member, role } = *server;
         let facts = observed.and_then(Observed::facts);
         let last = observed.and_then(|observed| observed.last.as_ref());
-        let zone = last.map_or(&member.zone, |(reading, _)| &reading.facts.zone);
-        let mut row = Self { member, shard, zone, facts: None, rates: None, problem: None, lag_bytes: None };
+        let zone = last.map_or(&member.place.zone, |(reading, _)| &reading.facts.zone);
+        let mut row =
+            Self { member, role, shard, zone, facts: None, rates: None, problem: None, lag_bytes: None };
         if facts.and_then(|facts| facts.id.as_ref()).is_some_and(|id| *id != member.id) {
             row.problem = Some("A node with another id answers at its address");
         } else if let Some(observed) = observed {
@@ -178,18 +185,9 @@ impl<'a> Row<'a> {
         row
     }
 
-    pub fn has_slots(&self) -> bool {
-        !self.member.slots.is_empty()
-    }
-
     fn to_node(&self) -> Node {
-        let Self { member, facts, problem, .. } = *self;
-        let answer =
-            facts.map(|facts| Ok(Box::new(facts.clone()))).or(problem.map(|cause| Err(cause.into())));
-        let observed = Observation { answer, standing: member.standing, group: member.group.clone() };
-        let mut node = Node::observe(&member.id, &member.address, observed);
-        node.role = shoal_planner::Role::following(member.primary.as_deref());
-        node.slots.clone_from(&member.slots);
+        let answer = self.facts.cloned().map(Ok).or(self.problem.map(|cause| Err(cause.into())));
+        let mut node = answered(self.member.clone(), answer);
         node.place.zone = self.zone.to_owned();
         node
     }
@@ -197,7 +195,7 @@ impl<'a> Row<'a> {
     /// One word about the node.
     pub fn state(&self) -> &'static str {
         let link = self.facts.and_then(|facts| facts.link.as_ref());
-        match (self.member.standing, self.facts) {
+        match (self.member.observed.standing, self.facts) {
             (Standing::Failed, _) => "failed",
             _ if self.problem.is_some() => "down",
             (Standing::Suspected, _) => "suspected",
@@ -218,15 +216,15 @@ impl<'a> Row<'a> {
             }
         };
         add(json!({
-            "id": member.id, "address": member.address, "role": member.role.name(), "shard": self.shard,
-            "slots": member.slots, "group": member.group.as_ref().map(|(name, _)| name),
+            "id": member.id, "address": member.address, "role": self.role.name(), "shard": self.shard,
+            "slots": member.slots, "group": member.observed.group.as_ref().map(|(name, _)| name),
             "state": self.state(), "problem": self.problem, "lag_bytes": self.lag_bytes,
             "zone": Some(self.zone).filter(|zone| !zone.is_empty()),
         }));
         if let Some(facts) = facts {
             add(json!({"software": facts.software, "uptime_s": facts.uptime_s, "clients": facts.clients}));
         }
-        if let Some(facts) = facts.filter(|_| member.role != Role::Sentinel) {
+        if let Some(facts) = facts.filter(|_| self.role != Role::Sentinel) {
             let durability = facts.durability.as_ref();
             add(json!({
                 "keys": facts.keys(), "databases": facts.databases,

@@ -3,12 +3,11 @@
 use super::events::Logged;
 use super::load::Load;
 use super::topology::{KnownServer, Role, Topology};
-use super::watch::now_ms;
 use crate::nodes::{TIMEOUT, connect};
 use crate::text::{bytes_of, count, elements};
 use shoal_client::{Client, ClientError, Timeouts};
-use shoal_manager::Access;
 use shoal_manager::entrance::{PoolServer, address_of, ask_for_info, pool_of};
+use shoal_manager::{Access, now_ms};
 use shoal_planner::facts::{Facts, Form, zones_in};
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 

@@ -2,9 +2,10 @@
 
 use crate::text::{count, field_text};
 use shoal_manager::entrance::PoolServer;
-use shoal_planner::Standing;
+use shoal_manager::layout::listed;
 use shoal_planner::facts::{Facts, Form};
-use shoal_protocol::cluster_nodes::{Node, ranges};
+use shoal_planner::{Node, Standing};
+use shoal_protocol::cluster_nodes;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
 
@@ -18,19 +19,9 @@ pub(crate) enum Role {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KnownServer {
-    /// The id of a cluster node, and the address of any other.
-    pub id: String,
-    pub address: String,
+    /// The node without an answer of its own. Outside a cluster, its id is its address.
+    pub node: Node,
     pub role: Role,
-    /// The id of its primary.
-    pub primary: Option<String>,
-    /// The ranges of its slots, as first and last.
-    pub slots: Vec<(u16, u16)>,
-    pub standing: Standing,
-    /// The zone that gossip reports. Empty if it is unknown.
-    pub zone: String,
-    /// The name and the quorum of the group of a primary that Sentinels watch.
-    pub group: Option<(String, u64)>,
 }
 
 #[derive(Clone, Debug)]
@@ -52,12 +43,16 @@ impl Role {
 impl KnownServer {
     /// Creates a member outside a cluster.
     pub fn at(address: &str, role: Role, primary: Option<&str>) -> Self {
-        let (id, primary) = (address.to_owned(), primary.map(str::to_owned));
-        Self { address: id.clone(), id, role, primary, ..Self::default() }
-    }
-
-    pub fn slot_count(&self) -> usize {
-        self.slots.iter().map(|&(first, last)| usize::from(last - first) + 1).sum()
+        let follows = shoal_planner::Role::following(primary);
+        Self {
+            node: Node {
+                id: address.to_owned(),
+                address: address.to_owned(),
+                role: follows,
+                ..Node::default()
+            },
+            role,
+        }
     }
 }
 
@@ -69,23 +64,16 @@ impl Default for Topology {
 
 impl Topology {
     /// Converts the reply to CLUSTER NODES from the node at `asked`.
-    pub fn of_cluster(asked: &str, nodes: &[Node], zones: &BTreeMap<String, String>) -> Self {
-        let member = |node: &Node| KnownServer {
-            id: node.id.clone(),
+    pub fn of_cluster(asked: &str, lines: &[cluster_nodes::Node], zones: &BTreeMap<String, String>) -> Self {
+        let member = |line: &cluster_nodes::Node| {
+            let mut node = listed(line, zones);
             // A node that has met no other does not know its address.
-            address: if node.has_flag("myself") && node.host.is_empty() {
-                asked.to_owned()
-            } else {
-                node.address()
-            },
-            role: if node.is_replica() { Role::Replica } else { Role::Primary },
-            primary: node.primary_id.clone(),
-            slots: ranges(&node.slots),
-            standing: Standing::of(node.has_flag("fail?"), node.has_flag("fail")),
-            zone: zones.get(&node.id).cloned().unwrap_or_default(),
-            group: None,
+            if line.has_flag("myself") && line.host.is_empty() {
+                asked.clone_into(&mut node.address);
+            }
+            KnownServer { node, role: if line.is_replica() { Role::Replica } else { Role::Primary } }
         };
-        let members = nodes.iter().filter(|node| !node.has_flag("handshake")).map(member).collect();
+        let members = lines.iter().filter(|line| !line.has_flag("handshake")).map(member).collect();
         Self { form: Form::Cluster, members }
     }
 
@@ -123,32 +111,31 @@ impl Topology {
         let member = |entry: &Value, role, primary| {
             let address = format!("{}:{}", field_text(entry, "ip"), field_text(entry, "port"));
             let flags = field_text(entry, "flags");
-            let standing = Standing::of(flags.contains("s_down"), flags.contains("o_down"));
-            KnownServer { standing, ..KnownServer::at(&address, role, primary) }
+            let mut member = KnownServer::at(&address, role, primary);
+            member.node.observed.standing = Standing::of(flags.contains("s_down"), flags.contains("o_down"));
+            member
         };
-        let primary = member(group, Role::Primary, None);
-        let id = primary.id.clone();
-        self.add(KnownServer {
-            group: Some((field_text(group, "name"), count(group.field("quorum")))),
-            ..primary
-        });
+        let mut primary = member(group, Role::Primary, None);
+        primary.node.observed.group = Some((field_text(group, "name"), count(group.field("quorum"))));
+        let id = primary.node.id.clone();
+        self.add(primary);
         replicas.iter().for_each(|entry| self.add(member(entry, Role::Replica, Some(&id))));
         sentinels.iter().for_each(|entry| self.add(member(entry, Role::Sentinel, None)));
     }
 
     /// Adds a member unless it is known.
     pub fn add(&mut self, member: KnownServer) {
-        if self.find(&member.id).is_none() {
+        if self.find(&member.node.id).is_none() {
             self.members.push(member);
         }
     }
 
     pub fn find(&self, id: &str) -> Option<&KnownServer> {
-        self.members.iter().find(|member| member.id == id)
+        self.members.iter().find(|member| member.node.id == id)
     }
 
     /// The address of a member, or else its id.
     pub fn address_of<'a>(&'a self, id: &'a str) -> &'a str {
-        self.find(id).map_or(id, |member| &member.address)
+        self.find(id).map_or(id, |member| &member.node.address)
     }
 }

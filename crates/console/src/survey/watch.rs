@@ -4,11 +4,11 @@ use super::Survey;
 use super::probe::{Probe, Reading};
 use crate::nodes::cause;
 use shoal_client::{ClientError, io_error_text};
-use shoal_manager::Access;
+use shoal_manager::{Access, now_ms};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, sleep};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// A survey that updates itself until the program ends.
 pub(crate) struct Watch {
@@ -90,9 +90,4 @@ impl Watch {
         *kept = Some(probe);
         Ok(reading)
     }
-}
-
-/// Milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
 }

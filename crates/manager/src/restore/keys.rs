@@ -6,6 +6,7 @@ use super::parts::{LargeKey, Sent, name_beside};
 use super::room::Evictions;
 use super::{Existing, Restored};
 use crate::error::{Outcome, fail};
+use crate::timeouts::now_ms;
 use shoal_formats::dump_payload::PayloadWriter;
 use shoal_formats::rdb::{
     Element, EntryNotes, RdbEvent, VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_0, ValueLayout,
@@ -66,12 +67,7 @@ pub(super) struct Restoration<'a, 'b> {
 impl<'a, 'b> Restoration<'a, 'b> {
     pub fn new(delivery: &'a mut Delivery<'b>, pass: Pass, is_partial: bool) -> Self {
         // The clocks of the primaries decide what has expired. That of this machine can be wrong.
-        let own_ms = || {
-            std::time::SystemTime::now()
-                .duration_since(std::time::UNIX_EPOCH)
-                .map_or(0, |since| since.as_millis() as u64)
-        };
-        let now_ms = delivery.primaries().filter_map(|link| link.clock_ms).min().unwrap_or_else(own_ms);
+        let now_ms = delivery.primaries().filter_map(|link| link.clock_ms).min().unwrap_or_else(now_ms);
         let (seen, tried, restored, libraries) = Default::default();
         Self {
             delivery,
