@@ -1,4 +1,4 @@
-//! Finds the values that Shoal cannot hold, before they would stop a move half way.
+//! Lists the types of values, and finds the values that Shoal cannot hold, before they would stop a move half way.
 
 use crate::client::{Cluster, LinkedNode};
 use crate::databases;
@@ -10,12 +10,36 @@ use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 use std::collections::BTreeSet;
 
-/// The replies to TYPE that do not prevent a move.
-const HELD_TYPES: [&[u8]; 8] = [b"none", b"string", b"list", b"set", b"zset", b"hash", b"stream", b"array"];
+/// A type of values that Shoal can hold.
+#[derive(Clone, Copy, Debug)]
+pub struct ValueType {
+    /// The reply to TYPE.
+    pub name: &'static str,
+    pub length_command: &'static str,
+    /// The unit of the length.
+    pub unit: &'static str,
+}
+
+const TYPES: [ValueType; 7] = [
+    ValueType { name: "string", length_command: "STRLEN", unit: "bytes" },
+    ValueType { name: "list", length_command: "LLEN", unit: "items" },
+    ValueType { name: "set", length_command: "SCARD", unit: "members" },
+    ValueType { name: "hash", length_command: "HLEN", unit: "fields" },
+    ValueType { name: "zset", length_command: "ZCARD", unit: "members" },
+    ValueType { name: "stream", length_command: "XLEN", unit: "entries" },
+    ValueType { name: "array", length_command: "ARCOUNT", unit: "elements" },
+];
 /// The number of keys that a refusal names.
 const NAMED_MAX: usize = 10;
 /// The first version of Redis that can have further types without modules.
 const FIRST_VERSION_WITH_MORE: i64 = 8;
+
+impl ValueType {
+    /// Returns `None` for the type of a module, and for `none`.
+    pub fn named(name: &[u8]) -> Option<Self> {
+        TYPES.into_iter().find(|known| known.name.as_bytes() == name)
+    }
+}
 
 /// Whether a primary or one of its replicas runs Shoal.
 pub(crate) fn has_shoal(cluster: &mut Cluster, primary: usize) -> bool {
@@ -93,7 +117,7 @@ fn unheld_among<'a>(source: &mut LinkedNode, keys: &[&'a [u8]]) -> Outcome<Vec<(
     let mut unheld = Vec::new();
     for (&key, kind) in keys.iter().zip(ask_each(source, keys, |key| vec![b"TYPE", key])?) {
         match kind {
-            Value::Simple(kind) if !HELD_TYPES.contains(&kind.as_slice()) => {
+            Value::Simple(kind) if kind != b"none" && ValueType::named(&kind).is_none() => {
                 unheld.push((key, kind.escape_ascii().to_string()));
             }
             _ => {}

@@ -4,6 +4,7 @@ use super::connection;
 use super::scan::survey;
 use crate::session::Session;
 use crate::text::lossy;
+use shoal_manager::ValueType;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
 use shoal_terminal::exit::{Outcome, fail};
@@ -18,18 +19,8 @@ pub(super) enum Measure {
     Memory { samples: i64 },
 }
 
-/// The types of every server, each with the command for its length and the unit.
-const TYPES: &[(&str, &str, &str)] = &[
-    ("string", "STRLEN", "bytes"),
-    ("list", "LLEN", "items"),
-    ("set", "SCARD", "members"),
-    ("hash", "HLEN", "fields"),
-    ("zset", "ZCARD", "members"),
-    ("stream", "XLEN", "entries"),
-];
-
-/// A type that only newer servers have. The summary names it only if it has keys.
-const ARRAY: (&str, &str, &str) = ("array", "ARCOUNT", "elements");
+/// The types of every server. The summary names other types only if they have keys.
+const USUAL_TYPES: [&str; 6] = ["string", "list", "set", "hash", "zset", "stream"];
 
 /// The figures of one type.
 #[derive(Clone, Default)]
@@ -45,7 +36,10 @@ pub(super) struct Found {
 }
 
 impl Found {
-    fn new(name: &str, length_command: Option<&'static str>, unit: &'static str) -> Self {
+    fn new(name: &str) -> Self {
+        let known = ValueType::named(name.as_bytes());
+        let length_command = known.map(|known| known.length_command);
+        let unit = known.map_or("?", |known| known.unit);
         Self { name: name.to_owned(), length_command, unit, ..Self::default() }
     }
 
@@ -60,7 +54,7 @@ impl Found {
 }
 
 pub(super) fn usual_types() -> Vec<Found> {
-    TYPES.iter().map(|(name, command, unit)| Found::new(name, Some(command), unit)).collect()
+    USUAL_TYPES.map(Found::new).into()
 }
 
 /// Scans all keys and prints the figures of each type.
@@ -122,12 +116,7 @@ pub(super) fn types_of(
             Some(index) => Some(index),
             None if name == "none" => None,
             None => {
-                let is_array = name == ARRAY.0;
-                found.push(Found::new(
-                    &name,
-                    is_array.then_some(ARRAY.1),
-                    if is_array { ARRAY.2 } else { "?" },
-                ));
+                found.push(Found::new(&name));
                 Some(found.len() - 1)
             }
         });

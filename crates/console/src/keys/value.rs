@@ -9,6 +9,7 @@ use super::scan::{Key, read_step};
 use crate::http::Refusal;
 use crate::text::{SHOWN_BYTES_MAX, Text, bytes_of, count, elements};
 use serde::{Deserialize, Serialize};
+use shoal_manager::ValueType;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 
@@ -18,17 +19,6 @@ const PAGE_BYTES: u64 = 64 * 1024;
 const PAGE_MEMORY_BYTES: u64 = 1 << 20;
 const CUT: &str = include_str!("cut.lua");
 const SLICE: &str = include_str!("slice.lua");
-
-/// The commands that return the length of a value, by its type.
-const LENGTHS: [(&str, &str); 7] = [
-    ("string", "STRLEN"),
-    ("list", "LLEN"),
-    ("set", "SCARD"),
-    ("zset", "ZCARD"),
-    ("hash", "HLEN"),
-    ("stream", "XLEN"),
-    ("array", "ARCOUNT"),
-];
 
 #[derive(Deserialize)]
 pub(crate) struct Request {
@@ -77,8 +67,8 @@ impl Reader<'_, '_> {
         let kind = self.link.kind(self.key)?;
         let ttl = self.link.call(&[b"PTTL", self.key])?;
         let memory = self.link.call(&[b"MEMORY", b"USAGE".as_slice(), self.key])?;
-        let command = LENGTHS.iter().find(|(name, _)| *name == kind);
-        let length = command.map(|(_, command)| self.link.run(&[command.as_bytes(), self.key]));
+        let command = ValueType::named(kind.as_bytes()).map(|known| known.length_command);
+        let length = command.map(|command| self.link.run(&[command.as_bytes(), self.key]));
         let length = length.transpose()?.map(|reply| count(Some(&reply)));
         self.length = length.unwrap_or(0);
         let element_bytes = count(Some(&memory)) / self.length.max(1);
