@@ -219,11 +219,7 @@ impl<'a> Contact<'a> {
             connect: Some(context.access.limits.connect),
             reply: Some(if self.waits { limit.min(POLL_TIMEOUT) } else { limit }),
         };
-        let mut client = Client::connect(address, timeouts)?;
-        if let Some(words) = context.access.login.words() {
-            client.run(&words)?;
-        }
-        Ok(client)
+        context.access.connect(address, timeouts)
     }
 
     fn setback(&mut self, address: &Address, error: &ClientError) -> Setback {

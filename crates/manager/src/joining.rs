@@ -76,17 +76,7 @@ pub(crate) fn wait_for_join(members: &mut [LinkedNode], context: &Context) -> Ou
 
 /// Like [`wait_for_join`], but prints only errors.
 pub(crate) fn wait_quietly(members: &mut [LinkedNode], context: &Context) -> Outcome {
-    let deadline = Deadline::of_wait(context);
-    loop {
-        let views = check::views(members);
-        if have_joined(&views) {
-            return Ok(());
-        }
-        if !deadline.allows_another_look() {
-            let addresses: Vec<_> = members.iter().map(|member| member.node.address()).collect();
-            return Err(deadline.complain(&missing(&addresses, &views), ADVICE));
-        }
-    }
+    wait_for_join(members, &context.silent())
 }
 
 /// Describes the nodes that do not know all other nodes, or that see other slot owners than the first node.

@@ -5,6 +5,7 @@ use crate::rdb;
 use serde_json::json;
 use shoal_event_loop::error_text;
 use shoal_formats::aof::BlockHead;
+use shoal_protocol::number::leading_integer;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -321,21 +322,12 @@ fn check_preamble(report: &mut Report, target: &Target<'_>, file: &File) -> Resu
 
 /// Parses the number at the beginning of the text, as `strtol` of C does. Returns the number and the rest of the text.
 fn leading_number(text: &[u8]) -> (i64, &[u8]) {
-    let blanks = text.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
-    let (is_negative, signs) = match text.get(blanks) {
-        Some(b'-') => (true, 1),
-        Some(b'+') => (false, 1),
-        _ => (false, 0),
-    };
-    let start = blanks + signs;
-    let digits = text[start..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-    if digits == 0 {
-        return (0, text);
+    let trimmed = text.trim_ascii_start();
+    let unsigned = trimmed.strip_prefix(b"-").or(trimmed.strip_prefix(b"+")).unwrap_or(trimmed);
+    match unsigned.iter().take_while(|byte| byte.is_ascii_digit()).count() {
+        0 => (0, text),
+        digits => (leading_integer(text), &unsigned[digits..]),
     }
-    let magnitude = text[start..start + digits]
-        .iter()
-        .fold(0_i64, |number, digit| number.saturating_mul(10).saturating_add(i64::from(digit - b'0')));
-    (if is_negative { -magnitude } else { magnitude }, &text[start + digits..])
 }
 
 /// The file with the current read position.
