@@ -1,6 +1,6 @@
 //! Plans moves that spread the cost of slots (keys, bytes or load) evenly.
 
-use super::slots::{Transfer, group};
+use super::slots::{Transfer, assert_owners_give, group};
 
 /// A primary and what each of its slots costs.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,7 +45,7 @@ pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
         let (Some(rich), Some(poor)) =
             ((0..shares.len()).max_by(by_surplus), (0..shares.len()).min_by(by_surplus))
         else {
-            return group(moves);
+            break;
         };
         let most = surplus(&held, rich).min(-surplus(&held, poor)).max(0.0);
         // Take the most expensive slot that leaves no deficit at the source and no surplus at the target. Otherwise take the
@@ -54,13 +54,18 @@ pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
         let place = match fits.checked_sub(1) {
             Some(place) => place,
             None if left[rich].first().is_some_and(|(cost, _)| (*cost as f64) < 2.0 * most) => 0,
-            None => return group(moves),
+            None => break,
         };
         let (cost, slot) = left[rich].remove(place);
         held[rich] -= cost as f64;
         held[poor] += cost as f64;
         moves.push((shares[rich].node, shares[poor].node, slot));
     }
+    let owned =
+        shares.iter().flat_map(|share| share.slots.iter().map(|&(slot, _)| (share.node, slot))).collect();
+    let transfers = group(moves);
+    assert_owners_give(owned, &transfers);
+    transfers
 }
 
 #[cfg(test)]

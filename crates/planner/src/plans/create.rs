@@ -7,7 +7,7 @@
 
 use crate::layout::Place;
 use shoal_protocol::slot::SLOT_COUNT;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Rounds of swapping per node.
 const SWAPS_PER_NODE: usize = 500;
@@ -85,7 +85,7 @@ pub fn plan_create(
     let mut primary_of = vec![None; places.len()];
     assigned.iter().for_each(|(replica, primary)| primary_of[*replica] = Some(*primary));
     let affinity = spread(places, &mut primary_of, random);
-    Ok(CreatePlan { primaries, assigned, regular_count, primary_of, affinity })
+    Ok(CreatePlan { primaries, assigned, regular_count, primary_of, affinity }.asserted())
 }
 
 /// Plans a cluster on one machine. The first nodes are the primaries, and the others follow them in turn.
@@ -100,6 +100,24 @@ pub fn plan_in_order(nodes: usize, primaries: usize) -> CreatePlan {
         assigned,
         primary_of,
         affinity: Affinity::Unchanged,
+    }
+    .asserted()
+}
+
+impl CreatePlan {
+    /// Checks that each slot has one owner, and that replicas follow only these owners.
+    fn asserted(self) -> Self {
+        // The number of primaries comes from the user, and can be useless.
+        if (1..=usize::from(SLOT_COUNT)).contains(&self.primaries.len()) {
+            let slots = self.primaries.iter().flat_map(|primary| primary.first_slot..=primary.last_slot);
+            assert!(slots.eq(0..SLOT_COUNT), "each slot has one owner");
+        }
+        let owners: BTreeSet<usize> = self.primaries.iter().map(|primary| primary.node).collect();
+        for (node, primary) in self.primary_of.iter().enumerate() {
+            let is_sound = primary.is_none_or(|primary| owners.contains(&primary) && !owners.contains(&node));
+            assert!(is_sound, "a replica follows an owner of slots, and is not one itself");
+        }
+        self
     }
 }
 
@@ -131,11 +149,11 @@ fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
     let mut primaries = Vec::with_capacity(nodes.len());
     let (mut first_slot, mut cursor) = (0, 0f32);
     for (index, &node) in nodes.iter().enumerate() {
-        let mut last_slot = (cursor + slots_per_node - 1.0).round() as u16;
-        if last_slot >= SLOT_COUNT || index == nodes.len() - 1 {
-            last_slot = SLOT_COUNT - 1;
-        }
-        let last_slot = last_slot.max(first_slot);
+        let later_nodes = u16::try_from(nodes.len() - 1 - index).unwrap_or(u16::MAX);
+        let rounded =
+            if later_nodes == 0 { u16::MAX } else { (cursor + slots_per_node - 1.0).round() as u16 };
+        // Errors of rounding add up over thousands of nodes, and must leave a slot for each later one.
+        let last_slot = rounded.min((SLOT_COUNT - 1).saturating_sub(later_nodes)).max(first_slot);
         primaries.push(PlannedPrimary { node, first_slot, last_slot });
         first_slot = last_slot + 1;
         cursor += slots_per_node;
@@ -328,6 +346,30 @@ mod tests {
             plan.primaries.iter().map(|own| (own.node, own.first_slot, own.last_slot)).collect();
         assert_eq!(slots, [(0, 0, 5460), (1, 5461, 10922), (2, 10923, 16383)]);
         assert_eq!(plan.assigned, [(3, 0), (4, 1), (5, 2), (6, 0)]);
+    }
+
+    #[test]
+    fn any_number_of_primaries_breaks_no_rule() {
+        let limit = usize::from(SLOT_COUNT);
+        for primaries in (0..limit).step_by(251).chain([limit - 1, limit, limit + 1]) {
+            plan_in_order(0, primaries);
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "each slot has one owner")]
+    fn no_plan_leaves_a_gap() {
+        let mut plan = plan_in_order(3, 3);
+        plan.primaries[1].last_slot -= 1;
+        plan.asserted();
+    }
+
+    #[test]
+    #[should_panic(expected = "a replica follows an owner of slots")]
+    fn no_replica_follows_a_replica() {
+        let mut plan = plan_in_order(6, 3);
+        plan.primary_of[5] = Some(4);
+        plan.asserted();
     }
 
     #[test]

@@ -60,6 +60,7 @@ impl SlotState {
 
     /// Adds the slot, its keys and these facts to a step.
     fn attach_to(self, step: PlannedStep) -> PlannedStep {
+        assert!(!self.is_ambiguous() || step.risk == Risk::High, "a guess about data has a high risk");
         let cost = Cost { slots: 1, keys: self.parties.iter().map(|party| party.keys).sum(), bytes: 0 };
         PlannedStep { slots: vec![self.slot], cost, evidence: Some(self), ..step }
     }
@@ -67,6 +68,7 @@ impl SlotState {
 
 /// Open slots have one step each. The other `uncovered` slots go to a node that has keys of them.
 pub fn repairs(open: Vec<SlotState>, uncovered: Vec<SlotState>, lacks_primaries: bool) -> Vec<PlannedStep> {
+    let count = open.len() + uncovered.len();
     let mut steps: Vec<PlannedStep> = open.into_iter().map(repair_of_open_slot).collect();
     let mut empty = Vec::new();
     for state in uncovered {
@@ -82,6 +84,7 @@ pub fn repairs(open: Vec<SlotState>, uncovered: Vec<SlotState>, lacks_primaries:
         let risk = if lacks_primaries { Risk::High } else { Risk::Low };
         steps.push(PlannedStep::new(Action::Cover, text, risk, why).with(empty, cost));
     }
+    assert_eq!(steps.iter().map(|step| step.slots.len()).sum::<usize>(), count, "each slot has one repair");
     steps
 }
 
@@ -166,5 +169,12 @@ mod tests {
             let state = SlotState { slot: 0, parties: (0..5).map(party).collect() };
             assert_eq!(state.is_ambiguous(), expected, "{owners:?} {holders:?}");
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "a guess about data has a high risk")]
+    fn no_guess_looks_harmless() {
+        let state = SlotState { slot: 5, parties: vec![Party { keys: 1, ..Party::default() }; 2] };
+        state.attach_to(PlannedStep::new(Action::Cover, String::new(), Risk::Medium, ""));
     }
 }

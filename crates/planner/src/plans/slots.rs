@@ -2,6 +2,7 @@
 //! `redis-cli`.
 
 use shoal_protocol::slot::SLOT_COUNT;
+use std::collections::BTreeSet;
 
 /// A slot that moves away from a source. `source` is an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +99,9 @@ pub fn balance(mut shares: Vec<Share>, threshold: f32) -> Option<Balance> {
         }
     }
     balances.sort_by_key(|(_, balance)| *balance);
+    let owned = shares.iter().flat_map(|share| share.slots.iter().map(|&slot| (share.node, slot))).collect();
     let transfers = transfers(&mut shares, balances.clone());
+    assert_owners_give(owned, &transfers);
     Some(Balance { balances, transfers })
 }
 
@@ -147,7 +150,19 @@ pub fn level(source: usize, slots: &[u16], others: &[(usize, usize)]) -> Vec<Tra
             transfers.push(Transfer { source, target, slots: taken.to_vec() });
         }
     }
+    assert!(rest.is_empty() || others.is_empty(), "a drained node keeps no slot");
     transfers
+}
+
+/// Checks that each slot keeps one owner. `owned` has each node with each of its slots.
+pub(super) fn assert_owners_give(mut owned: BTreeSet<(usize, u16)>, transfers: &[Transfer]) {
+    for Transfer { source, target, slots } in transfers {
+        assert_ne!(source, target, "slots move to another node");
+        assert!(
+            slots.iter().all(|slot| owned.remove(&(*source, *slot))),
+            "only its owner gives a slot, and only once"
+        );
+    }
 }
 
 /// Corrects the advice in the error of a move that cannot be smaller, such as the drain of a shard.
@@ -239,6 +254,33 @@ mod tests {
         let sizes = [(0, 5600, 1.0), (5600, 10923, 1.0), (10923, 16384, 1.0)];
         assert_eq!(balance(shares(&sizes), 5.0), None);
         assert!(balance(shares(&sizes), 2.0).is_some());
+    }
+
+    #[test]
+    #[should_panic(expected = "only its owner gives a slot, and only once")]
+    fn no_slot_moves_twice() {
+        assert_owners_give([(0, 5)].into(), &group([(0, 1, 5), (0, 2, 5)]));
+    }
+
+    #[test]
+    #[should_panic(expected = "slots move to another node")]
+    fn no_slot_moves_to_its_owner() {
+        assert_owners_give([(0, 5)].into(), &group([(0, 0, 5)]));
+    }
+
+    #[test]
+    fn slots_with_two_owners_and_missing_slots_break_no_rule() {
+        let mut random = fastrand::Rng::with_seed(4);
+        for _ in 0..100 {
+            let size = |_| {
+                (
+                    random.u16(0..9000),
+                    random.u16(0..=SLOT_COUNT),
+                    random.choice([0.0, 1.0, f32::MAX]).unwrap(),
+                )
+            };
+            balance(shares(&Vec::from_iter((0..4).map(size))), 1.0);
+        }
     }
 
     #[test]
