@@ -472,5 +472,6 @@ pub(crate) fn fuzz(bytes: &[u8]) {
     }
     drop((crate::labels::spans(&catalog, &periods::of(&catalog)), crate::flushes::of(&catalog)));
     drop(catalog.needed_batches());
-    catalog.drop_timelines(&crate::save::retention::obsolete(&catalog, 0, |_| false));
+    let obsolete = crate::save::retention::obsolete(&catalog, 0, |_| false);
+    crate::save::retention::remove(&mut catalog, &obsolete);
 }

@@ -74,7 +74,6 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &Slots) 
     };
     let mut offsets: Vec<u64> = timelines.iter().map(end_of).collect();
     let needs = needs(timelines);
-    // Each round advances a timeline, so the loop ends.
     loop {
         let mut has_advanced = false;
         for &((timeline, offset), (other, needed)) in &needs {
@@ -84,11 +83,14 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &Slots) 
         }
         if !has_advanced {
             let Some((timeline, offset)) = next_handover(timelines, &offsets) else { break };
+            assert!(offset > offsets[timeline], "each round advances a timeline, so the loop ends");
             offsets[timeline] = offset;
         }
     }
     let own = owners(timelines, &offsets);
-    let missing = minus(&minus(&Slots::all(), &union(&own)), unserved);
+    let owned = union(&own);
+    assert_eq!(own.iter().map(Slots::len).sum::<usize>(), owned.len(), "no slot comes from two timelines");
+    let missing = minus(&minus(&Slots::all(), &owned), unserved);
     if !missing.is_empty() {
         fail!(Refused: "The backup lacks the slots {missing} at this time. Choose another time.");
     }
@@ -247,6 +249,17 @@ mod tests {
             assert_eq!((found.offsets, found.committed.contains(&ID)), (offsets.to_vec(), is_committed));
         }
         assert_eq!(cut(halves, [&[(499, Left(7))], &[(501, Arrived(7))]]).unwrap().offsets, [500, 501]);
+    }
+
+    #[test]
+    fn any_claims_give_each_slot_at_most_once() {
+        let claims = ["", "0", "0-99", "50-16383", "0-16383"];
+        for (first, second) in claims.iter().flat_map(|first| claims.map(|second| (*first, second))) {
+            for time_ms in [0, 500, 900] {
+                let one = [(0, "0-16383"), (300, first), (700, second)];
+                drop(cut([&one, &[(time_ms, second), (1000, first)]], [&[], &[]]));
+            }
+        }
     }
 
     #[test]

@@ -402,6 +402,12 @@ impl Journal {
         let Some(Unstored { newest_ms, next_batch, next_catalog, needed }) = self.unstored.pop_front() else {
             return;
         };
+        // The first numbers come from the target, and can be anywhere in their range.
+        let steps = [
+            next_batch.wrapping_sub(self.stored.next_batch),
+            next_catalog.wrapping_sub(self.stored.next_catalog),
+        ];
+        assert!(steps.iter().all(|step| step.cast_signed() >= 0), "the numbers of stored objects only grow");
         self.stored = Stored { next_batch, next_catalog, newest_ms: self.stored.newest_ms.max(newest_ms) };
         self.jobs.extend(needed.map(|needed| Job::Upkeep(Upkeep::Clean(needed))));
     }
@@ -437,6 +443,7 @@ impl Journal {
 
     /// Sets the steady time, and queues what is due.
     pub fn tick(&mut self, now_ms: u64) -> Outcome {
+        assert!(now_ms >= self.now_ms, "the steady time never decreases");
         self.now_ms = now_ms;
         let is_idle = now_ms >= self.changed_ms + IDLE_MS;
         let pause_ms = if is_idle { self.rules.batch_ms.max(IDLE_MS) } else { self.rules.batch_ms };
@@ -485,7 +492,8 @@ impl Journal {
 
     fn drop_timelines(&mut self, ids: &BTreeSet<TimelineId>) {
         if !ids.is_empty() {
-            self.catalog.drop_timelines(ids);
+            assert!(ids.iter().all(|id| !self.live.contains_key(id)), "a timeline with a reader stays");
+            retention::remove(&mut self.catalog, ids);
             (self.is_changed, self.must_clean) = (true, true);
         }
     }
@@ -591,8 +599,8 @@ impl Journal {
         Ok(())
     }
 
-    /// No batch may be open.
     fn write_catalog(&mut self) -> Outcome {
+        assert!(self.chunks.is_empty(), "a catalog describes no open batch");
         let (number, catalog) = (self.next_catalog, &self.catalog);
         let must_clean = std::mem::take(&mut self.must_clean)
             || number % CATALOGS_PER_CLEANING == CATALOGS_PER_CLEANING - 1;
@@ -609,6 +617,7 @@ impl Journal {
                 next_timeline: catalog.next_timeline,
             }
         });
+        needed.iter().for_each(|needed| needed.assert_keeps(catalog));
         let bytes = object::encode(number, catalog, &[])?;
         (self.next_catalog, self.catalogued, self.is_changed) = (number + 1, catalog.next_batch, false);
         self.store(CATALOGS.name(number), bytes, self.newest_ms(), needed);
@@ -626,17 +635,55 @@ impl Journal {
 mod tests {
     use super::*;
 
+    fn empty_journal() -> Journal {
+        let rules = Rules { follows: true, batch_ms: 1000, keep_ms: None, writer: 1 };
+        Journal::new(Archive::default(), &Findings::default(), rules, 0).0
+    }
+
+    #[test]
+    #[should_panic(expected = "the steady time never decreases")]
+    fn the_time_cannot_go_back() {
+        let mut journal = empty_journal();
+        [2, 1].into_iter().for_each(|now_ms| journal.tick(now_ms).unwrap());
+    }
+
+    #[test]
+    #[should_panic(expected = "a timeline with a reader stays")]
+    fn a_timeline_with_a_reader_cannot_be_dropped() {
+        let mut journal = empty_journal();
+        let id = journal.add_timeline(Timeline::default()).unwrap();
+        journal.drop_timelines(&[id].into());
+    }
+
+    #[test]
+    #[should_panic(expected = "a catalog describes no open batch")]
+    fn a_catalog_cannot_overtake_a_batch() {
+        let mut journal = empty_journal();
+        journal.add_stream(0, "id", 0, b"bytes", Vec::new()).unwrap();
+        journal.write_catalog().unwrap();
+    }
+
+    #[test]
+    #[should_panic(expected = "the numbers of stored objects only grow")]
+    fn objects_cannot_be_stored_in_another_order() {
+        let mut journal = empty_journal();
+        (0..2).for_each(|_| journal.write_catalog().unwrap());
+        journal.unstored.swap(0, 1);
+        (0..2).for_each(|_| journal.see_stored());
+    }
+
+    #[test]
+    #[should_panic(expected = "cleaning keeps the batches of the catalog")]
+    fn cleaning_cannot_forget_a_batch() {
+        let timelines = [(0, Timeline { first_batch: 2, last_batch: 6, ..Timeline::default() })].into();
+        let needed =
+            Needed { catalog: 0, batches: vec![0..4, 5..9], timelines: [0].into(), next_timeline: 1 };
+        needed.assert_keeps(&Catalog { timelines, ..Catalog::default() });
+    }
+
     #[test]
     fn a_time_whose_settings_were_dropped_gets_no_others() {
-        let archive = Archive {
-            catalog: Catalog::default(),
-            next_catalog: 0,
-            next_batch: 0,
-            next_unmerged: 0,
-            faults: Vec::new(),
-        };
-        let rules = Rules { follows: true, batch_ms: 1000, keep_ms: None, writer: 1 };
-        let (mut journal, _) = Journal::new(archive, &Findings::default(), rules, 0);
+        let mut journal = empty_journal();
         let version = |number: u64| Settings { users: vec![number.to_string()], ..Settings::default() };
         for number in 0..300 {
             journal.tick(number).unwrap();

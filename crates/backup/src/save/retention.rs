@@ -40,6 +40,17 @@ pub(crate) fn vital(catalog: &Catalog) -> BTreeSet<TimelineId> {
     newest.into_iter().map(|(id, _)| id).chain(around_open_losses(catalog, &periods)).collect()
 }
 
+/// Removes [`obsolete`] timelines from the catalog.
+pub(crate) fn remove(catalog: &mut Catalog, ids: &BTreeSet<TimelineId>) {
+    assert!(
+        ids.is_disjoint(&vital(catalog)),
+        "the newest state stays, and so does the last one before a loss"
+    );
+    let is_own = |id| catalog.timelines.get(id).is_some_and(|timeline| timeline.source == catalog.source);
+    assert!(ids.iter().all(is_own), "the timelines of other sources stay");
+    catalog.drop_timelines(ids);
+}
+
 /// Gives up the timelines that have lacked a part for `keep_ms`. Returns whether there was one.
 pub(crate) fn forget_old_harms(catalog: &mut Catalog, keep_ms: u64) -> bool {
     let count = catalog.harmed.len();
@@ -95,12 +106,37 @@ mod tests {
     const DAY: u64 = 86_400_000;
 
     /// Single backups on these days, with these numbers of keys.
-    fn removed(backups: &[(u64, u64)], keep_ms: u64) -> Vec<TimelineId> {
+    fn catalog_of(backups: &[(u64, u64)]) -> Catalog {
         let timeline = |&(day, keys): &(u64, u64)| Timeline {
             keys: Some((keys, keys)),
             ..timeline(&[(day * DAY, "0-16383")], day * DAY + 200)
         };
-        Vec::from_iter(obsolete(&catalog(backups.iter().map(timeline)), keep_ms, |_| false))
+        catalog(backups.iter().map(timeline))
+    }
+
+    fn removed(backups: &[(u64, u64)], keep_ms: u64) -> Vec<TimelineId> {
+        let mut catalog = catalog_of(backups);
+        let ids = obsolete(&catalog, keep_ms, |_| false);
+        remove(&mut catalog, &ids);
+        Vec::from_iter(ids)
+    }
+
+    #[test]
+    #[should_panic(expected = "the newest state stays")]
+    fn the_newest_state_cannot_be_removed() {
+        remove(&mut catalog_of(&[(1, 100), (2, 100)]), &[1].into());
+    }
+
+    #[test]
+    #[should_panic(expected = "the last one before a loss")]
+    fn the_last_state_before_a_loss_cannot_be_removed() {
+        remove(&mut catalog_of(&[(1, 100), (2, 0), (3, 0)]), &[0].into());
+    }
+
+    #[test]
+    #[should_panic(expected = "the timelines of other sources stay")]
+    fn the_timelines_of_another_source_cannot_be_removed() {
+        remove(&mut Catalog { source: 1, ..catalog_of(&[(1, 100), (2, 100)]) }, &[0].into());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::audit::{Audit, Findings};
 use crate::batches::{self, Merged};
-use crate::catalog::TimelineId;
+use crate::catalog::{Catalog, TimelineId};
 use crate::{Error, Outcome, Target};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -62,6 +62,18 @@ impl Upkept {
 }
 
 impl Needed {
+    /// Checks that no part is deleted that a restore from this catalog reads.
+    pub fn assert_keeps(&self, catalog: &Catalog) {
+        let is_kept = |numbers: &Range<u64>| {
+            self.batches.iter().any(|kept| kept.start <= numbers.start && numbers.end <= kept.end)
+        };
+        assert!(catalog.needed_batches().iter().all(is_kept), "cleaning keeps the batches of the catalog");
+        assert!(
+            catalog.timelines.keys().all(|id| self.timelines.contains(id)),
+            "cleaning keeps its snapshots"
+        );
+    }
+
     /// Deletes all other parts.
     fn clean(&self, target: &Target) -> Outcome {
         let is_needed = |numbers: &Range<u64>| {
