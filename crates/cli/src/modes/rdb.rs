@@ -44,12 +44,14 @@ fn fetch_cluster(session: &mut Session, path: &Path) -> Outcome {
             );
         }
     }
-    let merged = if to_output {
-        merge::merge(&parts, std::io::stdout().lock())
-    } else {
-        File::create(path).and_then(|file| merge::merge(&parts, &file).and_then(|()| file.sync_all()))
+    let failed = format!("Error writing '{}'", path.display());
+    let file = (!to_output).then(|| File::create(path)).transpose().or_fail(&failed)?;
+    let merged = match &file {
+        Some(file) => merge::merge(&parts, file),
+        None => merge::merge(&parts, std::io::stdout().lock()),
     };
-    merged.or_fail(format_args!("Error writing '{}'", path.display()))?;
+    merged.or_else(|reason| fail!("{failed}: {reason}"))?;
+    file.map_or(Ok(()), |file| file.sync_all()).or_fail(&failed)?;
     err!("'{}' has the data of all {} primaries.", path.display(), nodes.len());
     Ok(())
 }

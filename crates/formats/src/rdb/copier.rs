@@ -1,7 +1,6 @@
 //! Copies keys from the events of RDB files into another file. No value is in memory as a whole, unless it is one string.
 
 use super::{RdbEvent, RdbOpen, RdbWriter, VALKEY_VERSION_MIN, VERSION_OF_REDIS_7_4, ValueLayout};
-use std::io;
 
 /// The size from which the pending bytes go to the sink.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -26,7 +25,8 @@ impl<'a, E: From<ModuleKey>> RdbCopier<'a, E> {
         Self { writer, database: None, keys: 0, sink: Box::new(sink) }
     }
 
-    /// Copies a key or a part of its value into this database. Ignores all other events.
+    /// Copies a key or a part of its value into this database. Ignores all other events. The caller must pass a listpack with
+    /// expiring fields as single fields, because the writer lacks its layout.
     ///
     /// # Errors
     /// The key belongs to a module, or the sink has failed.
@@ -73,9 +73,9 @@ impl<'a, E: From<ModuleKey>> RdbCopier<'a, E> {
     }
 }
 
-impl From<ModuleKey> for io::Error {
+impl From<ModuleKey> for String {
     fn from(ModuleKey(key): ModuleKey) -> Self {
-        Self::other(format!("the key {} belongs to a module", key.escape_ascii()))
+        format!("the key {} belongs to a module", key.escape_ascii())
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
             let mut reader = RdbReader::new(true);
             let mut copier = RdbCopier::new(RdbWriter::new(version, true, true), |bytes| {
                 reader.feed(bytes);
-                io::Result::Ok(())
+                Ok::<_, String>(())
             });
             for event in [string(b"a"), RdbEvent::SelectDatabase(9), string(b"b")] {
                 copier.copy(0, &event).unwrap();
@@ -127,10 +127,10 @@ mod tests {
 
     #[test]
     fn no_key_is_lost_silently() {
-        let mut copier = RdbCopier::new(RdbWriter::new(11, false, true), |_| Err(io::Error::other("full")));
+        let mut copier = RdbCopier::new(RdbWriter::new(11, false, true), |_| Err("full".to_owned()));
         let error = copier.copy(0, &RdbEvent::ModuleEntry { key: b"json", notes: NOTES }).unwrap_err();
-        assert_eq!(error.to_string(), "the key json belongs to a module");
-        assert_eq!(copier.copy(0, &string(&[b'k'; PIECE_BYTES])).unwrap_err().to_string(), "full");
+        assert_eq!(error, "the key json belongs to a module");
+        assert_eq!(copier.copy(0, &string(&[b'k'; PIECE_BYTES])).unwrap_err(), "full");
     }
 
     #[test]
