@@ -11,7 +11,7 @@ use crate::slots::{Holding, minus, text};
 use crate::source::{Fingerprint, SourceId};
 use crate::{ErrorKind, Outcome, object, periods};
 use serde::{Deserialize, Serialize};
-use shoal_spanning::Slots;
+use shoal_protocol::SlotRanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -139,7 +139,7 @@ pub(crate) struct UnknownCommand {
 pub(crate) struct Gain {
     pub time_ms: u64,
     #[serde(with = "text")]
-    pub slots: Slots,
+    pub slots: SlotRanges,
     /// The number of its keys before.
     pub keys: u64,
 }
@@ -164,7 +164,7 @@ pub(crate) struct Snapshot {
 pub(crate) struct Dated {
     pub time_ms: u64,
     #[serde(with = "text")]
-    pub slots: Slots,
+    pub slots: SlotRanges,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -272,7 +272,7 @@ impl Catalog {
         true
     }
 
-    pub fn unserved_at(&self, time_ms: u64) -> Slots {
+    pub fn unserved_at(&self, time_ms: u64) -> SlotRanges {
         slots_at(&self.unserved, time_ms).cloned().unwrap_or_default()
     }
 
@@ -445,7 +445,7 @@ pub(crate) fn union(ranges: impl Iterator<Item = Range<u64>>) -> Vec<Range<u64>>
     ranges
 }
 
-pub(crate) fn slots_at(history: &[Dated], time_ms: u64) -> Option<&Slots> {
+pub(crate) fn slots_at(history: &[Dated], time_ms: u64) -> Option<&SlotRanges> {
     let count = history.partition_point(|dated| dated.time_ms <= time_ms);
     history[..count].last().map(|dated| &dated.slots)
 }

@@ -75,13 +75,16 @@ impl Series {
 mod tests {
     use super::*;
     use crate::catalog::{Dated, Timeline};
-    use shoal_spanning::Slots;
+    use shoal_protocol::SlotRanges;
 
     /// The shards are named `0`, `1` and so on. Each has a FLUSHALL at its times.
     fn catalog(shards: &[&[u64]]) -> Catalog {
         let timeline = |(index, times_ms): (u64, &&[u64])| Timeline {
             address: index.to_string(),
-            owned: vec![Dated { time_ms: 0, slots: Slots::parse(index.to_string().as_bytes()).unwrap() }],
+            owned: vec![Dated {
+                time_ms: 0,
+                slots: SlotRanges::parse(index.to_string().as_bytes()).unwrap(),
+            }],
             flushes: times_ms.iter().map(|&time_ms| Flush { time_ms, command: "FLUSHALL".into() }).collect(),
             ..Timeline::default()
         };

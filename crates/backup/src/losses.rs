@@ -4,7 +4,7 @@ use crate::catalog::{Catalog, Fall, Flush, Timeline, TimelineId, slots_at};
 use crate::periods::{self, HANDOVER_MS, Period};
 use crate::slots::minus;
 use shoal_formats::mark::STEP_MS;
-use shoal_spanning::Slots;
+use shoal_protocol::SlotRanges;
 use std::collections::BTreeSet;
 
 /// Fewer keys must vanish completely to count as a loss.
@@ -205,7 +205,7 @@ fn of_fall<'a>(timeline: &'a Timeline, fall: &Fall) -> Option<Loss<'a>> {
     })
 }
 
-fn last_slots(timeline: &Timeline) -> Option<&Slots> {
+fn last_slots(timeline: &Timeline) -> Option<&SlotRanges> {
     timeline.owned.last().map(|dated| &dated.slots)
 }
 
@@ -292,7 +292,7 @@ mod tests {
         assert_eq!([joined("", 3500, 100).0, joined("0-99", 20_000, 100).0], [[], []]);
         let mut catalog = shards(60_000);
         assert_eq!(found(&catalog).0, []);
-        catalog.unserved.push(Dated { time_ms: 4000, slots: Slots::parse(b"0-99").unwrap() });
+        catalog.unserved.push(Dated { time_ms: 4000, slots: SlotRanges::parse(b"0-99").unwrap() });
         assert_eq!(found(&catalog), (vec![(2900, true)], true));
     }
 }

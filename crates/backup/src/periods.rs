@@ -2,7 +2,7 @@
 
 use crate::catalog::{Catalog, Timeline, TimelineId, slots_at};
 use shoal_formats::mark::STEP_MS;
-use shoal_spanning::Slots;
+use shoal_protocol::SlotRanges;
 use std::collections::BTreeSet;
 
 /// The maximum time between the marks of the old and the new owner of a slot. A restore looks this far ahead.
@@ -22,8 +22,8 @@ pub(crate) fn of_any_shard(catalog: &Catalog) -> Vec<Period> {
 }
 
 /// The slots that the timelines of this time have.
-pub(crate) fn slots_at_time(catalog: &Catalog, time_ms: u64) -> Slots {
-    let mut all = Slots::default();
+pub(crate) fn slots_at_time(catalog: &Catalog, time_ms: u64) -> SlotRanges {
+    let mut all = SlotRanges::default();
     let timelines = timelines_at(catalog, time_ms);
     timelines
         .iter()
@@ -76,11 +76,11 @@ pub(crate) fn timelines_at(catalog: &Catalog, time_ms: u64) -> Vec<(TimelineId, 
 fn is_complete(catalog: &Catalog, time_ms: u64) -> bool {
     let timelines = timelines_at(catalog, time_ms);
     let mut covered = catalog.unserved_at(time_ms);
-    let (mut left, mut coming) = (Slots::default(), Slots::default());
+    let (mut left, mut coming) = (SlotRanges::default(), SlotRanges::default());
     for (_, timeline) in &timelines {
         slots_at(&timeline.owned, time_ms).into_iter().for_each(|slots| covered.add(slots));
     }
-    if covered == Slots::all() {
+    if covered == SlotRanges::all() {
         return !timelines.is_empty();
     }
     // A slot that one timeline has given up, and another one gets soon, is on its way.
@@ -93,7 +93,7 @@ fn is_complete(catalog: &Catalog, time_ms: u64) -> bool {
         timeline.owned.get(now..end).into_iter().flatten().for_each(|dated| coming.add(&dated.slots));
     }
     !coming.is_empty()
-        && Slots::all()
+        && SlotRanges::all()
             .iter()
             .all(|slot| covered.contains(slot) || left.contains(slot) && coming.contains(slot))
 }
@@ -105,8 +105,10 @@ pub(crate) mod tests {
 
     /// The first of `owned` begins the timeline.
     pub fn timeline(owned: &[(u64, &str)], last_ms: u64) -> Timeline {
-        let dated =
-            |&(time_ms, text): &(u64, &str)| Dated { time_ms, slots: Slots::parse(text.as_bytes()).unwrap() };
+        let dated = |&(time_ms, text): &(u64, &str)| Dated {
+            time_ms,
+            slots: SlotRanges::parse(text.as_bytes()).unwrap(),
+        };
         Timeline {
             snapshot: Some(Snapshot { name: String::new(), bytes: 0, checksum: 0 }),
             margin_ms: 100,

@@ -8,10 +8,10 @@ use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
 use shoal_manager::entrance::{needs_host_names, pool_of, use_host_names};
+use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_protocol::info::{info_field, info_number, numbered_fields, property};
 use shoal_protocol::value::Value;
-use shoal_spanning::Slots;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub struct Servers {
 pub(crate) struct Primary {
     pub address: Address,
     /// `None` outside a cluster.
-    pub slots: Option<Slots>,
+    pub slots: Option<SlotRanges>,
     pub node_id: Option<String>,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Primary {
 pub(crate) struct SourceView {
     pub primaries: Vec<Primary>,
     /// The slots without an owner.
-    pub unserved: Slots,
+    pub unserved: SlotRanges,
     /// The addresses of failed primaries with slots.
     pub failed: Vec<String>,
     pub settings: Option<Settings>,
@@ -189,13 +189,13 @@ impl Surveyor {
             |node: &&Node| node.has_flag("myself") || !node.host.is_empty() && !node.has_flag("handshake");
         let is_alive = |node: &&Node| has_address(node) && !node.has_flag("fail");
         let primaries = || nodes.iter().filter(|node| !node.is_replica());
-        let slots_of = |node: &Node| Slots::from_iter(node.slots.iter().copied());
+        let slots_of = |node: &Node| SlotRanges::from_iter(node.slots.iter().copied());
         let primary = |node: &Node| Primary {
             address: address_of(node),
             slots: Some(slots_of(node)),
             node_id: Some(node.id.clone()),
         };
-        let mut served = Slots::default();
+        let mut served = SlotRanges::default();
         primaries().for_each(|node| served.add(&slots_of(node)));
         if served.is_empty() {
             fail!(Server: "its cluster has no slots yet.");
@@ -211,7 +211,7 @@ impl Surveyor {
         let survey = SourceView {
             fingerprint,
             primaries: primaries().filter(is_alive).map(primary).collect(),
-            unserved: minus(&Slots::all(), &served),
+            unserved: minus(&SlotRanges::all(), &served),
             failed: primaries()
                 .filter(|node| !is_alive(node) && !node.slots.is_empty())
                 .map(Node::address)

@@ -1,38 +1,38 @@
 //! The slots of a primary at one point of its stream.
 
 use serde::{Deserialize, Serialize};
-use shoal_spanning::Slots;
+use shoal_protocol::SlotRanges;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Holding {
     #[serde(with = "text")]
-    pub own: Slots,
+    pub own: SlotRanges,
     /// The slots whose keys arrive one by one. Such a key counts unless the owner has it too.
     #[serde(with = "text")]
-    pub importing: Slots,
+    pub importing: SlotRanges,
     /// The slots whose keys leave one by one.
     #[serde(with = "text")]
-    pub migrating: Slots,
+    pub migrating: SlotRanges,
 }
 
 impl Holding {
     /// That of a server outside a cluster.
     pub fn everything() -> Self {
-        Self { own: Slots::all(), ..Self::default() }
+        Self { own: SlotRanges::all(), ..Self::default() }
     }
 
     /// Reads the slots of a mark.
     pub fn parse([own, importing, migrating]: [&str; 3]) -> Option<Self> {
-        let parse = |text: &str| Slots::parse(text.as_bytes());
+        let parse = |text: &str| SlotRanges::parse(text.as_bytes());
         Some(Self { own: parse(own)?, importing: parse(importing)?, migrating: parse(migrating)? })
     }
 }
 
-pub(crate) fn minus(slots: &Slots, other: &Slots) -> Slots {
+pub(crate) fn minus(slots: &SlotRanges, other: &SlotRanges) -> SlotRanges {
     if !slots.intersects(other) {
         slots.clone()
-    } else if slots == other || *other == Slots::all() {
-        Slots::default()
+    } else if slots == other || *other == SlotRanges::all() {
+        SlotRanges::default()
     } else {
         slots.iter().filter(|&slot| !other.contains(slot)).collect()
     }
@@ -42,14 +42,14 @@ pub(crate) fn minus(slots: &Slots, other: &Slots) -> Slots {
 pub(crate) mod text {
     use serde::de::Error as _;
     use serde::{Deserialize as _, Deserializer, Serializer};
-    use shoal_spanning::Slots;
+    use shoal_protocol::SlotRanges;
 
-    pub fn serialize<S: Serializer>(slots: &Slots, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(slots)
+    pub fn serialize<S: Serializer>(slots: &SlotRanges, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&slots.with_commas())
     }
 
-    pub fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<Slots, D::Error> {
-        Slots::parse(String::deserialize(deserializer)?.as_bytes())
+    pub fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<SlotRanges, D::Error> {
+        SlotRanges::parse(String::deserialize(deserializer)?.as_bytes())
             .ok_or_else(|| D::Error::custom("invalid slots"))
     }
 }

@@ -306,7 +306,7 @@ impl NodesConf {
         write!(formatter, "vars currentEpoch {} lastVoteEpoch {}", self.current_epoch, self.last_vote_epoch)?;
         for (name, slots) in [(GIVEN_SLOTS, &self.stale_keys), (UNCLAIMED_SLOTS, &self.unclaimed)] {
             if !slots.is_empty() {
-                write!(formatter, " {name} {}", slots.ranges().to_string().replace(' ', ","))?;
+                write!(formatter, " {name} {}", slots.ranges().with_commas())?;
             }
         }
         for (index, (primary, replica)) in self.voted_against.iter().enumerate() {
@@ -390,7 +390,7 @@ impl SavedNode {
         text +=
             &format!(" {} {primary} {ping_sent_ms} {pong_received_ms} {config_epoch} {state}", flags.text());
         if !self.slots.is_empty() {
-            text += &format!(" {}", self.slots.ranges());
+            text += &format!(" {}", self.slots.ranges().with_spaces());
         }
         text
     }
@@ -489,7 +489,7 @@ mod tests {
         let other = NodeId::parse(OTHER.as_bytes()).unwrap();
         assert_eq!((of_3_0.current_epoch, of_3_0.last_vote_epoch), (6, 5));
         assert_eq!(of_3_0.nodes[0].bus_port, 17000);
-        assert_eq!(of_3_0.nodes[0].slots.ranges().to_string(), "0-5460 5470");
+        assert_eq!(of_3_0.nodes[0].slots.ranges().with_spaces(), "0-5460 5470");
         assert_eq!((of_3_0.migrating, of_3_0.importing), (vec![(93, other)], vec![(77, other)]));
         assert_eq!((of_3_0.nodes[1].config_epoch, of_3_0.nodes[1].connected), (0, false));
 

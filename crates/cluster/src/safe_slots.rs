@@ -92,7 +92,7 @@ pub fn epoch_to_ratify(current_epoch: u64) -> u64 {
 
 impl fmt::Display for SafeSlots {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ranges = self.slots.ranges().to_string().replace(' ', "+");
+        let ranges = self.slots.ranges().texts().join("+");
         write!(formatter, "{FIRST_FIELD}:{}:{}:{ranges}", self.claimed_in, self.reserved_epoch)
     }
 }

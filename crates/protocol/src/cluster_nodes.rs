@@ -3,6 +3,7 @@
 //! A line of CLUSTER NODES is `id host:port@bus-port[,hostname] flags primary-id ping pong epoch link slot …`. A slot is
 //! `7`, `0-5460`, `[7->-id]` (migrating) or `[7-<-id]` (importing).
 
+use crate::SlotRanges;
 use crate::address::split_address;
 use crate::number::leading_integer;
 use crate::slot::SLOT_COUNT;
@@ -126,22 +127,14 @@ fn parse_slots(word: &str, node: &mut Node) {
     }
 }
 
-/// Slots as ranges, first and last. The slots are in order.
+/// Slots as ranges, first and last.
 pub fn ranges(slots: &[u16]) -> Vec<(u16, u16)> {
-    let mut ranges: Vec<(u16, u16)> = Vec::new();
-    for &slot in slots {
-        match ranges.last_mut() {
-            Some((_, last)) if *last + 1 == slot => *last = slot,
-            _ => ranges.push((slot, slot)),
-        }
-    }
-    ranges
+    SlotRanges::from_iter(slots.iter().copied()).as_slice().to_vec()
 }
 
-/// Sorted slots as CLUSTER NODES writes them, such as `0-5460` and `7000`.
+/// Slots as CLUSTER NODES writes them, such as `0-5460` and `7000`.
 pub fn range_texts(slots: &[u16]) -> Vec<String> {
-    let text = |(first, last)| if first == last { format!("{first}") } else { format!("{first}-{last}") };
-    ranges(slots).into_iter().map(text).collect()
+    SlotRanges::from_iter(slots.iter().copied()).texts()
 }
 
 #[cfg(test)]

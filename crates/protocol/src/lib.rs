@@ -26,6 +26,8 @@ pub mod secrets;
 mod size_class;
 pub mod slot;
 mod slot_cursor;
+mod slot_ranges;
+mod slot_set;
 pub mod value;
 
 pub use arguments::Arguments;
@@ -35,3 +37,5 @@ pub use reply::{ErrorReply, Outcome, OutputBuffer, Reply};
 pub use request::{OwnedRequest, Request, RequestReader, SharedBytes};
 pub use size_class::{block_bytes, size_class};
 pub use slot_cursor::SlotCursor;
+pub use slot_ranges::SlotRanges;
+pub use slot_set::SlotSet;

@@ -10,9 +10,8 @@
 use crate::message::{Answer, Claim, Message, SlotCommand, SpanId, Verb};
 use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
-use crate::slots::Slots;
 use crate::waiters::Need;
-use shoal_protocol::ErrorReply;
+use shoal_protocol::{ErrorReply, SlotRanges};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The beginnings of errors that end by themselves.
@@ -96,7 +95,7 @@ enum Awaited {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Branch {
     peer: Peer,
-    slots: Slots,
+    slots: SlotRanges,
     stage: Stage,
     steps: usize,
     may_write: bool,
@@ -127,8 +126,8 @@ pub struct Attempt {
 
 impl Attempt {
     /// Creates an attempt that will lock these slots. Its first messages follow [`Attempt::proceed`].
-    pub fn new(id: SpanId, owners: Owners<'_>, slots: &Slots) -> Self {
-        let mut by_peer: BTreeMap<Option<Peer>, Slots> = BTreeMap::new();
+    pub fn new(id: SpanId, owners: Owners<'_>, slots: &SlotRanges) -> Self {
+        let mut by_peer: BTreeMap<Option<Peer>, SlotRanges> = BTreeMap::new();
         slots.iter().for_each(|slot| by_peer.entry(owners(slot)).or_default().insert(slot));
         let failure = by_peer.remove(&None).map(|_| Failure::Temporary(UNSERVED.to_vec()));
         let branches = by_peer.into_iter().filter_map(|(peer, slots)| Some(Branch::new(peer?, slots)));
@@ -168,7 +167,7 @@ impl Attempt {
 
     /// Adds slots without waiting for them. The attempt must be ready.
     pub fn lock_on_the_way(&mut self, owners: Owners<'_>, slots: impl Iterator<Item = u16>) {
-        let mut missing: BTreeMap<Peer, Slots> = BTreeMap::new();
+        let mut missing: BTreeMap<Peer, SlotRanges> = BTreeMap::new();
         for slot in slots {
             if !self.branches.iter().any(|branch| branch.slots.contains(slot)) {
                 let Some(peer) = owners(slot) else {
@@ -179,7 +178,7 @@ impl Attempt {
         }
         for (peer, slots) in missing {
             let index = self.branches.iter().position(|branch| branch.peer == peer).unwrap_or_else(|| {
-                self.branches.push(Branch::new(peer, Slots::default()));
+                self.branches.push(Branch::new(peer, SlotRanges::default()));
                 self.branches.len() - 1
             });
             self.branches[index].slots.add(&slots);
@@ -287,7 +286,7 @@ impl Attempt {
     }
 
     /// Each participant with its slots.
-    pub fn participants(&self) -> impl Iterator<Item = (Peer, &Slots)> {
+    pub fn participants(&self) -> impl Iterator<Item = (Peer, &SlotRanges)> {
         self.branches.iter().map(|branch| (branch.peer, &branch.slots))
     }
 
@@ -424,7 +423,7 @@ impl Attempt {
 }
 
 impl Branch {
-    fn new(peer: Peer, slots: Slots) -> Self {
+    fn new(peer: Peer, slots: SlotRanges) -> Self {
         Self {
             peer,
             slots,

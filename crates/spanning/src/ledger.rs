@@ -1,10 +1,9 @@
 //! The part of a participant's state that belongs to its shard: prepared branches and decisions.
 
 use crate::message::{SlotCommand, SpanId};
-use crate::slots::Slots;
 use crate::words::{Reader, Writer};
 use shoal_protocol::scanner::{bulk, elements};
-use shoal_protocol::{OutputBuffer, OwnedRequest};
+use shoal_protocol::{OutputBuffer, OwnedRequest, SlotRanges};
 use std::collections::BTreeMap;
 
 /// The beginning of each record. It tells records from other arguments of ECHO.
@@ -25,14 +24,14 @@ pub enum Record {
     Prepared {
         id: SpanId,
         home: u16,
-        slots: Slots,
+        slots: SlotRanges,
         changes: Changes,
     },
     /// The span is committed. `others` has one slot of each participant that may not know it yet.
     Decided {
         id: SpanId,
         home: u16,
-        others: Slots,
+        others: SlotRanges,
     },
     Ended(SpanId),
 }
@@ -113,7 +112,7 @@ impl Ledger {
     }
 
     /// The slots of each prepared branch.
-    pub fn prepared(&self) -> impl Iterator<Item = &Slots> {
+    pub fn prepared(&self) -> impl Iterator<Item = &SlotRanges> {
         self.iter().filter_map(|record| match record {
             Record::Prepared { slots, .. } => Some(slots),
             _ => None,

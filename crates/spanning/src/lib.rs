@@ -16,7 +16,6 @@ mod participant;
 pub mod plans;
 mod recovery;
 mod rule;
-mod slots;
 #[cfg(test)]
 mod tests;
 mod waiters;
@@ -28,6 +27,5 @@ pub use message::{Answer, Claim, Message, SlotCommand, SpanId, Verb};
 pub use participant::{ALIVE_MS, Branch, Commit, Connection, Participant, Refusal};
 pub use recovery::{Recovery, Target};
 pub use rule::Rule;
-pub use slots::Slots;
 pub use waiters::Need;
 pub use words::Words;

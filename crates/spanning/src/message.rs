@@ -1,10 +1,9 @@
 //! The words of the command `SPAN`, and its replies.
 
-use crate::slots::Slots;
 use crate::waiters::Need;
 use crate::words::{Reader, Words, Writer};
 use shoal_protocol::scanner::elements;
-use shoal_protocol::{OutputBuffer, Reply, Request};
+use shoal_protocol::{OutputBuffer, Reply, Request, SlotRanges};
 use std::fmt;
 
 /// The name of one attempt to run a span.
@@ -48,7 +47,7 @@ pub enum Verb {
     /// `others` has one slot of each prepared branch.
     Decide {
         steps: usize,
-        others: Slots,
+        others: SlotRanges,
     },
     /// Commits the prepared branch at the owner of this slot, if it still has one.
     Commit(u16),
@@ -77,7 +76,7 @@ pub enum Verb {
 pub struct Claim {
     /// [`Need::Lock`], or [`Need::Share`] for a branch that only reads.
     pub need: Need,
-    pub slots: Slots,
+    pub slots: SlotRanges,
     /// The message waits until the slots are free. Otherwise it fails, also if other requests wait for them.
     pub waits: bool,
 }
@@ -159,13 +158,13 @@ impl Message {
     }
 
     /// The slots for which a request waits, if it is such a message.
-    pub fn awaited_slots(request: &Request<'_>) -> Option<(Need, Slots)> {
+    pub fn awaited_slots(request: &Request<'_>) -> Option<(Need, SlotRanges)> {
         let need = match request.argument(1) {
             b"LOCK" => Need::Lock,
             b"SHARE" if request.argument(4) == b"true" => Need::Share,
             _ => return None,
         };
-        Some((need, Slots::parse(request.argument(3))?))
+        Some((need, SlotRanges::parse(request.argument(3))?))
     }
 }
 

@@ -12,9 +12,8 @@ use crate::ledger::{Changes, Ledger, Record};
 use crate::message::{Claim, SlotCommand, SpanId};
 use crate::recovery::Recovery;
 use crate::rule::Rule;
-use crate::slots::Slots;
 use crate::waiters::{Need, Waiters};
-use shoal_protocol::ErrorReply;
+use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 
@@ -53,7 +52,7 @@ pub struct Commit<W> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Branch<W> {
     connection: Connection,
-    slots: Slots,
+    slots: SlotRanges,
     /// It only reads, so other readers can have its slots too.
     is_shared: bool,
     /// The number of locks and commands. It shows a missed message, and a branch that TRY has begun again.
@@ -88,7 +87,7 @@ impl<W> Default for Participant<W> {
 }
 
 impl<W> Branch<W> {
-    pub fn slots(&self) -> &Slots {
+    pub fn slots(&self) -> &SlotRanges {
         &self.slots
     }
 
@@ -161,7 +160,7 @@ impl<W> Participant<W> {
         let old = old.filter(|old| old.connection == connection && old.is_shared == is_shared);
         let mut branch = old.unwrap_or_else(|| Branch {
             connection,
-            slots: Slots::default(),
+            slots: SlotRanges::default(),
             is_shared,
             steps: 0,
             changes: Changes::default(),
@@ -217,7 +216,7 @@ impl<W> Participant<W> {
         connection: Connection,
         id: SpanId,
         steps: usize,
-        others: Slots,
+        others: SlotRanges,
     ) -> Result<Commit<W>, Refusal> {
         let branch = self.complete_branch(connection, id, steps)?;
         let home = std::mem::take(&mut branch.slots).first().ok_or(Refusal::Lost)?;
@@ -263,7 +262,7 @@ impl<W> Participant<W> {
     }
 
     /// The slots that the branch of a span has locked here.
-    pub fn slots_of(&self, id: SpanId) -> Option<&Slots> {
+    pub fn slots_of(&self, id: SpanId) -> Option<&SlotRanges> {
         self.branches.get(&id).map(Branch::slots)
     }
 
@@ -317,20 +316,20 @@ impl<W> Participant<W> {
     }
 
     /// The slots that must not move now.
-    pub fn pinned(&self) -> Slots {
+    pub fn pinned(&self) -> SlotRanges {
         let mut all = self.locked();
         self.ledger.decided().for_each(|slot| all.insert(slot));
-        if Rule::PinSlots.applies() { all } else { Slots::default() }
+        if Rule::PinSlots.applies() { all } else { SlotRanges::default() }
     }
 
-    pub fn locked(&self) -> Slots {
-        let mut all = Slots::default();
+    pub fn locked(&self) -> SlotRanges {
+        let mut all = SlotRanges::default();
         self.locks(true).for_each(|slots| all.add(slots));
         all
     }
 
     /// Returns true if a request must wait. [`Participant::wake`] then names its connection later.
-    pub fn must_wait(&mut self, connection: Connection, need: Need, slots: Slots) -> bool {
+    pub fn must_wait(&mut self, connection: Connection, need: Need, slots: SlotRanges) -> bool {
         let is_held = self.is_held(need, &slots);
         let count = self.waiters.len();
         let must_wait = self.waiters.enter(connection, need, slots, is_held);
@@ -360,13 +359,13 @@ impl<W> Participant<W> {
     }
 
     /// The slots of all spans, or only of those that can write.
-    fn locks(&self, with_readers: bool) -> impl Iterator<Item = &Slots> {
+    fn locks(&self, with_readers: bool) -> impl Iterator<Item = &SlotRanges> {
         let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
         let branches = self.branches.values().filter(move |branch| with_readers || !branch.is_shared);
         branches.map(|branch| &branch.slots).chain(prepared)
     }
 
-    fn is_held(&self, need: Need, wanted: &Slots) -> bool {
+    fn is_held(&self, need: Need, wanted: &SlotRanges) -> bool {
         match need {
             Need::Move => self.pinned().intersects(wanted),
             _ => self.locks(!need.only_reads()).any(|slots| slots.intersects(wanted)),

@@ -1,7 +1,7 @@
 //! Tests of the protocol, with participants that have no keys. `testing/model` explores all orders of its events.
 
 use crate::*;
-use shoal_protocol::{OwnedRequest, RequestReader};
+use shoal_protocol::{OwnedRequest, RequestReader, SlotRanges};
 use shoal_state_machine::Monotonic;
 
 const ID: SpanId = SpanId { process: 0xabc, number: 7 };
@@ -18,7 +18,7 @@ fn call(slot: u16, may_write: bool) -> Call {
 }
 
 fn claim(need: Need, slot: u16, waits: bool) -> Claim {
-    Claim { need, slots: Slots::one(slot), waits }
+    Claim { need, slots: SlotRanges::one(slot), waits }
 }
 
 /// The messages since the last call, as the number of the node and the verb.
@@ -100,7 +100,7 @@ fn a_decision_stays_until_all_have_committed() {
 
 #[test]
 fn a_slot_on_the_way_is_only_tried() {
-    let mut attempt = Attempt::new(ID, &owner, &Slots::one(5));
+    let mut attempt = Attempt::new(ID, &owner, &SlotRanges::one(5));
     assert_eq!(sent(&mut attempt), "0LOCK");
     answer(&mut attempt, 0, &[Answer::Done]);
     assert_eq!(attempt.proceed(), Progress::Ready);
@@ -126,7 +126,7 @@ fn reads_of_three_shards_need_two_rounds() {
 #[test]
 fn readers_share_a_slot_until_a_writer_waits() {
     let mut participant = Participant::default();
-    let slot = Slots::one(5);
+    let slot = SlotRanges::one(5);
     assert_eq!(participant.lock(Monotonic(0), 1, ID, &claim(Need::Share, 5, false), || ()), Ok(()));
     assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &claim(Need::Share, 5, false), || ()), Ok(()));
     assert!(participant.must_wait(3, Need::Use, slot.clone()));
@@ -161,7 +161,7 @@ fn spans_of_one_connection_end_singly_and_pass_no_waiting_request() {
     let mut attempt =
         |id, slot| participant.lock(Monotonic(0), 1, id, &claim(Need::Lock, slot, false), || ());
     assert_eq!((attempt(OTHER, 6), attempt(THIRD, 6)), (Ok(()), Err(Refusal::Locked)));
-    assert!(participant.must_wait(2, Need::Use, Slots::one(6)));
+    assert!(participant.must_wait(2, Need::Use, SlotRanges::one(6)));
     participant.leave(1, OTHER);
     let late = participant.lock(Monotonic(0), 1, THIRD, &claim(Need::Lock, 6, false), || ());
     assert_eq!((late, participant.wake()), (Err(Refusal::Locked), vec![2]));
@@ -213,15 +213,15 @@ fn a_promoted_replica_keeps_the_locks_and_asks_the_home() {
 #[test]
 fn waiting_requests_keep_their_order() {
     let mut participant = prepared();
-    let both: Slots = [5, 6].into_iter().collect();
+    let both: SlotRanges = [5, 6].into_iter().collect();
     assert!(participant.must_wait(2, Need::Lock, both.clone()));
-    assert!(participant.must_wait(3, Need::Lock, Slots::one(6)));
-    assert!(!participant.must_wait(4, Need::Use, Slots::one(6)));
-    assert!(participant.must_wait(4, Need::Use, Slots::one(5)));
+    assert!(participant.must_wait(3, Need::Lock, SlotRanges::one(6)));
+    assert!(!participant.must_wait(4, Need::Use, SlotRanges::one(6)));
+    assert!(participant.must_wait(4, Need::Use, SlotRanges::one(5)));
     participant.abort(ID);
     assert_eq!(participant.wake(), [4, 2]);
     assert!(!participant.must_wait(2, Need::Lock, both));
-    assert!(!participant.must_wait(4, Need::Use, Slots::one(5)));
+    assert!(!participant.must_wait(4, Need::Use, SlotRanges::one(5)));
     assert_eq!(participant.wake(), [3]);
 }
 
@@ -230,10 +230,10 @@ fn messages_survive_their_encoding() {
     let step =
         SlotCommand { database: 2, is_resp3: true, ignores_memory: true, words: Words::new(["GET", ""]) };
     for verb in [
-        Verb::Lock(Claim { need: Need::Lock, slots: Slots::all(), waits: true }),
+        Verb::Lock(Claim { need: Need::Lock, slots: SlotRanges::all(), waits: true }),
         Verb::Run(vec![step.clone(), step]),
         Verb::Prepare { steps: 3, home: 16383 },
-        Verb::Decide { steps: 1, others: Slots::default() },
+        Verb::Decide { steps: 1, others: SlotRanges::default() },
         Verb::Observe { database: 1, takes: true, keys: vec![b"a".to_vec()] },
         Verb::Lock(claim(Need::Share, 1, false)),
         Verb::Await,
@@ -264,7 +264,7 @@ fn a_branch_cannot_replace_the_record_of_its_span() {
     let mut participant = Participant::default();
     participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
     participant.branch(1, ID).unwrap().add_queued(vec![SlotCommand::new(0, ["SET", "a", ""])]).unwrap();
-    participant.apply(Record::Decided { id: ID, home: 5, others: Slots::one(105) });
+    participant.apply(Record::Decided { id: ID, home: 5, others: SlotRanges::one(105) });
     assert_eq!(participant.prepare(1, ID, 2, 105), Err(Refusal::Lost));
     assert!(participant.ask(ID), "the decision stays");
 }

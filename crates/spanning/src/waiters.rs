@@ -1,7 +1,7 @@
 //! The requests that wait for locked slots, in the order of their arrival.
 
 use crate::participant::Connection;
-use crate::slots::Slots;
+use shoal_protocol::SlotRanges;
 
 /// The reason why a request needs slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,7 +31,7 @@ impl Need {
 struct Waiter {
     connection: Connection,
     need: Need,
-    slots: Slots,
+    slots: SlotRanges,
     state: State,
 }
 
@@ -57,7 +57,7 @@ impl Waiters {
     }
 
     /// Returns whether the request must wait. `is_held` tells whether a span has one of its slots.
-    pub fn enter(&mut self, connection: Connection, need: Need, slots: Slots, is_held: bool) -> bool {
+    pub fn enter(&mut self, connection: Connection, need: Need, slots: SlotRanges, is_held: bool) -> bool {
         let place = self.0.iter().position(|waiter| waiter.connection == connection);
         let place = place.inspect(|&place| drop(self.0.remove(place))).unwrap_or(self.0.len());
         let must_wait = is_held || self.is_behind(place, need, &slots);
@@ -72,7 +72,7 @@ impl Waiters {
     }
 
     /// The connections that can try again. Ordinary commands come first, because a lock would make them wait again.
-    pub fn wake(&mut self, is_held: impl Fn(Need, &Slots) -> bool) -> Vec<Connection> {
+    pub fn wake(&mut self, is_held: impl Fn(Need, &SlotRanges) -> bool) -> Vec<Connection> {
         let mut woken = Vec::new();
         for place in 0..self.0.len() {
             let Waiter { connection, need, slots, state } = &self.0[place];
@@ -98,7 +98,7 @@ impl Waiters {
     }
 
     /// Whether a lock must let one of the requests before this place go first.
-    pub fn is_behind(&self, place: usize, need: Need, slots: &Slots) -> bool {
+    pub fn is_behind(&self, place: usize, need: Need, slots: &SlotRanges) -> bool {
         let conflicts = |earlier: &Waiter| {
             !(need.only_reads() && earlier.need.only_reads()) && earlier.slots.intersects(slots)
         };

@@ -1,9 +1,8 @@
 //! The words of commands, messages and records. Large words are shared, and not copied.
 
 use crate::message::{SlotCommand, SpanId};
-use crate::slots::Slots;
 use shoal_protocol::slot::SLOT_COUNT;
-use shoal_protocol::{OutputBuffer, OwnedRequest, Request};
+use shoal_protocol::{OutputBuffer, OwnedRequest, Request, SlotRanges};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
@@ -107,10 +106,10 @@ impl<'a> Writer<'a> {
         self.push(if flag { b"true" } else { b"false" })
     }
 
-    pub fn slots(&mut self, slots: &Slots) -> &mut Self {
+    pub fn slots(&mut self, slots: &SlotRanges) -> &mut Self {
         match slots.first() {
             Some(slot) if slots.len() == 1 => self.number(slot),
-            _ => self.push(slots.to_string().as_bytes()),
+            _ => self.push(slots.with_commas().as_bytes()),
         }
     }
 
@@ -164,8 +163,8 @@ impl<'a> Reader<'a> {
         self.value().filter(|slot| *slot < SLOT_COUNT)
     }
 
-    pub fn slots(&mut self) -> Option<Slots> {
-        Slots::parse(self.next()?)
+    pub fn slots(&mut self) -> Option<SlotRanges> {
+        SlotRanges::parse(self.next()?)
     }
 
     pub fn id(&mut self) -> Option<SpanId> {

@@ -4,9 +4,10 @@
 //! Node n has slot n at the start. The value of a slot is the list of the spans that have written it. A failover keeps the records
 //! whose reply can have left. Silence is a fault, so no timeout can hide a deadlock.
 
+use shoal_protocol::SlotRanges;
 use shoal_spanning::{
     Answer, Attempt, Call, Changes, Claim, Connection, Failure, Ledger, Message, Participant, Peer, Progress,
-    Recovery, Refusal, Rule, SlotCommand, Slots, SpanId, Target, Verb,
+    Recovery, Refusal, Rule, SlotCommand, SpanId, Target, Verb,
 };
 use shoal_state_machine::Monotonic;
 use stateright::{Checker, Model, Property};
@@ -531,7 +532,7 @@ impl Work {
             Self::Transaction(accesses) | Self::Hasty(accesses) => accesses,
             Self::Script(accesses) => &accesses[..1],
         };
-        let slots: Slots = declared.iter().map(|access| access.slot()).collect();
+        let slots: SlotRanges = declared.iter().map(|access| access.slot()).collect();
         let mut attempt = Attempt::new(SpanId { process: 0, number: span as u64 }, &peers(owners), &slots);
         let (Self::Transaction(accesses) | Self::Hasty(accesses)) = self else {
             return Coordinator::Running { attempt, called: 0 };

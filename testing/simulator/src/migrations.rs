@@ -108,7 +108,10 @@ impl Migrations {
             self.exports.iter().map(|job| format!("export {:?} {:?}", job.name, job.machine.state()));
         let imports =
             self.imports.iter().map(|job| format!("import {:?} {:?}", job.name, job.machine.state()));
-        let reclaiming = self.reclaiming.iter().map(|reclaim| format!("{} not claimed again", reclaim.slots));
+        let reclaiming = self
+            .reclaiming
+            .iter()
+            .map(|reclaim| format!("{} not claimed again", reclaim.slots.with_spaces()));
         exports.chain(imports).chain(reclaiming).collect::<Vec<_>>().join(", ")
     }
 
@@ -220,7 +223,7 @@ impl World {
         let mut outputs = Vec::new();
         let pause = PauseLimits { unsent_bytes: 64 * 1024, timeout_ms: PAUSE_MAX_MS };
         let machine = Export::new(now, TIMEOUT_MS, pause, &mut outputs);
-        let text = slots.to_string();
+        let text = slots.with_spaces();
         migrations.exports.push(SimulatedExport {
             name,
             slots,

@@ -7,7 +7,8 @@ use crate::Outcome;
 use crate::catalog::Point;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
-use shoal_spanning::{Record, Slots, SpanId};
+use shoal_protocol::SlotRanges;
+use shoal_spanning::{Record, SpanId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum time between the arrival of a key and its deletion at the source.
@@ -63,7 +64,7 @@ impl CutEvent {
 
 /// # Errors
 /// No timeline has one of the slots, other than those that are `unserved`.
-pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &Slots) -> Outcome<Cut> {
+pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRanges) -> Outcome<Cut> {
     let end_of = |timeline: &History<'_>| {
         timeline
             .points
@@ -89,13 +90,17 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &Slots) 
     }
     let own = owners(timelines, &offsets);
     let owned = union(&own);
-    assert_eq!(own.iter().map(Slots::len).sum::<usize>(), owned.len(), "no slot comes from two timelines");
-    let missing = minus(&minus(&Slots::all(), &owned), unserved);
+    assert_eq!(
+        own.iter().map(SlotRanges::len).sum::<usize>(),
+        owned.len(),
+        "no slot comes from two timelines"
+    );
+    let missing = minus(&minus(&SlotRanges::all(), &owned), unserved);
     if !missing.is_empty() {
-        fail!(Refused: "The backup lacks the slots {missing} at this time. Choose another time.");
+        fail!(Refused: "The backup lacks the slots {} at this time. Choose another time.", missing.with_commas());
     }
     let holding =
-        |(index, own): (usize, Slots)| Holding { own, ..timelines[index].holding_at(offsets[index]) };
+        |(index, own): (usize, SlotRanges)| Holding { own, ..timelines[index].holding_at(offsets[index]) };
     let included = timelines
         .iter()
         .zip(&offsets)
@@ -142,7 +147,7 @@ fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
 /// got. The new owner has all that the old one did, so the old one must reach that place.
 fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
     let own = owners(timelines, offsets);
-    let missing = minus(&Slots::all(), &union(&own));
+    let missing = minus(&SlotRanges::all(), &union(&own));
     let ends = timelines.iter().enumerate().filter_map(|(index, timeline)| {
         let given = minus(&timeline.holding_at(offsets[index]).own, &own[index]);
         let is_end = |holding: &Holding| {
@@ -158,10 +163,10 @@ fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
 }
 
 /// The slots of each timeline. If several claim a slot, the one that has got it last has it.
-fn owners(timelines: &[History<'_>], offsets: &[u64]) -> Vec<Slots> {
-    let claims: Vec<Slots> =
+fn owners(timelines: &[History<'_>], offsets: &[u64]) -> Vec<SlotRanges> {
+    let claims: Vec<SlotRanges> =
         timelines.iter().zip(offsets).map(|(timeline, offset)| timeline.holding_at(*offset).own).collect();
-    let own = |(index, claim): (usize, &Slots)| {
+    let own = |(index, claim): (usize, &SlotRanges)| {
         let rivals: Vec<usize> =
             (0..timelines.len()).filter(|&other| other != index && claims[other].intersects(claim)).collect();
         if rivals.is_empty() {
@@ -181,8 +186,8 @@ fn owners(timelines: &[History<'_>], offsets: &[u64]) -> Vec<Slots> {
     claims.iter().enumerate().map(own).collect()
 }
 
-fn union(sets: &[Slots]) -> Slots {
-    let mut all = Slots::default();
+fn union(sets: &[SlotRanges]) -> SlotRanges {
+    let mut all = SlotRanges::default();
     sets.iter().for_each(|slots| all.add(slots));
     all
 }
@@ -231,7 +236,7 @@ mod tests {
             points: &points[timeline],
             events: events[timeline].iter().map(event).collect(),
         });
-        choose(&timelines, 500, &Slots::default())
+        choose(&timelines, 500, &SlotRanges::default())
     }
 
     #[test]
@@ -273,7 +278,7 @@ mod tests {
             let found =
                 cut([&[(0, "0-16383"), (lost, "1-16383")], &[(0, ""), (gained, "0")]], [&[], &[]]).unwrap();
             assert_eq!(
-                (found.offsets, found.holdings[1].own.to_string()),
+                (found.offsets, found.holdings[1].own.with_commas()),
                 (offsets.to_vec(), of_target.to_owned())
             );
             assert_eq!(found.holdings[0].own.contains(0), of_target.is_empty());

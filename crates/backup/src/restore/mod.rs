@@ -28,7 +28,7 @@ use crate::{Error, ErrorKind, Outcome, Target, bridges, count_text, labels, peri
 use shoal_manager::backup::NODES_FILE;
 use shoal_manager::restore::{Destination, Look, Restored, snapshots_in};
 use shoal_manager::{Access, Context, Operator};
-use shoal_spanning::Slots;
+use shoal_protocol::SlotRanges;
 use stage::Selection;
 use std::path::{Path, PathBuf};
 
@@ -58,7 +58,7 @@ pub(crate) struct Content {
     /// By the clocks. `None` for a backup of the cluster manager.
     time_ms: Option<u64>,
     /// The slots that a partial restore lacks.
-    missing: Slots,
+    missing: SlotRanges,
     pub files: Vec<PathBuf>,
     settings: Option<Settings>,
     scratch: Scratch,
@@ -188,7 +188,7 @@ fn show_plan(operator: &Operator, options: &RestoreOptions, target: &Target, con
     if !content.missing.is_empty() {
         operator.print(&format!(
             "  Left out: the slots {}, which the backup lacks at this time.",
-            content.missing
+            content.missing.with_commas()
         ));
     }
     match &content.settings {
@@ -210,8 +210,13 @@ impl Content {
     pub fn of(operator: &Operator, target: &Target, wish: Wish, selection: Selection<'_>) -> Outcome<Self> {
         let scratch = Scratch::create(&target.scratch(), INTERRUPTED)?;
         let file = target.path().filter(|path| path.is_file()).map(|path| Ok(vec![path.to_owned()]));
-        let mut content =
-            Self { time_ms: None, missing: Slots::default(), files: Vec::new(), settings: None, scratch };
+        let mut content = Self {
+            time_ms: None,
+            missing: SlotRanges::default(),
+            files: Vec::new(),
+            settings: None,
+            scratch,
+        };
         if let Some(snapshots) = file.or_else(|| directory_of_manager(target).map(snapshots_in)) {
             if wish.time_ms.is_some() {
                 fail!(Refused: "{target} has only snapshots, and no times. Leave out --at.");

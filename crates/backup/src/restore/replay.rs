@@ -13,8 +13,10 @@ use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_protocol::{Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, keys};
-use shoal_spanning::{Ledger, Record, Slots, SpanId};
+use shoal_protocol::{
+    Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, SlotRanges, keys,
+};
+use shoal_spanning::{Ledger, Record, SpanId};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
 use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
@@ -38,7 +40,7 @@ pub(super) struct Replay {
     libraries: BTreeMap<String, Vec<u8>>,
     pub rest: Rest,
     /// The slots whose keys were deleted, but are still in `keys`.
-    dropped: Slots,
+    dropped: SlotRanges,
 }
 
 /// The effect of a stream on the keys that it does not name.
@@ -46,7 +48,7 @@ pub(super) struct Rest {
     /// For each database that the stream uses, the database of the snapshot whose keys it has.
     origins: Vec<Option<u64>>,
     has_higher_databases: bool,
-    dropped: Slots,
+    dropped: SlotRanges,
 }
 
 impl Rest {
@@ -111,9 +113,9 @@ impl Replay {
             rest: Rest {
                 origins: (0..used.databases as u64).map(Some).collect(),
                 has_higher_databases: true,
-                dropped: Slots::default(),
+                dropped: SlotRanges::default(),
             },
-            dropped: Slots::default(),
+            dropped: SlotRanges::default(),
         })
     }
 
@@ -172,7 +174,7 @@ impl Replay {
                 .0
                 .iter()
                 .flat_map(|&[first, last]| first..=last.min(usize::from(SLOT_COUNT) - 1));
-            let slots: Slots = slots.map(|slot| slot as u16).collect();
+            let slots: SlotRanges = slots.map(|slot| slot as u16).collect();
             [&mut self.dropped, &mut self.rest.dropped].into_iter().for_each(|dropped| dropped.add(&slots));
             return Ok(());
         }

@@ -13,9 +13,9 @@ use shoal_config::RenamedCommand;
 use shoal_formats::rdb::common_version;
 use shoal_manager::Operator;
 use shoal_manager::restore::library_name;
+use shoal_protocol::SlotRanges;
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::slot::key_slot;
-use shoal_spanning::Slots;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -27,7 +27,7 @@ pub(crate) struct Staged {
     /// The primary that has sent the snapshot.
     pub address: String,
     pub path: PathBuf,
-    pub slots: Slots,
+    pub slots: SlotRanges,
 }
 
 /// The keys that a restore wants.
@@ -76,7 +76,7 @@ pub(crate) fn at(
         histories.push(History { points: &timeline.points, events });
         used.push(keys);
     }
-    let unserved = if selection.is_partial { Slots::all() } else { catalog.unserved_at(time_ms) };
+    let unserved = if selection.is_partial { SlotRanges::all() } else { catalog.unserved_at(time_ms) };
     let cut = cut::choose(&histories, time_ms, &unserved)?;
     let clock_ms = labels::clock_ms(catalog, time_ms);
     // Any shard has all libraries, but not at the same moment. Two versions of one must not meet.
@@ -99,10 +99,10 @@ pub(crate) fn at(
 }
 
 /// The slots that a node has served at this time, and that no shard has.
-pub(super) fn missing_slots(staged: &[Staged], catalog: &Catalog, time_ms: u64) -> Slots {
+pub(super) fn missing_slots(staged: &[Staged], catalog: &Catalog, time_ms: u64) -> SlotRanges {
     let mut present = catalog.unserved_at(time_ms);
     staged.iter().for_each(|shard| present.add(&shard.slots));
-    minus(&Slots::all(), &present)
+    minus(&SlotRanges::all(), &present)
 }
 
 /// Moves the keys of all files into the database `into`. The new files are in `scratch`.

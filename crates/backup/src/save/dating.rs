@@ -9,8 +9,7 @@ use crate::catalog::Point;
 use crate::error::fail;
 use crate::slots::{Holding, minus};
 use shoal_formats::mark::{STEP_MS, StreamTimestamp};
-use shoal_protocol::Command;
-use shoal_spanning::Slots;
+use shoal_protocol::{Command, SlotRanges};
 use std::collections::VecDeque;
 
 /// The maximum number of points that wait for their confirmation. Further ones end the connection.
@@ -32,7 +31,7 @@ pub(super) struct Dating {
     /// `None` if the stream has marks.
     lag: Option<Lag>,
     /// Without marks, the slots that the cluster names for the server.
-    slots: Option<Slots>,
+    slots: Option<SlotRanges>,
     /// The slots of the next point, if it must have them and the stream does not name them.
     holding: Option<Holding>,
     /// A point has had slots.
@@ -45,7 +44,7 @@ pub(super) struct Dating {
     /// See [`Point::unknown`].
     unknown: Option<String>,
     /// Without marks, the time of the last point and the slots at that time.
-    last: Option<(u64, Option<Slots>)>,
+    last: Option<(u64, Option<SlotRanges>)>,
     unconfirmed: VecDeque<Point>,
     confirmed: u64,
 }
@@ -97,12 +96,12 @@ impl Dating {
     }
 
     /// Tells the steady time before the next bytes, and the slots that the cluster names for the server. Marks make both needless.
-    pub fn see_clock(&mut self, now_ms: u64, slots: Option<&Slots>) {
+    pub fn see_clock(&mut self, now_ms: u64, slots: Option<&SlotRanges>) {
         self.pass_time(now_ms, slots, if self.has_changes { STEP_MS } else { IDLE_MS });
     }
 
     /// As [`Dating::see_clock`], before bytes that have just arrived. They must not get the time of an old point.
-    pub fn see_arrival(&mut self, now_ms: u64, slots: Option<&Slots>) {
+    pub fn see_arrival(&mut self, now_ms: u64, slots: Option<&SlotRanges>) {
         self.pass_time(now_ms, slots, STEP_MS);
     }
 
@@ -160,7 +159,7 @@ impl Dating {
         self.unconfirmed.drain(..self.confirmed_count()).collect()
     }
 
-    fn pass_time(&mut self, now_ms: u64, slots: Option<&Slots>, pause_ms: u64) {
+    fn pass_time(&mut self, now_ms: u64, slots: Option<&SlotRanges>, pause_ms: u64) {
         if self.slots.as_ref() != slots {
             self.slots = slots.cloned();
         }
@@ -188,7 +187,7 @@ impl Dating {
             // The slots can be older than the stream, so any key may have arrived or left.
             self.holding = Some(Holding {
                 own: own.clone(),
-                importing: minus(&Slots::all(), own),
+                importing: minus(&SlotRanges::all(), own),
                 migrating: own.clone(),
             });
         }
@@ -284,7 +283,8 @@ mod tests {
 
     #[test]
     fn any_key_of_a_node_without_marks_may_be_moving() {
-        let (dating, own) = (&mut new(Beginning { is_cluster: true, ..UNMARKED }), Slots::from_iter([7]));
+        let (dating, own) =
+            (&mut new(Beginning { is_cluster: true, ..UNMARKED }), SlotRanges::from_iter([7]));
         dating.see_probe(Probe { offset: 1000, ..Probe::default() });
         dating.see_clock(100, Some(&own));
         let holding = dating.take_points().pop().unwrap().holding.unwrap();

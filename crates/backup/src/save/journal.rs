@@ -12,7 +12,7 @@ use crate::catalog::{
 };
 use crate::source::{self, Fingerprint};
 use crate::{Error, Outcome, labels, object, periods};
-use shoal_spanning::Slots;
+use shoal_protocol::SlotRanges;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -290,7 +290,7 @@ impl Journal {
         self.catalog.source != earlier
     }
 
-    pub fn see_cluster(&mut self, unserved: &Slots, settings: Option<&Settings>) {
+    pub fn see_cluster(&mut self, unserved: &SlotRanges, settings: Option<&Settings>) {
         let time_ms = self.now_ms;
         if self.catalog.unserved_at(u64::MAX) != *unserved {
             self.catalog.unserved.push(Dated { time_ms, slots: unserved.clone() });
@@ -687,7 +687,7 @@ mod tests {
         let version = |number: u64| Settings { users: vec![number.to_string()], ..Settings::default() };
         for number in 0..300 {
             journal.tick(number).unwrap();
-            journal.see_cluster(&Slots::default(), Some(&version(number)));
+            journal.see_cluster(&SlotRanges::default(), Some(&version(number)));
         }
         let found = [0, 1, 45, 46, 299].map(|time_ms| journal.catalog().settings_at(time_ms).cloned());
         assert_eq!(found, [Some(0), None, None, Some(46), Some(299)].map(|number| number.map(version)));

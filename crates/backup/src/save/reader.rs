@@ -10,10 +10,10 @@ use crate::{Error, ErrorKind, Outcome, Target};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
 use shoal_manager::snapshot::{self, Answer, Snapshot};
+use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::parse_nodes;
 use shoal_protocol::info::{info_field, info_number};
 use shoal_replication::{Handshake, ReplicationId, Resume};
-use shoal_spanning::Slots;
 use std::fs::File;
 use std::io::Write as _;
 use std::sync::mpsc::{self, Receiver, SyncSender};
@@ -82,7 +82,7 @@ pub(super) struct Continuation {
 }
 
 /// The slots that the cluster names for a primary. Its reader ends when the recorder drops them.
-pub(super) type AssignedSlots = Mutex<Option<Slots>>;
+pub(super) type AssignedSlots = Mutex<Option<SlotRanges>>;
 
 #[derive(Clone)]
 pub(super) struct Reader {
@@ -281,7 +281,7 @@ impl Reader {
     }
 
     /// Fails when the reader must end.
-    fn slots(&self) -> Outcome<Option<Slots>> {
+    fn slots(&self) -> Outcome<Option<SlotRanges>> {
         let assigned_slots = self.assigned_slots.upgrade().ok_or_else(not_needed)?;
         Ok(assigned_slots.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }

@@ -378,7 +378,9 @@ impl fmt::Display for Order {
             Task::Release => writeln!(formatter, "task release"),
             Task::Promote => writeln!(formatter, "task promote"),
             Task::Found => writeln!(formatter, "task found"),
-            Task::MoveSlots(node, slots) => writeln!(formatter, "task move\nnode {node}\nslots {slots}"),
+            Task::MoveSlots(node, slots) => {
+                writeln!(formatter, "task move\nnode {node}\nslots {}", slots.with_spaces())
+            }
             Task::Forget(node) => writeln!(formatter, "task forget\nnode {node}"),
         }
     }

@@ -29,7 +29,7 @@ pub fn saved(me: u32) -> NodesConf {
     let line = |node: u32| {
         let myself = if node == me { "myself," } else { "" };
         let (role, slots) = match node.checked_sub(PRIMARIES) {
-            None => ("master -".to_owned(), slots_of(node).ranges().to_string()),
+            None => ("master -".to_owned(), slots_of(node).ranges().with_spaces()),
             Some(primary) => (format!("slave {}", id(primary)), String::new()),
         };
         format!("{} 10.0.0.{node}:6379@16379 {myself}{role} 0 0 {} connected {slots}\n", id(node), node + 1)

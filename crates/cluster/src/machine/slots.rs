@@ -111,7 +111,10 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
     let given: SlotSet = stale.iter().filter(is_given).collect();
     if !given.is_empty() {
         let slots = given.ranges();
-        let text = format!("I have keys for slots that I have given to other nodes. Deleting them: {slots}");
+        let text = format!(
+            "I have keys for slots that I have given to other nodes. Deleting them: {}",
+            slots.with_spaces()
+        );
         state.log(LogLevel::Warning, text);
         release_keys(state, &given);
         state.changed();

@@ -10,10 +10,10 @@ use shoal_cluster::view::ViewRole;
 use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Flags;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, errors, keys};
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, SlotRanges, errors, keys};
 use shoal_server_core::ClientKind;
 use shoal_spanning::plans::uses_all_keys;
-use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, Slots, SpanId, Verb};
+use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, SpanId, Verb};
 use shoal_state_machine::Now;
 use shoal_store::Access;
 
@@ -139,8 +139,9 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
 fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
     let is_broken = context.session.watches.is_broken || has_expired_watch(context);
     // This node sees no changes of a key that has moved to another one.
-    let has_all =
-        |slots: &Slots| context.session.watches.keys.iter().all(|(_, key)| slots.contains(key_slot(key)));
+    let has_all = |slots: &SlotRanges| {
+        context.session.watches.keys.iter().all(|(_, key)| slots.contains(key_slot(key)))
+    };
     if !context.node.base.dataset().spans.slots_of(id).is_some_and(has_all) || is_broken {
         context.reply().integer(0);
     } else {
@@ -266,7 +267,7 @@ fn check_step(
     let request = step.words.request();
     let command = find_command(node.base.core(), &request).ok_or(UNSUITABLE)?;
     let locked = node.base.dataset_mut().spans.branch(context.handle.0, id)?.slots();
-    let mut slots = Slots::default();
+    let mut slots = SlotRanges::default();
     keys::for_each(command, &request, |key| slots.insert(key_slot(key)));
     let is_for_data = shoal_store::commands::handler(command.id).is_some()
         || matches!(command.id, CommandId::MemoryUsage | CommandId::Clusterscan);
@@ -305,7 +306,7 @@ fn check_owner(base: &Base, now: Now, slot: u16) -> Outcome {
     if is_owner && base.pauses().hold_of(slot) != Some(Hold::All) { Ok(()) } else { Err(NOT_SERVED) }
 }
 
-fn check_new_slots(node: &Node, now: Now, slots: &Slots) -> Outcome {
+fn check_new_slots(node: &Node, now: Now, slots: &SlotRanges) -> Outcome {
     if slots.iter().any(|slot| node.cluster.migrations.exports.drains(slot)) {
         return Err(NOT_SERVED);
     }
@@ -313,7 +314,7 @@ fn check_new_slots(node: &Node, now: Now, slots: &Slots) -> Outcome {
 }
 
 /// Checks that this node has all keys of these slots, and that they are not about to move.
-fn check_slots(base: &Base, now: Now, slots: &Slots) -> Outcome {
+fn check_slots(base: &Base, now: Now, slots: &SlotRanges) -> Outcome {
     let view =
         base.view().filter(|view| view.is_ok && !view.is_stale(now.monotonic)).ok_or(errors::CLUSTER_DOWN)?;
     let is_open = |slot| view.migrating.contains_key(&slot) || view.importing.contains_key(&slot);

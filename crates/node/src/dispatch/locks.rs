@@ -5,14 +5,14 @@ use crate::cluster::RequestKeys;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_protocol::{Command, CommandId, Request, keys};
+use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
 use shoal_server_core::{Handle, Session};
-use shoal_spanning::{Message, Need, Slots};
+use shoal_spanning::{Message, Need};
 
 /// Returns true if the client must wait. [`Base::resume_unlocked`] then resumes it.
 pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys: &RequestKeys<'_>) -> bool {
     let (command, request) = (keys.command, &keys.request);
-    let mut slots = Slots::default();
+    let mut slots = SlotRanges::default();
     let need = match command.id {
         CommandId::Span => {
             let Some((need, awaited)) = Message::awaited_slots(request) else { return false };
@@ -44,7 +44,7 @@ pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys
     base.dataset_mut().spans.must_wait(handle.0, need, slots)
 }
 
-fn add_slots(slots: &mut Slots, session: &Session, command: &Command, request: &Request<'_>) {
+fn add_slots(slots: &mut SlotRanges, session: &Session, command: &Command, request: &Request<'_>) {
     let mut has_keys = false;
     keys::for_each(command, request, |key| {
         has_keys = true;
@@ -55,7 +55,7 @@ fn add_slots(slots: &mut Slots, session: &Session, command: &Command, request: &
         || command.flags.contains(Flags::WRITE) && command.parent != Some(CommandId::Function)
         || command.id == CommandId::ClusterSetslot;
     if !has_keys && uses_any_key {
-        *slots = Slots::all();
+        *slots = SlotRanges::all();
     }
 }
 

@@ -15,10 +15,10 @@ use crate::base::Below;
 use crate::cluster::{Order, OrderKind};
 use crate::dataset::{Digest, digest_of, digest_text, parse_digest};
 use shoal_protocol::scanner::bulk;
-use shoal_protocol::{CommandId, ErrorReply, OwnedRequest, keys};
+use shoal_protocol::{CommandId, ErrorReply, OwnedRequest, SlotRanges, keys};
 use shoal_server_core::{Handle, Session};
 use shoal_spanning::plans::is_null;
-use shoal_spanning::{Failure, Message, Slots, SpanId, Verb};
+use shoal_spanning::{Failure, Message, SpanId, Verb};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::{FAILOVER_MS, HOLD_LIMIT_MS};
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ pub(super) struct Job {
     wake_at: Monotonic,
     began_at: Monotonic,
     /// The slots that scripts have used without declaring them.
-    learned: Slots,
+    learned: SlotRanges,
     conflicts: u32,
     failing_since: Option<Monotonic>,
     /// The end of the timeout of a blocking command.
@@ -77,7 +77,7 @@ impl Job {
             state: State::New,
             wake_at: now,
             began_at: now,
-            learned: Slots::default(),
+            learned: SlotRanges::default(),
             conflicts: 0,
             failing_since: None,
             ends_at: None,
@@ -249,7 +249,7 @@ impl Job {
         let shares_links = is_first && program.wait(&self.order).is_none() && size_bytes <= SHARING_MAX_BYTES;
         if shares_links && !self.order.is_transaction() && program.is_one_script() {
             // Its locks do not wait anyway, so they can travel with its commands.
-            slots = Slots::default();
+            slots = SlotRanges::default();
         }
         let mut run = Run::begin(node, tools, self.owner, &self.order, program, slots);
         run.choose_links(shares_links);
@@ -327,7 +327,7 @@ impl Job {
                 self.learned.add(&if self.conflicts < CONFLICTS_MAX {
                     run.slots.clone()
                 } else {
-                    Slots::all()
+                    SlotRanges::all()
                 });
                 run.attempt.participants().for_each(|(_, slots)| self.learned.add(slots));
                 0

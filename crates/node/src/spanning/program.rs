@@ -11,10 +11,10 @@ use crate::dataset::{Conditions, run_privately};
 use crate::scripts::ScriptName;
 use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, ErrorReply, keys};
+use shoal_protocol::{Command, ErrorReply, SlotRanges, keys};
 use shoal_server_core::Session;
 use shoal_spanning::plans::{self, Next, Plan, Scratch, Scratched, Wait, array_reply};
-use shoal_spanning::{Call, SlotCommand, Slots, Words};
+use shoal_spanning::{Call, SlotCommand, Words};
 use shoal_state_machine::Now;
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
@@ -78,8 +78,8 @@ impl Program {
         below: &mut Below<'_>,
         order: &Order,
         mut session: Box<Session>,
-    ) -> Result<(Self, Slots), ErrorReply> {
-        let mut slots = Slots::default();
+    ) -> Result<(Self, SlotRanges), ErrorReply> {
+        let mut slots = SlotRanges::default();
         let mut results = Results::default();
         let mut items = Vec::new();
         for (command, words) in &order.requests {
@@ -148,7 +148,7 @@ impl Program {
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
         order: &Order,
-        locked: Option<&Slots>,
+        locked: Option<&SlotRanges>,
     ) -> Want {
         let mut batch = Vec::new();
         while let Some(item) = self.items.get(self.next) {
@@ -223,7 +223,7 @@ impl Program {
         node: &mut dyn Surroundings,
         interpreters: &mut Interpreters,
         order: &Order,
-        locked: &Slots,
+        locked: &SlotRanges,
     ) -> Option<Want> {
         let Item::Script(command, step) = &self.items[self.next] else { return None };
         let script = match self.script.take() {

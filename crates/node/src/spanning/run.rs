@@ -5,10 +5,10 @@ use super::program::{Program, Want};
 use super::{Surroundings, Tools, owner_of};
 use crate::base::Below;
 use crate::cluster::Order;
-use shoal_protocol::OutputBuffer;
 use shoal_protocol::slot::key_slot;
+use shoal_protocol::{OutputBuffer, SlotRanges};
 use shoal_spanning::plans::{Wait, is_null};
-use shoal_spanning::{ALIVE_MS, Answer, Attempt, Failure, Message, Peer, Progress, Slots, SpanId, Verb};
+use shoal_spanning::{ALIVE_MS, Answer, Attempt, Failure, Message, Peer, Progress, SpanId, Verb};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::WatchCheck;
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ pub(super) struct Run {
     pub attempt: Attempt,
     pub program: Program,
     /// The slots that the attempt locks first. A conflict adds others for the next attempt.
-    pub slots: Slots,
+    pub slots: SlotRanges,
     pub wait: Option<Wait>,
     pub links: BTreeMap<Peer, LinkId>,
     /// The participants that note the next change for a blocking command.
@@ -63,7 +63,7 @@ impl Run {
         owner: Owner,
         order: &Order,
         program: Program,
-        slots: Slots,
+        slots: SlotRanges,
     ) -> Self {
         let below = node.below();
         let now = below.now.monotonic;
@@ -182,7 +182,7 @@ impl Run {
             }
             Want::Locks => {}
             Want::AllSlots => {
-                self.slots = Slots::all();
+                self.slots = SlotRanges::all();
                 self.attempt.abort(Failure::Conflict);
             }
             Want::Pause => {
@@ -284,7 +284,7 @@ impl Run {
             self.attempt.abort(Failure::Temporary(SLOW_LOCK.to_vec()));
         }
         let view = below.view().map(AsRef::as_ref);
-        let is_lost = |(peer, slots): &(Peer, &Slots)| {
+        let is_lost = |(peer, slots): &(Peer, &SlotRanges)| {
             silent_ms > limit_ms
                 || silent_ms >= ALIVE_MS / 2
                     && slots.first().and_then(|slot| owner_of(view, slot)) != Some(*peer)

@@ -9,10 +9,10 @@ use crate::dataset::{
 };
 use crate::scripts::{NOT_IN_SCRIPTS, ScriptName, check_permission, take_key_count, unknown_call};
 use shoal_protocol::command::Flags;
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, errors};
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, SlotRanges, errors};
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
+use shoal_spanning::SlotCommand;
 use shoal_spanning::plans::{Next, Plan, integer_reply, uses_all_keys};
-use shoal_spanning::{SlotCommand, Slots};
 
 /// The maximum number of scripts that run at a time. Further ones wait.
 const RUNNING_MAX: usize = 64;
@@ -130,7 +130,7 @@ impl Script {
         interpreters: &mut Interpreters,
         order: &Order,
         client: &mut Client,
-        locked: &Slots,
+        locked: &SlotRanges,
         results: &mut Results,
     ) -> Turned {
         let deadline_us = node.below().host.stopwatch_us() + SLICE_US;
@@ -235,7 +235,7 @@ struct Serving<'a> {
     node: &'a mut dyn Surroundings,
     order: &'a Order,
     client: &'a mut Client,
-    locked: &'a Slots,
+    locked: &'a SlotRanges,
     results: &'a mut Results,
     state: &'a mut State,
     deadline_us: u64,
@@ -284,7 +284,7 @@ impl Serving<'_> {
     /// Returns the reply to the command that has a plan, or notes what it needs.
     fn continue_command(&mut self) -> Option<Vec<u8>> {
         let plan = self.state.plan.as_mut()?;
-        if plan.keys().next().is_none() && *self.locked != Slots::all() {
+        if plan.keys().next().is_none() && *self.locked != SlotRanges::all() {
             self.want = Want::AllSlots;
             return None;
         }

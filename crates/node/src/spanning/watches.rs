@@ -3,15 +3,16 @@
 use super::links::{LinkId, Links, Owner};
 use super::owner_of;
 use crate::base::Below;
+use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
 use shoal_server_core::Handle;
-use shoal_spanning::{Peer, Slots};
+use shoal_spanning::Peer;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct Watch {
     pub links: BTreeMap<Peer, LinkId>,
-    pub slots: Slots,
+    pub slots: SlotRanges,
     /// A node has not taken a WATCH, so EXEC must fail.
     pub is_broken: bool,
 }

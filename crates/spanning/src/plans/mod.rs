@@ -11,12 +11,11 @@ mod whole;
 
 use crate::attempt::Call;
 use crate::message::SlotCommand;
-use crate::slots::Slots;
 use crate::words::{Words, parse};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::join::Targets;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, Request, encoded, keys};
+use shoal_protocol::{Command, CommandId, Request, SlotRanges, encoded, keys};
 
 pub use shoal_protocol::encoded::{array_reply, integer_reply, is_null};
 
@@ -135,8 +134,8 @@ impl Plan {
     }
 
     /// The slots that the command names.
-    pub fn slots(&self) -> Slots {
-        if self.keys.is_empty() { Slots::all() } else { self.keys().map(key_slot).collect() }
+    pub fn slots(&self) -> SlotRanges {
+        if self.keys.is_empty() { SlotRanges::all() } else { self.keys().map(key_slot).collect() }
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {

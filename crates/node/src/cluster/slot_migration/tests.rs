@@ -260,7 +260,7 @@ fn keys_of_all_types_move_with_what_changes_meanwhile() {
     let Some(ClusterCommand::TakeSlots { slots, .. }) = pair.target.host.cluster_commands.last() else {
         panic!("no claim")
     };
-    assert_eq!(slots.to_string(), SLOT.to_string());
+    assert_eq!(slots.with_spaces(), SLOT.to_string());
     pair.target.check_all(&[
         ("GET {a}string", "\"value!\""),
         ("GET {a}number", "\"8\""),

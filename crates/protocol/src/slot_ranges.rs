@@ -1,13 +1,13 @@
-//! Sets of slots. Most have a few single slots, and some have whole shards, so they are lists of ranges.
+//! A set of slots as a list of ranges. It is small for a few single slots, and also for whole shards.
 
-use shoal_protocol::slot::SLOT_COUNT;
-use std::fmt;
+use crate::SlotSet;
+use crate::slot::SLOT_COUNT;
 
 /// The ranges are sorted, and do not touch each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Slots(Vec<(u16, u16)>);
+pub struct SlotRanges(Vec<(u16, u16)>);
 
-impl Slots {
+impl SlotRanges {
     pub fn all() -> Self {
         Self(vec![(0, SLOT_COUNT - 1)])
     }
@@ -16,7 +16,7 @@ impl Slots {
         Self(vec![(slot, slot)])
     }
 
-    /// Reads the text of [`fmt::Display`].
+    /// Reads the text of [`SlotRanges::with_commas`].
     pub fn parse(text: &[u8]) -> Option<Self> {
         let mut ranges: Vec<(u16, u16)> = Vec::new();
         for range in str::from_utf8(text).ok()?.split_terminator(',') {
@@ -61,9 +61,44 @@ impl Slots {
         other.0.iter().for_each(|&(first, last)| self.insert_range(first, last));
     }
 
-    fn insert_range(&mut self, first: u16, last: u16) {
-        let start = self.0.partition_point(|range| range.1 + 1 < first);
-        let end = self.0.partition_point(|range| range.0 <= last + 1);
+    /// The first and the last slot of each range.
+    pub fn as_slice(&self) -> &[(u16, u16)] {
+        &self.0
+    }
+
+    pub fn to_set(&self) -> SlotSet {
+        let mut set = SlotSet::empty();
+        self.0.iter().for_each(|&(first, last)| set.insert_range(first, last));
+        set
+    }
+
+    /// The text in the records of spans and in backups, such as `5,7-9`.
+    pub fn with_commas(&self) -> String {
+        self.texts().join(",")
+    }
+
+    /// The text of CLUSTER NODES, such as `5 7-9`.
+    pub fn with_spaces(&self) -> String {
+        self.texts().join(" ")
+    }
+
+    /// A text for each range.
+    pub fn texts(&self) -> Vec<String> {
+        let text =
+            |&(first, last): &_| if first == last { format!("{first}") } else { format!("{first}-{last}") };
+        self.0.iter().map(text).collect()
+    }
+
+    pub(crate) fn insert_range(&mut self, first: u16, last: u16) {
+        match self.0.last_mut() {
+            Some((_, end)) if u32::from(*end) + 1 == u32::from(first) => *end = last,
+            _ => self.merge(first, last),
+        }
+    }
+
+    fn merge(&mut self, first: u16, last: u16) {
+        let start = self.0.partition_point(|range| range.1.saturating_add(1) < first);
+        let end = self.0.partition_point(|range| range.0 <= last.saturating_add(1));
         let touched = &self.0[start..end];
         let first = touched.first().map_or(first, |range| range.0.min(first));
         let last = touched.last().map_or(last, |range| range.1.max(last));
@@ -75,30 +110,17 @@ impl Slots {
     }
 }
 
-impl Extend<u16> for Slots {
+impl Extend<u16> for SlotRanges {
     fn extend<I: IntoIterator<Item = u16>>(&mut self, slots: I) {
         slots.into_iter().for_each(|slot| self.insert(slot));
     }
 }
 
-impl FromIterator<u16> for Slots {
+impl FromIterator<u16> for SlotRanges {
     fn from_iter<I: IntoIterator<Item = u16>>(slots: I) -> Self {
         let mut all = Self::default();
         all.extend(slots);
         all
-    }
-}
-
-/// For example `5,7-9`.
-impl fmt::Display for Slots {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, (first, last)) in self.0.iter().enumerate() {
-            write!(formatter, "{}{first}", if index == 0 { "" } else { "," })?;
-            if first != last {
-                write!(formatter, "-{last}")?;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -108,22 +130,22 @@ mod tests {
 
     #[test]
     fn neighbours_become_one_range() {
-        let mut slots: Slots = [9, 5, 7, 16383, 0, 7].into_iter().collect();
-        assert_eq!(slots.to_string(), "0,5,7,9,16383");
+        let mut slots: SlotRanges = [9, 5, 7, 16383, 0, 7].into_iter().collect();
+        assert_eq!(slots.with_commas(), "0,5,7,9,16383");
         slots.insert(8);
-        assert_eq!(slots.to_string(), "0,5,7-9,16383");
-        assert_eq!(Slots::parse(b"0,5,7-9,16383").as_ref(), Some(&slots));
+        assert_eq!(slots.with_commas(), "0,5,7-9,16383");
+        assert_eq!(SlotRanges::parse(b"0,5,7-9,16383").as_ref(), Some(&slots));
         assert!(slots.contains(8) && !slots.contains(6) && slots.len() == 6);
-        assert!(slots.intersects(&Slots::all()) && !slots.intersects(&Slots::one(10)));
-        slots.add(&Slots::all());
-        assert_eq!(slots, Slots::all());
+        assert!(slots.intersects(&SlotRanges::all()) && !slots.intersects(&SlotRanges::one(10)));
+        slots.add(&SlotRanges::all());
+        assert_eq!(slots, SlotRanges::all());
     }
 
     #[test]
     fn wrong_texts_are_refused() {
         for text in ["16384", "5-4", "2,1", "1,2", "1,,3", "x", "1-", "65535,1"] {
-            assert_eq!(Slots::parse(text.as_bytes()), None, "{text}");
+            assert_eq!(SlotRanges::parse(text.as_bytes()), None, "{text}");
         }
-        assert_eq!(Slots::parse(b""), Some(Slots::default()));
+        assert_eq!(SlotRanges::parse(b""), Some(SlotRanges::default()));
     }
 }

@@ -1,9 +1,10 @@
-//! Sets of hash slots.
+//! A set of slots as a bitmap, for quick lookups and for the cluster bus.
 
-use shoal_protocol::slot::SLOT_COUNT;
+use crate::SlotRanges;
+use crate::slot::SLOT_COUNT;
 use std::sync::{Arc, LazyLock};
 
-pub const BITMAP_BYTES: usize = SLOT_COUNT as usize / 8;
+const BITMAP_BYTES: usize = SLOT_COUNT as usize / 8;
 
 const WORDS: usize = SLOT_COUNT as usize / 64;
 
@@ -129,7 +130,7 @@ impl SlotSet {
         self.combine(other, |mine, theirs| mine | theirs)
     }
 
-    pub(crate) fn intersection(&self, other: &Self) -> Self {
+    pub fn intersection(&self, other: &Self) -> Self {
         self.combine(other, |mine, theirs| mine & theirs)
     }
 
@@ -147,23 +148,19 @@ impl SlotSet {
     /// Returns the set as ranges. This runs for each node whenever nodes.conf is saved, so it processes whole words instead of
     /// single slots.
     pub fn ranges(&self) -> SlotRanges {
-        let mut ranges: Vec<(u16, u16)> = Vec::new();
+        let mut ranges = SlotRanges::default();
         for (index, &word) in self.words.iter().enumerate() {
             let (base, mut rest) = (index as u16 * 64, word);
             while rest != 0 {
                 let start = rest.trailing_zeros();
                 let length = (rest >> start).trailing_ones();
-                let (first, last) = (base + start as u16, base + (start + length - 1) as u16);
-                match ranges.last_mut() {
-                    Some((_, end)) if *end + 1 == first => *end = last,
-                    _ => ranges.push((first, last)),
-                }
+                ranges.insert_range(base + start as u16, base + (start + length - 1) as u16);
                 // Adding the lowest bit of a run clears the run and sets the next higher bit. That bit was not set before, so
                 // the `&` removes it.
                 rest &= rest.wrapping_add(1 << start);
             }
         }
-        SlotRanges(ranges)
+        ranges
     }
 }
 
@@ -175,7 +172,7 @@ impl Default for SlotSet {
 
 impl std::fmt::Debug for SlotSet {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{{{}}}", self.ranges())
+        write!(formatter, "{{{}}}", self.ranges().with_spaces())
     }
 }
 
@@ -186,67 +183,6 @@ impl FromIterator<u16> for SlotSet {
             set.insert(slot);
         }
         set
-    }
-}
-
-/// Slots as inclusive ranges. The ranges are in ascending order and have gaps between them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SlotRanges(Vec<(u16, u16)>);
-
-impl SlotRanges {
-    /// The ranges, first and last slot of each.
-    pub fn as_slice(&self) -> &[(u16, u16)] {
-        &self.0
-    }
-
-    pub fn len(&self) -> usize {
-        self.0.iter().map(|&(first, last)| usize::from(last - first) + 1).sum()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Every slot, ascending.
-    pub fn iter(&self) -> impl Iterator<Item = u16> + '_ {
-        self.0.iter().flat_map(|&(first, last)| first..=last)
-    }
-
-    pub fn to_set(&self) -> SlotSet {
-        let mut set = SlotSet::empty();
-        self.0.iter().for_each(|&(first, last)| set.insert_range(first, last));
-        set
-    }
-}
-
-/// Creates ranges from slots in ascending order.
-impl FromIterator<u16> for SlotRanges {
-    fn from_iter<I: IntoIterator<Item = u16>>(slots: I) -> Self {
-        let mut ranges: Vec<(u16, u16)> = Vec::new();
-        for slot in slots {
-            match ranges.last_mut() {
-                Some((_, last)) if u32::from(*last) + 1 == u32::from(slot) => *last = slot,
-                _ => ranges.push((slot, slot)),
-            }
-        }
-        Self(ranges)
-    }
-}
-
-/// Prints the ranges as CLUSTER NODES does, for example `0-5460 5470`.
-impl std::fmt::Display for SlotRanges {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        for (index, &(first, last)) in self.0.iter().enumerate() {
-            if index > 0 {
-                formatter.write_str(" ")?;
-            }
-            if first == last {
-                write!(formatter, "{first}")?;
-            } else {
-                write!(formatter, "{first}-{last}")?;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -270,7 +206,7 @@ mod tests {
         assert!(set.remove(5) && !set.remove(5) && set.insert(5) && !set.insert(5));
         assert!(!set.insert(16384) && !set.contains(16384) && !set.remove(u16::MAX));
         assert!(set.minus(&SlotSet::full()).is_empty());
-        assert_eq!(SlotSet::full().ranges().to_string(), "0-16383");
+        assert_eq!(SlotSet::full().ranges().with_spaces(), "0-16383");
     }
 
     #[test]
@@ -283,7 +219,7 @@ mod tests {
     #[test]
     fn ranges_join_neighbours() {
         let ranges: SlotRanges = [1, 2, 3, 7, 9, 10].into_iter().collect();
-        assert_eq!(ranges.to_string(), "1-3 7 9-10");
+        assert_eq!(ranges.with_spaces(), "1-3 7 9-10");
         assert_eq!(ranges.len(), 6);
         assert_eq!(ranges.to_set().ranges(), ranges);
     }
