@@ -8,6 +8,7 @@ use crate::link_choice::lose_watch;
 use crate::replies::Answer;
 use crate::retries::Exchange;
 use crate::state::State;
+use shoal_protocol::join::Targets;
 use shoal_protocol::{Command, CommandId, errors};
 use shoal_server_core::ClientCore;
 
@@ -18,7 +19,7 @@ pub const MISSING_SCRIPT: &[u8] = b"!8\r\nNOSCRIPT\r\n";
 /// Whether a command in a transaction concerns all keys, or the connection of the client.
 pub(crate) fn needs_owner(command: &Command) -> bool {
     use CommandId as Id;
-    matches!(command.id, Id::Keys | Id::Scan | Id::Dbsize | Id::Randomkey | Id::Flushall | Id::Flushdb)
+    matches!(command.targets, Targets::Database(_) | Targets::Cursor)
         || matches!(command.id, Id::Select | Id::Info | Id::ClientId | Id::ClientGetname | Id::ClientSetname)
 }
 

@@ -1,10 +1,11 @@
 //! The private copies of the keys that a transaction across shards has changed before its commit.
 
+use shoal_protocol::encoded::{array_reply, error, integer_reply};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, Command, CommandId, OutputBuffer, Reply, Request, SlotCursor, errors, keys};
-use shoal_spanning::plans::{array_reply, integer, integer_reply};
+use shoal_spanning::plans::integer;
 use shoal_spanning::{SlotCommand, Words};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::context::Propagation;
@@ -111,8 +112,10 @@ impl Workspace {
                 let kept = elements(&reply).into_iter().flatten().filter(|key| !is_hidden(key));
                 array_reply(&kept.chain(elements(&own).into_iter().flatten()).collect::<Vec<_>>())
             }
-            _ if is_hidden(&reply) => own,
-            _ => reply,
+            CommandId::Randomkey if is_hidden(&reply) => own,
+            CommandId::Randomkey => reply,
+            // Any other reply would miss the changes, or count a key twice.
+            _ => error(&format!("'{}' cannot follow a write in a transaction across shards", command.name)),
         }
     }
 }

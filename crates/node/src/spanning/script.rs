@@ -9,10 +9,11 @@ use crate::dataset::{
 };
 use crate::scripts::{NOT_IN_SCRIPTS, ScriptName, check_permission, take_key_count, unknown_call};
 use shoal_protocol::command::Flags;
+use shoal_protocol::encoded::integer_reply;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, SlotRanges, errors};
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
 use shoal_spanning::SlotCommand;
-use shoal_spanning::plans::{Next, Plan, integer_reply, uses_all_keys};
+use shoal_spanning::plans::{Next, Plan, uses_all_keys};
 
 /// The maximum number of scripts that run at a time. Further ones wait.
 const RUNNING_MAX: usize = 64;

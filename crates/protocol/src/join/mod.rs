@@ -6,8 +6,7 @@
 //!                                   └───── Joined::Round ◀────┘
 //! ```
 //!
-//! The relay of `upstream`, the plans of `spanning` and the surveys of `node` only carry the parts. So a new command of this
-//! kind needs only its row.
+//! The relay of `upstream`, the plans of `spanning` and the surveys of `node` only carry the parts.
 
 mod ranked;
 #[cfg(test)]

@@ -17,8 +17,6 @@ use shoal_protocol::join::Targets;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, Request, SlotRanges, encoded, keys};
 
-pub use shoal_protocol::encoded::{array_reply, integer_reply, is_null};
-
 /// An empty keyspace of the coordinator, with the usual handlers.
 pub trait Scratch {
     /// Removes all keys.

@@ -1,8 +1,9 @@
 //! Commands that take one element, from the first key that has one or for another key. No collection travels.
 
-use super::{PlanRun, Planned, Stop, check, integer, integer_reply};
+use super::{PlanRun, Planned, Stop, check, integer};
 use crate::words::Words;
 use shoal_protocol::CommandId;
+use shoal_protocol::encoded::integer_reply;
 use shoal_protocol::scanner::bulk;
 use shoal_protocol::slot::key_slot;
 

@@ -1,7 +1,8 @@
 //! Commands whose keys do not depend on each other.
 
-use super::{Plan, PlanRun, Planned, Stop, check, integer, integer_reply};
+use super::{Plan, PlanRun, Planned, Stop, check, integer};
 use crate::attempt::Call;
+use shoal_protocol::encoded::integer_reply;
 use shoal_protocol::join::{Join, JoinKind, PartErrors};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{CommandId, errors};

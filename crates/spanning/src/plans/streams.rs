@@ -1,10 +1,11 @@
 //! XREAD and XREADGROUP. Each stream gets the command for itself.
 
-use super::{Plan, PlanRun, Planned, check, is_null};
+use super::{Plan, PlanRun, Planned, check};
 use crate::attempt::Call;
 use crate::message::SlotCommand;
 use crate::words::Words;
 use shoal_protocol::CommandId;
+use shoal_protocol::encoded::is_null;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
 

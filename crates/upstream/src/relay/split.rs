@@ -57,7 +57,7 @@ pub(super) fn send_round(sender: &mut Sender<'_>, now: Now, expected: Expected, 
             homes.iter().find(|&&home| home == after_part as usize).ok_or_else(|| SHARDS_CHANGED.to_vec());
         match home.and_then(|&home| state.reach(home, false)) {
             Ok(server) => {
-                link_choice::send_encoded(state, core, now, server, expected, &encoded_words(&words), false)
+                link_choice::send_encoded(state, core, now, server, expected, &encoded_words(&words), false);
             }
             Err(error) => state.refuse(core, &expected, &error),
         }
