@@ -1,3 +1,5 @@
+//! Tests of the rules of joining.
+
 use super::*;
 use crate::command::COMMANDS;
 
