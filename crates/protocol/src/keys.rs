@@ -84,6 +84,19 @@ pub fn for_each<'a>(command: &Command, request: &Request<'a>, mut visit: impl Fn
     }
 }
 
+/// The option of SORT that reads keys which the request does not name.
+pub fn option_with_other_keys(command: &Command, request: &Request<'_>) -> Option<&'static str> {
+    if !matches!(command.id, CommandId::Sort | CommandId::SortRo) {
+        return None;
+    }
+    (2..request.len()).find_map(|at| {
+        let has_pattern = request.argument(at + 1).contains(&b'*');
+        let option =
+            ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()));
+        option.filter(|_| has_pattern)
+    })
+}
+
 /// The positions of the words that name the target database of MOVE or COPY.
 pub fn target_databases(command: &Command, request: &Request<'_>) -> impl Iterator<Item = usize> {
     let (candidates, is_option) = match command.id {

@@ -21,7 +21,7 @@ pub(crate) fn record_failure(state: &mut State, now: Now, server: usize, reason:
     if !state.pool_mut().record_failure(now, server, failure_limit, retry_ms) {
         return;
     }
-    state.counters_mut().ejections += 1;
+    state.counters_mut().record_ejection();
     if state.pool().is_ring() {
         state.notice(server, &format!("is ejected for {retry_ms} ms: {reason}"));
     } else {
@@ -87,7 +87,7 @@ mod tests {
             fixture.upstream.reach(0, false),
             Err(b"-ERR host:1: the proxy cannot connect to this server\r\n".to_vec())
         );
-        assert_eq!(fixture.upstream.counters().ejections, 1);
+        assert_eq!(fixture.upstream.counters().ejections(), 1);
         fixture.wait_ms(1000);
         assert_eq!(fixture.output(1), "PING");
         fixture.answer(1, "+PONG\r\n");

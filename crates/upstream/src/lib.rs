@@ -20,6 +20,7 @@
 //! before it handles its next input.
 
 mod clients;
+mod counters;
 mod dialect;
 mod encoded;
 mod event;
@@ -51,6 +52,7 @@ mod versions;
 mod views;
 
 pub use clients::{Client, Clients, FAILOVER_MS, OPEN_REQUESTS, Shape};
+pub use counters::Counters;
 pub use dialect::{FailureText, LinkDialect, RelayDialect};
 pub use event::{Event, Handover};
 pub use expected::{Expected, Task};
@@ -60,11 +62,7 @@ pub use latency::{LatencyMonitor, Steps};
 pub use layout::{NamedShard, View};
 pub use links::LinkId;
 pub use pool::{Pool, Role, Server, ServerReport};
-pub use relay::{
-    CHORES_MS, Call, DENIED, PauseCause, Relay, RelayContext, Route, Routes, WatchCheck,
-    option_with_other_keys,
-};
+pub use relay::{CHORES_MS, Call, DENIED, PauseCause, Relay, RelayContext, Route, Routes, WatchCheck};
 pub use retries::HOLD_LIMIT_MS;
 pub use settings::Settings;
-pub use state::Counters;
 pub use upstream::Upstream;

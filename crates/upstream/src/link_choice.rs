@@ -165,7 +165,7 @@ pub(crate) fn bind_transaction(
     server: usize,
     is_asking: bool,
 ) -> usize {
-    if let Some(old) = state.transaction(client).link.take() {
+    if let Some(old) = state.transaction(client).unbind() {
         free(state, core, old);
     }
     let link = if state.clients().is_tracking(client) {
@@ -173,10 +173,7 @@ pub(crate) fn bind_transaction(
     } else {
         take(state, core, client, server, Purpose::Own)
     };
-    let binding = state.transaction(client);
-    binding.link = Some(link);
-    binding.is_asking = is_asking;
-    binding.fault.take_if(|fault| *fault == Fault::Unwatched);
+    state.transaction(client).bind(link, is_asking);
     link
 }
 
@@ -289,7 +286,7 @@ mod tests {
         assert_eq!(fixture.answer(1, "c\r\n"), [message(b"+c\r\n")]);
         fixture.hang_up(2);
         assert_eq!(fixture.events.last(), Some(&Event::LinkLost { client, link: bound }));
-        assert_eq!(fixture.upstream.state_mut().transaction(client).fault, Some(Fault::Unwatched));
+        assert_eq!(fixture.upstream.state_mut().transaction(client).fault(), Some(Fault::Unwatched));
     }
 
     #[test]

@@ -3,9 +3,9 @@
 //! The tables do not know each other. Each returns what has happened, and this file tells the others.
 
 use crate::clients::{Binding, Client, Clients, Shape};
+use crate::counters::Counters;
 use crate::event::Event;
 use crate::expected::{Expected, Recipient};
-use crate::latency::Steps;
 use crate::links::{Link, Links, Purpose};
 use crate::pool::{Pool, Server};
 use crate::replies::{Answer, error};
@@ -18,15 +18,6 @@ use std::collections::VecDeque;
 
 /// The unread replies at which a client is disconnected.
 const UNREAD_MAX_BYTES: usize = 1024 * 1024 * 1024;
-
-#[derive(Debug, Default)]
-pub struct Counters {
-    /// Requests that have an error of the proxy as their reply.
-    pub refused: u64,
-    pub ejections: u64,
-    /// In the order of [`Settings::monitors`].
-    pub monitors: Vec<Steps>,
-}
 
 /// Servers and connections are named by their indexes.
 pub(crate) struct State {
@@ -50,7 +41,7 @@ impl State {
             links: Links::new(settings.dialect.has_lanes),
             clients: Clients::default(),
             limits_unread: true,
-            counters: Counters { monitors: Steps::for_all(&settings.monitors), ..Counters::default() },
+            counters: Counters::new(&settings.monitors),
             events: VecDeque::new(),
             rounds: Vec::new(),
             settings,
@@ -61,7 +52,7 @@ impl State {
     pub fn reconfigure(&mut self, now: Monotonic, settings: Settings) {
         self.links.retire_all();
         self.pool.replace(now, &settings.servers, settings.has_views);
-        self.counters.monitors = Steps::for_all(&settings.monitors);
+        self.counters.replace_monitors(&settings.monitors);
         self.settings = settings;
     }
 
@@ -201,7 +192,7 @@ impl State {
         let id = command.map_or(CommandId::COUNT, |command| command.id as usize);
         for (place, monitor) in monitors.iter().enumerate().filter(|(_, monitor)| monitor.covers[id]) {
             server.record_monitored(monitors, place, duration_us);
-            self.counters.monitors[place].record(monitor, duration_us);
+            self.counters.record_latency(place, monitor, duration_us);
         }
     }
 }
@@ -265,7 +256,7 @@ impl State {
 
     /// Answers a request or a part with an error that no server has sent.
     pub fn refuse(&mut self, core: &mut ClientCore, expected: &Expected, error: &[u8]) {
-        self.counters.refused += 1;
+        self.counters.record_refusal();
         self.answer(core, expected, Answer::Error(error));
     }
 

@@ -1,10 +1,10 @@
 //! Passes each input to the parts of an [`Upstream`], in the right order.
 
 use crate::clients::{Client, Clients, Shape};
+use crate::counters::Counters;
 use crate::event::Event;
 use crate::expected::{Expected, Task};
 use crate::health::{BAD_REPLY, HUNG_UP, TIMED_OUT};
-use crate::latency::Steps;
 use crate::layout::{Address, ServerAddress, View};
 use crate::links::{Link, LinkId, LinkKind, Purpose};
 use crate::pool::{LinkEnd, Pool, Role, Server, ServerReport};
@@ -13,7 +13,7 @@ use crate::replies::{Answer, Redirection, error, only_result};
 use crate::retries::{self, Exchange, Retries};
 use crate::settings::Settings;
 use crate::slow_requests::SlowRequests;
-use crate::state::{Counters, State};
+use crate::state::State;
 use crate::versions::VersionRound;
 use crate::views::{self, Views};
 use crate::{handover, health, link_choice, questions, replicas, rights, tunnels, versions};
@@ -146,7 +146,7 @@ impl Upstream {
 
     /// Returns [`Counters::refused`], and sets it to 0.
     pub fn take_refused(&mut self) -> u64 {
-        std::mem::take(&mut self.state.counters_mut().refused)
+        self.state.counters_mut().take_refused()
     }
 
     /// The counters of the servers with keys, and their present numbers.
@@ -161,8 +161,7 @@ impl Upstream {
     }
 
     pub fn reset_counters(&mut self) {
-        let monitors = Steps::for_all(&self.state.settings().monitors);
-        *self.state.counters_mut() = Counters { monitors, ..Counters::default() };
+        *self.state.counters_mut() = Counters::new(&self.state.settings().monitors);
         self.state.pool_mut().reset_counters();
     }
 

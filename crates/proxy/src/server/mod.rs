@@ -189,10 +189,10 @@ impl ProxyServer {
                     latencies: stats.latencies.clone(),
                 })
                 .collect(),
-            refused: counters.refused,
-            ejections: counters.ejections,
+            refused: counters.refused(),
+            ejections: counters.ejections(),
             servers: self.upstream.server_reports(),
-            monitors: counters.monitors.clone(),
+            monitors: counters.monitors().to_vec(),
             ..self.report
         }
     }

@@ -5,10 +5,11 @@ use crate::commands::Route;
 use crate::config::authority::Entry;
 use crate::config::{Access, Authority, Login, PoolConfig, PredixyConfig};
 use shoal_acl::DEFAULT_NAME;
+use shoal_protocol::keys::option_with_other_keys;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, keys};
 use shoal_server_core::{Close, Handle};
 use shoal_state_machine::Now;
-use shoal_upstream::{Call, DENIED, option_with_other_keys};
+use shoal_upstream::{Call, DENIED};
 
 /// The texts of twemproxy and predixy.
 const WRONG_PASSWORD: &[u8] = b"-ERR invalid password\r\n";

@@ -100,12 +100,7 @@ pub fn uses_all_keys(command: &Command) -> bool {
 
 /// Whether a request is SORT with a pattern, which reads keys that it does not name.
 pub fn reads_other_keys(command: &Command, request: &Request<'_>) -> bool {
-    matches!(command.id, CommandId::Sort | CommandId::SortRo)
-        && (3..request.len()).any(|at| {
-            let option = request.argument(at - 1);
-            (option.eq_ignore_ascii_case(b"by") || option.eq_ignore_ascii_case(b"get"))
-                && request.argument(at).contains(&b'*')
-        })
+    keys::option_with_other_keys(command, request).is_some()
 }
 
 impl Plan {

@@ -6,12 +6,10 @@ pub(crate) type Messages = (Vec<u8>, u32);
 /// The connection of a transaction, from WATCH or MULTI on.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Binding {
-    /// The servers can change, so they get the commands only with EXEC.
-    pub is_movable: bool,
-    pub link: Option<usize>,
-    /// Whether a node that imports their slot has the keys of the first WATCH. Other keys may not be there yet.
-    pub is_asking: bool,
-    pub fault: Option<Fault>,
+    is_movable: bool,
+    link: Option<usize>,
+    is_asking: bool,
+    fault: Option<Fault>,
 }
 
 /// The reason why EXEC must fail. A later one in this list replaces an earlier one.
@@ -141,6 +139,36 @@ impl OwnLinks {
 }
 
 impl Binding {
+    /// Whether the servers can change, so that they get the commands only with EXEC.
+    pub fn is_movable(&self) -> bool {
+        self.is_movable
+    }
+
+    pub fn link(&self) -> Option<usize> {
+        self.link
+    }
+
+    /// Whether a node that imports their slot has the keys of the first WATCH. Other keys may not be there yet.
+    pub fn is_asking(&self) -> bool {
+        self.is_asking
+    }
+
+    pub fn fault(&self) -> Option<Fault> {
+        self.fault
+    }
+
+    /// Returns the present connection, which the caller must free.
+    pub fn unbind(&mut self) -> Option<usize> {
+        self.link.take()
+    }
+
+    /// The server of this connection watches the keys from now on.
+    pub fn bind(&mut self, link: usize, is_asking: bool) {
+        self.link = Some(link);
+        self.is_asking = is_asking;
+        self.fault.take_if(|fault| *fault == Fault::Unwatched);
+    }
+
     pub fn fail(&mut self, fault: Fault) {
         self.fault = self.fault.max(Some(fault));
     }

@@ -18,7 +18,7 @@ mod tracking;
 mod transactions;
 
 pub use pauses::PauseCause;
-pub use routes::{Route, Routes, option_with_other_keys};
+pub use routes::{Route, Routes};
 pub use sender::Call;
 pub use split::DENIED;
 pub use transactions::WatchCheck;

@@ -130,16 +130,3 @@ impl Routes {
         if waits { Some(Route::Waiting) } else { self.0[command.id as usize] }
     }
 }
-
-/// The option of SORT that reads keys which the request does not name.
-pub fn option_with_other_keys(command: &Command, request: &Request<'_>) -> Option<&'static str> {
-    if !matches!(command.id, CommandId::Sort | CommandId::SortRo) {
-        return None;
-    }
-    (2..request.len()).find_map(|at| {
-        let has_pattern = request.argument(at + 1).contains(&b'*');
-        let option =
-            ["BY", "GET"].into_iter().find(|name| request.argument(at).eq_ignore_ascii_case(name.as_bytes()));
-        option.filter(|_| has_pattern)
-    })
-}

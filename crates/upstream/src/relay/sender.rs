@@ -1,6 +1,6 @@
 //! The basic steps with which the parts of a relay send a request, or answer it themselves.
 
-use super::routes::{Route, option_with_other_keys};
+use super::routes::Route;
 use crate::clients::Shape;
 use crate::dialect::RelayDialect;
 use crate::expected::{Expected, Task};
@@ -61,7 +61,9 @@ impl Sender<'_> {
 
     /// Answers a request without a server.
     pub fn reply(&mut self, client: Handle, reply: &[u8]) {
-        self.state.counters_mut().refused += u64::from(reply.starts_with(b"-"));
+        if reply.starts_with(b"-") {
+            self.state.counters_mut().record_refusal();
+        }
         self.state.enqueue(self.core, client, reply);
     }
 
@@ -146,7 +148,7 @@ impl Sender<'_> {
         if (command.first_key, command.last_key) == (1, 1) && !command.flags.contains(Flags::MOVABLEKEYS) {
             return Ok(Some(self.state.pool_mut().home_of(request.argument(1))));
         }
-        if !self.state.pool().has_one_home() && option_with_other_keys(command, &request).is_some() {
+        if !self.state.pool().has_one_home() && keys::option_with_other_keys(command, &request).is_some() {
             return Err(OTHER_KEYS);
         }
         let mut found: Option<Option<usize>> = None;

@@ -84,14 +84,40 @@ pub(super) struct Subscriber {
     feeds: Vec<Feed>,
     change: Option<Change>,
     /// The server of the channels. Other servers add only events of keys and shard channels.
-    pub main: Option<Address>,
+    main: Option<Address>,
     /// A server lacks a topic. The next attempt is due at this time.
-    pub renew_at: Option<Monotonic>,
+    renew_at: Option<Monotonic>,
     /// The time of the first attempt that has found no working server.
-    pub unserved_since: Option<Monotonic>,
+    unserved_since: Option<Monotonic>,
 }
 
 impl Subscriber {
+    /// The server of the channels. `choose` names one if the client has none.
+    pub fn main(&mut self, choose: impl FnOnce() -> Option<Address>) -> Option<&Address> {
+        self.main = self.main.take().or_else(choose);
+        self.main.as_ref()
+    }
+
+    pub fn renew_at(&self) -> Option<Monotonic> {
+        self.renew_at
+    }
+
+    /// Asks for another attempt to place the topics, at this time or earlier.
+    pub fn renew_by(&mut self, at: Monotonic) {
+        self.renew_at = Some(self.renew_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Begins such an attempt. Returns the time of the first attempt that has found no working server.
+    pub fn begin_renewal(&mut self, now: Monotonic, keeps_main: impl FnOnce(&Address) -> bool) -> Monotonic {
+        self.main.take_if(|main| !keeps_main(main));
+        self.renew_at = None;
+        self.unserved_since.take().unwrap_or(now)
+    }
+
+    pub fn stay_unserved(&mut self, since: Monotonic) {
+        self.unserved_since = Some(since);
+    }
+
     /// Begins SUBSCRIBE or a similar command. Returns the topics that it adds or removes.
     pub fn begin(&mut self, now: Monotonic, request: &Request<'_>, is_resp3: bool) -> Vec<Topic> {
         let (kind, ends) = kind_of(request.argument(0)).unwrap_or_default();

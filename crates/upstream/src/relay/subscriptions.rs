@@ -76,7 +76,7 @@ impl Subscriptions {
             }
             Heard::Nothing => {}
             Heard::Elsewhere(redirection) => {
-                subscriber.renew_at = Some(now.monotonic);
+                subscriber.renew_by(now.monotonic);
                 if let (Redirection::Moved { slot, address }, true) =
                     (redirection, sender.state.pool().is_cluster())
                 {
@@ -96,7 +96,7 @@ impl Subscriptions {
     /// A connection of a client has ended. Only Sentinels and clusters replace the server of the channels.
     pub fn lose_link(&mut self, sender: &mut Sender<'_>, client: Handle, link: usize) {
         let Some(subscriber) = self.subscriber(client).filter(|own| own.has_link(link)) else { return };
-        subscriber.renew_at.get_or_insert(Monotonic(0));
+        subscriber.renew_by(Monotonic(0));
         if subscriber.remove_link(link) && !sender.state.settings().has_views {
             sender.core.close(client, Close::Now);
         }
@@ -109,7 +109,7 @@ impl Subscriptions {
             Some(u64::from(sender.state.settings().limit_ms)).filter(|&ms| ms > 0).unwrap_or(HOLD_LIMIT_MS);
         for client in sender.state.clients().handles() {
             let Some(subscriber) = self.subscriber(client) else { continue };
-            let is_due = subscriber.renew_at.is_some_and(|at| at <= now.monotonic);
+            let is_due = subscriber.renew_at().is_some_and(|at| at <= now.monotonic);
             if subscriber.is_late(now.monotonic, limit_ms) {
                 let error = error("no server has confirmed the subscription in time");
                 self.cancel(sender, now, client, &error);
@@ -129,7 +129,7 @@ impl Subscriptions {
         let is_primary =
             |address: &_| primaries.iter().any(|&server| sender.state.server(server).address() == address);
         // Each node of a cluster has all messages, and a move could lose some.
-        subscriber.main.take_if(|main| !is_cluster || !is_primary(main));
+        let since = subscriber.begin_renewal(now.monotonic, |main| is_cluster && is_primary(main));
         let former: Vec<usize> = subscriber
             .links()
             .filter(|(_, address, _)| !is_primary(address))
@@ -138,8 +138,6 @@ impl Subscriptions {
         for &link in &former {
             subscriber.remove_link(link);
         }
-        subscriber.renew_at = None;
-        let since = subscriber.unserved_since.take().unwrap_or(now.monotonic);
         let topics: Vec<Topic> = subscriber.topics().iter().cloned().collect();
         former.into_iter().for_each(|link| link_choice::close(sender.state, sender.core, link));
         if self.place_topics(sender, now, client, &topics) {
@@ -148,7 +146,7 @@ impl Subscriptions {
         if now.monotonic.ms_since(since) >= FAILOVER_MS {
             sender.state.expel(sender.core, client, "has a subscription without a server");
         } else if let Some(subscriber) = self.subscriber(client) {
-            subscriber.unserved_since = Some(since);
+            subscriber.stay_unserved(since);
         }
     }
 
@@ -162,8 +160,8 @@ impl Subscriptions {
         let Some(mut subscriber) = self.clients[client.0 as usize].take() else {
             return true;
         };
-        subscriber.main = subscriber.main.take().or_else(|| sender.state.pool_mut().channel_address());
-        let main = subscriber.main.as_ref().and_then(|main| sender.state.pool().find(main));
+        let main = subscriber.main(|| sender.state.pool_mut().channel_address());
+        let main = main.and_then(|main| sender.state.pool().find(main));
         let (mut is_served, mut is_complete) = (true, true);
         for topic in topics {
             let is_wanted = subscriber.topics().contains(topic);
@@ -186,7 +184,7 @@ impl Subscriptions {
             }
         }
         if !is_served || !is_complete {
-            subscriber.renew_at.get_or_insert(now.monotonic.plus_ms(RENEW_MS));
+            subscriber.renew_by(now.monotonic.plus_ms(RENEW_MS));
             self.has_chores = true;
             sender.state.doubt_view();
         }
@@ -211,7 +209,7 @@ impl Subscriptions {
         if !session.output.is_empty() {
             sender.core.clients.mark_pending(client);
         }
-        self.has_chores |= subscriber.is_changing() || subscriber.renew_at.is_some();
+        self.has_chores |= subscriber.is_changing() || subscriber.renew_at().is_some();
         let Some(ended) = state.take_if(|own| own.topics().is_empty() && !own.is_changing()) else { return };
         for (link, _, is_clean) in ended.links() {
             if is_clean {

@@ -104,7 +104,7 @@ impl Transactions {
     /// Runs a request after MULTI, or one that begins or ends a transaction.
     pub fn run(&mut self, sender: &mut Sender<'_>, call: Call<'_>) {
         let Call { now, client, .. } = call;
-        let Binding { link, is_movable, .. } = *sender.state.transaction(client);
+        let binding = *sender.state.transaction(client);
         let is_collecting = self.transaction(client).is_collecting;
         let mut outcome = Ok(());
         match (call.id(), is_collecting) {
@@ -121,7 +121,7 @@ impl Transactions {
             (_, true) => outcome = self.queue(sender, call),
             (Some(CommandId::Multi), false) => {
                 self.transaction(client).is_collecting = true;
-                match link.filter(|_| !is_movable) {
+                match binding.link().filter(|_| !binding.is_movable()) {
                     Some(link) => sender.forward(call, link, Task::Bound),
                     None => sender.reply(client, OK),
                 }
@@ -130,9 +130,11 @@ impl Transactions {
             (_, false) => outcome = Err(format!("ERR {} without MULTI", call.name().to_uppercase()).into()),
         }
         let Err(refusal) = outcome else { return };
+        let binding = sender.state.transaction(client);
         if is_collecting {
-            sender.state.transaction(client).fail(Fault::Refused);
-        } else if matches!(*sender.state.transaction(client), Binding { link: None, fault: None, .. })
+            binding.fail(Fault::Refused);
+        } else if binding.link().is_none()
+            && binding.fault().is_none()
             && !self.transaction(client).is_for_owner
         {
             self.discard(sender, now, client);
@@ -214,7 +216,7 @@ impl Transactions {
     ) -> Result<Binding, ErrorReply> {
         let binding = *sender.state.transaction(call.client);
         let transaction = self.0[call.client.0 as usize].get_or_insert_default();
-        if binding.fault == Some(Fault::Lost) {
+        if binding.fault() == Some(Fault::Lost) {
             return Err(LOST);
         }
         if home.is_some_and(|home| *transaction.home.get_or_insert(home) != home) {
@@ -223,7 +225,7 @@ impl Transactions {
             }
             transaction.is_for_owner = true;
         }
-        if let Some(command) = call.command.filter(|_| binding.is_asking) {
+        if let Some(command) = call.command.filter(|_| binding.is_asking()) {
             keys::for_each(command, &call.request, |key| {
                 if !transaction.watched.contains(key) {
                     sender.state.transaction(call.client).fail(Fault::Unwatched);
@@ -238,17 +240,17 @@ impl Transactions {
         let Call { now, client, request, .. } = call;
         let home = sender.home_of_keys(call)?.flatten().ok_or(UNSUITABLE)?;
         let is_first = self.transaction(client).home.is_none();
-        let Binding { link, is_movable, is_asking, .. } = self.admit(sender, &call, Some(home))?;
+        let binding = self.admit(sender, &call, Some(home))?;
         self.transaction(client).watched_bytes += request.received_bytes();
-        match link {
-            _ if !is_movable => self.forward(sender, call, home)?,
+        match binding.link() {
+            _ if !binding.is_movable() => self.forward(sender, call, home)?,
             _ if is_first => {
                 self.transaction(client).watched = request.iter().skip(1).map(<[u8]>::to_vec).collect();
                 sender.state.transaction(client).fail(Fault::Unwatched);
                 sender.send_to_primary(&call, home, encoded(&request), Task::FirstWatch, 0);
             }
             Some(link) => {
-                send_asking(sender.state, sender.core, now, link, is_asking);
+                send_asking(sender.state, sender.core, now, link, binding.is_asking());
                 sender.forward(call, link, Task::Watched);
             }
             None => sender.reply(client, OK),
@@ -294,7 +296,7 @@ impl Transactions {
             transaction.messages.0.extend(encoded(&call.request));
             transaction.messages.1 += 1;
         }
-        if let Some(home) = transaction.home.filter(|_| !binding.is_movable) {
+        if let Some(home) = transaction.home.filter(|_| !binding.is_movable()) {
             return self.forward(sender, call, home);
         }
         call.request.write_to(&mut transaction.queued);
@@ -306,7 +308,7 @@ impl Transactions {
 
     /// Sends a command on the connection of the transaction, which the first one chooses.
     fn forward(&mut self, sender: &mut Sender<'_>, call: Call<'_>, home: usize) -> Result<(), ErrorReply> {
-        if let Some(link) = sender.state.transaction(call.client).link {
+        if let Some(link) = sender.state.transaction(call.client).link() {
             sender.forward(call, link, Task::Bound);
             return Ok(());
         }
@@ -327,8 +329,8 @@ impl Transactions {
     fn execute(&mut self, sender: &mut Sender<'_>, call: Call<'_>) {
         let Call { now, client, request, .. } = call;
         let channels = sender.state.pool_mut().home_of(b"");
-        let Binding { link, fault, is_movable, is_asking } = *sender.state.transaction(client);
-        if let Some(fault) = fault {
+        let binding = *sender.state.transaction(client);
+        if let Some(fault) = binding.fault() {
             self.discard(sender, now, client);
             if fault == Fault::Unwatched {
                 let reply = link_choice::lose_watch(sender.state, sender.core, client, call.id());
@@ -359,10 +361,10 @@ impl Transactions {
         // If EXEC succeeds, the server of the channels gets these messages.
         own_links.replace_messages(if home == channels { Messages::default() } else { transaction.messages });
         sender.state.client_mut(client).wait_for_replies();
-        match (link, home) {
-            (Some(link), _) if is_movable => {
+        match (binding.link(), home) {
+            (Some(link), _) if binding.is_movable() => {
                 let expected = sender.expect(&call, Shape::Whole).with_task(Task::Watched, count + 1);
-                send_asking(sender.state, sender.core, now, link, is_asking);
+                send_asking(sender.state, sender.core, now, link, binding.is_asking());
                 sender.state.send(sender.core, link, expected, |output| output.extend(&requests));
             }
             (Some(link), _) => sender.forward(call, link, Task::Bound),
@@ -370,7 +372,7 @@ impl Transactions {
             (None, Some(home)) => sender.send_to_primary(&call, home, requests, Task::Usual, count + 1),
             (None, None) => sender.reply(client, &error(NO_SERVER)),
         }
-        if let Some(link) = link {
+        if let Some(link) = binding.link() {
             link_choice::free(sender.state, sender.core, link);
         }
     }
@@ -395,7 +397,7 @@ impl Transactions {
     /// Ends the transaction of a client without EXEC, or after its [`Handover`]. Its connection is free after the last reply.
     pub fn discard(&mut self, sender: &mut Sender<'_>, now: Now, client: Handle) {
         let Some(transaction) = self.0[client.0 as usize].take() else { return };
-        let is_movable = sender.state.transaction(client).is_movable;
+        let is_movable = sender.state.transaction(client).is_movable();
         let Some(link) = sender.state.client_mut(client).own_links_mut().end_transaction() else { return };
         sender.state.client_mut(client).wait_for_replies();
         let has_multi = transaction.is_collecting && !is_movable;
@@ -407,7 +409,8 @@ impl Transactions {
 
 /// Sends a request of the owner on the connection of WATCH, during a [`Handover`].
 pub(super) fn check_watch(sender: &mut Sender<'_>, now: Now, client: Handle, request: &[u8]) -> WatchCheck {
-    let Binding { link: Some(link), fault: None, .. } = *sender.state.transaction(client) else {
+    let binding = sender.state.transaction(client);
+    let (Some(link), None) = (binding.link(), binding.fault()) else {
         return WatchCheck::Lost;
     };
     ask(sender.state, sender.core, now, link, Task::WatchCheck, request);
