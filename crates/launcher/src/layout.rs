@@ -1,10 +1,11 @@
 //! Describes the nodes for the planner.
 //!
-//! The collector of the manager begins at one node that answers. The launcher must also describe nodes that
-//! are stopped or apart, and Sentinels.
+//! The collector of the manager converts each node. This file only chooses the nodes, because the launcher must
+//! also describe those that are stopped or apart, and Sentinels.
 
 use std::collections::BTreeMap;
 
+use shoal_manager::layout::{answered, listed};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::{Layout, Node, Place};
 use shoal_protocol::cluster_nodes::Node as Line;
@@ -28,9 +29,11 @@ pub(crate) fn of(reports: &[NodeReport], source: Source<'_>) -> Layout {
         Source::Answers(form) => (lines_of_answers(reports), form),
         Source::Gossip(others) => (lines_of_gossip(reports, others), Form::Cluster),
     };
-    let mut nodes = Vec::from_iter(lines.into_iter().map(|(line, reply)| Node::of_line(&line, reply)));
+    let zones = survey::answers(reports).next().map(|first| first.zones.clone()).unwrap_or_default();
+    let mut nodes =
+        Vec::from_iter(lines.into_iter().map(|(line, reply)| answered(listed(&line, &zones), reply)));
     if let Source::Answers(_) = source {
-        add_places(reports, &mut nodes);
+        add_machines(reports, &mut nodes);
     }
     Layout { nodes, form, ..Layout::default() }
 }
@@ -94,8 +97,8 @@ fn lines_of_gossip(reports: &[NodeReport], others: &BTreeMap<String, Reply>) -> 
     lines
 }
 
-/// Completes the places from the first answer.
-fn add_places(reports: &[NodeReport], nodes: &mut [Node]) {
+/// Completes the machines from the first answer.
+fn add_machines(reports: &[NodeReport], nodes: &mut [Node]) {
     let Some((report, first)) =
         reports.iter().find_map(|report| Some((report, report.answer.as_ref().ok()?)))
     else {
@@ -106,8 +109,5 @@ fn add_places(reports: &[NodeReport], nodes: &mut [Node]) {
         for (node, _) in nodes.iter_mut().zip(reports).filter(|(_, report)| report.added_host.is_none()) {
             node.place = Place::new(&node.place.zone, &myself.host);
         }
-    }
-    for node in nodes.iter_mut().filter(|node| node.facts().is_none()) {
-        node.place.zone = first.zones.get(&node.id).cloned().unwrap_or_default();
     }
 }

@@ -119,6 +119,13 @@ impl Layout {
         std::iter::once(primary).chain(self.replicas(primary))
     }
 
+    /// The replica that answers, and has the most of a lost primary's writes. The layout may lack that primary.
+    pub fn heir(&self, primary_id: &str) -> Option<&Node> {
+        let replicas = self.nodes.iter().filter(|node| node.primary() == Some(primary_id));
+        let answers = replicas.filter_map(|replica| Some((replica, replica.facts()?.offset)));
+        answers.rev().max_by_key(|&(_, offset)| offset).map(|(replica, _)| replica)
+    }
+
     pub fn has_replicas(&self) -> bool {
         self.nodes.iter().any(|node| node.primary().is_some())
     }

@@ -192,14 +192,14 @@ fn replace_lost(plan: &Plan, interrupt: &mut Interrupt) -> Outcome<Vec<String>> 
 /// Gives the slots of a lost node to its replica with the newest data. Returns a sentence about it, or `None` after a failure.
 fn take_over(lost: &Node, all: &[Answer], interrupt: &mut Interrupt) -> Outcome<Option<String>> {
     let heirs = Vec::from_iter(all.iter().filter(|answer| answer.primary_id() == Some(&lost.id)));
-    let Some(heir) = newest(&heirs) else { return Ok(None) };
+    let Some(port) = steps::heir_of(&lost.id, all) else { return Ok(None) };
     let owner = || heirs.iter().map(|heir| heir.port).find(|port| has_slots(*port));
     let mut fail_over = |mode| {
-        let _ = call(heir.port, &["CLUSTER", "FAILOVER", mode]);
+        let _ = call(port, &["CLUSTER", "FAILOVER", mode]);
         interrupt.wait_until(STEP_TIMEOUT, || owner().is_some())
     };
     // Only an election keeps the promise of a durable shard. But the lost node may have a vote that the election needs.
-    let is_durable = heir.facts.durability.is_some();
+    let is_durable = heirs.iter().any(|heir| heir.port == port && heir.facts.durability.is_some());
     let is_elected = is_durable && fail_over("FORCE")?;
     if !is_elected {
         fail_over("TAKEOVER")?;
@@ -211,11 +211,6 @@ fn take_over(lost: &Node, all: &[Answer], interrupt: &mut Interrupt) -> Outcome<
     };
     let slots = range_texts(&lost.slots).join(" ");
     Ok(owner().map(|port| format!("127.0.0.1:{port} has taken over the slots {slots} of a lost node.{risk}")))
-}
-
-/// The first of the replicas with the highest offset.
-fn newest<'a>(replicas: &[&'a Answer]) -> Option<&'a Answer> {
-    replicas.iter().copied().rev().max_by_key(|replica| replica.facts.offset)
 }
 
 /// Makes an empty node a replica. Returns a sentence about it.
@@ -250,15 +245,6 @@ mod tests {
         };
         let text: Vec<String> = nodes.iter().map(line).collect();
         Answer { port, ..read(&text.join("\n").replace("connected \n", "connected\n"), "", "").unwrap() }
-    }
-
-    #[test]
-    fn the_newest_replica_takes_over() {
-        let replicas = [(1, 9), (2, 10), (3, 10)].map(|(port, offset)| {
-            Answer::of_server(port, &format!("run_id:a\r\nrole:slave\r\nslave_repl_offset:{offset}\r\n"))
-                .unwrap()
-        });
-        assert_eq!(newest(&replicas.each_ref()).unwrap().port, 2);
     }
 
     #[test]

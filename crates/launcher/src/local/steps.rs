@@ -86,6 +86,11 @@ pub(super) fn primary_for(port: u16, members: &[Answer]) -> Option<u16> {
     }
 }
 
+/// The replica that takes over from a lost primary.
+pub(super) fn heir_of(primary_id: &str, members: &[Answer]) -> Option<u16> {
+    layout(members).heir(primary_id).map(port_of)
+}
+
 /// The members without their places, which are the user's matter. Each owner gets an equal share, so a move
 /// does not change the choice of shards.
 fn layout(members: &[Answer]) -> Layout {
@@ -97,7 +102,11 @@ fn layout(members: &[Answer]) -> Layout {
     };
     let mut layout = layout::of(&Vec::from_iter(members.iter().map(report)), Source::Answers(Form::Cluster));
     layout.nodes.truncate(members.len());
-    layout.nodes.iter_mut().for_each(|node| node.place = Place::default());
+    for node in &mut layout.nodes {
+        node.place = Place::default();
+        // A failover by hand also works with `cluster-replica-no-failover`.
+        node.progress.stays_replica = false;
+    }
     let owners = layout.owners().count();
     let bound = |rank: usize| (rank * usize::from(SLOT_COUNT)).div_ceil(owners) as u16;
     for (rank, owner) in layout.nodes.iter_mut().filter(|node| node.has_slots()).enumerate() {
@@ -255,6 +264,15 @@ mod tests {
     fn a_further_node_follows_the_smallest_shard() {
         assert_eq!(primary_for(6, &answers(&members("P P P 1 3 - - 7"))), Some(2));
         assert_eq!(primary_for(2, &answers(&members("- -"))), None);
+    }
+
+    #[test]
+    fn the_newest_replica_takes_over() {
+        let mut answers = answers(&members("9 9 9 P 4"));
+        for (answer, offset) in answers.iter_mut().zip([9, 10, 10, 11, 11]) {
+            answer.facts.offset = offset;
+        }
+        assert_eq!([heir_of("9", &answers), heir_of("8", &answers)], [Some(2), None]);
     }
 
     #[test]

@@ -53,6 +53,14 @@ fn a_node_that_is_kept_out_is_named_before_the_effects() {
 }
 
 #[test]
+fn a_takeover_is_advised_to_the_newest_replica() {
+    let mut layout = layout("Abc", "");
+    facts_of(&mut layout.nodes[2]).offset += 1;
+    let advice: String = Verdict::of(&layout).remarks.into_iter().map(|remark| remark.advice).collect();
+    assert!(advice.contains("TAKEOVER to c:02."), "{advice}");
+}
+
+#[test]
 fn no_takeover_is_advised_beside_calls_from_another_cluster() {
     let mut layout = layout("Ab", "");
     let advises_takeover =

@@ -92,8 +92,7 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
         ),
     };
     let serves = layout.serves(node);
-    let heir =
-        layout.replicas(node).find(|replica| replica.facts().is_some()).map(|replica| &replica.address);
+    let heir = layout.heir(&node.id).map(|replica| &replica.address);
     let outlook = match (heir, layout.form) {
         _ if !serves && layout.goal().is_some() => {
             return (
