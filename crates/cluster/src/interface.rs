@@ -163,6 +163,11 @@ pub enum NodeMessage {
         /// Whether the command was SPUBLISH. The message then goes only to the nodes of this shard.
         sharded: bool,
     },
+    /// Send a published message to this node only. The others have got it without the bus.
+    PublishedFor {
+        publication: Publication,
+        node: crate::view::NodeKey,
+    },
     /// Send a message of [`crate::sharing`] to these nodes. It can get lost.
     Sealed {
         to: Vec<NodeId>,

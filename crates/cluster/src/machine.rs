@@ -388,6 +388,10 @@ impl ClusterMachine {
             NodeMessage::Published { publication, sharded: true } => {
                 self.send(links::to_shard(&self.state), self.header(), Body::PublishShard(publication));
             }
+            NodeMessage::PublishedFor { publication, node } => {
+                let links = Vec::from_iter(state.link_to(node));
+                self.send(links, self.header(), Body::Publish(publication));
+            }
             NodeMessage::Sealed { to, bytes } => self.send_sealed(&to, bytes),
             NodeMessage::Coordination { to, bytes } => {
                 let links: Vec<_> =

@@ -171,7 +171,9 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             None => self.serve_client(service, host, &mut connection),
             Some(link) => self.read_link(service, host, &mut connection, link),
         }
-        let is_ended = connection.is_ended;
+        // A client that waits is not read, so only its socket shows its end.
+        let is_ended = connection.is_ended
+            || connection.is_read_closed && connection.link.is_none() && service.is_waiting(handle);
         let may_read = connection.may_have_input && connection.watched_by.is_none();
         let has_more = may_read || connection.may_have_requests;
         let has_requests = connection.may_have_requests;

@@ -1,7 +1,7 @@
 //! Sends the output of the service, and closes connections.
 
 use crate::sockets::Sockets;
-use shoal_server_core::{ClientService, Close, Committed, CoreHost, Handle};
+use shoal_server_core::{ClientKind, ClientService, Close, Committed, CoreHost, Handle};
 use std::io::{self, IoSlice, Write};
 
 const SLICES_PER_WRITE: usize = 64;
@@ -84,6 +84,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
                 [slice] => connection.stream.write(&slice[..slice.len().min(room)]),
                 slices => connection.stream.write_vectored(&first_bytes(slices, room)),
             };
+            let offered_bytes =
+                if result.is_err() { slices.iter().map(|slice| slice.len()).sum() } else { 0 };
             drop(slices);
             match result {
                 Ok(count) => {
@@ -92,7 +94,23 @@ impl<L: Copy + Send + 'static> Sockets<L> {
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => connection.is_write_blocked = true,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return true,
+                Err(_)
+                    if connection.link.is_some()
+                        || connection.watched_by.is_some()
+                        || !may_have_work(service, handle) =>
+                {
+                    return true;
+                }
+                // The client has left. Its requests still run, and the end of its input closes the connection.
+                Err(_) => {
+                    service.output_sent(handle, offered_bytes);
+                    written += offered_bytes;
+                    connection.is_read_closed = true;
+                    connection.may_have_input = true;
+                    if !std::mem::replace(&mut connection.is_queued, true) {
+                        self.queued.push(handle);
+                    }
+                }
             }
         }
         let has_output = service.has_output(handle);
@@ -103,6 +121,12 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         let close = service.core().close_of(handle);
         close == Close::Now || close == Close::AfterReply && !has_output
     }
+}
+
+/// Whether a connection is that of a client whose requests may not all have run.
+fn may_have_work(service: &impl ClientService, handle: Handle) -> bool {
+    let session = service.core().clients.session(handle);
+    session.is_some_and(|session| session.kind == ClientKind::Normal && session.close == Close::No)
 }
 
 /// Cuts the slices after `room` bytes. A header leaves together with its large value, because each write wakes the client.

@@ -4,7 +4,7 @@
 use crate::change_log::FailedEffect;
 use crate::host::Host;
 use shoal_protocol::command::{Flags, Properties, fold_short};
-use shoal_protocol::{Command, ErrorReply, Request};
+use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, LogKind, Names, Session};
 use shoal_store::Access;
 
@@ -158,6 +158,8 @@ pub(crate) fn may_use_fast_path(command: &Command) -> bool {
         && command.subcommand_count == 0
         && !command.flags.contains(Flags::BLOCKING)
         && !command.has(Properties::FLUSH)
+        // Rights and slots concern keys that SORT does not name.
+        && !matches!(command.id, CommandId::Sort | CommandId::SortRo)
 }
 
 #[cfg(test)]

@@ -30,7 +30,13 @@ impl Service for Node {
     type Action = Action;
 
     fn take_actions(&mut self) -> Vec<Action> {
-        self.base.take_actions()
+        let mut actions = self.base.take_actions();
+        if let Some(spanning) = &mut self.spanning {
+            actions.retain(
+                |action| !matches!(action, Action::Resume(handle) if spanning.own_links().resume(*handle)),
+            );
+        }
+        actions
     }
 
     fn work(&mut self, host: &mut Self::Host) {
@@ -46,7 +52,8 @@ impl Service for Node {
         if below.core().client_memory_is_limited() {
             below.base.core_mut().evict_clients(now, below.host, None);
         }
-        self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below));
+        let is_holding = self.replication.quorum.holding().is_some();
+        self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below, is_holding));
         self.cluster.migrations.drop_keys(below);
         self.long_reads.work(below);
         below.continue_snapshot();
@@ -212,6 +219,8 @@ impl ClientService for Node {
     fn has_deferred_request(&self, handle: Handle) -> bool {
         let session = self.base.session(handle);
         session.is_some_and(|session| self.base.budget().pace.has_deferred(handle, session))
+            || self.base.dataset().spans.is_waiting(handle.0)
+                && session.is_some_and(|session| session.is_deferred)
             || self
                 .cluster
                 .forwarding
@@ -272,6 +281,9 @@ impl ClientService for Node {
         let (observers, mut audience) = self.base.observers_with(None);
         observers.tracking.end_turn(&mut audience);
         self.base.core_mut().clients.take_pending(handles);
+        if let Some(spanning) = &mut self.spanning {
+            handles.retain(|handle| !spanning.take_own_output(self.base.core_mut(), *handle));
+        }
     }
 
     fn has_output(&self, handle: Handle) -> bool {
@@ -407,7 +419,9 @@ impl Node {
             requests: Requests::default(),
             long_reads: LongReads::default(),
             scripts: Scripts::default(),
-            spanning: base.is_cluster().then(|| Box::new(Spanning::new(Rng::new(!seed).next_u64()))),
+            spanning: base
+                .is_cluster()
+                .then(|| Box::new(Spanning::new(now.monotonic, Rng::new(!seed).next_u64()))),
             base,
         })
     }

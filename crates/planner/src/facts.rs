@@ -69,6 +69,8 @@ pub struct Facts {
     /// The file with data that the node has given up for those of its primary.
     pub kept_file: Option<String>,
     pub has_forwarding: bool,
+    /// The prefix of keys for which a `{tag}` would pay.
+    pub untagged_prefix: Option<String>,
     pub faults: Vec<NodeFault>,
     /// The time until the first of the node's own certificates expires.
     pub certificate_left_s: Option<i64>,
@@ -239,6 +241,7 @@ impl Facts {
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
             kept_file: words("rdb_kept_file"),
             has_forwarding: info_field(info, "forwarded_requests").is_some(),
+            untagged_prefix: words("span_prefix"),
             faults: NodeFault::find_all(info),
             certificate_left_s: certificate_left_s(info),
             foreign_caller: words("cluster_foreign_caller"),

@@ -74,6 +74,8 @@ pub enum Problem<'a> {
     Unfit(&'a Node, &'a str),
     /// The node has given up data for those of its primary, and keeps them in this file.
     KeptFile(&'a Node, &'a str),
+    /// Many scripts or transactions across shards write to the same keys with this prefix.
+    Untagged(&'a str),
     /// The disk is full, but no write has failed yet.
     DiskFull(&'a Node),
     /// The disk has this number of free bytes, which is less than the node's data.
@@ -198,6 +200,7 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
         }
         found.extend(ahead);
         found.extend(weak_domains(layout));
+        found.extend(untagged(layout));
         gather_lost_domains(layout, &mut found);
     }
     found
@@ -242,6 +245,13 @@ fn certificate(layout: &Layout) -> Option<Finding<'_>> {
     let (node, left_s) = nodes.min_by_key(|(_, left_s)| *left_s)?;
     let level = if left_s > 0 { Level::Note } else { Level::Critical };
     (left_s < CERTIFICATE_NOTE_S).then(|| Problem::Certificate(node, left_s).at(level))
+}
+
+/// Several nodes can coordinate the work of one queue, so each prefix is named once.
+fn untagged(layout: &Layout) -> Vec<Finding<'_>> {
+    let prefixes = layout.nodes.iter().filter_map(|node| node.facts()?.untagged_prefix.as_deref());
+    let prefixes: BTreeSet<&str> = prefixes.collect();
+    prefixes.into_iter().map(|prefix| Problem::Untagged(prefix).at(Level::Note)).collect()
 }
 
 /// A node that has just returned can know less than the others, so each running node counts.

@@ -74,25 +74,34 @@ impl SlotRanges {
 
     /// The text in the records of spans and in backups, such as `5,7-9`.
     pub fn with_commas(&self) -> String {
-        self.texts().join(",")
+        let mut text = String::new();
+        for &(first, last) in &self.0 {
+            text.push_str(itoa::Buffer::new().format(first));
+            if first != last {
+                text.push('-');
+                text.push_str(itoa::Buffer::new().format(last));
+            }
+            text.push(',');
+        }
+        text.pop();
+        text
     }
 
     /// The text of CLUSTER NODES, such as `5 7-9`.
     pub fn with_spaces(&self) -> String {
-        self.texts().join(" ")
+        self.with_commas().replace(',', " ")
     }
 
     /// A text for each range.
     pub fn texts(&self) -> Vec<String> {
-        let text =
-            |&(first, last): &_| if first == last { format!("{first}") } else { format!("{first}-{last}") };
-        self.0.iter().map(text).collect()
+        self.with_commas().split_terminator(',').map(str::to_owned).collect()
     }
 
     pub(crate) fn insert_range(&mut self, first: u16, last: u16) {
         match self.0.last_mut() {
             Some((_, end)) if u32::from(*end) + 1 == u32::from(first) => *end = last,
-            _ => self.merge(first, last),
+            Some((_, end)) if *end >= first => self.merge(first, last),
+            _ => self.0.push((first, last)),
         }
     }
 

@@ -84,6 +84,22 @@ impl ClientCore {
         self.clients.put_back(handle, session);
     }
 
+    /// Adds a connection without a socket, on which this node sends requests to itself. It has all rights.
+    pub fn connect_myself(&mut self, now: Now) -> Handle {
+        let identity = Identity {
+            address: "myself:0".to_owned(),
+            is_local: true,
+            descriptor: -1,
+            ..Identity::default()
+        };
+        let mut session = self.new_session(now, identity);
+        session.name = LINK_NAME.into();
+        session.user = UserId::NODE;
+        session.is_authenticated = true;
+        session.place = Place::Link;
+        self.clients.insert(session)
+    }
+
     pub(crate) fn find_place(&self, identity: &Identity) -> Result<Place, ErrorReply> {
         let may_wait = self.accepts_links(identity) && identity.files_left != FilesLeft::ForData;
         if self.is_protected_from(identity) {

@@ -71,6 +71,10 @@ impl ClientCore {
         self.audience(News::Message, self.subscribers.listeners(kind, name), None).len()
     }
 
+    pub fn has_subscribers(&self) -> bool {
+        !self.subscribers.is_empty()
+    }
+
     /// The number of clients that a message would reach.
     pub fn count_receivers(&self, channel: &[u8], is_sharded: bool) -> usize {
         if is_sharded {

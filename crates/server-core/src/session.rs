@@ -198,6 +198,8 @@ pub struct Choices {
     pub follows_redirects: bool,
     /// The client is a forwarding node, which runs a script itself if it needs other shards (`CLIENT CAPA trials`).
     pub takes_trials: bool,
+    /// The client is a forwarding node. After a request that it must repeat, no later one may run (`CLIENT CAPA order`).
+    pub keeps_order: bool,
     /// `CLIENT IMPORT-SOURCE`.
     pub is_import_source: bool,
     /// The client sent `READONLY`, so replicas do not redirect its reads.
@@ -275,6 +277,8 @@ pub struct Session {
     pub no_evict: bool,
     /// The client sent `ASKING`. The next command can use a slot that is being imported.
     pub is_asking: bool,
+    /// The client [keeps order](Choices::keeps_order), and must repeat its requests until it sends READWRITE.
+    pub is_stopped: bool,
     pub is_monitor: bool,
     /// The running command waits. The server reads no further input of this client until it ends.
     pub is_blocked: bool,
@@ -318,6 +322,7 @@ impl Session {
             killed_at: None,
             no_evict: false,
             is_asking: false,
+            is_stopped: false,
             is_monitor: false,
             is_blocked: false,
             is_deferred: false,
@@ -371,6 +376,7 @@ impl Session {
     pub fn is_idle(&self) -> bool {
         let Self {
             kind, is_internal, place, transaction, subscriptions, reply_mode, close, is_asking, is_monitor,
+            is_stopped,
             // The node checks rights, watches and tracking in its own tables.
             is_authenticated: _, user: _, watches: _,
             tracking: _, restriction: _,
@@ -384,7 +390,7 @@ impl Session {
         (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
             && transaction.is_none()
             && subscriptions.is_empty()
-            && !(*is_asking || *is_monitor || *is_internal)
+            && !(*is_asking || *is_stopped || *is_monitor || *is_internal)
             && place.is_granted()
     }
 

@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The beginnings of errors that end by themselves.
 const TEMPORARY: [&[u8]; 5] = [b"TRYAGAIN ", b"LOADING ", b"CLUSTERDOWN ", b"READONLY ", b"MASTERDOWN "];
+/// A branch with more changes becomes the home, because a home writes them only once.
+const LARGE_BYTES: usize = 1024 * 1024;
 const UNSERVED: &[u8] = b"CLUSTERDOWN Hash slot not served";
 const UNREACHABLE: &[u8] = b"CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
 const OLD_NODE: &[u8] =
@@ -42,6 +44,8 @@ pub struct Call {
 pub enum Failure {
     /// Nothing was applied, because another span had a slot that was needed on the way.
     Conflict,
+    /// Nothing was applied, because a blocked client has a slot at this node.
+    Reserved(Peer),
     /// Nothing was applied, and a later attempt can succeed.
     Temporary(Vec<u8>),
     /// Nothing was applied.
@@ -87,6 +91,7 @@ enum Awaited {
     /// The places of the replies.
     Run(Vec<usize>),
     Queue,
+    Hold,
     Prepare,
     /// DECIDE or COMMIT.
     Commit,
@@ -99,6 +104,8 @@ struct Branch {
     stage: Stage,
     steps: usize,
     may_write: bool,
+    /// The size of its calls that can write, also of the unsent ones.
+    write_bytes: usize,
     /// The calls that are not sent yet, with the places of their replies.
     unsent: Vec<(usize, Call)>,
     /// The places of the replies that follow with the commit.
@@ -118,6 +125,12 @@ pub struct Attempt {
     has_all_calls: bool,
     /// [`Attempt::commit`] was called.
     is_committing: bool,
+    /// The locks must last beyond the commit.
+    holds: bool,
+    /// The node of the coordinator. Its messages cost no round trip.
+    myself: Option<Peer>,
+    /// The index of the branch that decides. It is chosen with the last calls, and `None` without a write.
+    home: Option<usize>,
     /// A participant has not confirmed its commit.
     is_incomplete: bool,
     replies: Vec<Option<Vec<u8>>>,
@@ -139,10 +152,18 @@ impl Attempt {
             waits: true,
             has_all_calls: false,
             is_committing: false,
+            holds: false,
+            myself: None,
+            home: None,
             is_incomplete: false,
             replies: Vec::new(),
             messages: Vec::new(),
         }
+    }
+
+    /// Names the node of the coordinator, which is the best home.
+    pub fn at(self, myself: Option<Peer>) -> Self {
+        Self { myself, ..self }
     }
 
     pub fn id(&self) -> SpanId {
@@ -159,6 +180,7 @@ impl Attempt {
         self.lock_on_the_way(owners, calls.iter().map(|call| call.slot));
         for call in calls {
             if let Some(branch) = self.branches.iter_mut().find(|branch| branch.slots.contains(call.slot)) {
+                branch.write_bytes += if call.may_write { call.step.size_bytes() } else { 0 };
                 branch.unsent.push((self.replies.len(), call));
                 self.replies.push(None);
             }
@@ -200,8 +222,26 @@ impl Attempt {
         self.waits = waits;
     }
 
+    /// Lets the first locks be shared, because no call will write or need another slot. It must precede
+    /// [`Attempt::proceed`].
+    pub fn only_read(&mut self) {
+        self.need = Need::Share;
+    }
+
+    /// Keeps all locks until the owner sends LEAVE. The attempt must be ready, and is ready again when no participant
+    /// has an unconfirmed message.
+    pub fn hold(&mut self) {
+        self.holds = true;
+        for index in 0..self.branches.len() {
+            self.send(index, Verb::Hold, Awaited::Hold);
+        }
+    }
+
     /// Commits after all calls.
     pub fn commit(&mut self) {
+        let rank = |branch: &Branch| (branch.write_bytes / LARGE_BYTES, Some(branch.peer) == self.myself);
+        let writers = self.branches.iter().enumerate().filter(|(_, branch)| branch.write_bytes > 0);
+        self.home = writers.rev().max_by_key(|(_, branch)| rank(branch)).map(|(index, _)| index);
         self.is_committing = true;
     }
 
@@ -238,7 +278,8 @@ impl Attempt {
         let Some(branch) = self.branches.iter_mut().find(|branch| branch.peer == peer) else { return };
         let Some(awaited) = branch.awaited.pop_front() else { return };
         match (awaited, answer) {
-            (Awaited::Lock | Awaited::Queue, Answer::Done) | (Awaited::Prepare, Answer::Prepared) => {}
+            (Awaited::Lock | Awaited::Queue | Awaited::Hold, Answer::Done)
+            | (Awaited::Prepare, Answer::Prepared) => {}
             (Awaited::Prepare, Answer::Released) => branch.stage = Stage::Ended,
             (Awaited::Run(places), Answer::Replies(replies)) if places.len() == replies.len() => {
                 places.into_iter().zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
@@ -249,8 +290,8 @@ impl Attempt {
             }
             (Awaited::Commit, Answer::Done) if self.phase == Phase::Committing => {}
             (Awaited::Commit, _) if self.phase == Phase::Committing => self.is_incomplete = true,
-            (Awaited::Commit, Answer::Refused(text)) => self.end_branches(Failure::of(text)),
-            (_, Answer::Refused(text)) => self.abort(Failure::of(text)),
+            (Awaited::Commit, Answer::Refused(text)) => self.end_branches(Failure::of(peer, text)),
+            (_, Answer::Refused(text)) => self.abort(Failure::of(peer, text)),
             (awaited, _) => {
                 branch.awaited.push_front(awaited);
                 self.lose(peer);
@@ -290,14 +331,28 @@ impl Attempt {
         self.branches.iter().map(|branch| (branch.peer, &branch.slots))
     }
 
+    /// One slot of each participant with a call that can write.
+    pub fn written_slots(&self) -> Vec<u16> {
+        self.branches
+            .iter()
+            .filter(|branch| branch.may_write)
+            .filter_map(|branch| branch.slots.first())
+            .collect()
+    }
+
+    /// Whether one of the first locks is missing.
+    pub fn is_locking(&self) -> bool {
+        self.phase == Phase::Locking
+    }
+
     /// Whether the attempt has some of its first locks, and waits for others.
     pub fn holds_up_others(&self) -> bool {
         self.phase == Phase::Locking && self.branches.get(1).is_some_and(|branch| branch.stage != Stage::New)
     }
 
-    /// Whether a participant may keep its branch after the end. The owner must then send LEAVE, or close its connections.
+    /// Whether a participant may keep its branch after the end. The owner must then send LEAVE.
     pub fn leaves_branches(&self) -> bool {
-        self.is_incomplete || self.phase == Phase::Ended(Some(Failure::Unknown))
+        self.holds || self.is_incomplete || self.phase == Phase::Ended(Some(Failure::Unknown))
     }
 }
 
@@ -308,18 +363,25 @@ impl Attempt {
         !is_hasty && self.branches.iter().any(|branch| !branch.awaited.is_empty())
     }
 
+    /// Locks that wait go to one node after another. Others go to all at once, but the home must have its branch before
+    /// another one prepares. Otherwise it could answer ASK, and then still decide.
     fn lock_next(&mut self) {
-        let count = self.branches.len();
-        let Some(first) = self.branches.iter().position(|branch| branch.stage == Stage::New) else {
-            self.phase = Phase::Running;
-            return;
-        };
-        // The last lock completes the set, so its branch can prepare in the same round. The home must have its branch by then.
-        let kept_back = usize::from(self.is_committing && self.need == Need::Lock);
-        let end = if self.waits { first + 1 } else { (count - kept_back).max(first + 1) };
-        (first..end).for_each(|index| self.lock(index));
-        if self.is_committing && first + 1 == count && self.home() != Some(first) {
-            self.prepare_branch(first);
+        let is_new = |index: &usize| self.branches[*index].stage == Stage::New;
+        let mut chosen: Vec<usize> = (0..self.branches.len()).filter(is_new).collect();
+        let is_last = chosen.len() == 1;
+        match self.home.filter(is_new) {
+            _ if chosen.is_empty() => self.phase = Phase::Running,
+            _ if self.waits => chosen.truncate(1),
+            Some(home) => chosen = vec![home],
+            None => {}
+        }
+        for index in chosen {
+            self.lock(index);
+            // PREPARE releases a branch without changes, so that one must be the last.
+            let may_prepare = is_last || !self.waits && self.branches[index].may_write;
+            if self.is_committing && may_prepare && self.home != Some(index) {
+                self.prepare_branch(index);
+            }
         }
     }
 
@@ -349,34 +411,30 @@ impl Attempt {
         }
     }
 
-    fn home(&self) -> Option<usize> {
-        self.branches.iter().position(|branch| branch.may_write)
-    }
-
     fn prepare(&mut self) {
         self.phase = Phase::Preparing;
         for index in 0..self.branches.len() {
-            if self.branches[index].stage == Stage::Locked && self.home() != Some(index) {
+            if self.branches[index].stage == Stage::Locked && self.home != Some(index) {
                 self.prepare_branch(index);
             }
         }
     }
 
     fn prepare_branch(&mut self, index: usize) {
-        let home = self.home().and_then(|home| self.branches[home].slots.first()).unwrap_or(0);
+        let home = self.home.and_then(|home| self.branches[home].slots.first()).unwrap_or(0);
         self.branches[index].stage = Stage::Prepared;
         self.send(index, Verb::Prepare { steps: self.branches[index].steps, home }, Awaited::Prepare);
     }
 
     fn decide(&mut self) {
-        let mut others = self.branches.iter().enumerate().filter(|&(index, _)| self.home() != Some(index));
+        let mut others = self.branches.iter().enumerate().filter(|&(index, _)| self.home != Some(index));
         assert!(
             others.all(|(_, branch)| matches!(branch.stage, Stage::Prepared | Stage::Ended))
                 && !self.is_waiting(),
             "the home would decide before the others are prepared"
         );
         self.phase = Phase::Deciding;
-        if let Some(home) = self.home() {
+        if let Some(home) = self.home {
             let others = self.prepared().into_iter().map(|(_, slot)| slot).collect();
             self.send(home, Verb::Decide { steps: self.branches[home].steps, others }, Awaited::Commit);
         }
@@ -391,7 +449,7 @@ impl Attempt {
 
     fn finish(&mut self) {
         let may_forget = !self.is_incomplete || !Rule::CommitFirst.applies();
-        if let Some(home) = self.home().filter(|_| may_forget && !self.prepared().is_empty()) {
+        if let Some(home) = self.home.filter(|_| may_forget && !self.prepared().is_empty()) {
             self.messages.push((self.branches[home].peer, Message { id: self.id, verb: Verb::Forget }));
         }
         self.phase = Phase::Ended(self.replies.contains(&None).then_some(Failure::RepliesLost));
@@ -430,6 +488,7 @@ impl Branch {
             stage: Stage::New,
             steps: 0,
             may_write: false,
+            write_bytes: 0,
             unsent: Vec::new(),
             queued: Vec::new(),
             awaited: VecDeque::new(),
@@ -439,9 +498,11 @@ impl Branch {
 
 impl Failure {
     /// The meaning of a participant's error.
-    pub fn of(text: Vec<u8>) -> Self {
+    pub fn of(peer: Peer, text: Vec<u8>) -> Self {
         if text.starts_with(b"LOCKED ") {
             Self::Conflict
+        } else if text.starts_with(b"RESERVED ") {
+            Self::Reserved(peer)
         } else if text.starts_with(b"ERR unknown command ") {
             Self::Refused(OLD_NODE.to_vec())
         } else if TEMPORARY.iter().any(|start| text.starts_with(start)) {

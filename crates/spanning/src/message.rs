@@ -19,9 +19,45 @@ pub struct SpanId {
 pub struct SlotCommand {
     pub database: usize,
     pub is_resp3: bool,
-    /// The command runs also above `maxmemory`, as those of a script do after its first write.
-    pub ignores_memory: bool,
+    pub memory: Memory,
+    pub kind: StepKind,
     pub words: Words,
+}
+
+/// The effect of a full node on a command.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Memory {
+    /// The flags of the command decide.
+    #[default]
+    Usual,
+    /// The command runs in any case, as in a script that has begun with a deletion.
+    Ignored,
+    /// The command is refused in any case, as in a script that declares writes.
+    Needed,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum StepKind {
+    #[default]
+    Usual,
+    /// A request of a pipeline. Waiting clients must be served before the next request uses its key.
+    Pipelined,
+    /// The command runs on keys that last only for its message. These begin as copies of the locked keys, and can
+    /// have any slots.
+    Scratch,
+}
+
+/// The changes for which a blocked client waits.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Wanted {
+    /// Each change, as for XREAD. The client takes nothing away.
+    Change,
+    /// An element of any type. Only older nodes ask for it.
+    Element,
+    List,
+    SortedSet,
+    /// An entry of a stream that this group has not read.
+    Group(Vec<u8>),
 }
 
 /// `SPAN verb id …`
@@ -60,15 +96,35 @@ pub enum Verb {
     Alive,
     /// Asks whether the watches of this connection hold, and whether its node has a branch.
     Watched,
-    /// Notes the next change of one of these keys. With `takes`, it goes to only one of the waiting connections.
-    /// Without keys, it ends that.
+    /// Lets the connection wait for these keys, or keeps its turn if it waits already. Without keys, it ends that.
     Observe {
         database: usize,
-        takes: bool,
+        wanted: Wanted,
         keys: Vec<Vec<u8>>,
     },
-    /// The reply follows after that change, or before that of the next message.
+    /// The reply follows after a wanted change, or before that of the next message.
     Await,
+    /// The reply follows as soon as an ordinary command could use these slots.
+    Yield(SlotRanges),
+    /// The time of the span, and the time that has passed since then.
+    Time {
+        unix_us: u64,
+        age_us: u64,
+    },
+    /// Lets the coordinator be silent for this much longer, because it may be busy with a large value.
+    Extend {
+        silence_ms: u64,
+    },
+    /// Keeps the locks beyond the end of the branch, until LEAVE. The reply follows when the other nodes have the
+    /// messages that this node has published so far.
+    Hold,
+    /// Lets the next WAIT of the connection cover all writes so far. It fails if this node has begun to lead its
+    /// shard within this time.
+    Cover {
+        age_ms: u64,
+    },
+    /// Lets this node coordinate a script. The reply is that of the script.
+    Coordinate(SlotCommand),
 }
 
 /// The wish for slots.
@@ -99,16 +155,25 @@ pub enum Answer {
 impl Message {
     /// Whether the coordinator waits for the reply.
     pub fn needs_answer(&self) -> bool {
-        !matches!(self.verb, Verb::Abort | Verb::Forget | Verb::Leave | Verb::Alive | Verb::Observe { .. })
+        use Verb::{Abort, Alive, Extend, Forget, Leave, Observe, Time};
+        !matches!(self.verb, Abort | Forget | Leave | Alive | Observe { .. } | Time { .. } | Extend { .. })
     }
 
     pub fn encode(&self, output: &mut OutputBuffer) {
         let (count, steps): (usize, &[SlotCommand]) = match &self.verb {
             Verb::Run(steps) | Verb::Queue(steps) => (0, steps),
             Verb::Lock(Claim { need: Need::Lock, .. }) | Verb::Commit(_) | Verb::Ask(_) => (1, &[]),
-            Verb::Lock(_) | Verb::Prepare { .. } | Verb::Decide { .. } => (2, &[]),
+            Verb::Coordinate(step) => (0, std::slice::from_ref(step)),
+            Verb::Yield(_) | Verb::Extend { .. } | Verb::Cover { .. } => (1, &[]),
+            Verb::Lock(_) | Verb::Prepare { .. } | Verb::Decide { .. } | Verb::Time { .. } => (2, &[]),
             Verb::Observe { keys, .. } => (2 + keys.len(), &[]),
-            Verb::Abort | Verb::Forget | Verb::Leave | Verb::Alive | Verb::Watched | Verb::Await => (0, &[]),
+            Verb::Abort
+            | Verb::Forget
+            | Verb::Leave
+            | Verb::Alive
+            | Verb::Watched
+            | Verb::Await
+            | Verb::Hold => (0, &[]),
         };
         let mut words = Writer::begin(output, 3 + count, steps);
         words.push(b"SPAN").push(self.verb.name().as_bytes()).id(self.id);
@@ -118,9 +183,12 @@ impl Message {
             Verb::Prepare { steps, home } => words.number(*steps).number(*home),
             Verb::Decide { steps, others } => words.number(*steps).slots(others),
             Verb::Commit(slot) | Verb::Ask(slot) => words.number(*slot),
-            Verb::Observe { database, takes, keys } => {
-                keys.iter().fold(words.number(*database).flag(*takes), |words, key| words.push(key))
+            Verb::Observe { database, wanted, keys } => {
+                keys.iter().fold(words.number(*database).push(&wanted.word()), |words, key| words.push(key))
             }
+            Verb::Yield(slots) => words.slots(slots),
+            Verb::Time { unix_us, age_us } => words.number(*unix_us).number(*age_us),
+            Verb::Extend { silence_ms: ms } | Verb::Cover { age_ms: ms } => words.number(*ms),
             _ => words.steps(steps),
         };
     }
@@ -148,10 +216,16 @@ impl Message {
             b"WATCHED" => Verb::Watched,
             b"OBSERVE" => Verb::Observe {
                 database: words.value()?,
-                takes: words.value()?,
+                wanted: Wanted::parse(words.next()?)?,
                 keys: std::iter::from_fn(|| words.next()).map(<[u8]>::to_vec).collect(),
             },
             b"AWAIT" => Verb::Await,
+            b"YIELD" => Verb::Yield(words.slots()?),
+            b"TIME" => Verb::Time { unix_us: words.value()?, age_us: words.value()? },
+            b"EXTEND" => Verb::Extend { silence_ms: words.value()? },
+            b"HOLD" => Verb::Hold,
+            b"COVER" => Verb::Cover { age_ms: words.value()? },
+            b"COORDINATE" => Verb::Coordinate(words.steps()?.pop()?),
             _ => return None,
         };
         words.next().is_none().then_some(Self { id, verb })
@@ -161,6 +235,7 @@ impl Message {
     pub fn awaited_slots(request: &Request<'_>) -> Option<(Need, SlotRanges)> {
         let need = match request.argument(1) {
             b"LOCK" => Need::Lock,
+            b"YIELD" => Need::Use,
             b"SHARE" if request.argument(4) == b"true" => Need::Share,
             _ => return None,
         };
@@ -187,7 +262,36 @@ impl Verb {
             Self::Watched => "WATCHED",
             Self::Observe { .. } => "OBSERVE",
             Self::Await => "AWAIT",
+            Self::Yield(_) => "YIELD",
+            Self::Time { .. } => "TIME",
+            Self::Extend { .. } => "EXTEND",
+            Self::Hold => "HOLD",
+            Self::Cover { .. } => "COVER",
+            Self::Coordinate(_) => "COORDINATE",
         }
+    }
+}
+
+impl Wanted {
+    /// The form that older nodes understand.
+    pub fn for_older_nodes(&self) -> Self {
+        if matches!(self, Self::Change | Self::Group(_)) { Self::Change } else { Self::Element }
+    }
+
+    fn word(&self) -> Vec<u8> {
+        match self {
+            Self::Change => b"false".to_vec(),
+            Self::Element => b"true".to_vec(),
+            Self::List => b"list".to_vec(),
+            Self::SortedSet => b"zset".to_vec(),
+            Self::Group(name) => [b"group:".as_slice(), name].concat(),
+        }
+    }
+
+    fn parse(word: &[u8]) -> Option<Self> {
+        let group = word.strip_prefix(b"group:").map(|name| Self::Group(name.to_vec()));
+        let mut others = [Self::Change, Self::Element, Self::List, Self::SortedSet].into_iter();
+        group.or_else(|| others.find(|wanted| wanted.word() == word))
     }
 }
 
@@ -232,7 +336,7 @@ impl SlotCommand {
 
     /// As [`SlotCommand::new`], without a copy.
     pub fn of(database: usize, words: impl Into<Words>) -> Self {
-        Self { database, is_resp3: false, ignores_memory: false, words: words.into() }
+        Self { database, is_resp3: false, memory: Memory::Usual, kind: StepKind::Usual, words: words.into() }
     }
 
     pub fn size_bytes(&self) -> usize {

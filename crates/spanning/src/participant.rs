@@ -11,6 +11,7 @@
 use crate::ledger::{Changes, Ledger, Record};
 use crate::message::{Claim, SlotCommand, SpanId};
 use crate::recovery::Recovery;
+use crate::reservations::Reservations;
 use crate::rule::Rule;
 use crate::waiters::{Need, Waiters};
 use shoal_protocol::{ErrorReply, SlotRanges};
@@ -21,6 +22,10 @@ use std::collections::BTreeMap;
 pub const ALIVE_MS: u64 = 400;
 /// The silence after which a branch ends.
 const SILENCE_MS: u64 = 1500;
+/// The most that EXTEND can add to that.
+const EXTENSION_MAX_MS: u64 = 600_000;
+/// A longer time between two ticks shows that this node was busy, and could not hear the coordinators.
+const STALL_MS: u64 = 1100;
 /// The maximum number of branches and records of a node.
 const SPANS_MAX: usize = 4096;
 /// The maximum size of the changes of a branch. Its record is one argument, and replicas accept 512 MiB.
@@ -33,6 +38,8 @@ pub type Connection = u32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     Locked,
+    /// A blocked client has the first right to one of the slots.
+    Reserved,
     /// The branch has ended, or has missed a message.
     Lost,
     Full,
@@ -64,13 +71,25 @@ pub struct Branch<W> {
     /// The data of a prepared branch.
     kept: Option<W>,
     heard_at: Monotonic,
+    extension_ms: u64,
+}
+
+/// The locks of HOLD, which last beyond their branch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Held {
+    connection: Connection,
+    slots: SlotRanges,
+    heard_at: Monotonic,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Participant<W> {
     ledger: Ledger,
     branches: BTreeMap<SpanId, Branch<W>>,
+    held: BTreeMap<SpanId, Held>,
+    reservations: Reservations,
     waiters: Waiters,
+    ticked_at: Option<Monotonic>,
     /// Slots or places have become free since the last [`Participant::wake`].
     has_room: bool,
 }
@@ -80,7 +99,10 @@ impl<W> Default for Participant<W> {
         Self {
             ledger: Ledger::default(),
             branches: BTreeMap::new(),
+            held: BTreeMap::new(),
+            reservations: Reservations::default(),
             waiters: Waiters::default(),
+            ticked_at: None,
             has_room: false,
         }
     }
@@ -118,6 +140,11 @@ impl<W> Branch<W> {
         self.add(steps)
     }
 
+    /// Handles EXTEND.
+    pub fn extend(&mut self, silence_ms: u64) {
+        self.extension_ms = silence_ms.min(EXTENSION_MAX_MS);
+    }
+
     pub fn has_changes(&self) -> bool {
         !self.changes.steps.is_empty()
     }
@@ -149,7 +176,12 @@ impl<W> Participant<W> {
         let Claim { need, slots, waits } = claim;
         let old = self.branches.remove(&id);
         self.has_room |= old.is_some();
-        let would_pass = !waits && old.is_none() && self.waiters.is_behind(self.waiters.len(), *need, slots);
+        if !waits && !self.reservations.has(connection) && self.is_reserved(slots) {
+            return Err(Refusal::Reserved);
+        }
+        let would_pass = !waits
+            && old.is_none()
+            && self.waiters.is_behind(self.waiters.len(), *need, slots, &self.reservations);
         if would_pass || self.is_held(*need, slots) {
             return Err(Refusal::Locked);
         }
@@ -168,6 +200,7 @@ impl<W> Participant<W> {
             work: Some(begin()),
             kept: None,
             heard_at: now,
+            extension_ms: 0,
         });
         branch.slots.add(slots);
         branch.steps += 1;
@@ -182,6 +215,21 @@ impl<W> Participant<W> {
     pub fn branch(&mut self, connection: Connection, id: SpanId) -> Result<&mut Branch<W>, Refusal> {
         let branch = self.branches.get_mut(&id);
         branch.filter(|branch| branch.connection == connection && branch.work.is_some()).ok_or(Refusal::Lost)
+    }
+
+    /// Handles HOLD.
+    ///
+    /// # Errors
+    /// The connection has no such branch, or it is prepared.
+    pub fn hold(&mut self, now: Monotonic, connection: Connection, id: SpanId) -> Result<(), Refusal> {
+        let slots = self.branch(connection, id)?.slots.clone();
+        self.held.insert(id, Held { connection, slots, heard_at: now });
+        Ok(())
+    }
+
+    /// The data of a working branch, for a message on another connection.
+    pub fn work_of(&mut self, id: SpanId) -> Option<&mut W> {
+        self.branches.get_mut(&id)?.work()
     }
 
     /// Returns `None` if the branch had no changes, and has ended.
@@ -242,6 +290,7 @@ impl<W> Participant<W> {
     /// Ends a branch without its changes. A decision stays.
     pub fn abort(&mut self, id: SpanId) -> Option<Record> {
         self.end_branch(id);
+        self.held.remove(&id);
         self.commit(id)?.record
     }
 
@@ -270,6 +319,7 @@ impl<W> Participant<W> {
     pub fn heard(&mut self, now: Monotonic, connection: Connection, id: SpanId) {
         let branch = self.branches.get_mut(&id).filter(|branch| branch.connection == connection);
         branch.into_iter().for_each(|branch| branch.heard_at = now);
+        self.held.get_mut(&id).into_iter().for_each(|held| held.heard_at = now);
     }
 
     /// The branch that PREPARE or DECIDE ends.
@@ -308,7 +358,45 @@ impl<W> Participant<W> {
     /// Whether no request needs a look at the locks.
     #[inline]
     pub fn is_idle(&self) -> bool {
-        self.branches.is_empty() && self.ledger.is_empty() && self.waiters.is_empty()
+        self.branches.is_empty()
+            && self.ledger.is_empty()
+            && self.waiters.is_empty()
+            && self.held.is_empty()
+            && self.reservations.is_empty()
+    }
+
+    /// Whether [`Participant::stops`] can be true for any slot.
+    pub fn has_locks(&self) -> bool {
+        self.locks(true).next().is_some() || !self.reservations.is_empty()
+    }
+
+    /// Whether an ordinary command on a key of this slot must wait. `has_used` tells whether a branch has used that key.
+    ///
+    /// No node shows the changes of a branch that still works. So the command can come before it, unless it changes
+    /// what the branch has seen.
+    pub fn stops(&self, slot: u16, only_reads: bool, has_used: impl Fn(&W) -> bool) -> bool {
+        let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
+        let mut ending = prepared.chain(self.held.values().map(|held| &held.slots));
+        let mut working = self.branches.values().filter(|branch| !only_reads && branch.slots.contains(slot));
+        ending.any(|slots| slots.contains(slot))
+            || working.any(|branch| branch.work.as_ref().is_none_or(&has_used))
+            || self.reservations.slots().any(|reserved| reserved == slot)
+    }
+
+    /// Keeps a slot for the blocked client behind this connection, until [`Participant::end_reservation`].
+    pub fn reserve(&mut self, now: Monotonic, connection: Connection, slot: u16) {
+        self.reservations.add(now, connection, slot);
+        self.has_room = true;
+    }
+
+    pub fn end_reservation(&mut self, connection: Connection) {
+        self.reservations.end(connection);
+        self.has_room = true;
+    }
+
+    /// Whether a request of this connection waits for slots.
+    pub fn is_waiting(&self, connection: Connection) -> bool {
+        self.waiters.has(connection)
     }
 
     pub fn is_locked(&self, slot: u16) -> bool {
@@ -332,7 +420,7 @@ impl<W> Participant<W> {
     pub fn must_wait(&mut self, connection: Connection, need: Need, slots: SlotRanges) -> bool {
         let is_held = self.is_held(need, &slots);
         let count = self.waiters.len();
-        let must_wait = self.waiters.enter(connection, need, slots, is_held);
+        let must_wait = self.waiters.enter(connection, need, slots, is_held, &self.reservations);
         self.has_room |= self.waiters.len() < count;
         must_wait
     }
@@ -346,7 +434,7 @@ impl<W> Participant<W> {
     pub fn wake(&mut self) -> Vec<Connection> {
         self.has_room = false;
         let mut waiters = std::mem::take(&mut self.waiters);
-        let woken = waiters.wake(|need, slots| self.is_held(need, slots));
+        let woken = waiters.wake(|need, slots| self.is_held(need, slots), &self.reservations);
         self.waiters = waiters;
         woken
     }
@@ -354,6 +442,8 @@ impl<W> Participant<W> {
     /// Ends all waits, because this node does not lead its shard any more. Returns their connections.
     pub fn step_down(&mut self) -> Vec<Connection> {
         self.branches.clear();
+        self.held.clear();
+        self.reservations = Reservations::default();
         self.has_room = false;
         std::mem::take(&mut self.waiters).wake_all()
     }
@@ -362,12 +452,17 @@ impl<W> Participant<W> {
     fn locks(&self, with_readers: bool) -> impl Iterator<Item = &SlotRanges> {
         let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
         let branches = self.branches.values().filter(move |branch| with_readers || !branch.is_shared);
-        branches.map(|branch| &branch.slots).chain(prepared)
+        branches.map(|branch| &branch.slots).chain(prepared).chain(self.held.values().map(|held| &held.slots))
+    }
+
+    fn is_reserved(&self, wanted: &SlotRanges) -> bool {
+        self.reservations.slots().any(|slot| wanted.contains(slot))
     }
 
     fn is_held(&self, need: Need, wanted: &SlotRanges) -> bool {
         match need {
             Need::Move => self.pinned().intersects(wanted),
+            Need::Use | Need::Read if self.is_reserved(wanted) => true,
             _ => self.locks(!need.only_reads()).any(|slots| slots.intersects(wanted)),
         }
     }
@@ -377,6 +472,8 @@ impl<W> Participant<W> {
 impl<W> Participant<W> {
     pub fn end_connection(&mut self, connection: Connection) {
         self.branches.retain(|_, branch| branch.connection != connection);
+        self.held.retain(|_, held| held.connection != connection);
+        self.reservations.end(connection);
         self.waiters.leave(connection);
         self.has_room = true;
     }
@@ -386,15 +483,22 @@ impl<W> Participant<W> {
         if self.branches.get(&id).is_some_and(|branch| branch.connection == connection) {
             self.branches.remove(&id);
         }
+        self.held.remove(&id);
         self.waiters.leave(connection);
         self.has_room = true;
     }
 
-    /// Ends the branches of silent coordinators. Call it regularly.
-    pub fn tick(&mut self, now: Monotonic) {
-        self.branches.retain(|_, branch| now.ms_since(branch.heard_at) < SILENCE_MS);
+    /// Ends the branches of silent coordinators. Call it at least once a second. Returns the connections whose
+    /// reservations have ended.
+    pub fn tick(&mut self, now: Monotonic) -> Vec<Connection> {
+        if self.ticked_at.replace(now).is_some_and(|at| now.ms_since(at) > STALL_MS) {
+            self.branches.values_mut().for_each(|branch| branch.heard_at = now);
+        }
+        self.branches.retain(|_, branch| now.ms_since(branch.heard_at) < SILENCE_MS + branch.extension_ms);
+        self.held.retain(|_, held| now.ms_since(held.heard_at) < SILENCE_MS);
         self.waiters.drop_absent();
-        self.has_room = true;
+        self.has_room |= !self.waiters.is_empty();
+        self.reservations.expire(now)
     }
 
     /// The work for the records that no coordinator cares for.
@@ -415,6 +519,7 @@ impl<W> Participant<W> {
     /// Forgets all spans, because other data replace the keys.
     pub fn clear(&mut self) {
         self.branches.clear();
+        self.held.clear();
         self.ledger = Ledger::default();
         self.has_room = true;
     }
@@ -424,6 +529,7 @@ impl From<Refusal> for ErrorReply {
     fn from(refusal: Refusal) -> Self {
         Self::new(match refusal {
             Refusal::Locked => "LOCKED Another transaction has one of the slots",
+            Refusal::Reserved => "RESERVED A blocked client has one of the slots",
             Refusal::Lost => "TRYAGAIN A node has given up its part of the transaction",
             Refusal::Full => "TRYAGAIN A node has too many transactions across shards",
             Refusal::TooLarge => "ERR A transaction across shards can write at most 384 MiB to each shard",

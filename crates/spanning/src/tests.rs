@@ -150,9 +150,44 @@ fn a_writer_that_never_waits_prepares_only_after_its_home_has_a_branch() {
     attempt.call(&owner, [5, 105, 205].map(|slot| call(slot, true)).into(), true);
     attempt.choose_locks(false);
     attempt.commit();
-    assert_eq!(sent(&mut attempt), "2TRY 2QUEUE 1TRY 1QUEUE");
-    (1..3).for_each(|node| answer(&mut attempt, node, &[Answer::Done, Answer::Done]));
-    assert_eq!(sent(&mut attempt), "0TRY 0QUEUE 0PREPARE");
+    assert_eq!(sent(&mut attempt), "2TRY 2QUEUE");
+    answer(&mut attempt, 2, &[Answer::Done, Answer::Done]);
+    assert_eq!(sent(&mut attempt), "1TRY 1QUEUE 1PREPARE 0TRY 0QUEUE 0PREPARE");
+}
+
+#[test]
+fn the_home_is_the_own_node_unless_another_one_has_large_changes() {
+    for (value_bytes, first) in [(10, "0TRY 0QUEUE"), (2 << 20, "1TRY 1QUEUE")] {
+        let mut attempt = Attempt::new(ID, &owner, &[5, 105, 205].into_iter().collect()).at(owner(5));
+        let step = SlotCommand::new(0, ["SET", "k", &"v".repeat(value_bytes)]);
+        attempt.call(&owner, vec![call(5, true), Call { step, ..call(105, true) }, call(205, true)], true);
+        attempt.choose_locks(false);
+        attempt.commit();
+        assert_eq!(sent(&mut attempt), first);
+    }
+}
+
+#[test]
+fn a_working_branch_stops_only_writes_to_the_keys_that_it_has_used() {
+    let mut participant = Participant::default();
+    participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
+    let stops = |only_reads, has_used| participant.stops(5, only_reads, |()| has_used);
+    assert_eq!([stops(true, true), stops(false, false), stops(false, true)], [false, false, true]);
+    assert!(prepared().stops(5, true, |()| false));
+}
+
+#[test]
+fn a_reservation_keeps_a_slot_for_one_connection_and_expires() {
+    let mut participant = Participant::default();
+    participant.reserve(Monotonic(0), 1, 5);
+    assert!(participant.stops(5, true, |()| false));
+    let claim = claim(Need::Lock, 5, false);
+    assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &claim, || ()), Err(Refusal::Reserved));
+    assert_eq!(participant.lock(Monotonic(0), 1, ID, &claim, || ()), Ok(()));
+    assert_eq!(
+        (participant.tick(Monotonic::from_ms(499)), participant.tick(Monotonic::from_ms(500))),
+        (vec![], vec![1])
+    );
 }
 
 #[test]
@@ -227,14 +262,27 @@ fn waiting_requests_keep_their_order() {
 
 #[test]
 fn messages_survive_their_encoding() {
-    let step =
-        SlotCommand { database: 2, is_resp3: true, ignores_memory: true, words: Words::new(["GET", ""]) };
+    let step = SlotCommand {
+        database: 2,
+        is_resp3: true,
+        memory: Memory::Ignored,
+        kind: StepKind::Scratch,
+        words: Words::new(["GET", ""]),
+    };
     for verb in [
         Verb::Lock(Claim { need: Need::Lock, slots: SlotRanges::all(), waits: true }),
-        Verb::Run(vec![step.clone(), step]),
+        Verb::Run(vec![step.clone(), step.clone()]),
+        Verb::Queue(vec![SlotCommand { memory: Memory::Needed, kind: StepKind::Pipelined, ..step.clone() }]),
+        Verb::Coordinate(step),
+        Verb::Yield(SlotRanges::one(3)),
+        Verb::Time { unix_us: 1 << 51, age_us: 9 },
+        Verb::Extend { silence_ms: 7000 },
+        Verb::Hold,
+        Verb::Cover { age_ms: 12 },
+        Verb::Observe { database: 0, wanted: Wanted::Group(b"g".to_vec()), keys: vec![b"s".to_vec()] },
         Verb::Prepare { steps: 3, home: 16383 },
         Verb::Decide { steps: 1, others: SlotRanges::default() },
-        Verb::Observe { database: 1, takes: true, keys: vec![b"a".to_vec()] },
+        Verb::Observe { database: 1, wanted: Wanted::List, keys: vec![b"a".to_vec()] },
         Verb::Lock(claim(Need::Share, 1, false)),
         Verb::Await,
         Verb::Leave,

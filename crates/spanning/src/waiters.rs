@@ -1,6 +1,7 @@
 //! The requests that wait for locked slots, in the order of their arrival.
 
 use crate::participant::Connection;
+use crate::reservations::Reservations;
 use shoal_protocol::SlotRanges;
 
 /// The reason why a request needs slots.
@@ -52,15 +53,26 @@ impl Waiters {
         self.0.is_empty()
     }
 
+    pub fn has(&self, connection: Connection) -> bool {
+        self.0.iter().any(|waiter| waiter.connection == connection)
+    }
+
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Returns whether the request must wait. `is_held` tells whether a span has one of its slots.
-    pub fn enter(&mut self, connection: Connection, need: Need, slots: SlotRanges, is_held: bool) -> bool {
+    pub fn enter(
+        &mut self,
+        connection: Connection,
+        need: Need,
+        slots: SlotRanges,
+        is_held: bool,
+        reserved: &Reservations,
+    ) -> bool {
         let place = self.0.iter().position(|waiter| waiter.connection == connection);
         let place = place.inspect(|&place| drop(self.0.remove(place))).unwrap_or(self.0.len());
-        let must_wait = is_held || self.is_behind(place, need, &slots);
+        let must_wait = is_held || self.is_behind(place, need, &slots, reserved);
         if must_wait {
             self.0.insert(place, Waiter { connection, need, slots, state: State::Waiting });
         }
@@ -72,11 +84,18 @@ impl Waiters {
     }
 
     /// The connections that can try again. Ordinary commands come first, because a lock would make them wait again.
-    pub fn wake(&mut self, is_held: impl Fn(Need, &SlotRanges) -> bool) -> Vec<Connection> {
+    pub fn wake(
+        &mut self,
+        is_held: impl Fn(Need, &SlotRanges) -> bool,
+        reserved: &Reservations,
+    ) -> Vec<Connection> {
         let mut woken = Vec::new();
         for place in 0..self.0.len() {
             let Waiter { connection, need, slots, state } = &self.0[place];
-            if *state == State::Waiting && !self.is_behind(place, *need, slots) && !is_held(*need, slots) {
+            if *state == State::Waiting
+                && !self.is_behind(place, *need, slots, reserved)
+                && !is_held(*need, slots)
+            {
                 woken.push((need.is_lock(), *connection));
                 self.0[place].state = State::Woken;
             }
@@ -97,10 +116,13 @@ impl Waiters {
         woken.for_each(|waiter| waiter.state = State::Late);
     }
 
-    /// Whether a lock must let one of the requests before this place go first.
-    pub fn is_behind(&self, place: usize, need: Need, slots: &SlotRanges) -> bool {
+    /// Whether a lock must let one of the requests before this place go first. A command that waits for a reserved
+    /// slot cannot, because the blocked client needs a lock.
+    pub fn is_behind(&self, place: usize, need: Need, slots: &SlotRanges, reserved: &Reservations) -> bool {
         let conflicts = |earlier: &Waiter| {
-            !(need.only_reads() && earlier.need.only_reads()) && earlier.slots.intersects(slots)
+            !(need.only_reads() && earlier.need.only_reads())
+                && earlier.slots.intersects(slots)
+                && (earlier.need.is_lock() || !reserved.slots().any(|slot| earlier.slots.contains(slot)))
         };
         need.is_lock() && self.0[..place].iter().any(conflicts)
     }

@@ -1,6 +1,6 @@
 //! The words of commands, messages and records. Large words are shared, and not copied.
 
-use crate::message::{SlotCommand, SpanId};
+use crate::message::{Memory, SlotCommand, SpanId, StepKind};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{OutputBuffer, OwnedRequest, Request, SlotRanges};
 use std::fmt;
@@ -8,6 +8,10 @@ use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use std::str::FromStr;
 use std::sync::Arc;
+
+/// The flags of a step, beside 1 for RESP3. Older nodes ignore those that they do not know.
+const MEMORY_FLAGS: [(Memory, u8); 2] = [(Memory::Ignored, 2), (Memory::Needed, 4)];
+const KIND_FLAGS: [(StepKind, u8); 2] = [(StepKind::Pipelined, 8), (StepKind::Scratch, 16)];
 
 /// The words of a command. A clone shares them.
 #[derive(Clone, Default)]
@@ -130,7 +134,8 @@ impl<'a> Writer<'a> {
     /// Each step has its database, its flags, the number of its words, and these words.
     pub fn steps(&mut self, steps: &[SlotCommand]) -> &mut Self {
         for step in steps {
-            let flags = u8::from(step.is_resp3) | u8::from(step.ignores_memory) << 1;
+            let flags =
+                u8::from(step.is_resp3) | flag_of(MEMORY_FLAGS, step.memory) | flag_of(KIND_FLAGS, step.kind);
             let request = step.words.request();
             self.number(step.database).number(flags).number(request.len());
             (0..request.len()).for_each(|index| request.write_word_to(index, self.0));
@@ -184,7 +189,8 @@ impl<'a> Reader<'a> {
             steps.push(SlotCommand {
                 database,
                 is_resp3: flags & 1 != 0,
-                ignores_memory: flags & 2 != 0,
+                memory: value_of(MEMORY_FLAGS, flags),
+                kind: value_of(KIND_FLAGS, flags),
                 words,
             });
         }
@@ -194,4 +200,12 @@ impl<'a> Reader<'a> {
 
 pub(crate) fn parse<T: FromStr>(word: &[u8]) -> Option<T> {
     str::from_utf8(word).ok()?.parse().ok()
+}
+
+fn flag_of<T: Copy + Eq>(table: [(T, u8); 2], value: T) -> u8 {
+    table.into_iter().find(|(known, _)| *known == value).map_or(0, |(_, flag)| flag)
+}
+
+fn value_of<T: Default>(table: [(T, u8); 2], flags: u8) -> T {
+    table.into_iter().find(|(_, flag)| flags & flag != 0).map(|(value, _)| value).unwrap_or_default()
 }

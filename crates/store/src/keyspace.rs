@@ -9,6 +9,7 @@ use crate::hasher::Hasher;
 use crate::table::{Item, ItemRef};
 use crate::types::Collection;
 use shoal_formats::rdb::FormatNeed;
+use shoal_state_machine::Monotonic;
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -21,6 +22,9 @@ pub(crate) const LAZY_FREE_EFFORT: usize = 64;
 
 /// The measurements of one [`Keyspace::review_accounts`]. They take about a millisecond.
 const MEASUREMENTS_PER_REVIEW: usize = 128;
+
+/// The number of groups of slots for [`Keyspace::has_expired_since`].
+const EXPIRY_GROUPS: usize = 1024;
 
 /// The numbers that a snapshot states before its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +50,8 @@ pub struct Keyspace {
     snapshot_memory: Account,
     garbage_memory: Account,
     view_memory: Account,
+    /// The time of the last expiry in each group of slots. It is empty before the first one.
+    expired_at: Vec<Monotonic>,
     /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during this time.
     pub frozen_pages: bool,
     /// Tables do not shrink. This is for debugging.
@@ -66,6 +72,7 @@ impl Keyspace {
             snapshot_memory: Account::default(),
             garbage_memory: Account::default(),
             view_memory: Account::default(),
+            expired_at: Vec::new(),
             frozen_pages: false,
             forbids_shrinking: false,
             adaptive: None,
@@ -194,6 +201,20 @@ impl Keyspace {
         if let Some(copy) = copy {
             let place = self.database(index).hashed(key);
             self.databases[index].insert(place, copy);
+        }
+    }
+
+    /// Whether a key or a field in one of these slots may have expired at this time or later.
+    pub fn has_expired_since(&self, mut slots: impl Iterator<Item = u16>, since: Monotonic) -> bool {
+        slots
+            .any(|slot| self.expired_at.get(usize::from(slot) % EXPIRY_GROUPS).is_some_and(|at| *at >= since))
+    }
+
+    pub(crate) fn record_expired(&mut self, slot: u16, now: Monotonic) {
+        if self.layout == Layout::PerSlot {
+            self.expired_at.resize(EXPIRY_GROUPS, Monotonic(0));
+            let at = &mut self.expired_at[usize::from(slot) % EXPIRY_GROUPS];
+            *at = now.max(*at);
         }
     }
 

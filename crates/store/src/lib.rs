@@ -20,6 +20,7 @@ pub mod defragmentation;
 pub mod digest;
 pub mod entry;
 pub mod eviction;
+pub mod excerpt;
 mod field_expiry;
 pub mod geohash;
 mod growth;

@@ -85,7 +85,9 @@ impl BusReceiver {
 /// The memory for a published or sealed message, which can be dropped, or 0 for another message.
 fn published_bytes(message: &ToBus) -> usize {
     match message {
-        ToBus::Message(NodeMessage::Published { publication, .. }) => publication_bytes(publication),
+        ToBus::Message(
+            NodeMessage::Published { publication, .. } | NodeMessage::PublishedFor { publication, .. },
+        ) => publication_bytes(publication),
         ToBus::Message(NodeMessage::Sealed { bytes, .. } | NodeMessage::Coordination { bytes, .. }) => {
             bytes.len() + size_of::<ToBus>()
         }

@@ -14,6 +14,8 @@ pub struct LinkDialect {
     pub selects_with_password: bool,
     /// Whether large replies get further shared connections (`lanes.rs`).
     pub has_lanes: bool,
+    /// Whether the requests of a client must stay in their order also on different servers (`stops.rs`).
+    pub keeps_order: bool,
     pub failure_text: FailureText,
     /// The error while the server of a key is away. `None` names the server.
     pub away_text: Option<&'static str>,
@@ -40,6 +42,7 @@ impl LinkDialect {
         needs_setup: true,
         selects_with_password: true,
         has_lanes: false,
+        keeps_order: false,
         failure_text: FailureText::Explained,
         away_text: None,
         no_server_text: "the proxy knows no server for this request",

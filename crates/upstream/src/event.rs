@@ -36,7 +36,11 @@ pub enum Event {
         link: LinkId,
         frame: Vec<u8>,
     },
-    AsideEnded(LinkId),
+    /// Unless the connection `was_ready`, its server has got none of the requests.
+    AsideEnded {
+        link: LinkId,
+        was_ready: bool,
+    },
     /// A line for the log.
     Notice(String),
 }

@@ -31,6 +31,8 @@ pub enum Task {
     Restricted,
     /// A request of the proxy that may fail.
     Ignored,
+    /// The request of `stops.rs`. It may fail too.
+    Resume,
     ReplicaCheck,
     Version,
     /// The probe of `scripts.rs`, or a held request that waits for its result.
@@ -74,6 +76,11 @@ impl Expected {
     #[inline]
     pub fn part(self, part: usize) -> Self {
         Self { to: self.to.map(|to| Recipient { part: part as u32, ..to }), ..self }
+    }
+
+    /// Whether the client of the request is still connected.
+    pub fn has_recipient(&self, core: &ClientCore) -> bool {
+        self.recipient(core).is_some()
     }
 
     /// A request of the proxy itself.

@@ -31,6 +31,8 @@ pub(crate) struct State {
     events: VecDeque<Event>,
     /// The further rounds that the relay has not sent yet. A client has at most one.
     rounds: Vec<(Expected, Vec<Followup>)>,
+    /// The number of connections that were told to continue. See `stops.rs`.
+    resumptions: u64,
 }
 
 /// The tables.
@@ -44,6 +46,7 @@ impl State {
             counters: Counters::new(&settings.monitors),
             events: VecDeque::new(),
             rounds: Vec::new(),
+            resumptions: 0,
             settings,
         }
     }
@@ -202,7 +205,22 @@ impl State {
     /// See [`Client::must_wait`].
     #[inline]
     pub fn must_wait(&mut self, client: Handle, changes_link: bool) -> bool {
-        self.clients[client].must_wait(self.pool.version(), self.links.lanes(), changes_link)
+        self.clients[client].must_wait(
+            self.pool.version() + self.resumptions,
+            self.links.lanes(),
+            changes_link,
+        )
+    }
+
+    /// Lets the next request of each client wait for its open ones.
+    pub fn record_resumption(&mut self) {
+        self.resumptions += 1;
+    }
+
+    /// See [`Client::could_overtake`]. A request without a home goes to several servers.
+    #[inline]
+    pub fn could_overtake(&mut self, client: Handle, home: Option<usize>, may_write: bool) -> bool {
+        self.clients[client].could_overtake(may_write, || self.pool.server_at(home?, false))
     }
 
     /// See [`crate::Upstream::expect`].
@@ -301,7 +319,7 @@ impl State {
         let link = &mut self.links[index];
         let bytes = link.send(core, expected, self.settings.dialect.repeats_requests, write);
         if let Some(to) = &expected.to {
-            self.clients[to.client].record_sent(link.server(), to, expected.may_write());
+            self.clients[to.client].record_sent(link.server(), &expected);
         }
         if let Some(server) = link.server() {
             self.pool.server_mut(server).record_request(bytes);
@@ -341,6 +359,7 @@ impl State {
 
     /// Forgets the state of a closed connection. Returns the requests without a reply.
     pub fn reset(&mut self, core: &mut ClientCore, index: usize) -> VecDeque<Expected> {
+        let was_ready = self.links[index].is_ready();
         let closed = self.links.reset(index);
         if let Some(client) = closed.owner {
             let own_links = self.clients[client].own_links_mut();
@@ -352,7 +371,7 @@ impl State {
             self.emit(Event::LinkLost { client, link: index });
         }
         if closed.purpose == Purpose::Aside {
-            self.emit(Event::AsideEnded(self.links[index].id(index)));
+            self.emit(Event::AsideEnded { link: self.links[index].id(index), was_ready });
         }
         if let Some(server) = closed.server {
             self.server_mut(server).record_lost_requests(closed.unanswered.len());

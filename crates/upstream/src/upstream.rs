@@ -1,6 +1,6 @@
 //! Passes each input to the parts of an [`Upstream`], in the right order.
 
-use crate::clients::{Client, Clients, Shape};
+use crate::clients::{Client, Clients, Shape, Unconfirmed};
 use crate::counters::Counters;
 use crate::event::Event;
 use crate::expected::{Expected, Task};
@@ -16,7 +16,7 @@ use crate::slow_requests::SlowRequests;
 use crate::state::State;
 use crate::versions::VersionRound;
 use crate::views::{self, Views};
-use crate::{handover, health, link_choice, questions, replicas, rights, tunnels, versions};
+use crate::{handover, health, link_choice, questions, replicas, rights, stops, tunnels, versions};
 use shoal_protocol::{Command, CommandId};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
@@ -291,7 +291,55 @@ impl Upstream {
 
     /// Whether a request of a client is on its way to a server, or waits for its next attempt.
     pub fn has_requests_out(&self, client: Handle) -> bool {
-        self.retries.has_requests_out(&self.state, client)
+        self.retries.has_requests_out(&self.state, client) || self.clients().has_kept(client)
+    }
+
+    /// Whether a request for this home could take effect before an open one of its client, although one of them writes.
+    /// A request without a home goes to several servers. [`crate::RelayContext::check_order`] must have let it pass.
+    #[inline]
+    pub fn could_overtake(&mut self, client: Handle, home: Option<usize>, may_write: bool) -> bool {
+        self.state.could_overtake(client, home, may_write)
+    }
+
+    /// The server that takes the writes of a home.
+    #[inline]
+    pub fn primary_at(&mut self, home: usize) -> Option<usize> {
+        self.state.pool_mut().server_at(home, false)
+    }
+
+    /// Gives a request its place in the order. The owner answers it, or gives it to [`crate::RelayContext::send_kept`].
+    /// All later requests of the client [could overtake](Upstream::could_overtake) it.
+    #[inline]
+    pub fn keep(
+        &mut self,
+        core: &ClientCore,
+        now: Now,
+        client: Handle,
+        command: &'static Command,
+        home: usize,
+    ) -> Expected {
+        let expected = self.expect(core, now, client, Some(command), Shape::Whole);
+        let server = self.primary_at(home);
+        self.client_mut(client).record_kept(server, &expected);
+        expected
+    }
+
+    /// Records that the owner has written to these servers for a client.
+    pub fn record_writes(&mut self, now: Now, client: Handle, servers: impl IntoIterator<Item = usize>) {
+        servers
+            .into_iter()
+            .for_each(|server| self.client_mut(client).written().record(now.monotonic, server));
+    }
+
+    /// The servers that WAIT must ask for a client.
+    pub fn unconfirmed(&mut self, client: Handle) -> Unconfirmed {
+        let primaries = self.pool().primaries();
+        self.client_mut(client).written().unconfirmed(primaries)
+    }
+
+    /// Records that a client knows that replicas have its writes, or that these are in doubt.
+    pub fn record_wait(&mut self, client: Handle) {
+        self.client_mut(client).written().record_report();
     }
 
     /// Whether the owner can run a request for this home itself. It would overtake no open request, and no server
@@ -414,7 +462,13 @@ impl Upstream {
         session.kind = ClientKind::Server;
         session.is_authenticated = true;
         let own = questions::setup_requests(&self.state, index).map(|request| (request, Task::Usual));
-        let setup: Vec<_> = self.greeting.iter().cloned().chain(own).collect();
+        let setup: Vec<_> = self
+            .greeting
+            .iter()
+            .cloned()
+            .chain(own)
+            .chain(stops::setup_request(&self.state, index))
+            .collect();
         if let Some(server) = self.state.link(index).server() {
             self.state.server_mut(server).record_opening(setup.len());
         }
@@ -586,7 +640,12 @@ impl Upstream {
         let state = &mut self.state;
         let link = state.link(index);
         match (task, link.server()) {
-            (Task::Probe, _) => self.retries.take_probe(state, core, now, index, reply),
+            (Task::Probe, _) => {
+                if Redirection::read(reply).is_some() {
+                    stops::resume(state, core, now, index);
+                }
+                self.retries.take_probe(state, core, now, index, reply);
+            }
             (Task::Version, Some(server)) => versions::take_answer(state, server, reply),
             (Task::ReplicaCheck, Some(server)) => replicas::take_answer(state, server, reply),
             (Task::StreamEnd, _) => {
@@ -600,7 +659,7 @@ impl Upstream {
                     state.emit(Event::WatchChecked { client, reply: reply.to_vec() });
                 }
             }
-            _ if task == Task::Ignored || reply[0] != b'-' => {}
+            _ if matches!(task, Task::Ignored | Task::Resume) || reply[0] != b'-' => {}
             // A server that runs a script must still get SCRIPT KILL.
             _ if link.purpose() == Purpose::Aside && !reply.starts_with(b"-BUSY ") => {
                 self.fail_open_link(core, now, index, BAD_REPLY);
@@ -632,6 +691,9 @@ impl Upstream {
             let is_unusual = reply[0] == b'!' || reply[0] == b'-' && Redirection::read(reply).is_some();
             if is_unusual || is_miss || is_slow || self.retries.has_held(to.client) {
                 let request = state.link_mut(index).take_copy(expected);
+                if is_unusual && Redirection::read(reply).is_some() {
+                    stops::resume(state, core, now, index);
+                }
                 let exchange = Exchange { link: index, expected, request: &request, reply };
                 if handover::take_back(state, core, exchange)
                     || is_miss && retries::read_from_primary(state, core, now, exchange)

@@ -335,7 +335,7 @@ impl State {
                 self.spans[span].coordinator = Coordinator::Ended(None);
                 self.spans[span].links.iter_mut().for_each(Link::close);
             }
-            Fault::Silence(node) => self.nodes[node].participant.tick(MUCH_LATER),
+            Fault::Silence(node) => drop(self.nodes[node].participant.tick(MUCH_LATER)),
             Fault::Failover(node) => {
                 (0..self.spans.len()).for_each(|span| self.break_link(span, node));
                 let snapshot = std::mem::take(&mut self.nodes[node]).participant.ledger().encode();
@@ -533,7 +533,9 @@ impl Work {
             Self::Script(accesses) => &accesses[..1],
         };
         let slots: SlotRanges = declared.iter().map(|access| access.slot()).collect();
-        let mut attempt = Attempt::new(SpanId { process: 0, number: span as u64 }, &peers(owners), &slots);
+        // The coordinator of span n is node n + 1, so a home is not always the first node.
+        let mut attempt = Attempt::new(SpanId { process: 0, number: span as u64 }, &peers(owners), &slots)
+            .at(Some(peer(span + 1)));
         let (Self::Transaction(accesses) | Self::Hasty(accesses)) = self else {
             return Coordinator::Running { attempt, called: 0 };
         };

@@ -13,6 +13,8 @@ pub enum Capability {
     Sealed,
     /// The node takes part in transactions across shards.
     Spans,
+    /// See [`crate::view::NodeFacts::lacks_order`].
+    Ordering,
     /// See [`crate::view::NodeFacts::keeps_safe_slots`].
     SafeSlots,
 }

@@ -252,7 +252,7 @@ impl Eviction {
                 }
                 break;
             };
-            if below.dataset.is_locked(&victim.key) {
+            if below.dataset.is_taken(&victim.key, false) {
                 locked_keys += 1;
                 if locked_keys < LOCKED_KEYS_MAX {
                     continue;

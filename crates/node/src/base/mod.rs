@@ -24,7 +24,7 @@ pub(crate) use pause::{
 };
 pub(crate) use record::Cause;
 pub use stats::NodeStats;
-pub(crate) use trial::{Trial, Withheld};
+pub(crate) use trial::{Trial, Verdict, Withheld};
 pub(crate) use unblocking::{ROLE_CHANGED, UNBLOCKED_BY_CLIENT, end_blocking};
 
 use crate::change_log::{ChangeLog, StreamLog};

@@ -126,12 +126,9 @@ impl Base {
     #[inline(never)]
     pub fn access(&self, session: &Session, respects_no_touch: bool) -> Access {
         Access {
-            // Reads must not delete expired keys during a pause or a trial, or in locked slots.
-            on_replica: self.is_replica()
-                || self.pauses.holds_data()
-                || self.core.config.import_mode
-                || self.has_locks()
-                || self.trial.is_some(),
+            // Reads must not delete expired keys during a pause.
+            on_replica: self.is_replica() || self.pauses.holds_data() || self.core.config.import_mode,
+            keeps_expired: self.trial.is_some(),
             from_primary: is_fed_by_primary(session),
             is_import_source: session.choices.is_import_source && self.core.config.import_mode,
             no_touch: session.choices.no_touch && respects_no_touch,
@@ -170,6 +167,7 @@ impl Base {
     pub fn record_all_keys(&mut self, own: Own<'_>) {
         let (observers, mut audience) = self.observers_with(own);
         observers.blocking.record_all();
+        observers.remote_waiters.touch_all(&mut audience);
         observers.tracking.invalidate_all(&mut audience);
     }
 
@@ -238,6 +236,9 @@ impl Base {
             }
         }
         effects.changed_databases.iter().for_each(|&database| blocking.record_database(database));
+        if !effects.changed_databases.is_empty() {
+            remote_waiters.touch_all(audience);
+        }
         match cause {
             Cause::Command(command, request) if !tracking.is_empty() => {
                 tracking.track(audience, effects, command, request);

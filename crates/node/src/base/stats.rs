@@ -11,7 +11,9 @@ pub struct NodeStats {
     pub forwarding_errors: u64,
     /// The transactions, scripts and commands across slots that this node has coordinated to their end.
     pub span_commits: u64,
-    /// Their attempts that were repeated.
+    /// The groups of pipelined requests that it has committed together.
+    pub span_pipelines: u64,
+    /// The attempts of both that were repeated.
     pub span_retries: u64,
     /// Bytes read from the primary.
     pub replication_input_bytes: u64,

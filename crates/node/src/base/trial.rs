@@ -1,13 +1,17 @@
-//! A forwarded script or transaction that runs here, although it may turn out to need other shards. Until its end, all that it
-//! does can be undone.
+//! A script or transaction that runs here, although it may turn out to need other shards or a locked key. Until its end, all
+//! that it does can be undone.
 
 use super::Base;
 use crate::dataset::Dataset;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Command, Request, keys};
+use shoal_protocol::request::SharedBytes;
+use shoal_protocol::{Command, Request, SlotRanges, keys};
+use shoal_state_machine::Now;
 use shoal_store::Entry;
 use shoal_store::context::KeyEvent;
+use shoal_store::excerpt::{Excerpt, touched_bytes};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Something that clients get only after the end of the trial.
 #[derive(Debug)]
@@ -16,19 +20,41 @@ pub(crate) enum Withheld {
     Message { channel: Vec<u8>, message: Vec<u8>, is_sharded: bool },
 }
 
+/// The reason why a trial is undone.
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    /// This reply gives the request back to its forwarding node.
+    GivenBack(&'static [u8]),
+    /// The request must wait for these slots.
+    Locked(SlotRanges),
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Trial {
     /// The values before the first change, by database and key.
-    old: BTreeMap<(usize, Vec<u8>), Option<Entry>>,
+    old: BTreeMap<(usize, Vec<u8>), Old>,
     pub withheld: Vec<Withheld>,
-    /// The reply that gives the request back. No further command runs.
-    pub verdict: Option<&'static [u8]>,
+    /// No further command runs after it.
+    pub verdict: Option<Verdict>,
+    /// A forwarding node has sent the request, and can run it across shards.
+    pub is_forwarded: bool,
+    /// The script was suspended, so its request cannot wait for another attempt.
+    pub was_suspended: bool,
+}
+
+#[derive(Debug)]
+struct Old {
+    copy: Option<Entry>,
+    /// The parts of a long string that were changed in place. The copy has them with their new bytes.
+    excerpt: Option<Excerpt>,
+    /// The copy has lent its bytes to the key, which can so change them in place.
+    is_lent: bool,
 }
 
 impl Base {
     /// Begins a trial, if this is a cluster node.
-    pub fn begin_trial(&mut self) {
-        self.trial = self.is_cluster().then(Box::default);
+    pub fn begin_trial(&mut self, is_forwarded: bool) {
+        self.trial = self.is_cluster().then(|| Box::new(Trial { is_forwarded, ..Trial::default() }));
     }
 
     #[inline]
@@ -46,7 +72,7 @@ impl Base {
     }
 
     /// Must precede each command of a trial that can write.
-    pub fn keep_old_values(&mut self, database: usize, command: &Command, request: &Request<'_>) {
+    pub fn keep_old_values(&mut self, now: Now, database: usize, command: &Command, request: &Request<'_>) {
         let Some(trial) = &mut self.trial else { return };
         let keys = self.dataset.keys();
         let targets =
@@ -54,7 +80,9 @@ impl Base {
         let targets = targets.filter_map(|index| usize::try_from(index).ok());
         for database in targets.filter(|&index| index < keys.database_count()).chain([database]) {
             keys::for_each(command, request, |key| {
-                trial.old.entry((database, key.to_vec())).or_insert_with(|| keys.copy_of(database, key));
+                let new = || Old { copy: keys.copy_of(database, key), excerpt: None, is_lent: false };
+                let old = trial.old.entry((database, key.to_vec())).or_insert_with(new);
+                old.prepare(keys.long_string(database, key, now.unix_ms()), command, request);
             });
         }
     }
@@ -62,6 +90,40 @@ impl Base {
 
 impl Trial {
     pub fn undo(self, dataset: &mut Dataset) {
-        self.old.into_iter().for_each(|((database, key), old)| dataset.put_back(database, &key, old));
+        for ((database, key), mut old) in self.old {
+            if old.is_lent {
+                old.excerpt
+                    .take()
+                    .iter()
+                    .for_each(|excerpt| dataset.put_excerpt_back(database, &key, excerpt));
+                old.take_back(dataset.keys().long_string(database, &key, 0));
+            }
+            dataset.put_back(database, &key, old.copy);
+            old.excerpt.iter().for_each(|excerpt| dataset.put_excerpt_back(database, &key, excerpt));
+        }
+    }
+}
+
+impl Old {
+    /// `present` is the value of the key, if it is a long string.
+    fn prepare(&mut self, present: Option<SharedBytes>, command: &Command, request: &Request<'_>) {
+        let ranges = present.as_ref().and_then(|present| touched_bytes(command, request, present.len()));
+        let (Some(bytes), Some(ranges)) = (&present, ranges) else { return self.take_back(present) };
+        let own = self.copy.as_mut().and_then(Entry::shared_mut);
+        if let Some(own) = own.filter(|own| Arc::ptr_eq(own, bytes)) {
+            *own = SharedBytes::default();
+            self.is_lent = true;
+        }
+        if self.is_lent {
+            self.excerpt.get_or_insert_with(|| Excerpt::of(bytes)).keep(bytes, &ranges);
+        }
+    }
+
+    fn take_back(&mut self, present: Option<SharedBytes>) {
+        if std::mem::take(&mut self.is_lent)
+            && let Some((own, present)) = self.copy.as_mut().and_then(Entry::shared_mut).zip(present)
+        {
+            *own = present;
+        }
     }
 }

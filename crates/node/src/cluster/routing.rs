@@ -277,9 +277,10 @@ fn check_route(
     };
     let summary = keys.summary(base, session);
     let Some(slot) = summary.slot else {
-        // DBSIZE and similar commands concern all shards there.
-        let is_for_all =
-            session.identity.is_forwarding && matches!(Route::of(command), Some(Route::All(_) | Route::Scan));
+        // DBSIZE and similar commands concern all shards there. For SCRIPT EXISTS, this node asks the others itself.
+        let is_for_all = session.identity.is_forwarding
+            && command.id != CommandId::ScriptExists
+            && matches!(Route::of(command), Some(Route::All(_) | Route::Scan));
         return if is_for_all { Err(Misroute::Split) } else { Ok(()) };
     };
     let route = view.route(slot);

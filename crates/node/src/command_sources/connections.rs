@@ -43,7 +43,7 @@ impl Node {
             && self.run_guarded(now, host, (handle, &mut session), command, request)
         {
             let is_closing = self.base.core_mut().end_request(now, host, handle, session, false);
-            if is_closing || self.base.observers().blocking.has_ready() {
+            if is_closing || self.base.observers().has_ready() {
                 self.settle(now, host);
                 self.check_fast_path(handle);
             }

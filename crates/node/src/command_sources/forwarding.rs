@@ -1,6 +1,6 @@
 //! The requests on the forwarding port that the short paths have not served.
 
-use crate::cluster::{Knowledge, Place, Question, UNINFORMED, has_one_key};
+use crate::cluster::{Arrival, Knowledge, Place, Question, UNINFORMED, has_one_key};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
@@ -28,13 +28,18 @@ impl Node {
         slot: Option<u16>,
     ) -> RequestStatus {
         self.requests.interrupt();
+        let has_unconfirmed_write = self.replication.quorum.has_confirmed(session.last_write.offset)
+            == Some(false)
+            && !session.output.is_approved();
         let core = self.base.core_mut();
         let known = self.requests.fast_path_command(&core.names, &request);
         let needs_no_checks = self.cluster.knowledge() == Knowledge::Informed
             && session.place().is_granted()
             && session.subscriptions.is_empty()
             && core.is_admitted(&session)
-            && core.is_unrestricted(&session);
+            && core.is_unrestricted(&session)
+            && !session.output.has_gap()
+            && !has_unconfirmed_write;
         let plain = known.filter(|command| needs_no_checks && has_one_key(command, &request));
         session.last_command = plain.or(session.last_command);
         core.clients.put_back(handle, session);
@@ -46,7 +51,7 @@ impl Node {
             self.requests.leave_short_paths();
             return status;
         }
-        self.forward_with_checks(now, host, handle, (known, request))
+        self.forward_with_checks(now, host, handle, (known, request), has_unconfirmed_write)
     }
 
     #[inline(never)]
@@ -56,6 +61,7 @@ impl Node {
         host: &mut dyn Host,
         handle: Handle,
         (known, request): (Option<&'static Command>, Request<'_>),
+        has_unconfirmed_write: bool,
     ) -> RequestStatus {
         let knowledge = self.cluster.knowledge();
         let mut lacks_settings = false;
@@ -76,9 +82,9 @@ impl Node {
         if lacks_settings {
             return forwarding.refuse(below, handle, &request, &UNINFORMED);
         }
-        let place =
-            forwarding.take_request(below, (&self.cluster.router, is_holding), handle, (known, request));
-        let command = match place {
+        let router = &self.cluster.router;
+        let arrival = Arrival { client: handle, request, known, router, is_holding, has_unconfirmed_write };
+        let command = match forwarding.take_request(below, arrival) {
             Place::Here(command) => command,
             Place::Elsewhere(status) => {
                 if self.is_forwarded(handle) {
@@ -87,7 +93,7 @@ impl Node {
                 return status;
             }
         };
-        if let Some(question) = Question::of(self.base.config(), command, &request) {
+        if let Some(question) = Question::of(&self.base, command, &request) {
             return self.run_and_ask(now, host, handle, request, question);
         }
         let earlier_output = forwarding.begin_here(&mut self.base, handle);

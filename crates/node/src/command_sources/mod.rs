@@ -24,7 +24,7 @@ impl Node {
         if self.base.core_mut().take_change_of_users() {
             self.end_forbidden_waits(now, host);
         }
-        if self.base.observers().blocking.has_ready() {
+        if self.base.observers().has_ready() {
             self.serve_blocked(host);
         }
         let below = &mut self.base.below(now, host);

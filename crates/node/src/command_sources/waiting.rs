@@ -6,7 +6,7 @@ use crate::commands::continue_script;
 use crate::context::{Caller, NodeContext, Source};
 use crate::host::{Action, Host};
 use crate::node::Node;
-use shoal_protocol::{Command, Request, keys};
+use shoal_protocol::slot::key_slot;
 use shoal_server_core::{ClientKind, Close, Handle, Identity, RequestStatus, Session};
 use shoal_state_machine::Now;
 use std::sync::Arc;
@@ -19,22 +19,49 @@ impl Node {
         }
         // The command that changed the keys may have taken some time.
         let now = host.now();
-        // These keys have clients that cannot be served during a pause. The keys are processed again after the pause.
+        // These keys have clients that a pause or a lock holds. The keys are processed again later.
         let mut held: Vec<(usize, Vec<u8>)> = Vec::new();
-        while let Some((database, key)) = self.base.observers_mut().blocking.take_ready() {
-            let (mut places, mut is_held) = (self.base.observers().blocking.places(), false);
-            while let Some(handle) = self.base.observers().blocking.next_to_serve(
-                self.keyspace(),
-                now,
-                (database, &key),
-                &mut places,
-            ) {
-                is_held |= !self.retry(now, host, handle);
-            }
-            held.extend(is_held.then_some((database, key)));
+        while let observers = self.base.observers_mut()
+            && let Some(place) =
+                observers.blocking.take_ready().or_else(|| observers.remote_waiters.take_ready())
+        {
+            let is_served = self.serve_key(now, host, &place);
+            held.extend((!is_served).then_some(place));
         }
-        held.into_iter()
-            .for_each(|(database, key)| self.base.observers_mut().blocking.record(database, &key));
+        for place in held {
+            self.base.observers_mut().blocking.record(place.0, &place.1);
+            self.base.observers_mut().remote_waiters.put_off(&place);
+        }
+    }
+
+    /// Serves the clients of one key in their order, up to the first one of another node. Returns false if one is held.
+    fn serve_key(&mut self, now: Now, host: &mut dyn Host, place: &(usize, Vec<u8>)) -> bool {
+        let all = self.base.observers().blocking.places();
+        let mut first = all.start;
+        let mut is_served = true;
+        while !self.base.observers().remote_waiters.is_reserved(place) {
+            let observers = self.base.observers();
+            let remote = observers
+                .remote_waiters
+                .next_to_serve(self.keyspace(), place)
+                .filter(|_| !self.base.is_replica());
+            let mut places = first..remote.map_or(all.end, |(turn, _)| turn.clamp(first, all.end));
+            if let Some(handle) =
+                observers.blocking.next_to_serve(self.keyspace(), now, (place.0, &place.1), &mut places)
+            {
+                first = places.start;
+                is_served &= self.retry(now, host, handle);
+                continue;
+            }
+            let Some((_, connection)) = remote else { break };
+            if !is_served || self.base.dataset().is_taken(&place.1, false) {
+                return false;
+            }
+            self.base.dataset_mut().spans.reserve(now.monotonic, connection.0, key_slot(&place.1));
+            let (observers, mut audience) = self.base.observers_with(None);
+            observers.remote_waiters.reserve(&mut audience, connection, place);
+        }
+        is_served
     }
 
     /// Refuses the waiting commands whose users have lost a right.
@@ -64,7 +91,7 @@ impl Node {
         let is_held =
             self.base.pauses().kind().is_some_and(|kind| is_paused(kind, session, command, command.flags))
                 || self.base.has_locks()
-                    && self.base.dataset().is_locked(key_of(command, &request.as_request()));
+                    && self.base.dataset().has_taken_key(command, &request.as_request(), false);
         if is_held || session.close != Close::No {
             return !is_held;
         }
@@ -124,11 +151,4 @@ impl Node {
         }
         self.settle(now, host);
     }
-}
-
-/// One of the keys of a request. All have the same slot.
-fn key_of<'a>(command: &Command, request: &Request<'a>) -> &'a [u8] {
-    let mut found: &[u8] = &[];
-    keys::for_each(command, request, |key| found = key);
-    found
 }

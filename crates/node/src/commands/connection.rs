@@ -32,6 +32,7 @@ pub(super) fn readonly(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outco
 }
 
 pub(super) fn readwrite(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
+    context.session.is_stopped = false;
     set_readonly(context, false)
 }
 

@@ -28,6 +28,7 @@ mod scripting;
 mod shared;
 mod slot_deletion;
 mod slot_migration;
+mod span_steps;
 mod spanning;
 mod tracking;
 mod transaction;

@@ -37,8 +37,11 @@ pub(super) fn run_script(
     let Some(flags) = flags else { return trials::miss_script(context) };
     let (mut run, mut interpreter) = begin_script(context, name, flags, key_count, &arguments)?;
     let closes_transaction = context.node.base.changes_mut().open_transaction();
-    if closes_transaction && context.session.takes_trials() && !flags.contains(ScriptFlags::NAMES_ALL_KEYS) {
-        context.node.base.begin_trial();
+    let is_forwarded = context.session.takes_trials();
+    let may_meet_lock = || context.node.base.has_locks() && context.node.base.dataset().spans.has_locks();
+    if closes_transaction && !flags.contains(ScriptFlags::NAMES_ALL_KEYS) && (is_forwarded || may_meet_lock())
+    {
+        context.node.base.begin_trial(is_forwarded);
     }
     if drive(context, &mut interpreter, &mut run) == Progress::Ended {
         finish_script(context, interpreter, run, closes_transaction);
@@ -62,6 +65,7 @@ pub(super) fn run_script(
 /// again.
 pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Suspended>) -> bool {
     context.node.base.core_mut().pushes_after_reply.append(&mut script.pushes);
+    context.node.base.trial_mut().into_iter().for_each(|trial| trial.was_suspended = true);
     // Other clients may have watched keys since the script was suspended.
     script.run.rules.allow_fast_path(false);
     script.run.deadline_us = context.host.stopwatch_us().saturating_add(SLICE_US);

@@ -1,27 +1,28 @@
 //! SPAN: the part of a primary in a transaction across shards. ECHO carries its records to replicas and files.
 
+use super::span_steps::{self, NOT_SERVED, is_open};
 use super::transaction::has_expired_watch;
-use crate::base::{Base, Hold, may_write};
-use crate::context::{Caller, NodeContext, Source};
-use crate::dataset::{Conditions, Workspace};
+use crate::base::{Base, Hold};
+use crate::cluster::{Order, OrderKind, Origin};
+use crate::context::NodeContext;
+use crate::dataset::Workspace;
 use crate::node::Node;
 use crate::spanning::{error_reply, find_command};
 use shoal_cluster::view::ViewRole;
 use shoal_formats::mark::StreamTimestamp;
-use shoal_protocol::command::Flags;
+use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, SlotRanges, errors, keys};
+use shoal_protocol::{Arguments, ErrorReply, Outcome, SlotRanges, errors};
 use shoal_server_core::ClientKind;
-use shoal_spanning::plans::uses_all_keys;
-use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, SpanId, Verb};
-use shoal_state_machine::Now;
-use shoal_store::Access;
+use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, SpanId, Verb, Wanted};
+use shoal_state_machine::{Monotonic, Now};
+use std::ops::Range;
 
-const NOT_SERVED: ErrorReply =
-    ErrorReply::new("TRYAGAIN A slot of the transaction is moving, or has another owner");
+/// The largest difference of clocks, including the time of the message, at which a node takes the time of the coordinator.
+const CLOCKS_APART_MAX_US: u64 = 250_000;
+
+const NEW_PRIMARY: ErrorReply = ErrorReply::new("ERR This node has begun to lead its shard after the writes");
 const NEEDS_ALL_RIGHTS: ErrorReply = ErrorReply::new("NOPERM SPAN needs a user with all rights");
-const UNSUITABLE: ErrorReply =
-    ErrorReply::new("ERR This command cannot be a part of a transaction across shards");
 const OLD_REPLICA: ErrorReply = ErrorReply::new(
     "CROSSSLOT Keys in request don't hash to the same slot, and a replica of one of their shards runs Redis, Valkey or \
      an older Shoal. Upgrade it, or give the keys the same {tag}",
@@ -36,24 +37,34 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     }
     let Message { id, verb } = Message::parse(&arguments.request()).ok_or(errors::SYNTAX)?;
     let remote_waiters = &mut context.node.base.observers_mut().remote_waiters;
-    let ends_remote_waiter =
-        remote_waiters.is_awaited(context.handle) || matches!(verb, Verb::Observe { .. } | Verb::Lock(_));
-    if ends_remote_waiter && remote_waiters.remove(context.handle) {
+    if remote_waiters.end_await(context.handle) {
         context.session.reply().ok();
     }
     if verb == Verb::Await && remote_waiters.await_change(context.handle) {
         return Ok(());
     }
+    if let Verb::Coordinate(step) = verb {
+        return coordinate(context, step);
+    }
     if verb == Verb::Watched {
         return check_watches(context, id);
     }
+    if let Verb::Observe { database, wanted, keys } = verb {
+        observe(context, id, database, wanted, keys);
+        return context.reply_ok();
+    }
+    let is_hold = verb == Verb::Hold;
     let answered = if context.node.base.is_replica() { Err(NOT_SERVED) } else { answer(context, id, verb) };
     let spans = &mut context.node.base.dataset_mut().spans;
     match &answered {
         Ok(_) => spans.heard(context.host.now().monotonic, context.handle.0, id),
         Err(_) => spans.leave(context.handle.0, id),
     }
+    let mark = context.session.output.mark();
     answered?.write(&mut context.reply());
+    if let Some(forwarding) = context.node.cluster.forwarding.as_mut().filter(|_| is_hold) {
+        forwarding.withhold_behind_messages(context.now, context.handle, context.session, mark);
+    }
     Ok(())
 }
 
@@ -82,16 +93,31 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     match verb {
         Verb::Lock(claim) => {
             check_new_slots(context.node, now, &claim.slots)?;
+            let was_full = context.node.scripts.is_out_of_memory();
             let spans = &mut context.node.base.dataset_mut().spans;
-            spans.lock(now.monotonic, connection, id, &claim, || Workspace::new(now))?;
+            spans.lock(now.monotonic, connection, id, &claim, || Workspace::new(now, was_full))?;
+            let began = spans.work_of(id).map_or(now, |work| work.began);
+            check_expiries(&context.node.base, &claim.slots, began.monotonic..now.monotonic)?;
         }
-        Verb::Run(steps) => {
-            let replies = steps.into_iter().map(|step| run(context, id, step));
-            return Ok(Answer::Replies(replies.collect::<Result<_, _>>()?));
+        Verb::Time { unix_us, age_us } => {
+            let branch = base.dataset_mut().spans.branch(connection, id)?;
+            let slots = branch.slots().clone();
+            let work = branch.work().ok_or(Refusal::Lost)?;
+            work.began = time_of_span(now, unix_us, age_us);
+            let unlocked = work.began.monotonic..work.locked_at;
+            check_expiries(base, &slots, unlocked)?;
         }
-        Verb::Queue(steps) => {
-            steps.iter().try_for_each(|step| check_step(context, id, step).map(drop))?;
-            context.node.base.dataset_mut().spans.branch(connection, id)?.add_queued(steps)?;
+        Verb::Extend { silence_ms } => base.dataset_mut().spans.branch(connection, id)?.extend(silence_ms),
+        Verb::Hold => base.dataset_mut().spans.hold(now.monotonic, connection, id)?,
+        Verb::Run(steps) => return span_steps::run(context, id, steps).map(Answer::Replies),
+        Verb::Queue(steps) => span_steps::queue(context, id, steps)?,
+        Verb::Cover { age_ms } => {
+            let leads_since = context.node.spanning.as_ref().map(|spanning| spanning.leads_since());
+            if leads_since.is_none_or(|since| now.monotonic.ms_since(since) < age_ms) {
+                return Err(NEW_PRIMARY);
+            }
+            (context.session.last_write.offset, context.session.last_write.aof_position) =
+                base.changes().positions();
         }
         Verb::Prepare { steps, home } => {
             check_branch(context, id, false)?;
@@ -121,22 +147,66 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
             check_owner(base, context.now, slot)?;
             return Ok(if base.dataset_mut().spans.ask(id) { Answer::Committed } else { Answer::Aborted });
         }
-        Verb::Observe { database, takes, keys } => {
-            if !keys.is_empty()
-                && base.dataset().spans.slots_of(id).is_some()
-                && database < base.keys().database_count()
-            {
-                let places = keys.into_iter().map(|key| (database, key)).collect();
-                base.observers_mut().remote_waiters.add(context.handle, places, takes);
-            }
-        }
-        Verb::Alive | Verb::Await | Verb::Watched => {}
+        Verb::Alive
+        | Verb::Await
+        | Verb::Watched
+        | Verb::Observe { .. }
+        | Verb::Yield(_)
+        | Verb::Coordinate(_) => {}
     }
     Ok(Answer::Done)
 }
 
+/// Lets this node run a script of another node's client. The connection waits for the reply.
+fn coordinate(context: &mut NodeContext<'_>, step: SlotCommand) -> Outcome {
+    let base = &context.node.base;
+    let command =
+        find_command(base.core(), &step.words.request()).filter(|command| command.has(Properties::SCRIPT));
+    let command = command.filter(|_| step.database < base.keys().database_count()).ok_or(errors::SYNTAX)?;
+    let origin = Origin::Node { database: step.database, is_resp3: step.is_resp3 };
+    let order = Order::new(
+        context.handle,
+        context.session.id,
+        OrderKind::Command,
+        vec![(command, step.words)],
+        origin,
+    );
+    context.node.spanning.as_mut().ok_or(NOT_SERVED)?.add_order(order);
+    context.session.choices.takes_trials = true;
+    context.session.is_blocked = true;
+    Ok(())
+}
+
+/// Lets the connection wait for keys that its branch has found empty. Without keys, its wait ends.
+fn observe(context: &mut NodeContext<'_>, id: SpanId, database: usize, wanted: Wanted, keys: Vec<Vec<u8>>) {
+    let base = &mut context.node.base;
+    let has_seen = base.dataset().spans.slots_of(id).is_some() && database < base.keys().database_count();
+    base.dataset_mut().spans.end_reservation(context.handle.0);
+    let observers = base.observers_mut();
+    if keys.is_empty() || !has_seen {
+        return observers.remote_waiters.remove(context.handle);
+    }
+    let places = keys.into_iter().map(|key| (database, key)).collect();
+    observers.remote_waiters.add(context.handle, places, wanted, observers.blocking.take_turn());
+}
+
+/// The time of the coordinator, unless the clocks differ. A wrong clock must not let the keys of other nodes expire.
+fn time_of_span(now: Now, unix_us: u64, age_us: u64) -> Now {
+    let own_us = now.unix_us.saturating_sub(age_us);
+    let is_close = own_us.abs_diff(unix_us) <= CLOCKS_APART_MAX_US;
+    Now::new(Monotonic(now.monotonic.0.saturating_sub(age_us)), if is_close { unix_us } else { own_us })
+}
+
+/// Checks that the span does not miss a key that has expired between its time and its lock.
+fn check_expiries(base: &Base, slots: &SlotRanges, unlocked: Range<Monotonic>) -> Result<(), Refusal> {
+    let may_miss = !unlocked.is_empty() && base.keys().has_expired_since(slots.iter(), unlocked.start);
+    if may_miss { Err(Refusal::Locked) } else { Ok(()) }
+}
+
 /// Replies with the ID if the watches of this connection hold, while the transaction has locked their keys here.
 fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
+    // Commands could otherwise still change the keys that the transaction has not used.
+    context.node.base.dataset_mut().spans.work_of(id).into_iter().for_each(|work| work.footprint.add_all());
     let is_broken = context.session.watches.is_broken || has_expired_watch(context);
     // This node sees no changes of a key that has moved to another one.
     let has_all = |slots: &SlotRanges| {
@@ -178,7 +248,7 @@ fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
     for step in &commit.changes.steps {
         let is_valid = step.database < context.keys().database_count();
         let command = find_command(context.node.base.core(), &step.words.request()).filter(|_| is_valid);
-        let reply = command.map(|command| run_here(context, now, kind, command, step));
+        let reply = command.map(|command| span_steps::run_here(context, now, kind, command, step));
         replies.extend(is_queued.then(|| reply.unwrap_or_else(|| error_reply(&errors::DB_OUT_OF_RANGE))));
     }
     commit.record.iter().for_each(|record| write_record(&mut context.node.base, record));
@@ -188,101 +258,11 @@ fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
     Answer::Replies(replies)
 }
 
-/// Runs a command of RUN. Returns its reply.
-fn run(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Result<Vec<u8>, ErrorReply> {
-    let command = check_step(context, id, &step)?;
-    let connection = context.handle.0;
-    let is_valid = step.database < context.keys().database_count();
-    let work = context.node.base.dataset_mut().spans.branch(connection, id)?.work().ok_or(Refusal::Lost)?;
-    let now = work.began;
-    let is_private = is_valid
-        && shoal_store::commands::handler(command.id).is_some()
-        && (may_write(command, command.flags)
-            || !uses_all_keys(command) && work.concerns(command, step.database, &step.words.request()));
-    let shared_reply = match command.id {
-        _ if is_private => None,
-        _ if !is_valid => Some(error_reply(&errors::DB_OUT_OF_RANGE)),
-        CommandId::Spublish => Some(b":0\r\n".to_vec()),
-        _ => {
-            let closes_transaction = context.node.base.changes_mut().open_transaction();
-            let reply = run_here(context, now, ClientKind::Normal, command, &step);
-            if closes_transaction {
-                context.node.base.changes_mut().close_transaction();
-            }
-            Some(reply)
-        }
-    };
-    let (dataset, rng) = context.node.base.dataset_and_rng();
-    let (spans, keys, options) = dataset.spans_and_keys();
-    let branch = spans.branch(connection, id)?;
-    let work = branch.work().ok_or(Refusal::Lost)?;
-    let conditions = Conditions { now, options, rng, access: Access::default() };
-    let (reply, effects) = match shared_reply {
-        None => work.run(keys, conditions, command, step),
-        Some(reply) if command.id == CommandId::Spublish => (reply, vec![step]),
-        Some(reply) if uses_all_keys(command) || command.id == CommandId::Clusterscan => {
-            (work.correct(keys, conditions, command, &step, reply), Vec::new())
-        }
-        Some(reply) => (reply, Vec::new()),
-    };
-    branch.add_run(effects)?;
-    Ok(reply)
-}
-
-/// Runs a command on the keys of this node, as a part of a transaction of a client of this kind.
-fn run_here(
-    context: &mut NodeContext<'_>,
-    now: Now,
-    kind: ClientKind,
-    command: &'static Command,
-    step: &SlotCommand,
-) -> Vec<u8> {
-    let NodeContext { node, session, handle, host, dispatch, .. } = context;
-    let own = (session.kind, session.database, session.is_resp3, session.is_in_exec);
-    (session.kind, session.database, session.is_resp3, session.is_in_exec) =
-        (kind, step.database, step.is_resp3, true);
-    let mark = session.output.mark();
-    let outer = node.base.begin_nested();
-    let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
-    dispatch(node, now, *host, caller, step.words.request());
-    node.base.end_nested(outer);
-    (session.kind, session.database, session.is_resp3, session.is_in_exec) = own;
-    session.output.split_off(mark)
-}
-
 fn write_record(base: &mut Base, record: &Record) {
     if base.changes().has_consumers() {
         base.changes_mut().add_own(0, [b"ECHO".as_slice(), &record.encode()]);
     }
     base.dataset_mut().count_changes(1);
-}
-
-/// Checks that a command uses only the locked slots, and that this node can take its changes.
-fn check_step(
-    context: &mut NodeContext<'_>,
-    id: SpanId,
-    step: &SlotCommand,
-) -> Result<&'static Command, ErrorReply> {
-    let node = &mut *context.node;
-    let request = step.words.request();
-    let command = find_command(node.base.core(), &request).ok_or(UNSUITABLE)?;
-    let locked = node.base.dataset_mut().spans.branch(context.handle.0, id)?.slots();
-    let mut slots = SlotRanges::default();
-    keys::for_each(command, &request, |key| slots.insert(key_slot(key)));
-    let is_for_data = shoal_store::commands::handler(command.id).is_some()
-        || matches!(command.id, CommandId::MemoryUsage | CommandId::Clusterscan);
-    let has_its_slot = slots.len() == 1 && locked.intersects(&slots) || uses_all_keys(command);
-    if !(is_for_data && has_its_slot || command.id == CommandId::Spublish) {
-        return Err(UNSUITABLE);
-    }
-    if command.flags.contains(Flags::WRITE) {
-        node.persistence.check_disk(node.config())?;
-        node.replication.check_writable(node.config())?;
-    }
-    if node.scripts.is_out_of_memory() && command.flags.contains(Flags::DENYOOM) && !step.ignores_memory {
-        return Err(errors::OUT_OF_MEMORY);
-    }
-    Ok(command)
 }
 
 /// Checks that this node still serves the slots of a branch, and that its replicas can keep a record of it.
@@ -317,7 +297,12 @@ fn check_new_slots(node: &Node, now: Now, slots: &SlotRanges) -> Outcome {
 fn check_slots(base: &Base, now: Now, slots: &SlotRanges) -> Outcome {
     let view =
         base.view().filter(|view| view.is_ok && !view.is_stale(now.monotonic)).ok_or(errors::CLUSTER_DOWN)?;
-    let is_open = |slot| view.migrating.contains_key(&slot) || view.importing.contains_key(&slot);
-    let is_stable = |slot| view.owns(slot) && !is_open(slot) && base.pauses().hold_of(slot).is_none();
+    // KEYS and FLUSHALL need no whole slots. Each command with a key is checked.
+    let has_open = !(view.migrating.is_empty() && view.importing.is_empty());
+    let needs_whole = has_open
+        && view.my_facts().is_none_or(|myself| myself.slots.iter().any(|slot| !slots.contains(slot)));
+    let is_stable = |slot| {
+        view.owns(slot) && !(needs_whole && is_open(view, slot)) && base.pauses().hold_of(slot).is_none()
+    };
     if slots.iter().all(is_stable) { Ok(()) } else { Err(NOT_SERVED) }
 }

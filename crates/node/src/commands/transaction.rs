@@ -56,7 +56,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     }
     let has_script = || transaction.queue.iter().any(|(command, _)| command.has(Properties::SCRIPT));
     if context.session.takes_trials() && has_script() {
-        context.node.base.begin_trial();
+        context.node.base.begin_trial(true);
     }
     let mark = context.session.output.mark();
     context.reply().array(transaction.queue.len());

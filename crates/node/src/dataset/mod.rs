@@ -1,6 +1,8 @@
 //! The data of a node: keys, scripts and functions, and the facts that its files record about them.
 
+mod footprint;
 mod own_keys;
+mod patches;
 mod scripts;
 mod unrecorded;
 mod workspace;

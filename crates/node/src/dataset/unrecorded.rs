@@ -4,11 +4,13 @@
 use super::{Dataset, OwnKeys, Workspace};
 use shoal_protocol::request::UpcomingWords;
 use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, Request, keys};
 use shoal_spanning::Participant;
 use shoal_state_machine::{Now, Rng};
 use shoal_store::batch::Batch;
 use shoal_store::defragmentation::{KeyCounts, Pass};
 use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Victim};
+use shoal_store::excerpt::Excerpt;
 use shoal_store::mover::Mover;
 use shoal_store::populate::{Populate, populate};
 use shoal_store::snapshot::{LoadError, Loader};
@@ -58,9 +60,14 @@ impl Dataset {
         self.keyspace.hide_slots(ranges);
     }
 
-    /// The parts that a [`super::Workspace`] needs.
-    pub fn spans_and_keys(&mut self) -> (&mut Participant<Workspace>, &Keyspace, &StoreOptions) {
-        (&mut self.spans, &self.keyspace, &self.options)
+    /// Undoes such changes within a long string. See [`Keyspace::write_excerpt`].
+    pub fn put_excerpt_back(&mut self, database: usize, key: &[u8], excerpt: &Excerpt) {
+        self.keyspace.write_excerpt(database, key, excerpt, None);
+    }
+
+    /// The parts that a [`super::Workspace`] needs. It leaves the keys as they are.
+    pub fn spans_and_keys(&mut self) -> (&mut Participant<Workspace>, &mut Keyspace, &StoreOptions) {
+        (&mut self.spans, &mut self.keyspace, &self.options)
     }
 
     pub fn populate(&mut self, now: Now, database: usize, keys: Populate<'_>) {
@@ -137,7 +144,20 @@ impl Dataset {
         prefetch::prefetch(self.keyspace.database_mut(database), requests)
     }
 
-    /// Whether a transaction across shards has the slot of a key. The key must then neither expire nor be evicted.
+    /// Whether a command on a key must wait for a transaction across shards, or for a blocked client of another node.
+    pub fn is_taken(&self, key: &[u8], only_reads: bool) -> bool {
+        let has_used = |work: &Workspace| work.footprint.has(self.keyspace.hasher(), key);
+        !self.spans.is_idle() && self.spans.stops(key_slot(key), only_reads, has_used)
+    }
+
+    /// Whether one of the keys of a request [is taken](Dataset::is_taken).
+    pub fn has_taken_key(&self, command: &Command, request: &Request<'_>, only_reads: bool) -> bool {
+        let mut is_taken = false;
+        keys::for_each(command, request, |key| is_taken |= self.is_taken(key, only_reads));
+        is_taken
+    }
+
+    /// Whether a transaction across shards has the slot of a key. The key must then not expire.
     pub fn is_locked(&self, key: &[u8]) -> bool {
         !self.spans.is_idle() && self.spans.is_locked(key_slot(key))
     }

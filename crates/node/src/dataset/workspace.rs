@@ -1,5 +1,7 @@
 //! The private copies of the keys that a transaction across shards has changed before its commit.
 
+use super::footprint::Footprint;
+use super::patches::{Patches, Twins};
 use shoal_protocol::encoded::{array_reply, error, integer_reply};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::scanner::{bulk, elements};
@@ -7,15 +9,20 @@ use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, Command, CommandId, OutputBuffer, Reply, Request, SlotCursor, errors, keys};
 use shoal_spanning::plans::integer;
 use shoal_spanning::{SlotCommand, Words};
-use shoal_state_machine::{Now, Rng};
+use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::context::Propagation;
-use shoal_store::{Access, Effects, KeyContext, Keyspace, Layout, StoreOptions};
+use shoal_store::{Access, Effects, Entry, KeyContext, Keyspace, Layout, StoreOptions};
 use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(crate) struct Workspace {
     /// The time for all commands of the transaction.
     pub began: Now,
+    /// The time of its first lock here.
+    pub locked_at: Monotonic,
+    /// The memory was used up at that time. As on one server, later growth refuses nothing.
+    pub was_full: bool,
+    pub footprint: Footprint,
     copies: Option<Box<Copies>>,
 }
 
@@ -26,6 +33,7 @@ struct Copies {
     names: Vec<BTreeSet<Vec<u8>>>,
     /// The databases that were emptied. Only their copies count.
     is_flushed: Vec<bool>,
+    patches: Patches,
 }
 
 /// The things that a handler needs beside its keys.
@@ -37,8 +45,8 @@ pub(crate) struct Conditions<'a> {
 }
 
 impl Workspace {
-    pub fn new(began: Now) -> Self {
-        Self { began, copies: None }
+    pub fn new(began: Now, was_full: bool) -> Self {
+        Self { began, locked_at: began.monotonic, was_full, footprint: Footprint::default(), copies: None }
     }
 
     /// Whether a command must see the copies.
@@ -52,7 +60,7 @@ impl Workspace {
     /// Runs a command on copies of its keys. Returns its reply, and the commands that repeat its effects.
     pub fn run(
         &mut self,
-        source: &Keyspace,
+        source: &mut Keyspace,
         conditions: Conditions<'_>,
         command: &'static Command,
         step: SlotCommand,
@@ -63,10 +71,15 @@ impl Workspace {
             keys::target_databases(command, &request).filter_map(|at| parse_i64(request.argument(at)));
         let targets = targets.filter_map(|index| usize::try_from(index).ok());
         for database in targets.filter(|&index| index < source.database_count()).chain([step.database]) {
-            keys::for_each(command, &request, |key| copies.take(source, database, key));
+            keys::for_each(command, &request, |key| {
+                copies.take(source, database, key);
+                if database != step.database {
+                    copies.patches.prepare(&mut copies.keys, command, database, key);
+                }
+            });
         }
         let mut effects = Effects::default();
-        let reply = run_privately(&mut copies.keys, conditions, &mut effects, command, &step);
+        let reply = copies.run(source, conditions, &mut effects, command, &step);
         let deletions = std::mem::take(&mut effects.expired_deletions).into_iter();
         let mut steps: Vec<SlotCommand> =
             deletions.map(|(database, request)| SlotCommand::of(database, request)).collect();
@@ -84,6 +97,27 @@ impl Workspace {
             }
         }
         (reply, steps)
+    }
+
+    /// The value that the transaction sees for a key. It shares its parts with the original.
+    pub fn copy_of(
+        &mut self,
+        source: &Keyspace,
+        command: &Command,
+        database: usize,
+        key: &[u8],
+    ) -> Option<Entry> {
+        match self
+            .copies
+            .as_mut()
+            .filter(|copies| copies.is_flushed[database] || copies.names[database].contains(key))
+        {
+            Some(copies) => {
+                copies.patches.prepare(&mut copies.keys, command, database, key);
+                copies.keys.copy_of(database, key)
+            }
+            None => source.copy_of(database, key),
+        }
     }
 
     /// Adapts the reply that KEYS, SCAN, DBSIZE or RANDOMKEY has got from `source` to the copies.
@@ -121,6 +155,37 @@ impl Workspace {
 }
 
 impl Copies {
+    /// Runs a command whose keys were copied.
+    fn run(
+        &mut self,
+        source: &mut Keyspace,
+        conditions: Conditions<'_>,
+        effects: &mut Effects,
+        command: &'static Command,
+        step: &SlotCommand,
+    ) -> Vec<u8> {
+        let Conditions { now, options, rng, access } = conditions;
+        let mut run = |keys: &mut Keyspace| {
+            run_privately(keys, Conditions { now, options, rng, access }, effects, command, step)
+        };
+        let request = step.words.request();
+        let twins = Twins {
+            real: source,
+            copies: &mut self.keys,
+            database: step.database,
+            key: request.argument(1),
+            now_ms: now.unix_ms(),
+        };
+        self.patches.run(twins, command, &request, &mut run).unwrap_or_else(|| {
+            keys::for_each(command, &request, |key| {
+                self.patches.prepare(&mut self.keys, command, step.database, key)
+            });
+            let reply = run(&mut self.keys);
+            self.patches.forget_deleted(&self.keys);
+            reply
+        })
+    }
+
     /// Removes the deleted keys from a page of SCAN, and adds the copies of the slots that end with it.
     fn correct_page(
         &mut self,
@@ -155,6 +220,7 @@ impl Copies {
             keys: Keyspace::new(count, Layout::Single, source.hasher()),
             names: vec![BTreeSet::new(); count],
             is_flushed: vec![false; count],
+            patches: Patches::default(),
         }
     }
 

@@ -54,6 +54,9 @@ impl Node {
     ) -> Result<Admission, Refusal> {
         let (command, base) = (keys.command, &mut self.base);
         base.core_mut().check_place(session, command, &keys.request)?;
+        if session.is_stopped && uses_keys_now(session, command) {
+            return Err(Refusal::Stopped);
+        }
         if !limit_clients(base, now, host, (handle, session), true) {
             return Ok(Admission::Closed);
         }
@@ -210,6 +213,14 @@ fn needs_primary(session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> boo
     let queued = session.transaction.as_ref().filter(|_| keys.command.id == CommandId::Exec);
     let reads = queued.map_or(flags, |queued| queued.any_flags).contains(Flags::READONLY);
     keys.writes(session, flags) || reads && !session.choices.is_readonly
+}
+
+/// A transaction with a refused command runs nothing, and its reply names the cause.
+fn uses_keys_now(session: &Session, command: &Command) -> bool {
+    match &session.transaction {
+        Some(transaction) => command.id == CommandId::Exec && !transaction.is_spoilt,
+        None => !command.key_specs.is_empty(),
+    }
 }
 
 fn run_or_queue(session: &Session, command: &Command, flags: Flags) -> Admission {

@@ -88,8 +88,8 @@ impl Node {
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
-        // Rights and watches concern keys that these commands do not name.
-        if matches!(command.id, CommandId::Sort | CommandId::SortRo | CommandId::Swapdb) {
+        // Watches concern keys that it does not name.
+        if command.id == CommandId::Swapdb {
             return false;
         }
         let base = &mut self.base;

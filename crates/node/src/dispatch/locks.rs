@@ -1,7 +1,8 @@
-//! Lets commands wait for the slots that transactions across shards have locked.
+//! Lets commands wait for the keys that transactions across shards have locked.
 
 use crate::base::{Base, may_write};
 use crate::cluster::RequestKeys;
+use crate::dataset::Dataset;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -27,32 +28,47 @@ pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys
         }
         CommandId::Exec => {
             for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
-                add_slots(&mut slots, session, command, &request.as_request());
+                add_taken_slots(&mut slots, base.dataset(), command, &request.as_request());
+                // EXEC cannot wait after a trial, because it has ended its watch.
+                if command.has(Properties::SCRIPT) && !session.takes_trials() {
+                    slots = SlotRanges::all();
+                }
             }
-            slots.extend(session.watches.keys.iter().map(|(_, key)| key_slot(key)));
+            let watched = session.watches.keys.iter().filter(|(_, key)| base.dataset().is_taken(key, true));
+            slots.extend(watched.map(|(_, key)| key_slot(key)));
             Need::Use
         }
         _ => {
-            add_slots(&mut slots, session, command, request);
-            if may_write(command, command.flags) || command.has(Properties::SCRIPT) {
-                Need::Use
-            } else {
-                Need::Read
-            }
+            add_taken_slots(&mut slots, base.dataset(), command, request);
+            if only_reads(command) { Need::Read } else { Need::Use }
         }
     };
     base.dataset_mut().spans.must_wait(handle.0, need, slots)
 }
 
-fn add_slots(slots: &mut SlotRanges, session: &Session, command: &Command, request: &Request<'_>) {
+/// Whether a command may find a key in a locked slot. The transaction has an earlier time, so the key must stay.
+pub(super) fn may_read_locked(base: &Base, command: &Command, request: &Request<'_>) -> bool {
+    let mut is_locked =
+        command.key_specs.is_empty() || matches!(command.id, CommandId::Sort | CommandId::SortRo);
+    keys::for_each(command, request, |key| is_locked |= base.dataset().is_locked(key));
+    is_locked
+}
+
+fn only_reads(command: &Command) -> bool {
+    !may_write(command, command.flags) && !command.has(Properties::SCRIPT)
+}
+
+/// A script finds the locks of other keys in its trial.
+fn add_taken_slots(slots: &mut SlotRanges, dataset: &Dataset, command: &Command, request: &Request<'_>) {
     let mut has_keys = false;
     keys::for_each(command, request, |key| {
         has_keys = true;
-        slots.insert(key_slot(key));
+        // A transaction that lists all keys must find a moving one on exactly one node.
+        if command.id == CommandId::Migrate || dataset.is_taken(key, only_reads(command)) {
+            slots.insert(key_slot(key));
+        }
     });
-    // A trial ends when it meets a lock.
-    let uses_any_key = command.has(Properties::SCRIPT) && !session.takes_trials()
-        || command.flags.contains(Flags::WRITE) && command.parent != Some(CommandId::Function)
+    let uses_any_key = command.flags.contains(Flags::WRITE) && command.parent != Some(CommandId::Function)
         || command.id == CommandId::ClusterSetslot;
     if !has_keys && uses_any_key {
         *slots = SlotRanges::all();

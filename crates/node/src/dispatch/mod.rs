@@ -12,10 +12,13 @@ use crate::context::{Caller, Source};
 use crate::host::Host;
 use crate::node::Node;
 use crate::scripts::unknown_call;
+use crate::spanning::error_reply;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, OwnedRequest, Request};
 use shoal_server_core::{ClientKind, QUEUED_COMMAND_OVERHEAD_BYTES, RequestStatus, Session};
 use shoal_state_machine::Now;
+use shoal_upstream::STOPPED;
+use shoal_upstream::replies::Redirection;
 
 /// The reason why a command does not run.
 enum Refusal {
@@ -24,6 +27,8 @@ enum Refusal {
     Redirect(ErrorReply),
     /// No majority could confirm the reply.
     Gate,
+    /// The forwarding node must first repeat an earlier request.
+    Stopped,
     Error(ErrorReply),
 }
 
@@ -104,7 +109,7 @@ impl Node {
                     && may_write(keys.command, keys.command.flags)
                     && !keys.command.has(Properties::SCRIPT)
                 {
-                    self.base.keep_old_values(caller.session.database, keys.command, &keys.request);
+                    self.base.keep_old_values(now, caller.session.database, keys.command, &keys.request);
                 }
                 let is_fast = if let Source::Script(rules) = &mut caller.source {
                     rules.keeps_fast_path(keys.command)
@@ -121,6 +126,10 @@ impl Node {
                     );
                 } else {
                     self.run(now, host, &mut caller, keys);
+                    // The trial of a script has met a lock.
+                    if caller.session.is_deferred && keys.command.has(Properties::SCRIPT) {
+                        return RequestStatus::Deferred;
+                    }
                 }
             }
             Admission::Queue(flags) => {
@@ -160,7 +169,17 @@ impl Node {
             Refusal::Redirect(error) => (error, true),
             Refusal::Gate => (NO_MAJORITY, false),
             Refusal::Error(error) => (error, false),
+            Refusal::Stopped => {
+                session.transaction = None;
+                session.is_asking = false;
+                self.base.observers_mut().tracking.end_caching_word(handle, session, command);
+                return session.output.extend(STOPPED);
+            }
         };
+        if session.choices.keeps_order && matches!(source, Source::Connection) {
+            session.is_stopped |= Redirection::read(&error_reply(&error)).is_some();
+            self.requests.leave_short_paths();
+        }
         if matches!(source, Source::File) {
             return;
         }

@@ -1,5 +1,6 @@
 //! Runs a command that has passed all checks, and records its effects.
 
+use super::locks;
 use crate::base::{Base, Cause};
 use crate::clients::end_asking;
 use crate::cluster::{RequestKeys, SlotCost};
@@ -48,8 +49,10 @@ impl Node {
                 let reads_other_keys = matches!(command.id, CommandId::Sort | CommandId::SortRo);
                 let denies_other_keys =
                     reads_other_keys && !self.base.core().allows_every_key(session, command, &request);
-                let access =
+                let mut access =
                     Access { denies_other_keys, ..self.base.access(session, command.id != CommandId::Touch) };
+                access.keeps_expired |=
+                    self.base.has_locks() && locks::may_read_locked(&self.base, command, &request);
                 self.run_on_keys(now, host, session, (command, request), handler, access)
             }
             None => self.run_on_node(now, host, (handle, session), command, request),

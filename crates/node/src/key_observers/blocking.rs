@@ -145,6 +145,16 @@ impl Blocking {
             .filter_map(|(&handle, waiter)| Some((handle, waiter.command, &**waiter.keys.first()?)))
     }
 
+    pub fn waits_for(&self, database: usize, key: &[u8]) -> bool {
+        self.queues.get(&database).is_some_and(|queues| queues.contains_key(key))
+    }
+
+    /// The next position in the order of arrival.
+    pub fn take_turn(&mut self) -> u64 {
+        self.next_number += 1;
+        self.next_number - 1
+    }
+
     pub fn waiter(&self, handle: Handle) -> Option<&Waiter> {
         self.waiters.get(&handle)
     }
@@ -179,8 +189,7 @@ impl Blocking {
         let Block { keys, kind, timeout_ms, on_timeout, retry, until_key_goes, .. } = block;
         let mut known = BTreeSet::new();
         let keys: Vec<Vec<u8>> = keys.into_iter().filter(|key| known.insert(key.clone())).collect();
-        let number = self.next_number;
-        self.next_number += 1;
+        let number = self.take_turn();
         session.is_blocked = true;
         let request = Arc::new(OwnedRequest::copy(request));
         let waiter = Waiter {

@@ -128,6 +128,7 @@ mod tests {
             failure_reports: 0,
             takes_slots: true,
             lacks_spans: false,
+            lacks_order: false,
             link_to: None,
             link_from: None,
         };

@@ -58,6 +58,12 @@ impl KeyObservers {
         watchers.is_empty() && blocking.is_empty() && tracking.is_empty() && remote_waiters.is_empty()
     }
 
+    /// Whether a waiting client may be served.
+    #[inline]
+    pub fn has_ready(&self) -> bool {
+        self.blocking.has_ready() || self.remote_waiters.has_ready()
+    }
+
     /// Removes a client that has disconnected.
     pub fn forget(&mut self, dataset: &mut Dataset, handle: Handle, session: &mut Session) {
         self.watchers.forget(handle, session);

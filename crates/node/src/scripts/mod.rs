@@ -14,7 +14,10 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use rules::{Conditions, NOT_IN_SCRIPTS, Rules, check_permission, take_key_count, unknown_call};
+pub(crate) use rules::{
+    Conditions, KEY_LOCKED, NEEDS_MEMORY, NOT_IN_SCRIPTS, Rules, check_permission, take_key_count,
+    unknown_call,
+};
 
 use crate::base::Base;
 use crate::clients::NOBODY;

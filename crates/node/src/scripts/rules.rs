@@ -2,7 +2,7 @@
 //! 7.2.
 
 use super::{ScriptName, Scripts};
-use crate::base::{Base, Below, may_write};
+use crate::base::{Base, Below, Verdict, may_write};
 use crate::clients::is_obeyed;
 use crate::cluster::{ClusterState, Misroute, RequestKeys};
 use crate::dataset::ScriptFlags;
@@ -12,7 +12,7 @@ use crate::requests::may_use_fast_path;
 use shoal_acl::LogContext;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, Command, ErrorReply, errors, keys};
+use shoal_protocol::{Arguments, Command, ErrorReply, SlotRanges, errors, keys};
 use shoal_server_core::{ClientCore, Session};
 use shoal_spanning::plans::{reads_other_keys, uses_all_keys};
 use shoal_state_machine::Now;
@@ -21,6 +21,13 @@ use std::collections::BTreeSet;
 
 pub(crate) const NOT_IN_SCRIPTS: ErrorReply =
     ErrorReply::new("ERR This Redis command is not allowed from script");
+
+pub(crate) const NEEDS_MEMORY: ErrorReply = ErrorReply::new(
+    "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'",
+);
+pub(crate) const KEY_LOCKED: ErrorReply = ErrorReply::new(
+    "TRYAGAIN Script attempted to access an undeclared key that a transaction across shards has locked",
+);
 
 /// The subsystems whose state can forbid a command.
 #[derive(Clone, Copy)]
@@ -66,7 +73,7 @@ impl Rules {
         let (is_obeyed, is_stale) = (is_obeyed(session), conditions.replication.is_stale(config));
         let writes = !flags.contains(ScriptFlags::NO_WRITES);
         if has_declared {
-            if flags.contains(ScriptFlags::NO_CLUSTER) && below.is_cluster() {
+            if flags.contains(ScriptFlags::NO_CLUSTER) && below.is_cluster() && !session.takes_trials() {
                 return Err(ErrorReply::new("ERR Can not run script on cluster, 'no-cluster' flag is set."));
             }
             if is_stale && !flags.contains(ScriptFlags::ALLOW_STALE) {
@@ -79,9 +86,7 @@ impl Rules {
                 check_writing_script(below, conditions, is_obeyed, is_read_only)?;
             }
             if scripts.is_out_of_memory && writes && !flags.contains(ScriptFlags::ALLOW_OOM) {
-                return Err(ErrorReply::new(
-                    "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'",
-                ));
+                return Err(NEEDS_MEMORY);
             }
         } else if is_stale {
             return Err(errors::MASTER_DOWN);
@@ -154,8 +159,14 @@ impl Rules {
         }
         if base.is_cluster() && !is_obeyed {
             let checked = self.check_slot(base, conditions.cluster, now, session, keys);
+            let awaited = checked.is_ok().then(|| awaited_slots(base, keys)).flatten();
+            let checked = if awaited.is_some() { Err(KEY_LOCKED) } else { checked };
             if let Some(trial) = base.trial_mut().filter(|_| checked.is_err()) {
-                trial.verdict = Some(CROSS_SHARD);
+                trial.verdict = if trial.is_forwarded {
+                    Some(Verdict::GivenBack(CROSS_SHARD))
+                } else {
+                    awaited.map(Verdict::Locked)
+                };
             }
             return checked;
         }
@@ -180,27 +191,17 @@ impl Rules {
                 "ERR Script attempted to access keys that do not hash to the same slot",
             ));
         }
-        let is_trial = base.trial().is_some();
-        if is_trial
+        let is_held = || {
+            keys.slot(base, session)
+                .is_some_and(|slot| base.pauses().hold_of(slot).is_some() && Some(slot) != self.slot)
+        };
+        if base.trial().is_some_and(|trial| trial.is_forwarded)
             && (uses_all_keys(command)
                 || reads_other_keys(command, &keys.request)
-                || self.may_miss(base, keys))
+                || self.may_miss(base, keys)
+                || base.pauses().holds_slots() && is_held())
         {
             return Err(misroute_error(Misroute::Split));
-        }
-        if base.has_locks() || is_trial && base.pauses().holds_slots() {
-            // The script has waited for the slot of its declared keys.
-            let is_taken = match keys.slot(base, session).filter(|slot| Some(*slot) != self.slot) {
-                Some(slot) => {
-                    base.dataset().spans.is_locked(slot) || is_trial && base.pauses().hold_of(slot).is_some()
-                }
-                None => command.has(Properties::FLUSH) && !base.dataset().spans.locked().is_empty(),
-            };
-            if is_taken {
-                return Err(ErrorReply::new(
-                    "TRYAGAIN Script attempted to access an undeclared key that a transaction across shards has locked",
-                ));
-            }
         }
         Ok(())
     }
@@ -210,6 +211,23 @@ impl Rules {
         let Some((arrived, view)) = self.arrived_keys.as_ref().zip(base.view()) else { return false };
         named_keys(keys).difference(arrived).any(|key| view.importing.contains_key(&key_slot(key)))
     }
+}
+
+/// The slots for which a command of a script would have to wait. The script has waited only for its declared keys.
+fn awaited_slots(base: &Base, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
+    let (command, dataset) = (keys.command, base.dataset());
+    if !base.has_locks() {
+        return None;
+    }
+    if command.has(Properties::FLUSH) {
+        return dataset.spans.has_locks().then(SlotRanges::all);
+    }
+    let mut slots = SlotRanges::default();
+    let only_reads = !may_write(command, command.flags);
+    keys::for_each(command, &keys.request, |key| {
+        slots.extend(dataset.is_taken(key, only_reads).then(|| key_slot(key)))
+    });
+    (!slots.is_empty()).then_some(slots)
 }
 
 fn named_keys(request: &RequestKeys<'_>) -> BTreeSet<Vec<u8>> {

@@ -1,85 +1,109 @@
-//! Runs one request across shards until it has a reply. It retries after conflicts, and waits for data if the command blocks.
+//! Runs requests across shards until they have their replies. It retries after conflicts, and waits for data if a command blocks.
 //!
 //! ```text
-//!  finding scripts ─▶ due ─▶ running ─┬─▶ the reply
+//!  finding scripts ─▶ due ─▶ running ─┬─▶ publishing ─▶ the reply ─▶ the scripts that have waited
 //!                      ▲              ├─ conflict, or temporary failure ─┐
 //!                      │              └─ no data ─▶ awaiting a change ───┤
 //!                      └─────────────────────────────────────────────────┘
 //! ```
+//!
+//! A job has one order, or several scripts with common slots. These run one after another under the same locks.
 
-use super::links::{LinkId, Links, Owner};
-use super::program::Program;
-use super::run::{Run, WATCH_BROKEN};
-use super::{Surroundings, Tools, error_reply, first_slots, owner_of};
+use super::carrier::{Carrier, failover_ms};
+use super::finding::{Finding, missing_scripts};
+use super::guesses::Guesses;
+use super::links::{LinkId, Owner};
+use super::observers::Observers;
+use super::program::{Client, Program};
+use super::replica_wait::ReplicaWait;
+use super::run::{Run, SLOW_SCRIPT, WATCH_BROKEN};
+use super::shipment::{Arrived, Shipment};
+use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, shard_slots, slow_log};
 use crate::base::Below;
-use crate::cluster::{Order, OrderKind};
-use crate::dataset::{Digest, digest_of, digest_text, parse_digest};
+use crate::cluster::{Order, OrderKind, Origin};
 use shoal_protocol::encoded::is_null;
-use shoal_protocol::scanner::bulk;
-use shoal_protocol::{CommandId, ErrorReply, OwnedRequest, SlotRanges, keys};
+use shoal_protocol::{CommandId, ErrorReply, SlotRanges};
 use shoal_server_core::{Handle, Session};
-use shoal_spanning::{Failure, Message, SpanId, Verb};
+use shoal_spanning::{ALIVE_MS, Failure, Message, Peer, Refusal, Verb};
 use shoal_state_machine::Monotonic;
-use shoal_upstream::{FAILOVER_MS, HOLD_LIMIT_MS};
-use std::collections::BTreeSet;
+use shoal_upstream::FAILOVER_MS;
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 /// The time between two attempts after a temporary failure. It grows with the duration of the failures.
 const RETRY_MS: RangeInclusive<u64> = 2..=100;
 /// The number of conflicts after which a job locks all slots. The first attempt waits for no lock, so it often has one.
 const CONFLICTS_MAX: u32 = 5;
-/// The maximum size of an order whose messages share their connections. Larger ones would delay the others.
+/// How often a job lets blocked clients go first.
+const YIELDS_MAX: u32 = 2;
+/// The maximum number of scripts that run together.
+const SCRIPTS_MAX: usize = 64;
+/// The maximum size of orders whose messages share their connections. Larger ones would delay the others.
 const SHARING_MAX_BYTES: usize = 1024 * 1024;
-/// The time for the replies to WATCH and SCRIPT SHOW.
+/// The time for the replies to WATCH, SCRIPT SHOW and YIELD.
 const QUESTION_MS: u64 = 2000;
-/// The time after which a blocking command looks again, although no node has reported a change. Its slots may have moved.
-const AWAIT_MS: u64 = 1000;
-/// The number of keys in an entry of the slow log.
-const LOGGED_KEYS_MAX: usize = 16;
-
-const UNKNOWN: ErrorReply = ErrorReply::new(
-    "ERR The outcome is unknown, because a node failed during the commit. All changes or none were applied",
-);
-const REPLIES_LOST: ErrorReply =
-    ErrorReply::new("ERR The transaction was applied, but a node failed before it sent its replies");
+/// The time after which a blocking command looks again, if time alone can let it succeed.
+const TIMED_WAIT_MS: u64 = 1000;
+/// The time after which KEYS and DBSIZE do without their one moment, because slots keep moving.
+const WHOLE_READ_MS: u64 = 1000;
+pub(super) const NEVER: Monotonic = Monotonic(u64::MAX);
 
 enum State {
-    New,
+    /// The node that should coordinate the script, unless it is this one.
+    New(Option<Peer>),
     /// The job waits for one reply on each of these connections.
     Watching(Vec<LinkId>),
-    /// The primaries were asked for the scripts. Each question has the text that has arrived.
-    Finding(Vec<(LinkId, Digest, Option<Vec<u8>>)>),
+    Replicating(ReplicaWait),
+    Shipped(Shipment),
+    Finding(Finding),
+    /// A blocked client goes first.
+    Yielding(LinkId),
     Due,
     Running(Box<Run>),
-    Awaiting(SpanId, Vec<LinkId>),
+    /// The committed attempt keeps its locks until the other nodes have its messages. Then the orders get these replies.
+    Publishing(Box<Run>, Vec<Vec<u8>>),
+    Awaiting,
     Ended,
 }
 
+/// The results of failed attempts.
+#[derive(Default)]
+struct Lessons {
+    /// The slots that scripts have used without declaring them.
+    slots: SlotRanges,
+    conflicts: u32,
+    yields: u32,
+    failing_since: Option<Monotonic>,
+    /// The clients whose scripts have met a node without memory.
+    full: Vec<Handle>,
+    wrong_guesses: Vec<CommandId>,
+}
+
 pub(super) struct Job {
-    owner: Owner,
-    order: Order,
+    number: u64,
+    orders: Vec<Order>,
+    /// The scripts that run after the present ones. Each client has at most one.
+    followers: VecDeque<Order>,
     state: State,
     wake_at: Monotonic,
     began_at: Monotonic,
-    /// The slots that scripts have used without declaring them.
-    learned: SlotRanges,
-    conflicts: u32,
-    failing_since: Option<Monotonic>,
+    lessons: Lessons,
+    observers: Observers,
     /// The end of the timeout of a blocking command.
     ends_at: Option<Monotonic>,
 }
 
 impl Job {
-    pub fn new(now: Monotonic, number: u64, order: Order) -> Self {
+    pub fn new(now: Monotonic, number: u64, order: Order, site: Option<Peer>) -> Self {
         Self {
-            owner: Owner::Job(number),
-            order,
-            state: State::New,
+            number,
+            orders: vec![order],
+            followers: VecDeque::new(),
+            state: State::New(site),
             wake_at: now,
             began_at: now,
-            learned: SlotRanges::default(),
-            conflicts: 0,
-            failing_since: None,
+            lessons: Lessons::default(),
+            observers: Observers::default(),
             ends_at: None,
         }
     }
@@ -88,9 +112,22 @@ impl Job {
         self.wake_at
     }
 
+    /// Lets a script run after the present ones, or with them if they have not begun.
+    pub fn add_follower(&mut self, order: Order) {
+        if matches!(self.state, State::New(_)) && self.orders.len() < SCRIPTS_MAX {
+            self.orders.push(order);
+        } else {
+            self.followers.push_back(order);
+        }
+    }
+
+    pub fn is_for(&self, client: Handle) -> bool {
+        self.orders.iter().any(|order| order.client == client)
+    }
+
     /// Returns whether the reply on the relay's connection of WATCH is for this job.
     pub fn take_watch_reply(&mut self, client: Handle, reply: &[u8]) -> bool {
-        self.order.client == client && self.running().is_some_and(|run| run.take_watch_reply(None, reply))
+        self.is_for(client) && self.running().is_some_and(|run| run.take_watch_reply(None, reply))
     }
 
     pub fn running(&mut self) -> Option<&mut Run> {
@@ -98,81 +135,95 @@ impl Job {
     }
 
     pub fn has_waited(&self) -> bool {
-        self.order.has_waited
+        self.orders.iter().any(|order| order.has_waited)
     }
 
-    /// Returns false at the end of the job.
-    pub fn advance(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> bool {
+    /// The nodes at which the job waits for data.
+    pub fn awaited(&self) -> Option<&Observers> {
+        matches!(self.state, State::Awaiting).then_some(&self.observers)
+    }
+
+    /// Returns false at the end of the job. With `is_prompted`, the job stops waiting for data or for its messages.
+    pub fn advance(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut is_prompted: bool) -> bool {
         loop {
             let now = node.below().now.monotonic;
-            let is_late = self.wake_at <= now;
-            let is_gone = self.session(&node.below()).is_none();
+            let is_late = std::mem::take(&mut is_prompted) || self.wake_at <= now;
             let (state, continues) = match std::mem::replace(&mut self.state, State::Ended) {
-                State::New | State::Due | State::Watching(_) if is_gone => (State::Ended, false),
-                State::New => (self.begin(&mut node.below(), tools), true),
+                State::New(site) => (self.begin(node, tools, site), true),
                 State::Watching(open) => (self.watch(node, tools, open, is_late), false),
-                State::Finding(questions) => {
-                    let state = self.find_scripts(&mut node.below(), &mut tools.links, questions, is_late);
-                    let continues = matches!(state, State::Due);
-                    (state, continues)
+                State::Replicating(wait) => (self.await_replicas(node, tools, wait), false),
+                State::Shipped(shipment) => self.await_shipment(node, tools, shipment),
+                State::Finding(mut finding) => {
+                    let has_ended =
+                        finding.advance(&mut node.below(), &mut tools.links, self.owner(), is_late);
+                    (if has_ended { self.due_at(now) } else { State::Finding(finding) }, has_ended)
+                }
+                State::Yielding(link)
+                    if is_late || !matches!(tools.links.receive(link, self.owner()), Ok(None)) =>
+                {
+                    tools.links.release(now, link);
+                    (self.due_at(now), true)
                 }
                 State::Due if is_late => (self.begin_attempt(node, tools), true),
-                State::Running(run) => self.run(node, tools, run, is_gone),
-                State::Awaiting(id, links) => self.await_change(node, tools, id, links, is_late || is_gone),
-                state @ (State::Due | State::Ended) => (state, false),
+                State::Running(run) => self.run(node, tools, run),
+                State::Publishing(run, replies) if is_late => (self.reply(node, tools, *run, &replies), true),
+                State::Awaiting => self.await_change(node, tools, is_late),
+                State::Ended => {
+                    self.observers.end(&mut node.below(), tools, self.owner());
+                    if self.followers.is_empty() {
+                        return false;
+                    }
+                    (self.take_followers(now), true)
+                }
+                state => (state, false),
             };
             self.state = state;
-            if !continues {
-                return !matches!(self.state, State::Ended);
+            if !continues && !matches!(self.state, State::Ended) {
+                return true;
             }
         }
     }
 
-    fn session<'a>(&self, below: &'a Below<'_>) -> Option<&'a Session> {
-        below.session(self.order.client).filter(|session| session.id == self.order.client_id)
+    fn owner(&self) -> Owner {
+        Owner::Job(self.number)
     }
 
-    fn begin(&mut self, below: &mut Below<'_>, tools: &mut Tools) -> State {
-        let question_at = below.now.monotonic.plus_ms(QUESTION_MS);
-        if let (OrderKind::Watch, [(_, words)]) = (self.order.kind, self.order.requests.as_slice()) {
-            self.wake_at = question_at;
-            return State::Watching(tools.watches.add(
-                below,
-                &mut tools.links,
-                self.owner,
-                self.order.client,
-                words.iter().skip(1),
-            ));
-        }
-        let calls = self
-            .order
-            .requests
-            .iter()
-            .filter(|(command, _)| matches!(command.id, CommandId::Evalsha | CommandId::EvalshaRo));
-        let mut digests: BTreeSet<Digest> =
-            calls.filter_map(|(_, words)| parse_digest(words.get(1))).collect();
-        digests.retain(|digest| self.order.lacks_script || below.dataset().scripts.text(digest).is_none());
-        if digests.is_empty() {
+    fn due_at(&mut self, at: Monotonic) -> State {
+        self.wake_at = at;
+        State::Due
+    }
+
+    fn begin(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, site: Option<Peer>) -> State {
+        let owner = self.owner();
+        let order = &self.orders[0];
+        if order.session(&node.below()).is_none() {
             return State::Due;
         }
-        let view = below.view().cloned();
-        let mut questions = Vec::new();
-        for peer in
-            first_slots(view.as_deref()).into_iter().filter_map(|slot| owner_of(view.as_deref(), slot))
-        {
-            let link = tools.links.take(below, peer);
-            for digest in &digests {
-                tools.links.send_words(
-                    below,
-                    link,
-                    Some(self.owner),
-                    &["SCRIPT", "SHOW", &digest_text(digest)],
-                );
-                questions.push((link, *digest, None));
-            }
+        if order.kind == OrderKind::Replicas {
+            return State::Replicating(ReplicaWait::begin(node, tools, owner, order));
         }
-        self.wake_at = question_at;
-        State::Finding(questions)
+        let below = &mut node.below();
+        let missing = missing_scripts(below, order);
+        let state = if order.kind == OrderKind::Watch {
+            let keys = order.requests.iter().flat_map(|(_, words)| words.iter().skip(1));
+            State::Watching(tools.watches.add(below, &mut tools.links, owner, order.client, keys))
+        } else if !missing.is_empty() {
+            State::Finding(Finding::begin(below, &mut tools.links, owner, &missing))
+        } else {
+            return site
+                .and_then(|site| Shipment::send(below, tools, owner, order, site))
+                .map_or(State::Due, State::Shipped);
+        };
+        self.wake_at = below.now.monotonic.plus_ms(QUESTION_MS);
+        state
+    }
+
+    fn take_followers(&mut self, now: Monotonic) -> State {
+        self.orders = self.followers.drain(..self.followers.len().min(SCRIPTS_MAX)).collect();
+        // The followers have waited for the same failed node.
+        self.lessons = Lessons { failing_since: self.lessons.failing_since, ..Lessons::default() };
+        self.began_at = now;
+        self.due_at(now)
     }
 
     fn watch(
@@ -184,256 +235,311 @@ impl Job {
     ) -> State {
         let mut is_broken = false;
         open.retain(|&link| {
-            let received = tools.links.receive(link, self.owner).transpose();
+            let received = tools.links.receive(link, self.owner()).transpose();
             is_broken |=
                 received.as_ref().is_some_and(|reply| !reply.as_ref().is_ok_and(|reply| reply == b"+OK\r\n"));
             received.is_none()
         });
-        if let Some(watch) = tools.watches.of(self.order.client) {
+        let order = &self.orders[0];
+        if let Some(watch) = tools.watches.of(order.client).filter(|_| order.session(&node.below()).is_some())
+        {
             watch.is_broken |= is_broken || is_late && !open.is_empty();
         }
-        if open.is_empty() || is_late { self.end(node, b"+OK\r\n", &[]) } else { State::Watching(open) }
+        if open.is_empty() || is_late { self.end(node, b"+OK\r\n") } else { State::Watching(open) }
     }
 
-    /// A script is known to a client if one node has it. It is then given to this node, and to the primaries that lack it.
-    fn find_scripts(
-        &mut self,
-        below: &mut Below<'_>,
-        links: &mut Links,
-        mut questions: Vec<(LinkId, Digest, Option<Vec<u8>>)>,
-        is_late: bool,
-    ) -> State {
-        for (link, _, reply) in questions.iter_mut().filter(|(_, _, reply)| reply.is_none()) {
-            *reply = links.receive(*link, self.owner).unwrap_or_else(|_| Some(Vec::new()));
-        }
-        if !is_late && questions.iter().any(|(_, _, reply)| reply.is_none()) {
-            return State::Finding(questions);
-        }
-        for text in questions.iter().filter_map(|(_, _, reply)| bulk(reply.as_ref()?)) {
-            // A text with errors stays unknown.
-            _ = below.dataset_mut().scripts.add(digest_of(text), text, false);
-        }
-        for (link, digest, reply) in &questions {
-            let is_missing = reply.as_ref().is_some_and(|reply| reply.starts_with(b"-NOSCRIPT"));
-            if let Some(text) =
-                below.dataset().scripts.text(digest).filter(|_| is_missing).map(<[u8]>::to_vec)
-            {
-                links.send_words(below, *link, None, &[b"SCRIPT".as_slice(), b"LOAD", &text]);
-            }
-        }
-        let used: BTreeSet<LinkId> = questions.iter().map(|(link, ..)| *link).collect();
-        used.into_iter().for_each(|link| links.release(below.now.monotonic, link));
-        self.wake_at = below.now.monotonic;
-        State::Due
-    }
-
-    fn begin_attempt(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> State {
-        let mut below = node.below();
-        let Some(session) = self.session(&below) else { return State::Ended };
-        let mut copy = Box::new(Session::new(session.id, session.identity.clone(), below.now));
-        copy.user = session.user;
-        copy.is_authenticated = true;
-        copy.database = session.database;
-        copy.is_resp3 = session.is_resp3;
-        let (program, mut slots) = match Program::new(&mut below, &self.order, copy) {
-            Ok(begun) => begun,
-            Err(error) => return self.refuse(node, error.as_bytes()),
-        };
-        slots.add(&self.learned);
-        slots.extend(self.order.watched_slot);
-        if let Some(watch) = tools.watches.of(self.order.client).filter(|_| self.order.is_transaction()) {
-            slots.add(&watch.slots);
-        }
-        let is_first = self.conflicts == 0 && self.failing_since.is_none();
-        let size_bytes: usize = self.order.requests.iter().map(|(_, words)| words.size_bytes()).sum();
-        let shares_links = is_first && program.wait(&self.order).is_none() && size_bytes <= SHARING_MAX_BYTES;
-        if shares_links && !self.order.is_transaction() && program.is_one_script() {
-            // Its locks do not wait anyway, so they can travel with its commands.
-            slots = SlotRanges::default();
-        }
-        let mut run = Run::begin(node, tools, self.owner, &self.order, program, slots);
-        run.choose_links(shares_links);
-        State::Running(Box::new(run))
-    }
-
-    fn run(
+    fn await_replicas(
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        mut run: Box<Run>,
-        is_gone: bool,
+        mut wait: ReplicaWait,
+    ) -> State {
+        self.wake_at = node.below().now.monotonic.plus_ms(ALIVE_MS);
+        let reply = wait.advance(node, &mut tools.links, self.owner(), &self.orders[0]);
+        reply.map_or(State::Replicating(wait), |reply| self.end(node, &reply))
+    }
+
+    fn await_shipment(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        shipment: Shipment,
     ) -> (State, bool) {
-        if is_gone {
-            run.attempt.abort(Failure::Refused(Vec::new()));
+        let below = &mut node.below();
+        let now = below.now.monotonic;
+        self.wake_at = now.plus_ms(ALIVE_MS);
+        let is_abandoned = self.orders[0].session(below).is_none();
+        let reply = match shipment.advance(below, &mut tools.links, self.owner(), is_abandoned) {
+            None => return (State::Shipped(shipment), false),
+            Some(Arrived::Refusal) => return (self.due_at(now), true),
+            Some(Arrived::Reply(reply)) => reply,
+            Some(Arrived::Nothing) => error_reply(&UNKNOWN),
+        };
+        if let Some((forwarding, below)) = node.forwarding() {
+            forwarding.record_writes(&below, &self.orders[0], None);
         }
-        let limit_ms = node.below().config().cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS);
-        let Some(result) = run.advance(node, tools, &self.order, limit_ms) else {
+        (self.end(node, &reply), false)
+    }
+
+    fn begin_attempt(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> State {
+        let mut programs = Vec::new();
+        let mut slots = self.lessons.slots.clone();
+        for order in std::mem::take(&mut self.orders) {
+            let mut below = node.below();
+            let Some(client) = self.client_of(&below, &order) else { continue };
+            match Program::new(&mut below, &order, client) {
+                Ok((program, named)) => {
+                    programs.push(program);
+                    slots.add(&named);
+                    self.orders.push(order);
+                }
+                Err(error) => refuse(node, &order, error.as_bytes()),
+            }
+        }
+        let (Some(order), Some(first)) = (self.orders.first(), programs.first()) else { return State::Ended };
+        let below = node.below();
+        let now = below.now.monotonic;
+        slots.extend(order.watched_slot);
+        if let Some(watch) = tools.watches.of(order.client).filter(|_| order.is_transaction()) {
+            slots.add(&watch.slots);
+        }
+        let Lessons { conflicts, yields, failing_since, .. } = self.lessons;
+        let waits = conflicts > 0 || yields >= YIELDS_MAX || failing_since.is_some();
+        let size_bytes: usize =
+            self.orders.iter().flat_map(|order| &order.requests).map(|(_, words)| words.size_bytes()).sum();
+        let shares_links = !waits && first.wait().is_none() && size_bytes <= SHARING_MAX_BYTES;
+        if !waits && !order.is_transaction() && first.is_one_script() && programs.len() == 1 {
+            // Its locks do not wait anyway, so they can travel with its commands.
+            slots = SlotRanges::default();
+        }
+        let is_whole_read = !order.is_transaction() && first.only_reads() && slots == SlotRanges::all();
+        if is_whole_read && failing_since.is_some_and(|since| now.ms_since(since) > WHOLE_READ_MS) {
+            slots = shard_slots(below.view().map(AsRef::as_ref)).into_iter().collect();
+        }
+        let mut carrier = Carrier::new(&below, tools, self.owner(), &slots, shares_links);
+        carrier.links = self.observers.lend_links(&mut tools.links);
+        let mut run = Box::new(Run::new(now, self.owner(), carrier, programs, slots));
+        run.begin(node, tools, &self.orders, waits);
+        State::Running(run)
+    }
+
+    /// Returns `None` if the client has disconnected.
+    fn client_of(&self, below: &Below<'_>, order: &Order) -> Option<Client> {
+        let own = order.session(below)?;
+        let mut session = Box::new(Session::new(own.id, own.identity.clone(), below.now));
+        session.user = own.user;
+        session.is_authenticated = true;
+        (session.database, session.is_resp3) = match order.origin {
+            Origin::Client(_) => (own.database, own.is_resp3),
+            Origin::Node { database, is_resp3 } => (database, is_resp3),
+        };
+        let guesses = Guesses::except(self.lessons.wrong_guesses.clone());
+        Some(Client { session, now: below.now, is_full: self.lessons.full.contains(&order.client), guesses })
+    }
+
+    fn run(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Box<Run>) -> (State, bool) {
+        if self.orders[run.running_script().unwrap_or(0)].session(&node.below()).is_none()
+            && (self.orders.len() == 1 || run.running_script().is_some())
+        {
+            run.carrier.attempt.abort(Failure::Refused(Vec::new()));
+        }
+        let Some(result) = run.advance(node, tools, &self.orders) else {
             self.wake_at = run.wake_at;
             return (State::Running(run), false);
         };
-        run.program.cancel(&mut tools.interpreters);
+        run.programs.iter_mut().for_each(|program| program.cancel(&mut tools.interpreters));
         let timeout_ms = run.wait.as_ref().map(|wait| wait.timeout_ms).filter(|timeout_ms| *timeout_ms > 0);
         self.ends_at =
             timeout_ms.map(|timeout_ms| self.began_at.plus_ms(timeout_ms.min(u64::from(u32::MAX))));
         let state = match result {
-            Ok(()) | Err(Failure::RepliesLost) => self.commit(node, tools, &mut run),
-            Err(failure) => self.fail(node, &mut run, failure, limit_ms),
+            Ok(()) | Err(Failure::RepliesLost) => self.commit(node, tools, run),
+            Err(failure) => {
+                self.end_attempt(&mut node.below(), tools, &mut run);
+                self.fail(node, tools, &run, failure)
+            }
         };
-        run.end_links(&mut node.below(), &mut tools.links);
-        (state, false)
+        let continues = matches!(state, State::Due);
+        (state, continues)
     }
 
-    fn commit(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, run: &mut Run) -> State {
+    /// A blocking command keeps its connections, because they have its turn.
+    fn end_attempt(&mut self, below: &mut Below<'_>, tools: &mut Tools, run: &mut Run) {
+        if run.wait.is_some() {
+            self.observers.take_links(run.carrier.end_but_keep_links(below, &mut tools.links));
+        } else {
+            run.carrier.end(below, &mut tools.links);
+        }
+    }
+
+    fn commit(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Box<Run>) -> State {
         let mut below = node.below();
         let now = below.now.monotonic;
-        run.program.feed(&mut below, run.attempt.take_replies());
-        self.failing_since = None;
-        let has_found_nothing = run.wait.is_some() && run.program.only_reply().is_some_and(is_null);
-        if has_found_nothing && self.ends_at.is_none_or(|at| at > now) {
+        run.feed(&mut below);
+        self.lessons.failing_since = None;
+        if let Some(wait) = run.wait.as_ref().filter(|_| run.programs[0].only_reply().is_some_and(is_null)) {
+            let look_at = if wait.is_timed { now.plus_ms(TIMED_WAIT_MS) } else { NEVER };
+            self.end_attempt(&mut below, tools, &mut run);
+            if self.ends_at.is_some_and(|at| at <= now) {
+                return self.end_with_null(node);
+            }
             if let (Some(words), [request]) =
-                (run.program.results.retry.take(), self.order.requests.as_mut_slice())
+                (run.programs[0].results.retry.take(), self.orders[0].requests.as_mut_slice())
             {
                 request.1 = words;
             }
-            self.order.has_waited = true;
-            self.wake_at = now.plus_ms(AWAIT_MS).min(self.ends_at.unwrap_or(Monotonic(u64::MAX)));
-            if run.attempt.leaves_branches() || run.observers.is_empty() {
-                self.wake_at = now;
-                return State::Due;
+            self.orders[0].has_waited = true;
+            self.lessons = Lessons::default();
+            if run.carrier.attempt.leaves_branches() || run.observers.is_empty() {
+                return self.due_at(now.plus_ms(*RETRY_MS.start()));
             }
-            let links: Vec<LinkId> = run.observers.iter().filter_map(|peer| run.links.remove(peer)).collect();
-            let message = Message { id: run.id(), verb: Verb::Await };
-            links.iter().for_each(|&link| tools.links.send(&mut below, link, self.owner, &message));
-            return State::Awaiting(run.id(), links);
+            self.observers.await_change(&mut below, tools, self.owner(), std::mem::take(&mut run.observers));
+            self.wake_at = look_at.min(self.ends_at.unwrap_or(NEVER));
+            return State::Awaiting;
         }
-        if !run.observers.is_empty() {
-            let message = end_of_observing(run.id());
-            run.links.values().for_each(|&link| tools.links.send(&mut below, link, self.owner, &message));
+        let has_messages = run.has_messages();
+        let finish = |(program, order): (&mut Program, &Order)| {
+            program.finish(node, order).unwrap_or_else(|| error_reply(&REPLIES_LOST))
+        };
+        let replies: Vec<Vec<u8>> = run.programs.iter_mut().zip(&self.orders).map(finish).collect();
+        if has_messages
+            && node
+                .forwarding()
+                .is_some_and(|(forwarding, below)| forwarding.await_messages(below.now, self.number))
+        {
+            self.wake_at = NEVER;
+            return State::Publishing(run, replies);
         }
-        self.record(&mut below, run);
-        let reply = run.program.finish(node, &self.order).unwrap_or_else(|| error_reply(&REPLIES_LOST));
-        if has_found_nothing {
-            self.end_with_null(node)
-        } else {
-            self.end(node, &reply, &run.program.results.keys)
-        }
+        self.reply(node, tools, *run, &replies)
     }
 
-    fn fail(&mut self, node: &mut dyn Surroundings, run: &mut Run, failure: Failure, limit_ms: u64) -> State {
-        let now = node.below().now.monotonic;
-        let delay_ms = match failure {
+    /// Ends a committed attempt.
+    fn reply(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        mut run: Run,
+        replies: &[Vec<u8>],
+    ) -> State {
+        let mut below = node.below();
+        self.end_attempt(&mut below, tools, &mut run);
+        below.stats_mut().span_commits += self.orders.len() as u64;
+        if run.stops_time {
+            tools.prefixes.count(below.now.monotonic, &run.prefix, self.orders.len() as u64);
+        }
+        let since = if run.wait.is_some() { run.began_at } else { self.began_at };
+        let shards = run.carrier.attempt.participants().count();
+        for ((order, program), reply) in self.orders.iter().zip(&run.programs).zip(replies) {
+            slow_log::record_if_slow(&mut node.below(), order, since, shards);
+            if let Some((forwarding, below)) = node.forwarding() {
+                forwarding.record_writes(&below, order, Some(&run.carrier.attempt.written_slots()));
+            }
+            answer(node, order, reply, &program.results.keys);
+        }
+        State::Ended
+    }
+
+    fn fail(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, run: &Run, failure: Failure) -> State {
+        let owner = self.owner();
+        let below = &mut node.below();
+        let now = below.now.monotonic;
+        let lessons = &mut self.lessons;
+        run.carrier.attempt.participants().for_each(|(_, slots)| lessons.slots.add(slots));
+        let state = match failure {
             Failure::Conflict => {
-                self.conflicts += 1;
-                self.learned.add(&if self.conflicts < CONFLICTS_MAX {
+                lessons.conflicts += 1;
+                lessons.slots.add(&if lessons.conflicts < CONFLICTS_MAX {
                     run.slots.clone()
                 } else {
                     SlotRanges::all()
                 });
-                run.attempt.participants().for_each(|(_, slots)| self.learned.add(slots));
-                0
+                run.programs.iter().for_each(|program| lessons.wrong_guesses.extend(program.wrong_guesses()));
+                lessons.wrong_guesses.dedup();
+                self.due_at(now)
+            }
+            // A client that was woken has its own turn.
+            Failure::Reserved(_) if self.orders[0].has_waited || lessons.yields >= YIELDS_MAX => {
+                return self.fail(node, tools, run, Failure::Conflict);
+            }
+            Failure::Reserved(peer) => {
+                lessons.yields += 1;
+                let slots = run.carrier.attempt.participants().find(|(other, _)| *other == peer);
+                let verb = Verb::Yield(slots.map(|(_, slots)| slots.clone()).unwrap_or_default());
+                let link = tools.links.take(below, peer);
+                tools.links.send(below, link, owner, &Message { id: run.carrier.attempt.id(), verb });
+                self.wake_at = now.plus_ms(QUESTION_MS);
+                State::Yielding(link)
             }
             Failure::Temporary(text) => {
-                let failing_ms = now.ms_since(*self.failing_since.get_or_insert(run.began_at));
+                // Its turn would keep elements from the other clients.
+                self.observers.end(below, tools, owner);
+                let failing_ms = now.ms_since(*lessons.failing_since.get_or_insert(run.began_at));
                 let may_wait = run.wait.is_some() && self.ends_at.is_none_or(|at| at > now);
-                if failing_ms > if may_wait { limit_ms.max(FAILOVER_MS) } else { limit_ms } {
-                    return self.refuse(node, &text);
+                if failing_ms > failover_ms(below).max(if may_wait { FAILOVER_MS } else { 0 }) {
+                    self.orders.iter().for_each(|order| refuse(node, order, &text));
+                    return State::Ended;
                 }
-                (failing_ms / 2).clamp(*RETRY_MS.start(), *RETRY_MS.end())
+                self.due_at(now.plus_ms((failing_ms / 2).clamp(*RETRY_MS.start(), *RETRY_MS.end())))
             }
             Failure::Refused(text) if text == WATCH_BROKEN => return self.end_with_null(node),
-            Failure::Refused(text) => return self.refuse(node, &text),
-            Failure::Unknown | Failure::RepliesLost => return self.end(node, &error_reply(&UNKNOWN), &[]),
+            Failure::Refused(text) => return self.take_refusal(node, run, &text),
+            Failure::Unknown | Failure::RepliesLost => return self.end(node, &error_reply(&UNKNOWN)),
         };
         node.below().stats_mut().span_retries += 1;
-        self.wake_at = now.plus_ms(delay_ms);
-        State::Due
+        state
+    }
+
+    /// The other scripts of a refused one run again. A script that lacks memory runs again too, and finds a full server.
+    fn take_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, text: &[u8]) -> State {
+        let Some(index) = run.running_script() else {
+            self.orders.iter().for_each(|order| refuse(node, order, text));
+            return State::Ended;
+        };
+        let client = self.orders[index].client;
+        if text.starts_with(b"OOM ") && !self.lessons.full.contains(&client) {
+            self.lessons.full.push(client);
+        } else if index > 0 && (text == SLOW_SCRIPT || text == ErrorReply::from(Refusal::TooLarge).as_bytes())
+        {
+            // The limits of time and size are for each script, so the earlier ones commit first.
+            self.followers.extend(self.orders.drain(index..));
+        } else {
+            refuse(node, &self.orders.remove(index), text);
+        }
+        self.due_at(node.below().now.monotonic)
     }
 
     fn await_change(
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        id: SpanId,
-        links: Vec<LinkId>,
         is_late: bool,
     ) -> (State, bool) {
-        let received: Vec<_> =
-            links.iter().filter_map(|&link| tools.links.receive(link, self.owner).transpose()).collect();
-        if received.is_empty() && !is_late {
-            return (State::Awaiting(id, links), false);
-        }
-        let mut below = node.below();
-        let now = below.now.monotonic;
-        for link in links {
-            tools.links.send(&mut below, link, self.owner, &end_of_observing(id));
-            tools.links.release(now, link);
-        }
-        if received.is_empty() && self.ends_at.is_some_and(|at| at <= now) {
-            return (self.end_with_null(node), false);
-        }
-        let has_failed = received.iter().any(|reply| !reply.as_ref().is_ok_and(|reply| reply == b"+OK\r\n"));
-        self.wake_at = if has_failed { now.plus_ms(*RETRY_MS.end()) } else { now };
-        (State::Due, true)
-    }
-
-    /// Counts the span, and adds it to the slow log with its keys and its number of shards.
-    fn record(&self, below: &mut Below<'_>, run: &Run) {
-        below.stats_mut().span_commits += 1;
-        let since = if run.wait.is_some() { run.began_at } else { self.began_at };
-        let duration_us = below.now.monotonic.0.saturating_sub(since.0);
-        let is_slow =
-            u64::try_from(below.config().slowlog_log_slower_than_us).is_ok_and(|limit| duration_us >= limit);
-        let (command, mut words) = match self.order.requests.as_slice() {
-            _ if !is_slow => return,
-            [(command, words)] if !self.order.is_transaction() => {
-                (*command, words.iter().take(LOGGED_KEYS_MAX).map(<[u8]>::to_vec).collect())
+        let now = node.below().now.monotonic;
+        match self.observers.receive(&mut tools.links, self.owner()) {
+            None if !is_late => (State::Awaiting, false),
+            None if self.ends_at.is_some_and(|at| at <= now) => (self.end_with_null(node), false),
+            Some(false) => {
+                self.observers.end(&mut node.below(), tools, self.owner());
+                (self.due_at(now.plus_ms(*RETRY_MS.end())), false)
             }
-            requests => {
-                let mut words = vec![b"EXEC".to_vec()];
-                for (command, own) in requests {
-                    keys::for_each(command, &own.request(), |key| {
-                        words.push(key.to_vec());
-                    });
-                }
-                words.dedup();
-                // The row of EXEC keeps it out of the slow log.
-                (CommandId::Multi.row(), words)
-            }
-        };
-        words.truncate(LOGGED_KEYS_MAX);
-        words.push(format!("... (across {} shards)", run.attempt.participants().count()).into_bytes());
-        let Some(session) = below.core_mut().clients.take(self.order.client) else { return };
-        below.base.core_mut().record_if_slow(
-            below.now,
-            &session,
-            (command, &OwnedRequest::new(words).as_request()),
-            duration_us,
-        );
-        below.core_mut().clients.put_back(self.order.client, session);
-    }
-
-    /// Ends with an error for a span that was not applied.
-    fn refuse(&mut self, node: &mut dyn Surroundings, text: &[u8]) -> State {
-        let is_discarded =
-            self.order.is_transaction() && (text.starts_with(b"NOPERM") || text.starts_with(b"OOM"));
-        let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
-        node.below().stats_mut().forwarding_errors += 1;
-        self.end(node, &[start, text, b"\r\n"].concat(), &[])
+            _ => (self.due_at(now), true),
+        }
     }
 
     fn end_with_null(&mut self, node: &mut dyn Surroundings) -> State {
-        let is_resp3 = self.session(&node.below()).is_some_and(|session| session.is_resp3);
-        self.end(node, if is_resp3 { b"_\r\n" } else { b"*-1\r\n" }, &[])
+        let is_resp3 = self.orders[0].session(&node.below()).is_some_and(|session| session.is_resp3);
+        self.end(node, if is_resp3 { b"_\r\n" } else { b"*-1\r\n" })
     }
 
-    fn end(&mut self, node: &mut dyn Surroundings, reply: &[u8], read_keys: &[Vec<u8>]) -> State {
-        if let Some((forwarding, mut below)) = node.forwarding() {
-            forwarding.end_order(&mut below, &self.order, reply, read_keys);
-        }
+    fn end(&mut self, node: &mut dyn Surroundings, reply: &[u8]) -> State {
+        self.orders.iter().for_each(|order| answer(node, order, reply, &[]));
         State::Ended
     }
 }
 
-fn end_of_observing(id: SpanId) -> Message {
-    Message { id, verb: Verb::Observe { database: 0, takes: false, keys: Vec::new() } }
+/// Answers an order of which nothing was applied.
+fn refuse(node: &mut dyn Surroundings, order: &Order, text: &[u8]) {
+    let is_discarded = order.is_transaction() && (text.starts_with(b"NOPERM") || text.starts_with(b"OOM"));
+    let start: &[u8] = if is_discarded { b"-EXECABORT Transaction discarded because of: " } else { b"-" };
+    node.below().stats_mut().forwarding_errors += 1;
+    answer(node, order, &[start, text, b"\r\n"].concat(), &[]);
 }

@@ -1,6 +1,8 @@
 //! The connections of the coordinator. One for each node is shared by the spans that never wait, so their messages leave together.
 //! Each other one belongs to one job, watch or recovery at a time, and is then used again.
 
+use super::myself;
+use super::own_links::OwnLinks;
 use crate::base::Below;
 use crate::change_log::encoded;
 use crate::clients::login;
@@ -8,7 +10,7 @@ use crate::cluster::address_of;
 use crate::host::Action;
 use shoal_protocol::OutputBuffer;
 use shoal_protocol::scanner::ReplyScanner;
-use shoal_server_core::{ClientKind, Handle, Identity, LINK_NAME};
+use shoal_server_core::{ClientCore, ClientKind, Close, Handle, Identity, LINK_NAME};
 use shoal_spanning::{Message, Peer, SpanId, Verb};
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,6 +33,7 @@ pub(super) type LinkId = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
     Job(u64),
+    Batch(u64),
     Recovery(SpanId),
 }
 
@@ -41,7 +44,11 @@ struct Link {
     peer: Peer,
     /// `None` until it is open.
     handle: Option<Handle>,
+    /// It is one of [`OwnLinks`].
+    is_own: bool,
     is_lost: bool,
+    /// The node may have got its requests.
+    was_open: bool,
     /// The requests for a connection that is not open yet, or those that leave with the next one.
     unsent: OutputBuffer,
     /// For each reply that will follow, the owner that wants it. Those of `unsent` are included.
@@ -70,13 +77,52 @@ pub(super) struct Links {
     shared: BTreeMap<Peer, LinkId>,
     /// The owners with new replies or lost connections.
     news: BTreeSet<Owner>,
+    /// The nodes whose shared connection has failed, or has become silent.
+    doubted: BTreeSet<Peer>,
     noticed_at: Option<Monotonic>,
+    own: OwnLinks,
 }
 
 impl Links {
     #[inline]
     pub fn has_news(&self) -> bool {
-        !self.news.is_empty()
+        !self.news.is_empty() || self.own.has_due()
+    }
+
+    pub fn own(&mut self) -> &mut OwnLinks {
+        &mut self.own
+    }
+
+    /// The nodes whose other connections may have failed without a notice, since the last call.
+    pub fn take_doubted(&mut self) -> BTreeSet<Peer> {
+        std::mem::take(&mut self.doubted)
+    }
+
+    /// Whether the node may have got the requests on a connection.
+    pub fn was_open(&self, id: LinkId) -> bool {
+        self.links.get(&id).is_none_or(|link| link.was_open)
+    }
+
+    /// Takes the replies that can leave a session. Returns false if it is not that of an own connection.
+    #[inline]
+    pub fn take_own_output(&mut self, core: &mut ClientCore, handle: Handle) -> bool {
+        let Some(id) = self.own.id_of(handle) else { return false };
+        let link = self.links.get_mut(&id);
+        let Some((link, session)) =
+            link.zip(core.clients.session_mut(handle)).filter(|(_, session)| session.close == Close::No)
+        else {
+            return self.own.resume(handle);
+        };
+        let was_busy = !link.expected.is_empty();
+        let slices = session.output.slices(usize::MAX);
+        let count = slices.iter().map(|slice| slice.len()).sum();
+        if slices.iter().any(|slice| link.read(slice, &mut self.news).is_err()) {
+            core.close(handle, Close::Now);
+            return self.own.resume(handle);
+        }
+        session.output.consume(count);
+        self.offer_spare(id, was_busy);
+        true
     }
 
     pub fn take_news(&mut self) -> BTreeSet<Owner> {
@@ -111,36 +157,52 @@ impl Links {
 
     fn open(&mut self, below: &mut Below<'_>, peer: Peer, usage: Usage) -> LinkId {
         let ticket = below.new_ticket();
-        let config = below.config();
-        let address =
-            below.view().and_then(|view| Some(address_of(view, config, view.node_by_name(&peer.0)?)));
-        let greeting =
-            login(config).into_iter().chain([vec![b"CLIENT".as_slice(), b"SETNAME", LINK_NAME.as_bytes()]]);
-        let greeting: Vec<Vec<u8>> = greeting.map(|words: Vec<&[u8]>| encoded(&words)).collect();
-        let mut unsent = OutputBuffer::new();
-        unsent.extend(&greeting.concat());
-        let link = Link {
+        let mut link = Link {
             peer,
             handle: None,
-            is_lost: address.is_none(),
-            unsent,
-            expected: vec![None; greeting.len()].into(),
+            is_own: myself(below) == Some(peer),
+            is_lost: false,
+            was_open: false,
+            unsent: OutputBuffer::new(),
+            expected: VecDeque::new(),
             input: Vec::new(),
             scanner: ReplyScanner::default(),
             owners: BTreeMap::new(),
             usage,
         };
-        self.links.insert(ticket, link);
-        if let Some((host, port)) = address {
+        let config = below.config();
+        if link.is_own {
+            self.own.add(*link.handle.insert(below.base.core_mut().connect_myself(below.now)), ticket);
+        } else if let Some((host, port)) =
+            below.view().and_then(|view| Some(address_of(view, config, view.node_by_name(&peer.0)?)))
+        {
+            for words in login(config).into_iter().chain([vec![
+                b"CLIENT".as_slice(),
+                b"SETNAME",
+                LINK_NAME.as_bytes(),
+            ]]) {
+                link.unsent.extend(&encoded(&words));
+                link.expected.push_back(None);
+            }
             below.ask(Action::ConnectSpan { ticket, host, port });
+        } else {
+            link.is_lost = true;
         }
+        self.links.insert(ticket, link);
         ticket
     }
 
-    /// FORGET is not urgent, so it leaves with the next message or tick.
+    /// Sends a message on the shared connection of a node, which shows whether that node has restarted.
+    pub fn probe(&mut self, below: &mut Below<'_>, peer: Peer, message: &Message) {
+        let id = self.join(below, peer);
+        self.add(below, id, None, false, |output| message.encode(output));
+        self.flush(below, id);
+    }
+
+    /// FORGET is not urgent, so it leaves for another node with the next message or tick.
     pub fn send(&mut self, below: &mut Below<'_>, id: LinkId, owner: Owner, message: &Message) {
         self.add(below, id, Some(owner), message.needs_answer(), |output| message.encode(output));
-        if message.verb != Verb::Forget {
+        if message.verb != Verb::Forget || self.links.get(&id).is_some_and(|link| link.is_own) {
             self.flush(below, id);
         }
     }
@@ -196,8 +258,10 @@ impl Links {
         let Some(link) = self.links.remove(&id) else { return };
         self.spare.get_mut(&link.peer).into_iter().for_each(|spare| spare.retain(|other| *other != id));
         self.shared.retain(|_, other| *other != id);
-        if !link.is_lost {
-            below.ask(Action::DisconnectSpan(id));
+        match link.handle {
+            Some(handle) if link.is_own => below.core_mut().close(handle, Close::Now),
+            _ if link.is_lost => {}
+            _ => below.ask(Action::DisconnectSpan(id)),
         }
     }
 
@@ -216,8 +280,10 @@ impl Links {
                     link.is_lost || is_surplus || now.ms_since(at) > limit_ms
                 }
                 Usage::Shared(at) => {
-                    if link.is_lost || now.ms_since(at) > limit_ms {
-                        self.shared.retain(|_, other| *other != id);
+                    let is_silent = !link.is_own && now.ms_since(at) > limit_ms;
+                    if (link.is_lost || is_silent) && self.shared.get(&link.peer) == Some(&id) {
+                        self.shared.remove(&link.peer);
+                        self.doubted.insert(link.peer);
                     }
                     link.owners.is_empty() && self.shared.get(&link.peer) != Some(&id)
                 }
@@ -231,6 +297,7 @@ impl Links {
         let mut session = below.base.core_mut().new_session(below.now, identity);
         session.kind = ClientKind::Server;
         session.is_authenticated = true;
+        link.was_open = true;
         let handle = *link.handle.insert(below.core_mut().clients.insert(session));
         self.flush(below, id);
         Some(handle)
@@ -252,6 +319,12 @@ impl Links {
             below.ask(Action::DisconnectSpan(id));
             return self.lose(id);
         }
+        self.offer_spare(id, was_busy);
+    }
+
+    /// A released connection can be used again after its last reply.
+    fn offer_spare(&mut self, id: LinkId, was_busy: bool) {
+        let Some(link) = self.links.get(&id) else { return };
         if was_busy && link.expected.is_empty() && matches!(link.usage, Usage::Released(_)) {
             let spare = self.spare.entry(link.peer).or_default();
             spare.retain(|other| *other != id);
@@ -260,6 +333,7 @@ impl Links {
     }
 
     pub fn ended(&mut self, handle: Handle) {
+        self.own.remove(handle);
         let id = self.links.iter().find(|(_, link)| link.handle == Some(handle)).map(|(id, _)| *id);
         id.into_iter().for_each(|id| self.lose(id));
     }
@@ -268,6 +342,7 @@ impl Links {
         if let Some(link) = self.links.get_mut(&id) {
             link.is_lost = true;
             link.handle = None;
+            self.doubted.extend(matches!(link.usage, Usage::Shared(_)).then_some(link.peer));
             self.news.extend(link.owners.keys());
         }
     }
@@ -298,6 +373,9 @@ impl Links {
         if let Some(link) = self.links.get_mut(&id).filter(|link| !link.unsent.is_empty())
             && let Some(handle) = link.handle
         {
+            if link.is_own {
+                return self.own.send(handle, &mut link.unsent);
+            }
             below.session_mut(handle).into_iter().for_each(|session| session.output.append(&mut link.unsent));
             below.core_mut().clients.mark_pending(handle);
         }

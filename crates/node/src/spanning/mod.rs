@@ -1,43 +1,70 @@
 //! The coordinator of transactions across shards. `docs/development/spanning.md` has the protocol.
 //!
 //! ```text
-//!  forwarding port ─▶ Order ─▶ Job: attempts, waits ─▶ Run: Program + Attempt ─▶ Links ─▶ SPAN at the participants
-//!                                                               └─ Script
-//!  records without a coordinator ─▶ Recovery ──────────────────────────────────▶ Links
+//!  forwarding port ─┬▶ Order ─▶ Job: attempts, waits ─▶ Run: Programs, Scripts ─┬▶ Carrier: Attempt ─▶ Links ─▶ SPAN
+//!                   └▶ Pipeline ─▶ Batches ─────────────────────────────────────┘                        ▲
+//!  records without a coordinator ─▶ Recovery ────────────────────────────────────────────────────────────┘
 //! ```
 //!
 //! Each node of a cluster has this part, because a participant needs the links for its recoveries.
 
+mod batches;
+mod carrier;
+mod finding;
+mod guesses;
 mod job;
 mod links;
+mod observers;
+mod own_links;
+mod prefixes;
 mod program;
 mod recoveries;
+mod replica_wait;
 mod run;
 mod script;
+mod shipment;
+mod slow_log;
 mod watches;
 
 use crate::base::{Base, Below};
-use crate::cluster::{Forwarding, Order, SpanInput};
+use crate::cluster::{Forwarding, Order, OrderKind, Origin, SpanInput};
+use crate::host::Action;
 use crate::scripts::killed_error;
+use batches::Batches;
 use job::Job;
 use links::{Links, Owner};
+use own_links::OwnLinks;
+use prefixes::Prefixes;
+use program::Program;
 use recoveries::Recoveries;
 use script::Interpreters;
 use shoal_cluster::ClusterView;
-use shoal_protocol::{Command, ErrorReply, Request};
+use shoal_protocol::command::Properties;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, ErrorReply, Request, SlotRanges, keys};
 use shoal_server_core::info::Lines;
 use shoal_server_core::{ClientCore, Handle, Identity};
-use shoal_spanning::{Failure, Peer, SlotCommand, SpanId};
-use shoal_state_machine::Monotonic;
+use shoal_spanning::{Answer, Failure, Message, Peer, SlotCommand, SpanId, Verb};
+use shoal_state_machine::{Monotonic, Now};
 use std::collections::{BTreeMap, BTreeSet};
 use watches::Watches;
+
+/// The time between two messages to the nodes at which commands wait for data.
+const PROBE_MS: u64 = 1000;
+
+const UNKNOWN: ErrorReply = ErrorReply::new(
+    "ERR The outcome is unknown, because a node failed during the commit. All changes or none were applied",
+);
+const REPLIES_LOST: ErrorReply =
+    ErrorReply::new("ERR The transaction was applied, but a node failed before it sent its replies");
 
 /// The node, as the coordinator needs it.
 pub(crate) trait Surroundings {
     fn below(&mut self) -> Below<'_>;
     fn forwarding(&mut self) -> Option<(&mut Forwarding, Below<'_>)>;
     /// Runs a command without keys for the client of an order. Returns its reply.
-    fn run_here(&mut self, order: &Order, command: &'static Command, step: &SlotCommand) -> Vec<u8>;
+    fn run_here(&mut self, order: &Order, now: Now, command: &'static Command, step: &SlotCommand)
+    -> Vec<u8>;
 }
 
 /// The parts that all jobs use.
@@ -45,81 +72,143 @@ struct Tools {
     links: Links,
     interpreters: Interpreters,
     watches: Watches,
+    prefixes: Prefixes,
     last_id: SpanId,
 }
 
-/// A client has at most one job. It ends with its client, or as soon as its commit allows.
+/// A client has at most one order. It ends with its client, or as soon as its commit allows.
 pub(crate) struct Spanning {
     jobs: BTreeMap<u64, Job>,
     last_job: u64,
     timers: BTreeSet<(Monotonic, u64)>,
+    /// The jobs that run scripts, each with the slots that its first one has declared.
+    scripts: BTreeMap<u64, SlotRanges>,
+    /// The orders of other nodes, and the jobs that must stop waiting.
+    orders: Vec<Order>,
+    prompted: BTreeSet<u64>,
+    batches: Batches,
     recoveries: Recoveries,
     tools: Tools,
+    probed_at: Monotonic,
+    /// The version of the view at the last look at the waiting jobs.
+    followed_view: u64,
+    leads_since: Monotonic,
+}
+
+impl Tools {
+    fn new_id(&mut self) -> SpanId {
+        self.last_id.number += 1;
+        self.last_id
+    }
 }
 
 impl Spanning {
     /// `process` must be a random number.
-    pub fn new(process: u64) -> Self {
+    pub fn new(now: Monotonic, process: u64) -> Self {
         let tools = Tools {
             links: Links::default(),
             interpreters: Interpreters::default(),
             watches: Watches::default(),
+            prefixes: Prefixes::default(),
             last_id: SpanId { process, number: 0 },
         };
         Self {
             jobs: BTreeMap::new(),
             last_job: 0,
             timers: BTreeSet::new(),
+            scripts: BTreeMap::new(),
+            orders: Vec::new(),
+            prompted: BTreeSet::new(),
+            batches: Batches::default(),
             recoveries: Recoveries::default(),
             tools,
+            probed_at: now,
+            followed_view: 0,
+            leads_since: now,
         }
     }
 
     #[inline]
     pub fn has_work(&self) -> bool {
-        self.tools.links.has_news()
+        self.tools.links.has_news() || !self.orders.is_empty() || !self.prompted.is_empty()
     }
 
     #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
-        self.timers.first().map(|&(at, _)| at)
+        self.timers.first().map(|&(at, _)| at).into_iter().chain(self.batches.wake_at()).min()
+    }
+
+    /// The start of this process, or the last time at which it was a replica.
+    pub fn leads_since(&self) -> Monotonic {
+        self.leads_since
+    }
+
+    /// Takes the script of another node.
+    pub fn add_order(&mut self, order: Order) {
+        self.orders.push(order);
+    }
+
+    #[inline]
+    pub fn own_links(&mut self) -> &mut OwnLinks {
+        self.tools.links.own()
+    }
+
+    /// See [`Links::take_own_output`].
+    #[inline]
+    pub fn take_own_output(&mut self, core: &mut ClientCore, handle: Handle) -> bool {
+        self.tools.links.take_own_output(core, handle)
     }
 
     /// Begins new jobs, and continues those with replies or a timeout.
     pub fn work(&mut self, node: &mut dyn Surroundings) {
         let mut due = self.tools.links.take_news();
-        let inputs = node.forwarding().map(|(forwarding, below)| forwarding.take_span_inputs(below.core()));
-        for input in inputs.into_iter().flatten() {
+        let inputs = node.forwarding().map(|(forwarding, mut below)| forwarding.take_span_inputs(&mut below));
+        let orders =
+            std::mem::take(&mut self.orders).into_iter().map(|order| SpanInput::Order(Box::new(order)));
+        for input in orders.chain(inputs.into_iter().flatten()) {
             due.extend(self.take_input(&mut node.below(), input).map(Owner::Job));
         }
         let now = node.below().now.monotonic;
         due.extend(self.timers.iter().take_while(|&&(at, _)| at <= now).map(|&(_, job)| Owner::Job(job)));
+        due.extend(self.prompted.iter().copied().map(Owner::Job));
         for owner in due {
             match owner {
                 Owner::Job(number) => self.advance(node, number),
+                Owner::Batch(_) => {}
                 Owner::Recovery(id) => self.recoveries.advance(&mut node.below(), &mut self.tools.links, id),
             }
         }
+        self.batches.work(node, &mut self.tools);
     }
 
     /// Ends silent branches, and looks after the records that they leave.
     pub fn tick(&mut self, below: &mut Below<'_>) {
-        if !below.dataset().spans.is_idle() {
-            let now = below.now.monotonic;
-            below.dataset_mut().spans.tick(now);
+        let now = below.now.monotonic;
+        for connection in below.dataset_mut().spans.tick(now) {
+            let (observers, mut audience) = below.observers_with(None);
+            observers.remote_waiters.give_up(&mut audience, Handle(connection));
+        }
+        if below.is_replica() {
+            self.leads_since = now;
         }
         self.recoveries.tick(below, &mut self.tools.links);
         self.tools.links.tick(below);
         self.tools.interpreters.tick();
+        self.review_waits(below);
     }
 
     /// Undoes the scripts, or the functions, that have run for this time. Returns their number.
     pub fn kill_scripts(&mut self, now: Monotonic, threshold_ms: u64, is_function: bool) -> usize {
         let runs = self.jobs.values_mut().filter_map(Job::running);
         let slow = runs.filter(|run| now.ms_since(run.began_at) >= threshold_ms);
-        slow.filter(|run| run.program.script_name().is_some_and(|name| name.is_function() == is_function))
-            .map(|run| run.attempt.abort(Failure::Refused(killed_error(is_function).into())))
-            .count()
+        slow.filter(|run| {
+            run.programs
+                .iter()
+                .find_map(Program::script_name)
+                .is_some_and(|name| name.is_function() == is_function)
+        })
+        .map(|run| run.carrier.attempt.abort(Failure::Refused(killed_error(is_function).into())))
+        .count()
     }
 
     /// The number of clients that wait for data of several slots.
@@ -144,13 +233,63 @@ impl Spanning {
         self.tools.links.ended(handle);
     }
 
+    /// Prompts the waiting jobs that could miss a change.
+    fn review_waits(&mut self, below: &mut Below<'_>) {
+        let view = below.view().cloned();
+        let version = view.as_ref().map_or(0, |view| view.version);
+        let doubted = self.tools.links.take_doubted();
+        let waiting = self.jobs.iter().filter_map(|(number, job)| Some((*number, job.awaited()?)));
+        if std::mem::replace(&mut self.followed_view, version) != version || !doubted.is_empty() {
+            let outdated =
+                waiting.clone().filter(|(_, observers)| observers.is_outdated(view.as_deref(), &doubted));
+            self.prompted.extend(outdated.map(|(number, _)| number));
+        }
+        if below.now.monotonic.ms_since(self.probed_at) >= PROBE_MS {
+            self.probed_at = below.now.monotonic;
+            for peer in BTreeSet::from_iter(waiting.flat_map(|(_, observers)| observers.peers())) {
+                let message = Message { id: self.tools.new_id(), verb: Verb::Alive };
+                self.tools.links.probe(below, peer, &message);
+            }
+        }
+    }
+
+    /// A script joins a job whose first one has declared one of its slots. It would have to wait for that job anyway.
+    fn take_order(&mut self, below: &Below<'_>, order: Order) -> u64 {
+        let slots = slots_of_script(&order).filter(|_| finding::missing_scripts(below, &order).is_empty());
+        let site = slots.as_ref().and_then(|_| shipment::better_site(below, &order));
+        let slots = slots.filter(|_| site.is_none());
+        let leader =
+            slots.as_ref().and_then(|slots| self.scripts.iter().find(|(_, others)| others.intersects(slots)));
+        if let Some((number, job)) =
+            leader.and_then(|(number, _)| Some((*number, self.jobs.get_mut(number)?)))
+        {
+            job.add_follower(order);
+            return number;
+        }
+        self.last_job += 1;
+        self.scripts.extend(slots.map(|slots| (self.last_job, slots)));
+        self.jobs.insert(self.last_job, Job::new(below.now.monotonic, self.last_job, order, site));
+        self.last_job
+    }
+
     /// Returns the job that must continue.
     fn take_input(&mut self, below: &mut Below<'_>, input: SpanInput) -> Option<u64> {
         match input {
-            SpanInput::Order(order) => {
-                self.last_job += 1;
-                self.jobs.insert(self.last_job, Job::new(below.now.monotonic, self.last_job, *order));
-                Some(self.last_job)
+            SpanInput::Order(order) => Some(self.take_order(below, *order)),
+            SpanInput::Pipeline(pipeline) => {
+                self.batches.add(pipeline);
+                None
+            }
+            SpanInput::Published(job) => self.prompted.insert(job).then_some(job),
+            SpanInput::Left(client) => {
+                let (number, job) = self.jobs.iter().find(|(_, job)| job.is_for(client))?;
+                self.prompted.extend(job.awaited().map(|_| number));
+                Some(*number)
+            }
+            SpanInput::UsersChanged => {
+                self.prompted
+                    .extend(self.jobs.iter().filter_map(|(number, job)| job.awaited().map(|_| number)));
+                None
             }
             SpanInput::Unwatch(client) => {
                 self.tools.watches.end(below, &mut self.tools.links, client);
@@ -164,23 +303,30 @@ impl Spanning {
     }
 
     fn advance(&mut self, node: &mut dyn Surroundings, number: u64) {
+        let is_prompted = self.prompted.remove(&number);
         let Some(job) = self.jobs.get_mut(&number) else { return };
         self.timers.remove(&(job.wake_at(), number));
-        if job.advance(node, &mut self.tools) {
-            self.timers.insert((job.wake_at(), number));
+        if job.advance(node, &mut self.tools, is_prompted) {
+            self.timers.extend((job.wake_at() != job::NEVER).then_some((job.wake_at(), number)));
         } else {
             self.jobs.remove(&number);
+            self.scripts.remove(&number);
         }
     }
 }
 
-pub(crate) fn info(base: &Base, lines: &mut Lines) {
+pub(crate) fn info(now: Monotonic, base: &Base, spanning: Option<&Spanning>, lines: &mut Lines) {
     let spans = &base.dataset().spans;
     lines.field("span_commits", base.stats().span_commits);
+    lines.field("span_pipelines", base.stats().span_pipelines);
     lines.field("span_retries", base.stats().span_retries);
     lines.field("span_locked_slots", spans.locked().len());
     lines.field("span_prepared", spans.ledger().prepared().count());
     lines.field("span_decisions", spans.ledger().decided().count());
+    if let Some((prefix, commits)) = spanning.and_then(|spanning| spanning.tools.prefixes.best(now)) {
+        lines.field("span_prefix", prefix.escape_ascii().to_string().as_str());
+        lines.field("span_prefix_commits", commits);
+    }
 }
 
 /// Finds the command of a step. Plans and effects use the usual names, also if `rename-command` hides them from clients.
@@ -198,12 +344,43 @@ fn owner_of(view: Option<&ClusterView>, slot: u16) -> Option<Peer> {
     Some(Peer(*view.node(view.owners.get(slot)?)?.id.as_bytes()))
 }
 
-/// The first slot of each primary, in their order.
-fn first_slots(view: Option<&ClusterView>) -> Vec<u16> {
+fn myself(base: &Base) -> Option<Peer> {
+    Some(Peer(*base.view()?.my_facts()?.id.as_bytes()))
+}
+
+/// The last slot of each primary, in their order. Tools move the first slots of a node away first.
+fn shard_slots(view: Option<&ClusterView>) -> Vec<u16> {
     let mut slots: Vec<u16> =
-        view.iter().flat_map(|view| &view.nodes).filter_map(|node| node.slots.iter().next()).collect();
+        view.iter().flat_map(|view| &view.nodes).filter_map(|node| node.slots.iter().last()).collect();
     slots.sort_unstable();
     slots
+}
+
+/// The slots that an order declares, if it is one script.
+fn slots_of_script(order: &Order) -> Option<SlotRanges> {
+    let [(command, words)] = order.requests.as_slice() else { return None };
+    (order.kind == OrderKind::Command && command.has(Properties::SCRIPT)).then(|| {
+        let mut slots = SlotRanges::default();
+        keys::for_each(command, &words.request(), |key| slots.insert(key_slot(key)));
+        slots
+    })
+}
+
+/// Gives an order its reply. `read_keys` are those that a client with a cache has read.
+fn answer(node: &mut dyn Surroundings, order: &Order, reply: &[u8], read_keys: &[Vec<u8>]) {
+    if let Origin::Client(_) = order.origin {
+        return node
+            .forwarding()
+            .into_iter()
+            .for_each(|(forwarding, mut below)| forwarding.end_order(&mut below, order, reply, read_keys));
+    }
+    let mut below = node.below();
+    if let Some(session) = below.session_mut(order.client).filter(|session| session.id == order.client_id) {
+        session.is_blocked = false;
+        Answer::Replies(vec![reply.to_vec()]).write(&mut session.reply());
+        below.core_mut().clients.mark_pending(order.client);
+        below.ask(Action::Resume(order.client));
+    }
 }
 
 pub(crate) fn error_reply(error: &ErrorReply) -> Vec<u8> {

@@ -3,16 +3,17 @@
 //! Commands that do not need the replies of earlier ones go to the participants in the same round. Those without keys run on this
 //! node after the commit, so an attempt that fails leaves no trace.
 
+use super::guesses::Guesses;
 use super::script::{Interpreters, Script, Turned};
-use super::{Surroundings, error_reply, find_command, first_slots};
+use super::{Surroundings, error_reply, find_command, owner_of, shard_slots};
 use crate::base::{Base, Below};
-use crate::cluster::{Order, OrderKind, selected_by};
+use crate::cluster::{Order, OrderKind, all_keep_order, selected_by};
 use crate::dataset::{Conditions, run_privately};
 use crate::scripts::ScriptName;
 use shoal_protocol::command::Properties;
 use shoal_protocol::encoded::array_reply;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, ErrorReply, SlotRanges, keys};
+use shoal_protocol::{Command, CommandId, ErrorReply, SlotRanges, keys};
 use shoal_server_core::Session;
 use shoal_spanning::plans::{self, Next, Plan, Scratch, Scratched, Wait};
 use shoal_spanning::{Call, SlotCommand, Words};
@@ -28,6 +29,8 @@ pub(super) enum Want {
     Locks,
     /// A script needs all slots.
     AllSlots,
+    /// A script has continued with a wrong reply, and needs another attempt.
+    Repetition,
     /// A script lets other clients run.
     Pause,
 }
@@ -48,6 +51,9 @@ pub(super) struct Program {
     open: Vec<(usize, usize)>,
     script: Option<Box<Script>>,
     client: Client,
+    kind: OrderKind,
+    moved_bytes: u64,
+    is_misled: bool,
     pub results: Results,
 }
 
@@ -55,8 +61,11 @@ pub(super) struct Program {
 pub(super) struct Client {
     /// A copy, for the checks of rights.
     pub session: Box<Session>,
-    /// The beginning of the attempt. A key that a participant has shown must not expire on this node afterwards.
+    /// The time for all its commands, on all nodes.
     pub now: Now,
+    /// An earlier attempt has found one of the nodes without memory. So scripts see a full server.
+    pub is_full: bool,
+    pub guesses: Guesses,
 }
 
 /// The things that commands and scripts leave for the end.
@@ -78,14 +87,15 @@ impl Program {
     pub fn new(
         below: &mut Below<'_>,
         order: &Order,
-        mut session: Box<Session>,
+        mut client: Client,
     ) -> Result<(Self, SlotRanges), ErrorReply> {
+        let session = &mut client.session;
         let mut slots = SlotRanges::default();
         let mut results = Results::default();
         let mut items = Vec::new();
         for (command, words) in &order.requests {
             let request = words.request();
-            below.base.core_mut().check_rights(below.now, &session, command, &request)?;
+            below.base.core_mut().check_rights(below.now, session, command, &request)?;
             let step = SlotCommand {
                 is_resp3: session.is_resp3,
                 ..SlotCommand::of(session.database, words.clone())
@@ -102,16 +112,57 @@ impl Program {
                 Item::Here(command, step)
             });
         }
-        let client = Client { session, now: below.now };
-        Ok((Self { items, next: 0, open: Vec::new(), script: None, client, results }, slots))
+        let kind = order.kind;
+        let program = Self {
+            items,
+            next: 0,
+            open: Vec::new(),
+            script: None,
+            client,
+            kind,
+            moved_bytes: 0,
+            is_misled: false,
+            results,
+        };
+        Ok((program, slots))
     }
 
     /// The wait of a blocking command outside of a transaction.
-    pub fn wait(&self, order: &Order) -> Option<Wait> {
+    pub fn wait(&self) -> Option<Wait> {
         match self.items.as_slice() {
-            [Item::Data(plan)] if order.kind == OrderKind::Command => plan.wait(),
+            [Item::Data(plan)] if self.kind == OrderKind::Command => plan.wait(),
             _ => None,
         }
+    }
+
+    /// Whether it only reads, and names all its slots. It must precede [`Program::advance`].
+    pub fn only_reads(&self) -> bool {
+        self.items.iter().all(|item| matches!(item, Item::Data(plan) if plan.only_reads()))
+    }
+
+    /// Whether a client could notice that its shards have different times. It must precede [`Program::advance`].
+    pub fn stops_time(&self) -> bool {
+        !matches!(self.items.as_slice(), [Item::Data(plan)] if !plan.sets_expiries())
+    }
+
+    pub fn set_time(&mut self, now: Now) {
+        self.client.now = now;
+    }
+
+    /// Whether the commit will publish.
+    pub fn has_messages(&self) -> bool {
+        let is_message =
+            |item: &Item| matches!(item, Item::Here(command, _) if command.id == CommandId::Publish);
+        !self.results.messages.is_empty() || self.items.iter().any(is_message)
+    }
+
+    /// See [`Plan::moved_bytes`].
+    pub fn moved_bytes(&self) -> u64 {
+        self.moved_bytes.max(self.script.as_ref().map_or(0, |script| script.moved_bytes()))
+    }
+
+    pub fn wrong_guesses(&self) -> &[CommandId] {
+        self.client.guesses.wrong()
     }
 
     pub fn is_one_script(&self) -> bool {
@@ -124,7 +175,8 @@ impl Program {
     }
 
     /// Takes the replies to the last calls.
-    pub fn feed(&mut self, below: &mut Below<'_>, replies: Vec<Vec<u8>>) {
+    pub fn feed(&mut self, below: &mut Below<'_>, mut replies: Vec<Vec<u8>>) {
+        self.is_misled |= !self.client.guesses.check(&mut replies);
         if let Some(script) = &mut self.script {
             return script.feed(replies);
         }
@@ -151,6 +203,9 @@ impl Program {
         order: &Order,
         locked: Option<&SlotRanges>,
     ) -> Want {
+        if self.is_misled {
+            return Want::Repetition;
+        }
         let mut batch = Vec::new();
         while let Some(item) = self.items.get(self.next) {
             if let Item::Script(..) = item {
@@ -163,6 +218,10 @@ impl Program {
                 };
                 if let Some(want) = self.run_script(node, interpreters, order, locked) {
                     return want;
+                }
+                if self.client.guesses.has_unchecked() {
+                    self.next += 1;
+                    return Want::Calls { calls: self.client.guesses.before(Vec::new()), is_last: false };
                 }
             } else if let Some((calls, is_last)) = self.follow_plan(&mut node.below(), self.next) {
                 self.open.push((self.next, calls.len()));
@@ -182,11 +241,11 @@ impl Program {
         let mut replies = Vec::new();
         for (index, item) in std::mem::take(&mut self.items).into_iter().enumerate() {
             while let Some((_, message)) = messages.next_if(|(place, _)| *place == index) {
-                node.run_here(order, shoal_protocol::CommandId::Publish.row(), &message);
+                node.run_here(order, self.client.now, CommandId::Publish.row(), &message);
             }
             replies.push(match item {
                 Item::Done(reply) => reply,
-                Item::Here(command, step) => node.run_here(order, command, &step),
+                Item::Here(command, step) => node.run_here(order, self.client.now, command, &step),
                 // Their replies were lost.
                 Item::Data(_) | Item::Script(..) => Vec::new(),
             });
@@ -209,6 +268,7 @@ impl Program {
         let Item::Data(plan) = &mut self.items[index] else { return None };
         let next = next_of(below, &self.client, plan);
         self.results.retry = plan.take_retry();
+        self.moved_bytes = self.moved_bytes.max(plan.moved_bytes());
         match next {
             Next::Calls { calls, is_last } => Some((calls, is_last)),
             Next::Reply(reply) => {
@@ -230,7 +290,9 @@ impl Program {
         let script = match self.script.take() {
             Some(script) => Ok(script),
             None if interpreters.are_taken() => return Some(Want::Pause),
-            None => Script::begin(&mut node.below(), interpreters, command, step, self.next),
+            None => {
+                Script::begin(&mut node.below(), interpreters, command, step, self.next, self.client.is_full)
+            }
         };
         let turned = script
             .map(|script| script.run(node, interpreters, order, &mut self.client, locked, &mut self.results));
@@ -248,8 +310,14 @@ impl Program {
 
 pub(super) fn next_of(below: &mut Below<'_>, client: &Client, plan: &mut Plan) -> Next {
     let view = below.view().cloned();
+    let large_bytes = all_keep_order(below).then(|| below.config().reply_slice_size_bytes);
     let mut scratch = EmptyKeys { now: client.now, base: below.base, session: &client.session, keys: None };
-    plan.next(&mut plans::Surroundings { shards: &|| first_slots(view.as_deref()), scratch: &mut scratch })
+    plan.next(&mut plans::Surroundings {
+        shards: &|| shard_slots(view.as_deref()),
+        scratch: &mut scratch,
+        owners: &|slot| owner_of(view.as_deref(), slot),
+        large_bytes,
+    })
 }
 
 struct EmptyKeys<'a> {

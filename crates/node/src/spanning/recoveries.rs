@@ -1,7 +1,7 @@
 //! Carries the messages that end the records of this primary whose coordinator is silent.
 
 use super::links::{LinkId, Links, Owner};
-use super::owner_of;
+use super::{myself, owner_of};
 use crate::base::Below;
 use shoal_spanning::{Answer, Peer, Recovery, SpanId, Target};
 use shoal_state_machine::Monotonic;
@@ -64,9 +64,8 @@ impl Recoveries {
 }
 
 fn peer_of(below: &Below<'_>, target: Target) -> Option<Peer> {
-    let view = below.view()?;
     match target {
-        Target::OwnerOf(slot) => owner_of(Some(view), slot),
-        Target::Myself => Some(Peer(*view.my_facts()?.id.as_bytes())),
+        Target::OwnerOf(slot) => owner_of(below.view().map(AsRef::as_ref), slot),
+        Target::Myself => myself(below),
     }
 }

@@ -1,37 +1,38 @@
-//! One attempt of a job: connects its [`Program`] and its [`Attempt`] to the links.
+//! One attempt of a job: runs the [`Program`] of each of its orders under the same locks, and commits them together.
 
+use super::carrier::{Carrier, LOCK_WAIT_MS};
 use super::links::{LinkId, Links, Owner};
+use super::prefixes::CommonPrefix;
 use super::program::{Program, Want};
-use super::{Surroundings, Tools, owner_of};
+use super::{Surroundings, Tools};
 use crate::base::Below;
-use crate::cluster::Order;
+use crate::cluster::{Order, all_keep_order};
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{OutputBuffer, SlotRanges};
 use shoal_spanning::plans::Wait;
-use shoal_spanning::{ALIVE_MS, Answer, Attempt, Failure, Message, Peer, Progress, SpanId, Verb};
+use shoal_spanning::{Failure, Message, Peer, Progress, Verb, Wanted};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::WatchCheck;
-use std::collections::BTreeMap;
 
-/// The time for which an attempt keeps its first locks while it waits for further ones.
-const LOCK_WAIT_MS: u64 = 1000;
 /// The time between two slices of a script.
 const PAUSE_US: u64 = 100;
 /// The time after which a script is undone.
-const SCRIPT_MAX_MS: u64 = 60_000;
+pub(super) const SCRIPT_MAX_MS: u64 = 60_000;
 
-const SLOW_SCRIPT: &[u8] =
+pub(super) const SLOW_SCRIPT: &[u8] =
     b"ERR A script that uses several shards has run for more than 60 seconds, and was undone";
-const SLOW_LOCK: &[u8] =
-    b"TRYAGAIN Another transaction keeps a slot of this one. It may wait for a failed node";
 /// The reason for an attempt that ends because a watched key has changed.
 pub(super) const WATCH_BROKEN: &[u8] = b"A watched key has changed";
 
 enum Stage {
-    /// The program has not got its first locks, or waits for replies.
+    /// The programs begin with the first locks, because waiting for these can take long.
+    Locking,
+    /// A program waits for locks or replies.
     Running,
-    /// The program has made its last calls.
+    /// A script lets other clients run.
+    Paused,
+    /// The last program has made its last calls.
     Complete,
     /// These connections have not confirmed their watches yet. `None` is that of the relay.
     Checking(Vec<Option<LinkId>>),
@@ -39,164 +40,200 @@ enum Stage {
 }
 
 pub(super) struct Run {
-    pub attempt: Attempt,
-    pub program: Program,
+    pub carrier: Carrier,
+    /// One for each order.
+    pub programs: Vec<Program>,
     /// The slots that the attempt locks first. A conflict adds others for the next attempt.
     pub slots: SlotRanges,
     pub wait: Option<Wait>,
-    pub links: BTreeMap<Peer, LinkId>,
-    /// The participants that note the next change for a blocking command.
-    pub observers: Vec<Peer>,
+    /// The participants at which a blocking command waits, each with a slot of its keys there.
+    pub observers: Vec<(Peer, u16)>,
+    pub prefix: CommonPrefix,
+    /// See [`Program::stops_time`]. It holds for scripts and transactions.
+    pub stops_time: bool,
     pub began_at: Monotonic,
     /// The time of the next look, unless a reply arrives.
     pub wake_at: Monotonic,
+    /// The index of the running program.
+    current: usize,
     owner: Owner,
     stage: Stage,
-    shares_links: bool,
-    heard_at: Monotonic,
-    alive_at: Monotonic,
 }
 
 impl Run {
-    pub fn begin(
-        node: &mut dyn Surroundings,
-        tools: &mut Tools,
+    /// [`Run::begin`] must follow.
+    pub fn new(
+        now: Monotonic,
         owner: Owner,
-        order: &Order,
-        program: Program,
+        carrier: Carrier,
+        programs: Vec<Program>,
         slots: SlotRanges,
     ) -> Self {
-        let below = node.below();
-        let now = below.now.monotonic;
-        tools.last_id.number += 1;
-        let mut run = Self {
-            attempt: Attempt::new(
-                tools.last_id,
-                &|slot| owner_of(below.view().map(AsRef::as_ref), slot),
-                &slots,
-            ),
-            wait: program.wait(order),
-            program,
+        Self {
+            wait: programs.first().and_then(Program::wait),
+            stops_time: programs.iter().any(Program::stops_time),
+            carrier,
+            programs,
             slots,
-            links: BTreeMap::new(),
             observers: Vec::new(),
+            prefix: CommonPrefix::default(),
             began_at: now,
             wake_at: now,
+            current: 0,
             owner,
-            stage: Stage::Running,
-            shares_links: false,
-            heard_at: now,
-            alive_at: now.plus_ms(ALIVE_MS),
-        };
-        run.advance_program(node, tools, order, false);
-        let has_watches = order.watched_slot.is_some() || tools.watches.of(order.client).is_some();
-        if matches!(run.stage, Stage::Complete) && !has_watches && run.wait.is_none() {
-            run.stage = Stage::Committing;
-            run.attempt.commit();
-        }
-        run
-    }
-
-    /// Spans that share their connections cost less, but none of them may wait for a lock. It must precede [`Run::advance`].
-    pub fn choose_links(&mut self, are_shared: bool) {
-        self.shares_links = are_shared;
-        self.attempt.choose_locks(!are_shared);
-    }
-
-    /// Gives up the connections at the end of the attempt.
-    pub fn end_links(&mut self, below: &mut Below<'_>, links: &mut Links) {
-        for link in std::mem::take(&mut self.links).into_values() {
-            match (self.shares_links, self.attempt.leaves_branches()) {
-                (true, leaves_branches) => {
-                    if leaves_branches {
-                        links.send(below, link, self.owner, &Message { id: self.id(), verb: Verb::Leave });
-                    }
-                    links.leave(link, self.owner);
-                }
-                (false, true) => links.close(below, link),
-                (false, false) => links.release(below.now.monotonic, link),
-            }
+            stage: Stage::Locking,
         }
     }
 
-    /// Returns the result at the end. `limit_ms` is the time for which a participant can be silent.
+    /// With `waits`, the first locks wait until their slots are free.
+    pub fn begin(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, orders: &[Order], waits: bool) {
+        let has_watches = orders
+            .iter()
+            .any(|order| order.watched_slot.is_some() || tools.watches.of(order.client).is_some());
+        if self.programs.iter().all(Program::only_reads) {
+            self.carrier.attempt.only_read();
+        }
+        if !(waits && self.stops_time) {
+            self.begin_programs(node, tools, orders, false);
+        }
+        if matches!(self.stage, Stage::Complete)
+            && !has_watches
+            && self.wait.is_none()
+            && !self.has_messages()
+        {
+            self.stage = Stage::Committing;
+            self.carrier.attempt.commit();
+        }
+        self.carrier.attempt.choose_locks(waits);
+    }
+
+    /// Returns the result at the end.
     pub fn advance(
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        order: &Order,
-        limit_ms: u64,
+        orders: &[Order],
     ) -> Option<Result<(), Failure>> {
         self.receive(&mut node.below(), tools);
-        self.keep_alive(&mut node.below(), &mut tools.links, limit_ms);
-        self.wake_at = self.alive_at;
+        self.wake_at = self.carrier.wake_at();
         loop {
-            let progress = self.attempt.proceed();
-            self.send(&mut node.below(), &mut tools.links);
-            match (progress, &self.stage) {
+            match (self.carrier.proceed(&mut node.below(), &mut tools.links), &self.stage) {
                 (Progress::Committed, _) => return Some(Ok(())),
                 (Progress::Failed(failure), _) => return Some(Err(failure)),
-                (Progress::Ready, Stage::Running) => {
-                    self.program.feed(&mut node.below(), self.attempt.take_replies());
-                    if !self.advance_program(node, tools, order, true) {
-                        self.wake_at = Monotonic(node.below().now.monotonic.0 + PAUSE_US);
-                        return None;
-                    }
+                (Progress::Ready, Stage::Locking) => self.begin_programs(node, tools, orders, true),
+                (Progress::Ready, Stage::Paused) => {
+                    self.stage = Stage::Running;
+                    self.wake_at = Monotonic(node.below().now.monotonic.0 + PAUSE_US);
+                    return None;
                 }
-                (Progress::Ready, Stage::Complete) => self.check_watches(node, tools, order),
+                (Progress::Ready, Stage::Running) => {
+                    self.feed(&mut node.below());
+                    self.advance_programs(node, tools, orders, true);
+                }
+                (Progress::Ready, Stage::Complete) => self.check_watches(node, tools, &orders[0]),
                 (Progress::Ready, Stage::Checking(open)) if open.is_empty() => {
-                    self.observe(&mut node.below(), &mut tools.links, order);
+                    self.observe(&mut node.below(), &mut tools.links, &orders[0]);
                     self.stage = Stage::Committing;
-                    self.attempt.commit();
+                    self.carrier.attempt.commit();
                 }
                 _ => return None,
             }
         }
     }
 
+    /// Gives the running program the replies so far.
+    pub fn feed(&mut self, below: &mut Below<'_>) {
+        self.programs[self.current].feed(below, self.carrier.attempt.take_replies());
+    }
+
+    /// The index of the order whose script is running. A refusal concerns only that one.
+    pub fn running_script(&self) -> Option<usize> {
+        matches!(self.stage, Stage::Running | Stage::Paused).then_some(self.current)
+    }
+
+    pub fn has_messages(&self) -> bool {
+        self.programs.iter().any(Program::has_messages)
+    }
+
     /// Takes the reply to WATCHED. Returns false if the attempt has not asked for it.
     pub fn take_watch_reply(&mut self, link: Option<LinkId>, reply: &[u8]) -> bool {
         let Stage::Checking(open) = &mut self.stage else { return false };
         open.retain(|other| *other != link);
-        if reply != format!("+{}\r\n", self.attempt.id()).as_bytes() {
-            self.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
+        if reply != format!("+{}\r\n", self.carrier.attempt.id()).as_bytes() {
+            self.carrier.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
         }
         true
     }
 
-    /// Returns false if a script pauses.
-    fn advance_program(
+    fn begin_programs(
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        order: &Order,
+        orders: &[Order],
         is_locked: bool,
-    ) -> bool {
-        let locked = is_locked.then_some(&self.slots);
-        match self.program.advance(node, &mut tools.interpreters, order, locked) {
-            Want::Calls { calls, is_last } => {
-                let below = node.below();
-                self.attempt.call(&|slot| owner_of(below.view().map(AsRef::as_ref), slot), calls, is_last);
-                if is_last {
-                    self.stage = Stage::Complete;
-                }
-            }
-            Want::Locks => {}
-            Want::AllSlots => {
-                self.slots = SlotRanges::all();
-                self.attempt.abort(Failure::Conflict);
-            }
-            Want::Pause => {
-                self.heard_at = node.below().now.monotonic;
-                return false;
-            }
+    ) {
+        let now = node.below().now;
+        self.programs.iter_mut().for_each(|program| program.set_time(now));
+        if self.stops_time && all_keep_order(&node.below()) {
+            self.carrier.stop_time(now);
         }
-        true
+        self.stage = Stage::Running;
+        self.advance_programs(node, tools, orders, is_locked);
     }
 
-    /// Asks for the watches of a transaction. Its locks keep their keys from changing afterwards.
+    fn advance_programs(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        orders: &[Order],
+        is_locked: bool,
+    ) {
+        loop {
+            let has_next = self.current + 1 < self.programs.len();
+            let program = &mut self.programs[self.current];
+            let want = program.advance(
+                node,
+                &mut tools.interpreters,
+                &orders[self.current],
+                is_locked.then_some(&self.slots),
+            );
+            let mut below = node.below();
+            match want {
+                // Only scripts run together, and these end without open calls.
+                Want::Calls { is_last: true, .. } if has_next => {
+                    self.current += 1;
+                    continue;
+                }
+                Want::Calls { calls, is_last } => {
+                    self.carrier.allow_time_for(&mut below, &mut tools.links, program.moved_bytes());
+                    calls.iter().for_each(|call| self.prefix.add(call));
+                    self.carrier.call(&below, calls, is_last);
+                    if is_last {
+                        self.stage = Stage::Complete;
+                    }
+                }
+                Want::Locks => {}
+                Want::AllSlots => {
+                    self.slots = SlotRanges::all();
+                    self.carrier.attempt.abort(Failure::Conflict);
+                }
+                Want::Repetition => self.carrier.attempt.abort(Failure::Conflict),
+                Want::Pause => {
+                    self.carrier.reset_silence(below.now.monotonic);
+                    self.stage = Stage::Paused;
+                }
+            }
+            return;
+        }
+    }
+
+    /// Asks for the watches of a transaction. Its locks keep their keys from changing afterwards. A span with messages also
+    /// keeps its locks until the other nodes have these.
     fn check_watches(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, order: &Order) {
-        let message = Message { id: self.attempt.id(), verb: Verb::Watched };
+        if self.has_messages() && all_keep_order(&node.below()) {
+            self.carrier.attempt.hold();
+        }
+        let message = Message { id: self.carrier.attempt.id(), verb: Verb::Watched };
         let mut open = Vec::new();
         let mut is_broken = false;
         if let Some(watch) = tools.watches.of(order.client).filter(|_| order.is_transaction()) {
@@ -216,37 +253,38 @@ impl Run {
         }
         self.stage = Stage::Checking(open);
         if is_broken {
-            self.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
+            self.carrier.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
         }
     }
 
-    /// Lets the participants note the next change, if a blocking command may have found nothing.
+    /// Lets the command wait at the participants, if it blocks and may have found nothing.
     fn observe(&mut self, below: &mut Below<'_>, links: &mut Links, order: &Order) {
         let Some(wait) = &self.wait else { return };
-        if !self.program.only_reply().map_or(!wait.takes, is_null) {
+        let is_for_streams = matches!(wait.wanted, Wanted::Change | Wanted::Group(_));
+        if !self.programs[0].only_reply().map_or(is_for_streams, is_null) {
             return;
         }
         let database = below.session(order.client).map_or(0, |session| session.database);
-        for (peer, slots) in self.attempt.participants() {
+        let wanted = if all_keep_order(below) { wait.wanted.clone() } else { wait.wanted.for_older_nodes() };
+        for (peer, slots) in self.carrier.attempt.participants() {
             let keys: Vec<Vec<u8>> =
                 wait.keys.iter().filter(|key| slots.contains(key_slot(key))).cloned().collect();
-            self.observers.extend((!keys.is_empty()).then_some(peer));
-            let message =
-                Message { id: self.attempt.id(), verb: Verb::Observe { database, takes: wait.takes, keys } };
-            self.links.get(&peer).into_iter().for_each(|&link| links.send(below, link, self.owner, &message));
+            self.observers.extend(keys.iter().map(|key| (peer, key_slot(key))));
+            let verb = Verb::Observe { database, wanted: wanted.clone(), keys };
+            let message = Message { id: self.carrier.attempt.id(), verb };
+            self.carrier
+                .links
+                .get(&peer)
+                .into_iter()
+                .for_each(|&link| links.send(below, link, self.owner, &message));
         }
     }
 
     fn receive(&mut self, below: &mut Below<'_>, tools: &mut Tools) {
-        for (&peer, &link) in &self.links {
-            while let Some(received) = tools.links.receive(link, self.owner).transpose() {
-                let Ok(reply) = received else {
-                    self.attempt.lose(peer);
-                    break;
-                };
-                self.heard_at = below.now.monotonic;
-                self.attempt.receive(peer, Answer::parse(&reply));
-            }
+        self.carrier.receive(below, &mut tools.links);
+        let now = below.now.monotonic;
+        if now.ms_since(self.began_at) > SCRIPT_MAX_MS + self.carrier.extension_ms() {
+            self.carrier.attempt.abort(Failure::Refused(SLOW_SCRIPT.to_vec()));
         }
         let Stage::Checking(open) = &self.stage else { return };
         for link in open.iter().copied().flatten().collect::<Vec<_>>() {
@@ -254,48 +292,10 @@ impl Run {
                 self.take_watch_reply(Some(link), &received.unwrap_or_default());
             }
         }
-    }
-
-    fn send(&mut self, below: &mut Below<'_>, links: &mut Links) {
-        for (peer, message) in self.attempt.take_messages() {
-            let link = *self.links.entry(peer).or_insert_with(|| {
-                if self.shares_links { links.join(below, peer) } else { links.take(below, peer) }
-            });
-            links.send(below, link, self.owner, &message);
+        if self.carrier.silent_ms(now) > LOCK_WAIT_MS
+            && matches!(&self.stage, Stage::Checking(open) if !open.is_empty())
+        {
+            self.carrier.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
         }
-    }
-
-    /// Tells the participants that the attempt continues, and gives up those that are silent or replaced.
-    fn keep_alive(&mut self, below: &mut Below<'_>, links: &mut Links, limit_ms: u64) {
-        let now = below.now.monotonic;
-        if now < self.alive_at {
-            return;
-        }
-        self.alive_at = now.plus_ms(ALIVE_MS);
-        let alive = Message { id: self.id(), verb: Verb::Alive };
-        self.links.values().for_each(|&link| links.send(below, link, self.owner, &alive));
-        let silent_ms = now.ms_since(self.heard_at);
-        if now.ms_since(self.began_at) > SCRIPT_MAX_MS {
-            self.attempt.abort(Failure::Refused(SLOW_SCRIPT.to_vec()));
-        }
-        if silent_ms > LOCK_WAIT_MS && matches!(&self.stage, Stage::Checking(open) if !open.is_empty()) {
-            self.attempt.abort(Failure::Refused(WATCH_BROKEN.to_vec()));
-        }
-        if silent_ms > LOCK_WAIT_MS && self.attempt.holds_up_others() {
-            self.attempt.abort(Failure::Temporary(SLOW_LOCK.to_vec()));
-        }
-        let view = below.view().map(AsRef::as_ref);
-        let is_lost = |(peer, slots): &(Peer, &SlotRanges)| {
-            silent_ms > limit_ms
-                || silent_ms >= ALIVE_MS / 2
-                    && slots.first().and_then(|slot| owner_of(view, slot)) != Some(*peer)
-        };
-        for peer in self.attempt.participants().filter(is_lost).map(|(peer, _)| peer).collect::<Vec<_>>() {
-            self.attempt.lose(peer);
-        }
-    }
-
-    pub fn id(&self) -> SpanId {
-        self.attempt.id()
     }
 }

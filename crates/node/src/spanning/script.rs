@@ -3,17 +3,20 @@
 use super::program::{Client, Results, Want, next_of};
 use super::{Surroundings, error_reply};
 use crate::base::Below;
-use crate::cluster::{Order, RequestKeys, selected_by};
+use crate::cluster::{Order, RequestKeys, has_one_key, selected_by};
 use crate::dataset::{
     Joining, Libraries, ScriptCache, ScriptFlags, configured_limit, digest_of, log_of_script, parse_digest,
 };
-use crate::scripts::{NOT_IN_SCRIPTS, ScriptName, check_permission, take_key_count, unknown_call};
+use crate::scripts::{
+    NEEDS_MEMORY, NOT_IN_SCRIPTS, ScriptName, check_permission, take_key_count, unknown_call,
+};
 use shoal_protocol::command::Flags;
 use shoal_protocol::encoded::integer_reply;
+use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, SlotRanges, errors};
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
-use shoal_spanning::SlotCommand;
-use shoal_spanning::plans::{Next, Plan, uses_all_keys};
+use shoal_spanning::plans::{Next, Plan, may_write, uses_all_keys};
+use shoal_spanning::{Call, Memory, SlotCommand};
 
 /// The maximum number of scripts that run at a time. Further ones wait.
 const RUNNING_MAX: usize = 64;
@@ -50,10 +53,16 @@ struct State {
     place: usize,
     database: usize,
     is_read_only: bool,
-    /// The script has written, or has the flag `allow-oom`.
-    ignores_memory: bool,
+    /// The effect of a full node on its commands. Without flags, its first write decides.
+    memory: Option<Memory>,
     /// The command for which the script waits.
-    plan: Option<Plan>,
+    open: Option<Open>,
+}
+
+enum Open {
+    /// A command on one key, and its reply.
+    Single(CommandId, Option<Vec<u8>>),
+    Planned(Box<Plan>),
 }
 
 pub(super) enum Turned {
@@ -88,12 +97,13 @@ impl Script {
         command: &Command,
         step: &SlotCommand,
         place: usize,
+        is_full: bool,
     ) -> Result<Box<Self>, ErrorReply> {
         let version = || below.config().reported_redis_version.clone();
         let new = || Compiler { scripts: ScriptCache::new(version()), libraries: Libraries::new(version()) };
         let mut compiler = interpreters.spare.pop().unwrap_or_else(new);
         interpreters.running += 1;
-        match compiler.begin(below, command, step) {
+        match compiler.begin(below, command, step, is_full) {
             Ok((interpreter, name, flags)) => {
                 let is_declared = !flags.contains(ScriptFlags::UNDECLARED);
                 let state = State {
@@ -101,8 +111,8 @@ impl Script {
                     database: step.database,
                     is_read_only: command.flags.contains(Flags::READONLY)
                         || is_declared && flags.contains(ScriptFlags::NO_WRITES),
-                    ignores_memory: flags.contains(ScriptFlags::ALLOW_OOM),
-                    plan: None,
+                    memory: memory_of(flags),
+                    open: None,
                 };
                 Ok(Box::new(Self { compiler, interpreter, name, state }))
             }
@@ -117,10 +127,17 @@ impl Script {
         &self.name
     }
 
-    pub fn feed(&mut self, replies: Vec<Vec<u8>>) {
-        // A script that has paused waits for no replies.
-        if let Some(plan) = self.state.plan.as_mut().filter(|_| !replies.is_empty()) {
-            plan.feed(replies);
+    /// See [`Plan::moved_bytes`].
+    pub fn moved_bytes(&self) -> u64 {
+        if let Some(Open::Planned(plan)) = &self.state.open { plan.moved_bytes() } else { 0 }
+    }
+
+    pub fn feed(&mut self, mut replies: Vec<Vec<u8>>) {
+        match &mut self.state.open {
+            Some(Open::Single(_, reply)) => *reply = replies.pop(),
+            // A script that has paused waits for no replies.
+            Some(Open::Planned(plan)) if !replies.is_empty() => plan.feed(replies),
+            _ => {}
         }
     }
 
@@ -171,6 +188,7 @@ impl Compiler {
         below: &mut Below<'_>,
         command: &Command,
         step: &SlotCommand,
+        is_full: bool,
     ) -> Result<(Box<Interpreter>, ScriptName, ScriptFlags), ErrorReply> {
         let mut arguments = Arguments::new(step.words.request(), 1);
         let (name, flags) = self.compile(below, command, arguments.take()?)?;
@@ -178,6 +196,9 @@ impl Compiler {
         let writes = !flags.contains(ScriptFlags::UNDECLARED) && !flags.contains(ScriptFlags::NO_WRITES);
         if writes && command.flags.contains(Flags::READONLY) {
             return Err(WRITES_IN_READ_ONLY);
+        }
+        if is_full && memory_of(flags) == Some(Memory::Needed) {
+            return Err(NEEDS_MEMORY);
         }
         let words = arguments.rest();
         let invocation = Invocation {
@@ -231,6 +252,16 @@ impl Compiler {
     }
 }
 
+/// The effect of a full node on a script that declares flags.
+fn memory_of(flags: ScriptFlags) -> Option<Memory> {
+    let needs_none = flags.contains(ScriptFlags::ALLOW_OOM) || flags.contains(ScriptFlags::NO_WRITES);
+    (!flags.contains(ScriptFlags::UNDECLARED)).then_some(if needs_none {
+        Memory::Ignored
+    } else {
+        Memory::Needed
+    })
+}
+
 /// Serves a running script.
 struct Serving<'a> {
     node: &'a mut dyn Surroundings,
@@ -244,7 +275,7 @@ struct Serving<'a> {
 }
 
 impl Serving<'_> {
-    /// Returns the reply, or `None` if the command has a plan now.
+    /// Returns the reply, or `None` if the command needs other nodes.
     fn begin_command(&mut self, request: Request<'_>, is_resp3: bool) -> Result<Option<Vec<u8>>, ErrorReply> {
         let Below { base, now, .. } = self.node.below();
         let command =
@@ -263,8 +294,15 @@ impl Serving<'_> {
         };
         let keys = RequestKeys::new(command, request);
         check_permission(base.core_mut(), now, &self.client.session, &keys, self.state.is_read_only, &line)?;
-        let ignores_memory = self.state.ignores_memory;
-        let step = SlotCommand { is_resp3, ignores_memory, ..SlotCommand::of(self.state.database, request) };
+        if self.state.memory.is_none() && command.flags.contains(Flags::WRITE) {
+            let needs_memory = command.flags.contains(Flags::DENYOOM);
+            if needs_memory && self.client.is_full {
+                return Err(errors::OUT_OF_MEMORY);
+            }
+            self.state.memory = Some(if needs_memory { Memory::Usual } else { Memory::Ignored });
+        }
+        let memory = self.state.memory.unwrap_or_default();
+        let step = SlotCommand { is_resp3, memory, ..SlotCommand::of(self.state.database, request) };
         if let Some(database) = selected_by(base.keys(), command, &request) {
             self.state.database = database;
             return Ok(Some(b"+OK\r\n".to_vec()));
@@ -273,44 +311,61 @@ impl Serving<'_> {
             self.results.messages.push((self.state.place, step));
             return Ok(Some(integer_reply(base.core().count_receivers(request.argument(1), false) as i64)));
         }
-        self.state.plan = Plan::new(command, step.clone());
-        let Some(plan) = &self.state.plan else {
-            return Ok(Some(self.node.run_here(self.order, command, &step)));
+        if has_one_key(command, &request) && shoal_store::commands::handler(command.id).is_some() {
+            self.results.keys.extend(self.order.is_tracking.then(|| request.argument(1).to_vec()));
+            let call = Call { slot: key_slot(request.argument(1)), may_write: may_write(command), step };
+            return Ok(self
+                .client
+                .guesses
+                .guess(command.id, call)
+                .map_err(|call| self.ask(command.id, call))
+                .ok());
+        }
+        let Some(plan) = Plan::new(command, step.clone()) else {
+            return Ok(Some(self.node.run_here(self.order, self.client.now, command, &step)));
         };
         self.results.keys.extend(plan.keys().filter(|_| self.order.is_tracking).map(<[u8]>::to_vec));
-        self.state.ignores_memory |= command.flags.contains(Flags::WRITE);
-        Ok(None)
+        self.state.open = Some(Open::Planned(Box::new(plan)));
+        Ok(self.continue_command())
     }
 
-    /// Returns the reply to the command that has a plan, or notes what it needs.
+    fn ask(&mut self, command: CommandId, call: Call) {
+        self.state.open = Some(Open::Single(command, None));
+        self.want = Want::Calls { calls: self.client.guesses.before(vec![call]), is_last: false };
+    }
+
+    /// Returns the reply to the open command, or notes what it needs.
     fn continue_command(&mut self) -> Option<Vec<u8>> {
-        let plan = self.state.plan.as_mut()?;
-        if plan.keys().next().is_none() && *self.locked != SlotRanges::all() {
-            self.want = Want::AllSlots;
-            return None;
-        }
-        match next_of(&mut self.node.below(), self.client, plan) {
-            Next::Calls { calls, .. } => {
-                self.want = Want::Calls { calls, is_last: false };
-                None
+        let reply = match self.state.open.as_mut()? {
+            Open::Single(command, reply) => {
+                reply.take().inspect(|reply| self.client.guesses.learn(*command, reply))?
             }
-            Next::Reply(reply) => {
-                self.state.plan = None;
-                Some(reply)
+            Open::Planned(plan) if plan.keys().next().is_none() && *self.locked != SlotRanges::all() => {
+                self.want = Want::AllSlots;
+                return None;
             }
-        }
+            Open::Planned(plan) => match next_of(&mut self.node.below(), self.client, plan) {
+                Next::Calls { calls, .. } => {
+                    self.want = Want::Calls { calls: self.client.guesses.before(calls), is_last: false };
+                    return None;
+                }
+                Next::Reply(reply) => reply,
+            },
+        };
+        self.state.open = None;
+        Some(reply)
     }
 }
 
 impl Server for Serving<'_> {
     fn call(&mut self, asked: &mut shoal_script::Command) -> Turn {
-        let begun = match self.state.plan {
-            Some(_) => None,
+        let reply = match self.state.open {
+            Some(_) => self.continue_command(),
             None => self
                 .begin_command(asked.request.as_request(), asked.is_resp3)
                 .unwrap_or_else(|error| Some(error_reply(&error))),
         };
-        let Some(reply) = begun.or_else(|| self.continue_command()) else { return Turn::Again };
+        let Some(reply) = reply else { return Turn::Again };
         asked.reply.extend(&reply);
         self.pause()
     }

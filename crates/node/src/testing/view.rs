@@ -43,6 +43,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
             failure_reports: 0,
             takes_slots: true,
             lacks_spans: false,
+            lacks_order: false,
             withholds_slots: false,
             has_named_shard: false,
             keeps_safe_slots: None,

@@ -216,3 +216,11 @@ fn the_outlook_has_the_name_of_the_cluster() {
     assert_eq!(outlook(&layout("aa", "cluster_name:staging\n")), "Cluster: staging\n");
     assert_eq!(outlook(&layout("aa", "cluster_name:\n")), "");
 }
+
+#[test]
+fn a_prefix_that_needs_a_tag_is_named_once() {
+    let layout = with_change("span_prefix:bull:jobs:\n", |_| {});
+    let expected =
+        "note: Many scripts or transactions write to keys with the prefix `bull:jobs:` on several shards.";
+    assert_eq!(texts(&layout), [expected]);
+}

@@ -20,6 +20,12 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
             "Start it again, or check the network. If it is lost permanently, replace its nodes.",
         ),
         Problem::WeakDomain(domain, harm) => (domain.risk(*harm), harm.advice()),
+        Problem::Untagged(prefix) => (
+            format!(
+                "Many scripts or transactions write to keys with the prefix `{prefix}` on several shards"
+            ),
+            "They cost far less if the prefix has a {tag}. The application then uses new keys, so empty its queues first.",
+        ),
         Problem::Promise(primary, weakness) => promise(&primary.address, weakness)?,
         Problem::NoQuorum { group, needed, running } => (
             format!("A failover of {group} needs {needed} Sentinels, and the console reaches {running}"),

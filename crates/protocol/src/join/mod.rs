@@ -63,6 +63,8 @@ pub enum JoinKind {
     Any,
     /// For each place the lowest number, as for SCRIPT EXISTS.
     Every,
+    /// For each place the highest number, as for SCRIPT EXISTS on a forwarding port.
+    Highest,
     /// Names, each with the sum of its numbers, as for PUBSUB NUMSUB.
     Counts,
     /// A success, or else the error of a server that runs a script, as for SCRIPT KILL.
@@ -211,6 +213,7 @@ impl Join {
             }
             JoinKind::Any => self.all().max_by_key(|(_, reply)| !is_null(reply))?.1.to_vec(),
             JoinKind::Every => by_place(&lists()?, i64::min),
+            JoinKind::Highest => by_place(&lists()?, i64::max),
             JoinKind::Counts => by_place(&lists()?, i64::saturating_add),
             JoinKind::Kill => {
                 self.all().min_by_key(|(_, reply)| (is_not_busy(reply), reply.starts_with(b"-")))?.1.to_vec()

@@ -8,7 +8,7 @@
 //! Short replies are written into the tail. Large values are not copied. The buffer keeps a reference to them.
 //!
 //! A gap keeps the place for the rest of a long reply. Nothing behind it is sent until it is filled. It counts as one pending
-//! byte, so it is held and approved like the bytes around it.
+//! byte, so it is held and approved like the bytes around it. A withheld reply stops the output like a gap.
 
 use crate::block_bytes;
 use crate::request::SharedBytes;
@@ -28,12 +28,14 @@ enum Block {
     Owned(Vec<u8>),
     Shared(SharedBytes),
     Gap,
+    /// A reply that must not leave yet.
+    Withheld(Vec<u8>),
 }
 
 impl Block {
     fn bytes(&self) -> &[u8] {
         match self {
-            Self::Owned(bytes) => bytes,
+            Self::Owned(bytes) | Self::Withheld(bytes) => bytes,
             Self::Shared(bytes) => bytes,
             Self::Gap => &[0],
         }
@@ -56,6 +58,7 @@ pub struct OutputBuffer {
     approved: usize,
     /// The number of bytes behind these that must wait. While there are any, only approved bytes can be sent.
     held: usize,
+    /// The number of gaps and withheld replies.
     gaps: usize,
 }
 
@@ -124,7 +127,7 @@ impl OutputBuffer {
     /// The memory that would be free without this buffer. Shared values count in equal parts for all their users.
     pub fn own_bytes(&self) -> usize {
         let own_part = |block: &Block| match block {
-            Block::Owned(bytes) => block_bytes(bytes.capacity()),
+            Block::Owned(bytes) | Block::Withheld(bytes) => block_bytes(bytes.capacity()),
             Block::Shared(bytes) => block_bytes(bytes.capacity()) / Arc::strong_count(bytes),
             Block::Gap => 0,
         };
@@ -146,7 +149,7 @@ impl OutputBuffer {
     #[cfg(test)]
     pub(super) fn requested_bytes(&self) -> usize {
         let capacity = |block: &Block| match block {
-            Block::Owned(bytes) => bytes.capacity(),
+            Block::Owned(bytes) | Block::Withheld(bytes) => bytes.capacity(),
             Block::Shared(bytes) => bytes.capacity(),
             Block::Gap => 0,
         };
@@ -198,6 +201,30 @@ impl OutputBuffer {
 
     pub fn gap_count(&self) -> usize {
         self.gaps
+    }
+
+    /// Keeps the bytes after `mark`, and all later ones, from being sent until [`OutputBuffer::give_withheld`].
+    pub fn withhold(&mut self, mark: OutputPosition) {
+        let reply = self.split_off(mark);
+        self.seal();
+        self.sealed_bytes += reply.len();
+        self.sealed.push_back(Block::Withheld(reply));
+        self.gaps += 1;
+    }
+
+    pub fn has_withheld(&self) -> bool {
+        self.gaps > 0 && self.sealed.iter().any(|block| matches!(block, Block::Withheld(_)))
+    }
+
+    /// Lets the first withheld reply leave.
+    pub fn give_withheld(&mut self) {
+        for block in &mut self.sealed {
+            if let Block::Withheld(reply) = block {
+                *block = Block::Owned(std::mem::take(reply));
+                self.gaps -= 1;
+                return;
+            }
+        }
     }
 
     /// The index of the first gap and the number of pending bytes before it, if that number is below `bytes`.
@@ -376,7 +403,7 @@ impl OutputBuffer {
 
     /// The pending bytes that are not held or behind a gap, as at most `limit` slices for one vectored write.
     pub fn slices(&self, limit: usize) -> Vec<IoSlice<'_>> {
-        let sealed = self.sealed.iter().take_while(|block| !matches!(block, Block::Gap));
+        let sealed = self.sealed.iter().take_while(|block| !matches!(block, Block::Gap | Block::Withheld(_)));
         let blocks = sealed.map(Block::bytes).chain((!self.has_gap()).then_some(self.tail.as_slice()));
         let (mut skip, mut left) = (self.sent, if self.held > 0 { self.approved } else { usize::MAX });
         let mut slices = Vec::new();

@@ -227,7 +227,10 @@ impl ProxyServer {
             Event::Connect { link, address } => self.actions.push(Action::Connect { link, address }),
             Event::Disconnect(link) => self.actions.push(Action::Disconnect(link)),
             // The dialects of the proxy take no handovers.
-            Event::Handover(_) | Event::WatchChecked { .. } | Event::Aside { .. } | Event::AsideEnded(_) => {}
+            Event::Handover(_)
+            | Event::WatchChecked { .. }
+            | Event::Aside { .. }
+            | Event::AsideEnded { .. } => {}
             Event::LinkLost { client, .. } => {
                 // The client learns that it has lost its transaction.
                 if self.clients[client.0 as usize].raw.take().is_some() {

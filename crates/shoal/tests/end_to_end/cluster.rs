@@ -24,6 +24,8 @@ mod healing;
 mod newer_commands;
 #[cfg(feature = "long-tests")]
 mod newer_servers;
+#[cfg(feature = "long-tests")]
+mod one_server;
 mod rejoin;
 #[cfg(feature = "long-tests")]
 mod resharding;

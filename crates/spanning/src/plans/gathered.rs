@@ -1,4 +1,4 @@
-//! Commands that need the whole values of their keys. The coordinator fetches them, runs the usual handler on its
+//! Commands that need the whole values of small keys, or keys that they do not name. The coordinator fetches them, runs the usual handler on its
 //! [`super::Scratch`], and stores the keys that have changed.
 
 use super::{Plan, PlanRun, Planned, Scratch, Stop, check, integer};
@@ -10,11 +10,11 @@ use shoal_protocol::{CommandId, keys};
 use std::collections::BTreeSet;
 
 /// A database and a key.
-type Place = (usize, Vec<u8>);
+pub(super) type Place = (usize, Vec<u8>);
 
 pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
-    let mut wanted = named_places(plan);
+    let mut wanted = BTreeSet::from_iter(named_places(plan));
     let mut known = BTreeSet::new();
     plan_run.surroundings.scratch.clear();
     // Only the patterns of SORT lead to a second round. Each round adds keys, and the patterns name a limited number.
@@ -39,7 +39,8 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     }
 }
 
-fn named_places(plan: &Plan) -> BTreeSet<Place> {
+/// The keys that the command names, in their order.
+pub(super) fn named_places(plan: &Plan) -> Vec<Place> {
     let target = keys::target_databases(plan.command, &plan.step.words.request()).last();
     let target = target.and_then(|index| parse(plan.word(index))).unwrap_or(plan.step.database);
     let databases = [plan.step.database].into_iter().chain(std::iter::repeat(target));
@@ -52,7 +53,8 @@ fn snapshot_of_source(plan: &Plan, scratch: &mut dyn Scratch) -> Vec<Call> {
     stored.map(|key| copy(plan, &(plan.step.database, key.to_vec()), scratch)).collect()
 }
 
-fn questions(plan: &Plan, (database, key): &Place) -> [Call; 2] {
+/// The calls that read the value and the expiry of a key.
+pub(super) fn questions(plan: &Plan, (database, key): &Place) -> [Call; 2] {
     [b"DUMP".as_slice(), b"PEXPIRETIME"]
         .map(|name| Call { step: SlotCommand::new(*database, [name, key]), ..plan.read(&[name, key]) })
 }
@@ -64,7 +66,7 @@ fn copy(plan: &Plan, place: &Place, scratch: &mut dyn Scratch) -> Call {
 }
 
 /// The call that stores the replies to [`questions`].
-fn store(plan: &Plan, (database, key): &Place, dump: &[u8], expiry: &[u8]) -> Call {
+pub(super) fn store(plan: &Plan, (database, key): &Place, dump: &[u8], expiry: &[u8]) -> Call {
     let expiry_ms = integer(expiry).max(0).to_string();
     let mut call = match bulk(dump) {
         Some(payload) => plan.write(&[b"RESTORE", key, expiry_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"]),
@@ -72,4 +74,12 @@ fn store(plan: &Plan, (database, key): &Place, dump: &[u8], expiry: &[u8]) -> Ca
     };
     call.step.database = *database;
     call
+}
+
+/// The call that tells the memory of a key.
+pub(super) fn measure(plan: &Plan, (database, key): &Place) -> Call {
+    Call {
+        step: SlotCommand::new(*database, [b"MEMORY".as_slice(), b"USAGE", key]),
+        ..plan.read(&[b"", key])
+    }
 }

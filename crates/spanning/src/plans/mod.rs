@@ -3,14 +3,16 @@
 //! A plan is an ordinary function that asks for one round of calls after another. [`Plan::next`] runs it from its beginning,
 //! with the replies so far. It stops at the first round that has none.
 
+mod computed;
 mod gathered;
 mod moves;
 mod split;
 mod streams;
+mod transfers;
 mod whole;
 
-use crate::attempt::Call;
-use crate::message::SlotCommand;
+use crate::attempt::{Call, Owners};
+use crate::message::{Memory, SlotCommand, Wanted};
 use crate::words::{Words, parse};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::join::Targets;
@@ -36,9 +38,12 @@ pub struct Scratched {
 
 /// The things that a plan needs beside replies.
 pub struct Surroundings<'a> {
-    /// One slot of each shard, in the order of their first slots.
+    /// One slot of each shard, in their order.
     pub shards: &'a dyn Fn() -> Vec<u16>,
     pub scratch: &'a mut dyn Scratch,
+    pub owners: Owners<'a>,
+    /// The size from which a value stays at its node, and the others travel there. `None` with older nodes.
+    pub large_bytes: Option<u64>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -57,8 +62,9 @@ pub struct Wait {
     pub keys: Vec<Vec<u8>>,
     /// 0 means no timeout.
     pub timeout_ms: u64,
-    /// The command takes one element away, so a change needs to wake only one client.
-    pub takes: bool,
+    pub wanted: Wanted,
+    /// The command can also succeed because time passes, as XREADGROUP with CLAIM does.
+    pub is_timed: bool,
 }
 
 /// A data command that is being carried out.
@@ -74,6 +80,7 @@ pub struct Plan {
     /// The words for the next attempt of a blocking command, if they differ.
     retry: Option<Words>,
     has_waited: bool,
+    moved_bytes: u64,
 }
 
 /// The state of one run of a plan's function.
@@ -82,6 +89,7 @@ struct PlanRun<'a, 's> {
     rounds: std::slice::Iter<'a, Vec<Vec<u8>>>,
     surroundings: &'a mut Surroundings<'s>,
     retry: Option<Words>,
+    moved_bytes: u64,
 }
 
 /// The reason why a plan's function has no reply yet.
@@ -96,6 +104,13 @@ type Planned = Result<Vec<u8>, Stop>;
 /// Whether a command concerns all keys of a database.
 pub fn uses_all_keys(command: &Command) -> bool {
     matches!(command.targets, Targets::Database(_) | Targets::Cursor)
+}
+
+/// Whether a command may leave something for the commit.
+pub fn may_write(command: &Command) -> bool {
+    command.flags.contains(Flags::WRITE)
+        || command.has(Properties::PROPAGATES)
+        || command.has(Properties::SHARD_CHANNELS)
 }
 
 /// Whether a request is SORT with a pattern, which reads keys that it does not name.
@@ -118,12 +133,25 @@ impl Plan {
             reply: None,
             retry: None,
             has_waited: false,
+            moved_bytes: 0,
         })
     }
 
     /// A command that waits already ignores the keys that have got another type meanwhile.
     pub fn after_wait(self, has_waited: bool) -> Self {
         Self { has_waited, ..self }
+    }
+
+    /// Whether the command only reads, and uses only the slots that it names.
+    pub fn only_reads(&self) -> bool {
+        self.command.flags.contains(Flags::READONLY)
+            && !may_write(self.command)
+            && !reads_other_keys(self.command, &self.step.words.request())
+    }
+
+    /// Whether the command gives one expiry to keys of several slots.
+    pub fn sets_expiries(&self) -> bool {
+        self.command.id == CommandId::Msetex
     }
 
     /// The slots that the command names.
@@ -139,9 +167,12 @@ impl Plan {
         if let Some(reply) = self.reply.take() {
             return Next::Reply(reply);
         }
-        let mut plan_run = PlanRun { plan: self, rounds: self.rounds.iter(), surroundings, retry: None };
+        let mut plan_run =
+            PlanRun { plan: self, rounds: self.rounds.iter(), surroundings, retry: None, moved_bytes: 0 };
         let planned = plan_run.follow();
+        let moved_bytes = plan_run.moved_bytes;
         self.retry = plan_run.retry;
+        self.moved_bytes = moved_bytes;
         match planned {
             Ok(reply) => Next::Reply(reply),
             Err(Stop::Next(next)) => next,
@@ -160,6 +191,11 @@ impl Plan {
     /// Whether the reply does not depend on those of the last calls.
     pub fn has_reply(&self) -> bool {
         self.reply.is_some()
+    }
+
+    /// The memory of the values that the next calls handle as a whole. The nodes may be busy with them for long.
+    pub fn moved_bytes(&self) -> u64 {
+        self.moved_bytes
     }
 
     /// The words for the next attempt of a blocking command, if they differ from the present ones.
@@ -181,7 +217,13 @@ impl Plan {
         Some(Wait {
             keys: self.keys().take(key_count).map(<[u8]>::to_vec).collect(),
             timeout_ms: (parse::<f64>(self.word(index))? * unit_ms).ceil() as u64,
-            takes: !matches!(self.command.id, Id::Xread | Id::Xreadgroup),
+            wanted: match self.command.id {
+                Id::Xread => Wanted::Change,
+                Id::Xreadgroup => Wanted::Group(streams::group(self).to_vec()),
+                Id::Bzmpop | Id::Bzpopmin | Id::Bzpopmax => Wanted::SortedSet,
+                _ => Wanted::List,
+            },
+            is_timed: self.command.id == Id::Xreadgroup && streams::option_index(self, b"claim").is_some(),
         })
     }
 
@@ -195,11 +237,7 @@ impl Plan {
 
     /// The same command with other words. Its reply has the client's protocol.
     fn variant(&self, slot: u16, words: Words) -> Call {
-        let may_write = self.command.flags.contains(Flags::WRITE)
-            || self.command.has(Properties::PROPAGATES)
-            || self.command.has(Properties::SHARD_CHANNELS);
-        let SlotCommand { database, is_resp3, ignores_memory, .. } = self.step;
-        Call { slot, may_write, step: SlotCommand { database, is_resp3, ignores_memory, words } }
+        Call { slot, may_write: may_write(self.command), step: SlotCommand { words, ..self.step } }
     }
 
     /// The same command with only the words at these indexes.
@@ -215,7 +253,10 @@ impl Plan {
     /// A command that changes the key in its second word.
     fn write(&self, words: &[&[u8]]) -> Call {
         let mut call = Call { may_write: true, ..self.read(words) };
-        call.step.ignores_memory = self.step.ignores_memory || !self.command.flags.contains(Flags::DENYOOM);
+        call.step.memory = match self.step.memory {
+            Memory::Usual if !self.command.flags.contains(Flags::DENYOOM) => Memory::Ignored,
+            memory => memory,
+        };
         call
     }
 }
@@ -242,7 +283,8 @@ impl<'a> PlanRun<'a, '_> {
             Id::Lmpop | Id::Zmpop => moves::pop_first(self),
             Id::Xread | Id::Xreadgroup => streams::read(self),
             _ if plan.command.flags.contains(Flags::BLOCKING) => moves::pop_first(self),
-            _ => gathered::run(self),
+            Id::Rename | Id::Renamenx | Id::Copy => transfers::run(self),
+            _ => computed::run(self),
         }
     }
 

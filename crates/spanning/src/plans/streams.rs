@@ -34,8 +34,13 @@ pub(super) fn block_index(plan: &Plan) -> Option<usize> {
     option_index(plan, b"block")
 }
 
+/// The group of XREADGROUP.
+pub(super) fn group(plan: &Plan) -> &[u8] {
+    option_index(plan, b"group").map_or(&[][..], |index| plan.word(index))
+}
+
 /// The index of the value of an option. A group or a consumer can have the name of an option.
-fn option_index(plan: &Plan, name: &[u8]) -> Option<usize> {
+pub(super) fn option_index(plan: &Plan, name: &[u8]) -> Option<usize> {
     let mut found = None;
     let mut index = 1;
     while index + 1 < *plan.keys.first()? {
@@ -75,7 +80,7 @@ fn fix_ends(plan_run: &mut PlanRun<'_, '_>) -> Result<(), super::Stop> {
 /// The first key for which XREADGROUP would fail. The command must then read no other stream.
 fn find_wrong_stream(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<usize>, super::Stop> {
     let plan = plan_run.plan;
-    let group = option_index(plan, b"group").map_or(&[][..], |index| plan.word(index));
+    let group = group(plan);
     let question = |key| plan.read(&[b"XPENDING", key, group, b"-", b"+", b"1"]);
     let groups = plan_run.ask(|| plan.keys().map(question).collect())?;
     let mut is_wrong_id = |id: &[u8]| match id {

@@ -7,6 +7,8 @@ use shoal_protocol::{Library, Reply};
 pub struct Access {
     /// This node is a replica. It hides expired keys and deletes them when the primary does.
     pub on_replica: bool,
+    /// Reads hide expired keys, and do not delete them. A transaction may still see them.
+    pub keeps_expired: bool,
     /// The command comes from the primary or from a file.
     pub from_primary: bool,
     /// `CLIENT IMPORT-SOURCE`.
@@ -32,6 +34,11 @@ impl Access {
     /// Whether expired keys and fields are visible, because another server decides when they end.
     pub fn sees_expired(&self) -> bool {
         self.from_primary || self.is_import_source
+    }
+
+    /// Whether a read deletes the expired keys and fields that it finds.
+    pub fn reads_delete(&self) -> bool {
+        !self.on_replica && !self.keeps_expired
     }
 
     /// Whether the pending reply exceeds the limit. The client then receives nothing more.

@@ -115,7 +115,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
         let found = self.keyspace.0.database_mut(database_index).look_up(key)?;
         let database = self.keyspace.database(database_index);
         if database.expiring_len() > 0 && self.is_expired(database.entry(found).expiry_ms()) {
-            if for_write || !self.access.on_replica {
+            if for_write || self.access.reads_delete() {
                 self.delete_expired(database_index, found, key);
             }
             return None;
@@ -126,6 +126,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     #[cold]
     fn delete_expired(&mut self, database_index: usize, found: Found, key: &[u8]) {
         self.remove_from(database_index, found);
+        self.keyspace.0.record_expired(found.slot(), self.now.monotonic);
         self.effects.0.expired += 1;
         if !self.effects.skip_propagation {
             let name = if self.options.lazy_expire { b"UNLINK".as_slice() } else { b"DEL" };
@@ -254,7 +255,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// The key holds another type.
     pub fn find_hash(&mut self, key: &[u8]) -> Result<Option<Found>, ErrorReply> {
         let found = self.find_collection::<Hash>(key)?;
-        let may_expire = !self.access.on_replica && self.database().timed_hashes_len() > 0;
+        let may_expire = self.access.reads_delete() && self.database().timed_hashes_len() > 0;
         Ok(found.filter(|found| !may_expire || self.keeps_hash(*found, key)))
     }
 
@@ -344,6 +345,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
 
     /// Records the removal of expired fields, and deletes the key if the hash is empty. Returns false if the key was deleted.
     fn fields_expired(&mut self, found: Found, key: &[u8], fields: &[Vec<u8>]) -> bool {
+        self.keyspace.0.record_expired(found.slot(), self.now.monotonic);
         self.effects.0.expired_fields += fields.len() as u64;
         if !self.effects.skip_propagation {
             for field in fields {
@@ -641,6 +643,9 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// Deletes a key of any database. The caller decides when its memory is freed, see [`KeyContext::discard`].
     pub fn take_out(&mut self, database_index: usize, key: &[u8], change: Change) -> Option<Entry> {
         let found = self.keyspace.database(database_index).find(key)?;
+        if change.event.is_some_and(|(class, _)| class == EventClass::Expired) {
+            self.keyspace.0.record_expired(found.slot(), self.now.monotonic);
+        }
         self.record_in(database_index, key, change);
         Some(self.take(database_index, found))
     }

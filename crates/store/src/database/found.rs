@@ -37,7 +37,7 @@ impl Found {
     }
 
     #[inline]
-    pub(super) fn slot(self) -> u16 {
+    pub(crate) fn slot(self) -> u16 {
         self.position.label()
     }
 

@@ -2,7 +2,8 @@
 
 use super::own_links::OwnLinks;
 use super::wait::Wait;
-use crate::expected::Recipient;
+use super::written::{Written, server_bit};
+use crate::expected::{Expected, Recipient};
 use crate::links::Lanes;
 use crate::replies::{Answer, ReplyQueue};
 use shoal_protocol::join::{Followup, Join};
@@ -47,8 +48,14 @@ pub struct Client {
     sent: u32,
     /// The [`server_bit`]s of the servers that have got requests since the client last had all replies.
     used_servers: u64,
-    /// The number of the latest request that can change data.
-    last_write: u64,
+    /// The last of these servers, and whether there was another one.
+    last_server: Option<usize>,
+    is_spread: bool,
+    /// The owner has kept one of the open requests, to send it later.
+    has_kept: bool,
+    /// The number of the request after the latest one that can change data.
+    writes_until: u64,
+    written: Written,
 }
 
 impl Client {
@@ -129,6 +136,9 @@ impl Client {
         self.waits_for_replies |= std::mem::replace(&mut self.version, pool_version) != pool_version;
         if self.replies.is_empty() {
             self.used_servers = 0;
+            self.last_server = None;
+            self.is_spread = false;
+            self.has_kept = false;
             self.lane = lanes.choose(self.reply_bytes());
             if self.waits_for_replies {
                 self.waits_for_replies = false;
@@ -160,12 +170,42 @@ impl Client {
 
     /// Records that a request or a part has left for a server.
     #[inline]
-    pub(crate) fn record_sent(&mut self, server: Option<usize>, to: &Recipient, may_write: bool) {
+    pub(crate) fn record_sent(&mut self, server: Option<usize>, expected: &Expected) {
         self.sent += 1;
         self.used_servers |= server.map_or(0, server_bit);
-        if may_write {
-            self.last_write = self.last_write.max(to.number);
+        self.is_spread |=
+            std::mem::replace(&mut self.last_server, server).is_some_and(|last| Some(last) != server);
+        self.record_request(server, expected);
+    }
+
+    /// Records that the owner keeps a request for this server. No later one may pass it.
+    pub(crate) fn record_kept(&mut self, server: Option<usize>, expected: &Expected) {
+        self.has_kept = true;
+        self.record_request(server, expected);
+    }
+
+    #[inline]
+    fn record_request(&mut self, server: Option<usize>, expected: &Expected) {
+        if let Some(to) = expected.to.as_ref().filter(|_| expected.may_write()) {
+            self.writes_until = self.writes_until.max(to.number + 1);
+            server.into_iter().for_each(|server| self.written.record(expected.since, server));
         }
+    }
+
+    /// Whether a request could take effect before an open one, although one of them writes. `server` tells where it goes.
+    #[inline]
+    pub(crate) fn could_overtake(&self, may_write: bool, server: impl FnOnce() -> Option<usize>) -> bool {
+        if self.replies.is_empty() {
+            return false;
+        }
+        self.has_kept
+            || (may_write || self.writes_until > self.replies.first())
+                && self.last_server.is_some()
+                && (self.is_spread || self.last_server != server())
+    }
+
+    pub(crate) fn written(&mut self) -> &mut Written {
+        &mut self.written
     }
 
     /// Records that a server has answered a request, or has lost it.
@@ -179,6 +219,11 @@ impl Client {
         self.sent > 0
     }
 
+    /// Whether the owner may still have a request that it has not sent.
+    pub(crate) fn has_kept(&self) -> bool {
+        self.has_kept && self.owes_replies()
+    }
+
     /// Whether this server may have an open request.
     #[inline]
     pub(crate) fn has_used(&self, server: usize) -> bool {
@@ -187,7 +232,7 @@ impl Client {
 
     /// Whether a request that can change data has left after this one.
     pub(crate) fn has_written_after(&self, to: &Recipient) -> bool {
-        self.last_write > to.number
+        self.writes_until > to.number + 1
     }
 
     pub(crate) fn has_requests_after(&self, to: &Recipient) -> bool {
@@ -227,12 +272,6 @@ impl Client {
     fn reply_bytes(&self) -> usize {
         self.reply_bytes.unwrap_or(FIRST_REPLY_BYTES)
     }
-}
-
-/// Several servers can share a bit.
-#[inline]
-fn server_bit(server: usize) -> u64 {
-    1 << (server % 64)
 }
 
 #[cfg(test)]

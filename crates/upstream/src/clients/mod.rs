@@ -4,10 +4,12 @@ mod client;
 mod own_links;
 mod stream_ends;
 mod wait;
+mod written;
 
 pub use client::{Client, OPEN_REQUESTS, Shape};
 pub(crate) use own_links::{Binding, Fault, Messages};
 pub use wait::FAILOVER_MS;
+pub use written::Unconfirmed;
 
 use crate::expected::Expected;
 use shoal_server_core::{ClientCore, Handle};
@@ -27,6 +29,11 @@ impl Clients {
     /// Whether all earlier requests of a client have their replies, or the client has left.
     pub fn is_next(&self, core: &ClientCore, expected: &Expected) -> bool {
         expected.recipient(core).is_none_or(|to| self[to.client].replies().first() == to.number)
+    }
+
+    /// Whether the owner may still have a request of [`crate::Upstream::keep`].
+    pub fn has_kept(&self, client: Handle) -> bool {
+        self.get(client).is_some_and(Client::has_kept)
     }
 
     /// Whether a client has client-side caching.
@@ -70,7 +77,7 @@ impl Clients {
     }
 
     /// Whether the last request of a client is open, and waits for data.
-    pub(crate) fn waits_for_data(&self, client: Handle) -> bool {
+    pub fn waits_for_data(&self, client: Handle) -> bool {
         self.get(client).is_some_and(|state| state.wait().is_some() && state.owes_replies())
     }
 

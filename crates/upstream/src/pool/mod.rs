@@ -185,7 +185,7 @@ impl Pool {
     }
 
     /// A home whose requests this server gets.
-    pub(crate) fn home_with(&self, server: usize) -> Option<usize> {
+    pub fn home_with(&self, server: usize) -> Option<usize> {
         let Kind::Shards(shards) = &self.kind else { return Some(server) };
         Some(shards.home_in(shards.shard_with(server)?))
     }

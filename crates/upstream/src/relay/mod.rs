@@ -25,12 +25,13 @@ pub use transactions::WatchCheck;
 
 use crate::clients::Shape;
 use crate::dialect::RelayDialect;
-use crate::encoded::encoded_words;
+use crate::encoded::{encoded, encoded_words};
 use crate::event::Event;
 use crate::expected::{Expected, Task};
 use crate::layout::View;
 use crate::link_choice;
 use crate::links::LinkId;
+use crate::retries::{Held, Target};
 use crate::upstream::{Origin, Upstream};
 use pauses::{Attempt, Pauses};
 use sender::Sender;
@@ -374,6 +375,21 @@ impl RelayContext<'_> {
     /// Sends a whole request on this connection.
     pub fn forward(&mut self, call: Call<'_>, link: usize, task: Task) {
         self.parts().sender.forward(call, link, task);
+    }
+
+    /// Sends a request of [`Upstream::keep`]. Its time limit begins now.
+    pub fn send_kept(&mut self, now: Now, expected: Expected, home: usize, request: &Request<'_>) {
+        let Sender { state, retries, core, .. } = self.parts().sender;
+        let expected = Expected { since: now.monotonic, ..expected };
+        match state.reach(home, false) {
+            Ok(server) => {
+                link_choice::send_encoded(state, core, now, server, expected, &encoded(request), false)
+            }
+            Err(error) => {
+                let target = Target { home, is_read: false };
+                retries.delay(state, core, now, Held::new(expected, target, encoded(request), &error));
+            }
+        }
     }
 
     pub fn pass_through_tunnel(

@@ -1,6 +1,7 @@
 //! Errors that mean that a request can succeed later, or on another server.
 
 use crate::layout::Address;
+use crate::stops::STOPPED;
 use shoal_protocol::redirection::Redirection as Named;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ const TEMPORARY: [&[u8]; 6] = [
 impl Redirection {
     /// The meaning of an error reply, or `None` if the client must get it.
     pub fn read(reply: &[u8]) -> Option<Self> {
-        if TEMPORARY.iter().any(|start| reply.starts_with(start)) {
+        if reply == STOPPED || TEMPORARY.iter().any(|start| reply.starts_with(start)) {
             return Some(Self::Later);
         }
         let Named { is_ask, slot, host, port } = Named::parse(reply.strip_prefix(b"-")?)?;

@@ -22,6 +22,7 @@ use crate::pool::Data;
 use crate::replicas::needs_primary;
 use crate::replies::{Answer, Redirection};
 use crate::state::State;
+use crate::stops::STOPPED;
 use crate::{questions, scripts};
 use holds::{Holds, Named};
 use order::{cannot_repeat, may_send_again, precedes};
@@ -102,11 +103,13 @@ impl Retries {
             let due = self.holds.extract(client, |_| is_due);
             self.holds.end_visit(client);
             refuse_all(state, core, late);
-            // The way of the first request of each home. `None` after a request of the home has stayed.
+            // The way of the first request of each home. `None` after a request of the home has stayed. If all
+            // requests must keep their order, they count as one home.
+            let keeps_order = state.settings().dialect.keeps_order;
             let mut ways = BTreeMap::new();
             for mut held in due {
                 let way = way_of(state, &held);
-                let first = ways.entry(held.target.home).or_insert(Some(way));
+                let first = ways.entry((!keeps_order).then_some(held.target.home)).or_insert(Some(way));
                 if *first == Some(way) {
                     self.retry(state, core, now, held, way);
                 } else {
@@ -148,8 +151,10 @@ impl Retries {
         let (home, is_read) = read_again(state, core, to.client, request);
         let home = home.or_else(|| state.pool().home_with(server?));
         let target = home.map(|home| Target { home, is_read });
-        let redirection = Redirection::read(reply)
-            .filter(|_| !expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply)));
+        let redirection = Redirection::read(reply).filter(|_| {
+            reply == STOPPED
+                || !expected.command.is_some_and(|command| scripts::is_own_error(command, home, reply))
+        });
         let Some(redirection) = redirection else {
             return target.is_some_and(|target| self.take_overtaker(state, core, now, exchange, target));
         };
@@ -168,7 +173,7 @@ impl Retries {
         // Later requests take the same way, so that they stay behind the script.
         let needs_probe = expected.command.is_some_and(is_doubtful)
             || (state.link(link).has_probes() && self.holds.awaits_probe(to.client));
-        if !needs_probe || expected.task != Task::Usual {
+        if !needs_probe || reply == STOPPED || expected.task != Task::Usual {
             return self.follow(state, core, now, exchange, redirection, target);
         }
         let expected = Expected { task: Task::Probe, ..*expected };
@@ -516,5 +521,9 @@ fn refuse_all(state: &mut State, core: &mut ClientCore, ended: Vec<Held>) {
 
 /// The error for a client whose request cannot be sent again.
 fn shown(reply: &[u8]) -> &[u8] {
-    if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") { UNSETTLED } else { reply }
+    if reply.starts_with(b"-MOVED ") || reply.starts_with(b"-ASK ") || reply == STOPPED {
+        UNSETTLED
+    } else {
+        reply
+    }
 }

@@ -8,8 +8,11 @@
 //! This node is one of the servers of its own upstream. So its parts of split requests, its transactions and its waiting commands
 //! move with their slots like all others. The ordinary port never forwards, so no request is forwarded twice.
 
+mod confirmations;
 mod feeds;
+mod known_scripts;
 mod peers;
+mod pipelines;
 mod pubsub;
 mod questions;
 mod requests;
@@ -19,14 +22,18 @@ mod surveys;
 mod tests;
 
 pub(crate) use peers::address_of;
+pub(crate) use pipelines::Pipeline;
 pub(crate) use questions::Question;
-pub(crate) use requests::Place;
-pub(crate) use spans::{Order, OrderKind, SpanInput};
+pub(crate) use requests::{Arrival, Place};
+pub(crate) use spans::{Order, OrderKind, Origin, SpanInput, all_keep_order};
 
 use crate::base::{Base, Below};
 use crate::host::Action;
+use confirmations::Confirmations;
 use feeds::Feeds;
+use known_scripts::KnownScripts;
 use peers::Peers;
+use pipelines::Pipelines;
 use shoal_config::Config;
 use shoal_protocol::OutputBuffer;
 use shoal_protocol::request::ProtocolError;
@@ -56,6 +63,13 @@ pub(crate) struct Forwarding {
     spans: Spans,
     feeds: Feeds,
     surveys: Surveys,
+    pipelines: Pipelines,
+    confirmations: Confirmations,
+    known_scripts: KnownScripts,
+    /// The running script or transaction has published a message.
+    has_published: bool,
+    /// Replies wait for the majority of this node's shard.
+    is_holding: bool,
     /// An empty buffer for the reply of a request that runs here while earlier ones are open.
     spare_output: OutputBuffer,
     /// Clients may have got output whose size was not checked yet.
@@ -75,6 +89,11 @@ impl Forwarding {
                 spans: Spans::default(),
                 feeds: Feeds::default(),
                 surveys: Surveys::default(),
+                pipelines: Pipelines::default(),
+                confirmations: Confirmations::default(),
+                known_scripts: KnownScripts::default(),
+                has_published: false,
+                is_holding: false,
                 spare_output: OutputBuffer::new(),
                 has_new_output: false,
                 awake_at: now.monotonic,
@@ -89,29 +108,36 @@ impl Forwarding {
     }
 
     pub fn wake_at(&self) -> Option<Monotonic> {
-        let times = [self.relay.wake_at(&self.upstream), self.feeds.wake_at(), self.surveys.wake_at()];
+        let times = [
+            self.relay.wake_at(&self.upstream),
+            self.feeds.wake_at(),
+            self.surveys.wake_at(),
+            self.confirmations.wake_at(),
+        ];
         times.into_iter().flatten().min()
     }
 
     pub fn has_work(&self, base: &Base) -> bool {
-        self.relay
-            .can_resume(base.core(), &self.upstream, |client| self.upstream.clients().has_enough(client, 2))
+        let is_busy = |client| is_busy(base.core(), &self.upstream, client, self.is_holding);
+        self.relay.can_resume(base.core(), &self.upstream, is_busy)
     }
 
     /// Follows the cluster, sends held requests, and resumes clients.
-    pub fn work(&mut self, below: &mut Below<'_>) {
+    pub fn work(&mut self, below: &mut Below<'_>, is_holding: bool) {
         let now = below.now;
+        self.is_holding = is_holding;
         self.follow_view(below, false);
         self.context(below.core_mut()).work(now);
         self.upstream.send_due(below.core_mut(), now);
         self.feeds.work(below, &mut self.upstream);
         self.surveys.work(below, &mut self.upstream);
         self.settle(below);
+        self.end_confirmations(below);
         let (upstream, mut resumed) = (&self.upstream, Vec::new());
         self.relay.resume(
             below.core_mut(),
             upstream,
-            |_, client| upstream.clients().has_enough(client, 2),
+            |core, client| is_busy(core, upstream, client, is_holding),
             |client| resumed.push(client),
         );
         resumed.into_iter().for_each(|client| below.ask(Action::Resume(client)));
@@ -131,6 +157,8 @@ impl Forwarding {
     }
 
     pub fn link_opened(&mut self, below: &mut Below<'_>, link: LinkId, identity: Identity) -> Option<Handle> {
+        // The node may have restarted without its scripts.
+        self.known_scripts.clear();
         self.upstream.set_greeting(peers::greeting(below.config()));
         self.upstream.open_link(below.base.core_mut(), below.now, link, identity)
     }
@@ -138,6 +166,7 @@ impl Forwarding {
     /// Ends the forwarded commands that wait without the right to do so.
     pub fn users_changed(&mut self, below: &mut Below<'_>) {
         self.upstream.end_forbidden_waits(below.base.core_mut(), below.now);
+        self.spans.add_input(SpanInput::UsersChanged);
         self.settle(below);
     }
 
@@ -161,7 +190,11 @@ impl Forwarding {
         if session.kind == ClientKind::Server {
             self.upstream.link_ended(below.base.core_mut(), below.now, handle);
         } else if session.identity.is_forwarding {
+            if self.upstream.clients().waits_for_data(handle) {
+                self.spans.add_input(SpanInput::Left(handle));
+            }
             self.context(below.core_mut()).forget(handle);
+            self.pipelines.forget(handle);
             self.end_watch(handle);
         }
         self.settle(below);
@@ -229,14 +262,16 @@ impl Forwarding {
             }
             Event::Disconnect(link) => below.ask(Action::DisconnectPeer(link)),
             Event::Handover(handover) => self.take_handover(below.core_mut(), *handover),
-            Event::WatchChecked { client, reply } => self.spans.take_watch_reply(client, reply),
+            Event::WatchChecked { client, reply } => {
+                self.spans.add_input(SpanInput::WatchChecked(client, reply))
+            }
             Event::Aside { link, frame } => {
                 self.feeds.hear(below, link, &frame);
-                self.surveys.hear(below.core_mut(), &mut self.upstream, link, &frame);
+                self.surveys.hear(below, &mut self.upstream, link, &frame);
             }
-            Event::AsideEnded(link) => {
+            Event::AsideEnded { link, was_ready } => {
                 self.feeds.lose(below.now.monotonic, link);
-                self.surveys.lose(below, &mut self.upstream, link);
+                self.surveys.lose(below, &mut self.upstream, link, was_ready);
             }
             Event::ViewInDoubt => self.peers.doubt(),
             Event::Notice(text) => below.notice(&format!("Forwarding: {text}")),
@@ -258,6 +293,13 @@ impl Forwarding {
                 .for_each(|session| session.last_input_at = now.monotonic);
         }
     }
+}
+
+/// Whether [`shoal_upstream::PauseCause::Client`] lasts. The client has many open requests, or a reply that must not leave yet.
+fn is_busy(core: &ClientCore, upstream: &Upstream, client: Handle, is_holding: bool) -> bool {
+    let is_held =
+        |session: &Session| session.output.has_withheld() || is_holding && !session.output.is_approved();
+    upstream.clients().has_enough(client, 2) || core.clients.session(client).is_some_and(is_held)
 }
 
 /// Applies `client-output-buffer-limit` to forwarded replies.

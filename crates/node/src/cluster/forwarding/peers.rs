@@ -117,6 +117,7 @@ pub(super) fn settings(config: &Config) -> Settings {
     Settings {
         dialect: LinkDialect {
             has_lanes: true,
+            keeps_order: true,
             no_server_text: "no node serves the slot of this request",
             owner: "the forwarding node",
             ..LinkDialect::SHOAL

@@ -1,9 +1,12 @@
 //! Channels and patterns are served by the client's own node. Shard channels stay with their slots.
 
-use super::{Forwarding, Place};
+use super::confirmations::Waiter;
+use super::{Forwarding, Place, SpanInput};
 use crate::base::Below;
+use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Command, CommandId};
-use shoal_server_core::Channel;
+use shoal_server_core::{Channel, Handle, ReplyMode, Session};
+use shoal_state_machine::Now;
 use shoal_upstream::{Call, PauseCause, Route, Shape, has_key_events};
 
 /// Whether a request outside of a transaction is one for [`Forwarding::place_pubsub`].
@@ -13,6 +16,67 @@ pub(super) fn is_pubsub(command: &Command, route: Route) -> bool {
 }
 
 impl Forwarding {
+    /// Gives the other nodes a message of a script or transaction.
+    pub fn publish(&mut self, below: &mut Below<'_>, channel: &[u8], message: &[u8]) {
+        self.surveys.publish(below, &mut self.upstream, channel, message);
+        self.has_published = true;
+    }
+
+    /// Must follow each script and transaction. Its reply, from `mark` on, waits until the other nodes have its messages.
+    #[inline]
+    pub fn withhold_behind_own_messages(
+        &mut self,
+        now: Now,
+        client: Handle,
+        session: &mut Session,
+        mark: OutputPosition,
+    ) {
+        if std::mem::take(&mut self.has_published) {
+            self.withhold_behind_messages(now, client, session, mark);
+        }
+    }
+
+    /// Lets a reply wait until the other nodes have all messages so far.
+    pub fn withhold_behind_messages(
+        &mut self,
+        now: Now,
+        client: Handle,
+        session: &mut Session,
+        mark: OutputPosition,
+    ) {
+        let open = self.surveys.open_numbers();
+        if !open.is_empty() && session.reply_mode == ReplyMode::On {
+            session.output.withhold(mark);
+            self.confirmations.add(now.monotonic, Waiter::Reply(client, session.id), *open.end());
+        }
+    }
+
+    /// Returns false if the other nodes have all messages so far. Otherwise [`SpanInput::Published`] follows.
+    pub fn await_messages(&mut self, now: Now, job: u64) -> bool {
+        self.has_published = false;
+        let open = self.surveys.open_numbers();
+        if !open.is_empty() {
+            self.confirmations.add(now.monotonic, Waiter::Job(job), *open.end());
+        }
+        !open.is_empty()
+    }
+
+    /// Continues all that has waited for messages.
+    pub(super) fn end_confirmations(&mut self, below: &mut Below<'_>) {
+        while let Some(waiter) =
+            self.confirmations.take_due(below.now.monotonic, *self.surveys.open_numbers().start())
+        {
+            match waiter {
+                Waiter::Reply(client, id) => {
+                    let session = below.session_mut(client).filter(|session| session.id == id);
+                    session.into_iter().for_each(|session| session.output.give_withheld());
+                    below.core_mut().clients.mark_pending(client);
+                }
+                Waiter::Job(job) => self.spans.add_input(SpanInput::Published(job)),
+            }
+        }
+    }
+
     /// Lets a request run here, or defers it.
     pub(super) fn place_pubsub(
         &mut self,

@@ -1,8 +1,10 @@
 //! What the other nodes are asked for a command whose row has the targets `nodes`. `surveys.rs` carries the questions.
 
 use super::peers::ClusterPeer;
+use super::spans::all_keep_order;
+use crate::base::Base;
 use crate::change_log::encoded;
-use shoal_config::Config;
+use shoal_cluster::messages::Publication;
 use shoal_protocol::encoded::error;
 use shoal_protocol::join::{Join, JoinKind, Joined, PartErrors, Targets, is_not_busy, without_databases};
 use shoal_protocol::{Command, CommandId, Request};
@@ -12,6 +14,8 @@ pub(crate) struct Question {
     name: &'static str,
     kind: JoinKind,
     request: Vec<u8>,
+    /// The message of DELIVER. A node that does not take that request gets it on the bus.
+    pub(super) publication: Option<Publication>,
 }
 
 /// The encoded replies of all nodes.
@@ -30,10 +34,18 @@ impl Answers {
 
 impl Question {
     /// Returns `None` if the reply of this node is enough.
-    pub fn of(config: &Config, command: &Command, request: &Request<'_>) -> Option<Self> {
-        let Targets::Nodes(kind) = command.targets else { return None };
+    pub fn of(base: &Base, command: &Command, request: &Request<'_>) -> Option<Self> {
+        let kind = match command.targets {
+            Targets::Nodes(kind) => kind,
+            // EVALSHA finds a script at any node.
+            _ if command.id == CommandId::ScriptExists => JoinKind::Highest,
+            _ => return None,
+        };
         let words = Vec::from_iter(request.iter());
         let request = match command.id {
+            CommandId::Publish if all_keep_order(base) => {
+                return Some(Self::of_message(request.argument(1), request.argument(2)));
+            }
             CommandId::Publish => encoded(&[&b"PUBSUB"[..], b"CHANNELS", request.argument(1), b"RECEIVERS"]),
             CommandId::PubsubNumpat => encoded(&["PUBSUB", "CHANNELS", "*", "PATTERNS"]),
             CommandId::Info if !is_wanted(&words[1..], "keyspace", true) => return None,
@@ -41,10 +53,20 @@ impl Question {
             CommandId::ClientList if words.iter().any(|word| word.eq_ignore_ascii_case(b"id")) => {
                 return None;
             }
-            CommandId::ConfigSet if config.shares_settings() => return None,
+            CommandId::ConfigSet if base.config().shares_settings() => return None,
             _ => encoded(&words),
         };
-        Some(Self { name: command.name, kind, request })
+        Some(Self { name: command.name, kind, request, publication: None })
+    }
+
+    pub(super) fn of_message(channel: &[u8], message: &[u8]) -> Self {
+        let publication = Some(Publication { channel: channel.into(), message: message.into() });
+        Self {
+            name: "publish",
+            kind: JoinKind::Sum,
+            request: encoded(&[b"DELIVER", channel, message]),
+            publication,
+        }
     }
 
     pub(super) fn request(&self) -> &[u8] {

@@ -1,17 +1,20 @@
 //! The way of a request on the forwarding port: its checks, and the choice between this node and the relay.
 
 use super::Forwarding;
+use super::pipelines::{KeptRequest, REQUEST_MAX_BYTES};
 use super::pubsub::is_pubsub;
-use super::spans::{can_return, has_older_nodes};
+use super::spans::{all_keep_order, can_return, has_older_nodes};
 use crate::base::{Base, Below};
 use crate::change_log::encoded;
 use crate::cluster::RequestKeys;
 use crate::cluster::routing::{Router, has_one_key};
+use crate::dataset::parse_digest;
 use shoal_cluster::command::CLUSTER_DISABLED;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
 use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check_subscriber};
+use shoal_spanning::{SlotCommand, StepKind};
 use shoal_state_machine::Now;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
 
@@ -23,22 +26,30 @@ pub(crate) enum Place {
     Elsewhere(RequestStatus),
 }
 
+/// A request, with what the node knows about it.
+#[derive(Clone, Copy)]
+pub(crate) struct Arrival<'a> {
+    pub client: Handle,
+    pub request: Request<'a>,
+    /// The command, if the caller has found it and checked its arity.
+    pub known: Option<&'static Command>,
+    pub router: &'a Router,
+    /// Replies wait for a majority.
+    pub is_holding: bool,
+    /// The client has written to this node, and a failover could still undo that.
+    pub has_unconfirmed_write: bool,
+}
+
 /// The commands that concern one server run on this node. Those without a route are refused.
 pub(super) fn routes() -> Routes {
     use CommandId as Id;
     let mut routes = Routes::new(true);
     for command in &COMMANDS {
         let route = match command.id {
-            Id::ClusterConfig => Some(Route::Here),
+            Id::ClusterConfig | Id::ScriptExists | Id::Wait | Id::Waitaof => Some(Route::Here),
             _ if is_for_clusters(command) => None,
-            // They need the writes or the replies of one node.
-            Id::Wait
-            | Id::Waitaof
-            | Id::ClientReply
-            | Id::ClientUnblock
-            | Id::Migrate
-            | Id::Restrict
-            | Id::Span => None,
+            // They need the replies of one node, or are for other nodes.
+            Id::ClientReply | Id::ClientUnblock | Id::Migrate | Id::Restrict | Id::Span | Id::Deliver => None,
             // They would show only a part of the data.
             Id::Monitor | Id::Sync | Id::Psync | Id::Replconf => None,
             Id::Pfdebug => Some(Route::Keys),
@@ -52,23 +63,18 @@ pub(super) fn routes() -> Routes {
 }
 
 impl Forwarding {
-    /// Checks a request, and sends it unless it must run here. `is_holding` tells that replies wait for a majority. `known` is the
-    /// command, if the caller has found it and checked its arity.
-    pub fn take_request(
-        &mut self,
-        below: &mut Below<'_>,
-        (router, is_holding): (&Router, bool),
-        client: Handle,
-        (known, request): (Option<&'static Command>, Request<'_>),
-    ) -> Place {
+    /// Checks a request, and sends it unless it must run here.
+    pub fn take_request(&mut self, below: &mut Below<'_>, arrival: Arrival<'_>) -> Place {
+        let client = arrival.client;
         self.has_new_output = true;
-        let place = self.choose_place(below, (router, is_holding), client, (known, request));
+        self.is_holding = arrival.is_holding;
+        let place = self.choose_place(below, arrival);
         self.end_watch(client);
         self.settle(below);
         if self.limit_transaction(below, client) { place } else { Place::Elsewhere(RequestStatus::Blocked) }
     }
 
-    /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in a foreign `slot`.
+    /// Sends the most frequent kind of request with few checks: a client with all rights uses one key in `slot`.
     /// Returns `None` if the request needs [`Forwarding::take_request`].
     #[inline]
     pub fn send_plain(
@@ -78,13 +84,16 @@ impl Forwarding {
         (command, request): (&'static Command, Request<'_>),
         slot: u16,
     ) -> Option<RequestStatus> {
-        below.view().filter(|view| !view.owns(slot) && self.peers.has_followed(view))?;
+        let is_own = below.view().filter(|view| self.peers.has_followed(view))?.owns(slot);
         let route = self.routes.find(command, &request).filter(|route| *route == Route::Keys)?;
         let (now, is_read) = (below.now, command.flags.contains(Flags::READONLY));
-        let mut context = self.context(below.base.core_mut());
-        context.is_clear_for(client).then_some(())?;
+        self.context(below.base.core_mut()).is_clear_for(client).then_some(())?;
         let call = Call { now, client, command: Some(command), is_read, route, request, restriction: &[] };
-        let status = context.run_at(call, slot.into());
+        let status = match self.keep_order(below, &call, Some(slot), is_own) {
+            Some(status) => status,
+            None if is_own => return None,
+            None => self.context(below.base.core_mut()).run_at(call, slot.into()),
+        };
         below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
         self.has_new_output = true;
         self.settle(below);
@@ -160,13 +169,8 @@ impl Forwarding {
         core.close_of(client) != Close::Now
     }
 
-    fn choose_place(
-        &mut self,
-        below: &mut Below<'_>,
-        conditions: (&Router, bool),
-        client: Handle,
-        (known, request): (Option<&'static Command>, Request<'_>),
-    ) -> Place {
+    fn choose_place(&mut self, below: &mut Below<'_>, arrival: Arrival<'_>) -> Place {
+        let Arrival { client, known, request, .. } = arrival;
         let now = below.now;
         let mut context = self.context(below.core_mut());
         context.admit_client(client);
@@ -181,6 +185,9 @@ impl Forwarding {
             Ok(found) => found,
             Err(error) => return Place::Elsewhere(self.refuse(below, client, &request, &error)),
         };
+        if matches!(command.id, CommandId::Wait | CommandId::Waitaof) && !all_keep_order(below) {
+            return Place::Elsewhere(self.refuse(below, client, &request, &unavailable(command)));
+        }
         // After a redirection, the upstream can have two nodes of one shard.
         self.follow_view(below, matches!(route, Route::All(_) | Route::Scan));
         let is_read = command.flags.contains(Flags::READONLY);
@@ -191,6 +198,13 @@ impl Forwarding {
             return Place::Elsewhere(status);
         }
         let is_for_transaction = context.is_for_transaction(&call);
+        let keys = RequestKeys::new(command, request);
+        let has_keys = !is_for_transaction && matches!(route, Route::Keys | Route::Split(_));
+        let slot = below.session(client).filter(|_| has_keys).and_then(|session| keys.slot(below, session));
+        let is_own = slot.is_some_and(|slot| below.view().is_some_and(|view| view.owns(slot)));
+        if let Some(cause) = self.cause_to_wait(below, arrival, &call, is_own) {
+            return Place::Elsewhere(self.context(below.core_mut()).pause(client, cause));
+        }
         let ordered = self.order(below, &call, command);
         let mut context = self.context(below.core_mut());
         let status = if let Some(status) = ordered {
@@ -215,20 +229,93 @@ impl Forwarding {
             }
             return Place::Here(command);
         } else {
-            let keys = RequestKeys::new(command, request);
-            let has_keys = matches!(route, Route::Keys | Route::Split(_));
-            let session = below.session(client).filter(|_| has_keys);
-            let slot = session.and_then(|session| keys.slot(below, session));
-            if slot.is_some_and(|slot| self.is_local(below, conditions, client, &keys, slot)) {
-                return Place::Here(command);
+            match self.keep_order(below, &call, slot, is_own) {
+                Some(status) => status,
+                None if slot.is_some_and(|slot| self.is_local(below, arrival, &keys, slot)) => {
+                    return Place::Here(command);
+                }
+                None => self.send(below, call, slot),
             }
-            self.send(below, call, slot.filter(|_| has_one_key(command, &request)))
         };
         below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
         if command.id == CommandId::ScriptFlush && !is_for_transaction && status != RequestStatus::Deferred {
             self.flush_other_scripts(below, &request);
         }
         Place::Elsewhere(status)
+    }
+
+    /// The reason why a request must wait for the effects of earlier ones at other nodes.
+    fn cause_to_wait(
+        &self,
+        base: &Base,
+        arrival: Arrival<'_>,
+        call: &Call<'_>,
+        is_own: bool,
+    ) -> Option<PauseCause> {
+        let leaves = !is_own
+            && !matches!(call.route, Route::Here | Route::Any)
+            && !base.config().cluster_forwarding_split;
+        let has_withheld = base.session(call.client).is_some_and(|session| session.output.has_withheld());
+        if leaves && (arrival.has_unconfirmed_write || has_withheld) {
+            return Some(PauseCause::Client);
+        }
+        // Such a script can publish, and an earlier message may be on its way.
+        let may_publish = || call.command.is_some_and(|command| can_return(base, command, &call.request));
+        (self.owes_replies(call.client) && may_publish()).then_some(PauseCause::Replies)
+    }
+
+    /// Collects a request for a commit, or lets it wait, if it could overtake an earlier one. `slot` is that of all its keys.
+    #[inline]
+    fn keep_order(
+        &mut self,
+        below: &mut Below<'_>,
+        call: &Call<'_>,
+        slot: Option<u16>,
+        is_own: bool,
+    ) -> Option<RequestStatus> {
+        let Call { client, is_read, .. } = *call;
+        let could_overtake = self.upstream.could_overtake(client, slot.map(usize::from), !is_read);
+        let begins_pipeline = || !is_read && !is_own && self.pipelines.collects(client);
+        if could_overtake || begins_pipeline() {
+            self.collect_or_wait(below, call, slot, could_overtake)
+        } else {
+            None
+        }
+    }
+
+    fn collect_or_wait(
+        &mut self,
+        below: &mut Below<'_>,
+        call: &Call<'_>,
+        slot: Option<u16>,
+        could_overtake: bool,
+    ) -> Option<RequestStatus> {
+        let Call { now, client, request, .. } = *call;
+        if below.config().cluster_forwarding_split && !self.upstream.clients().has_kept(client) {
+            return None;
+        }
+        let is_for_data = |command: &&Command| shoal_store::commands::handler(command.id).is_some();
+        let is_suitable =
+            request.received_bytes() <= REQUEST_MAX_BYTES && !self.upstream.clients().is_tracking(client);
+        match (call.command.filter(is_for_data), slot, below.session(client)) {
+            (Some(command), Some(slot), Some(session)) if is_suitable && self.pipelines.collects(client) => {
+                let step = SlotCommand {
+                    is_resp3: session.is_resp3,
+                    kind: StepKind::Pipelined,
+                    ..SlotCommand::of(session.database, request)
+                };
+                let expected = self.upstream.keep(below.core(), now, client, command, slot.into());
+                self.pipelines.add(client, KeptRequest { expected, slot, command, step });
+                Some(RequestStatus::Done)
+            }
+            _ if could_overtake => {
+                if !has_older_nodes(below) {
+                    self.pipelines.record_wait(client);
+                }
+                Some(self.context(below.core_mut()).pause(client, PauseCause::Replies))
+            }
+            _ => None,
+        }
     }
 
     /// Each node keeps the scripts that it has coordinated, but the relay sends SCRIPT FLUSH only to the owners
@@ -246,12 +333,15 @@ impl Forwarding {
         );
     }
 
-    /// Gives the relay a request outside of a transaction. `slot` is that of its only key.
+    /// Gives the relay a request outside of a transaction. `slot` is that of all its keys.
     fn send(&mut self, base: &mut Base, call: Call<'_>, slot: Option<u16>) -> RequestStatus {
         let is_by_slots = call.route == Route::Scan && !has_older_nodes(base);
         let cursor = is_by_slots.then(|| SlotCursor::parse(call.request.argument(1))).flatten();
+        let may_lack_script = self.may_lack_script(base, &call, slot);
+        let only_slot =
+            slot.filter(|_| call.command.is_some_and(|command| has_one_key(command, &call.request)));
         let mut context = self.context(base.core_mut());
-        let status = match (slot, cursor) {
+        let status = match (only_slot, cursor) {
             (Some(slot), _) => context.run_at(call, slot.into()),
             (None, Some(cursor)) => {
                 let words = OwnedRequest::new(cursor.request(call.request.iter().skip(2)));
@@ -261,10 +351,20 @@ impl Forwarding {
             }
             (None, None) => context.run_by_route(call),
         };
-        if call.command.is_some_and(|command| can_return(base, command, &call.request)) {
+        if may_lack_script || call.command.is_some_and(|command| can_return(base, command, &call.request)) {
             self.upstream.client_mut(call.client).wait_for_replies();
         }
         status
+    }
+
+    /// Whether the node of a slot could give EVALSHA back, because it does not know the script.
+    fn may_lack_script(&mut self, base: &Base, call: &Call<'_>, slot: Option<u16>) -> bool {
+        let is_call = matches!(call.id(), Some(CommandId::Evalsha | CommandId::EvalshaRo));
+        let digest = is_call.then(|| parse_digest(call.request.argument(1))).flatten();
+        digest.is_some_and(|digest| {
+            let server = slot.and_then(|slot| self.upstream.primary_at(slot.into()));
+            !self.known_scripts.record_call(&base.dataset().scripts, digest, server) || server.is_none()
+        })
     }
 
     /// Checks the command and the rights. Returns the command, its route and [`Call::restriction`].
@@ -297,11 +397,11 @@ impl Forwarding {
     fn is_local(
         &mut self,
         below: &Below<'_>,
-        (router, is_holding): (&Router, bool),
-        client: Handle,
+        arrival: Arrival<'_>,
         keys: &RequestKeys<'_>,
         slot: u16,
     ) -> bool {
+        let Arrival { client, router, is_holding, .. } = arrival;
         let is_stable =
             below.view().is_some_and(|view| view.owns(slot) && !view.migrating.contains_key(&slot));
         let session = below.session(client).filter(|_| is_stable && !below.is_loading());

@@ -2,20 +2,23 @@
 //!
 //! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait for it.
 
-use super::Forwarding;
+use super::{Forwarding, Pipeline};
 use crate::base::{Base, Below};
 use crate::cluster::has_one_key;
 use crate::dataset::{ScriptFlags, names_all_keys, parse_digest};
 use shoal_protocol::command::Properties;
+use shoal_protocol::join::Targets;
 use shoal_protocol::request::Limits;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, OutputBuffer, Reply, Request, RequestReader, keys};
-use shoal_server_core::{ClientCore, Handle, RequestStatus};
+use shoal_server_core::{ClientCore, Handle, RequestStatus, Session};
 use shoal_spanning::Words;
 use shoal_spanning::plans::reads_other_keys;
-use shoal_state_machine::Now;
+use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::replies::Answer;
-use shoal_upstream::{Call, Expected, Handover, MISSING_SCRIPT, Route, Shape, WatchCheck};
+use shoal_upstream::{
+    Call, Expected, Handover, MISSING_SCRIPT, RelayContext, Route, Shape, Unconfirmed, Upstream, WatchCheck,
+};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +27,17 @@ pub(crate) enum OrderKind {
     Transaction,
     /// WATCH for other keys than those of the relay's connection.
     Watch,
+    /// WAIT or WAITAOF.
+    Replicas,
+}
+
+/// The receiver of the reply to an order.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Origin {
+    /// A client of the forwarding port.
+    Client(Expected),
+    /// Another node has sent a script of its client, and waits on its connection.
+    Node { database: usize, is_resp3: bool },
 }
 
 #[derive(Debug)]
@@ -40,10 +54,40 @@ pub(crate) struct Order {
     pub is_tracking: bool,
     /// A blocking command has found no data in an earlier attempt.
     pub has_waited: bool,
-    expected: Expected,
+    pub origin: Origin,
 }
 
 impl Order {
+    /// An order whose client neither watches nor caches keys.
+    pub fn new(
+        client: Handle,
+        client_id: u64,
+        kind: OrderKind,
+        requests: Vec<(&'static Command, Words)>,
+        origin: Origin,
+    ) -> Self {
+        Self {
+            client,
+            client_id,
+            kind,
+            requests,
+            watched_slot: None,
+            lacks_script: false,
+            is_tracking: false,
+            has_waited: false,
+            origin,
+        }
+    }
+
+    /// The session of the client, unless it has disconnected.
+    pub fn session<'a>(&self, base: &'a Base) -> Option<&'a Session> {
+        base.session(self.client).filter(|session| session.id == self.client_id)
+    }
+
+    fn is_due(&self, core: &ClientCore, upstream: &Upstream) -> bool {
+        !matches!(&self.origin, Origin::Client(expected) if !upstream.clients().is_next(core, expected))
+    }
+
     pub fn is_transaction(&self) -> bool {
         self.kind == OrderKind::Transaction
     }
@@ -57,6 +101,12 @@ pub(crate) enum SpanInput {
     Unwatch(Handle),
     /// The reply to [`Forwarding::check_watch`].
     WatchChecked(Handle, Vec<u8>),
+    Pipeline(Pipeline),
+    /// The other nodes have the messages of this job.
+    Published(u64),
+    /// A client has disconnected while its order waited.
+    Left(Handle),
+    UsersChanged,
 }
 
 /// Each client has at most one order, and one input of each other kind for each of its requests.
@@ -70,22 +120,94 @@ pub(super) struct Spans {
 }
 
 impl Spans {
-    pub fn take_watch_reply(&mut self, client: Handle, reply: Vec<u8>) {
-        self.inputs.push(SpanInput::WatchChecked(client, reply));
+    pub fn add_input(&mut self, input: SpanInput) {
+        self.inputs.push(input);
     }
 }
 
 impl Forwarding {
     pub fn has_span_inputs(&self, core: &ClientCore) -> bool {
         !self.spans.inputs.is_empty()
-            || self.spans.waiting.iter().any(|order| self.upstream.clients().is_next(core, &order.expected))
+            || self.spans.waiting.iter().any(|order| order.is_due(core, &self.upstream))
+            || self.pipelines.has_due(core, &self.upstream)
     }
 
-    pub fn take_span_inputs(&mut self, core: &ClientCore) -> Vec<SpanInput> {
-        let due =
-            self.spans.waiting.extract_if(.., |order| self.upstream.clients().is_next(core, &order.expected));
+    /// Also continues the pipelines that go to one shard after another.
+    pub fn take_span_inputs(&mut self, below: &mut Below<'_>) -> Vec<SpanInput> {
+        self.end_confirmations(below);
+        let now = below.now;
+        let mut context =
+            RelayContext { relay: &mut self.relay, upstream: &mut self.upstream, core: below.core_mut() };
+        self.spans
+            .inputs
+            .extend(self.pipelines.start(&mut context, now).into_iter().map(SpanInput::Pipeline));
+        self.settle(below);
+        let due = self.spans.waiting.extract_if(.., |order| order.is_due(below.core(), &self.upstream));
         self.spans.inputs.extend(due.map(|order| SpanInput::Order(Box::new(order))));
         std::mem::take(&mut self.spans.inputs)
+    }
+
+    /// Gives a client the replies to its pipeline.
+    pub fn end_pipeline<'a>(
+        &mut self,
+        below: &mut Below<'_>,
+        pipeline: &Pipeline,
+        replies: impl Iterator<Item = &'a [u8]>,
+    ) {
+        for (request, reply) in pipeline.requests().zip(replies) {
+            self.upstream.answer(below.core_mut(), &request.expected, Answer::Reply(reply));
+        }
+        self.has_new_output = true;
+        self.settle(below);
+    }
+
+    /// Takes a pipeline whose commit has applied nothing.
+    pub fn take_pipeline_back(&mut self, pipeline: Pipeline) {
+        self.pipelines.take_back(pipeline);
+    }
+
+    /// Records that an order may have written to the shards of these slots. `None` means all shards.
+    pub fn record_writes(&mut self, below: &Below<'_>, order: &Order, slots: Option<&[u16]>) {
+        if matches!(order.origin, Origin::Client(_)) && order.session(below).is_some() {
+            let servers = match slots {
+                Some(slots) => {
+                    slots.iter().filter_map(|&slot| self.upstream.primary_at(slot.into())).collect()
+                }
+                None => self.upstream.pool().primaries(),
+            };
+            self.upstream.record_writes(below.now, order.client, servers);
+        }
+    }
+
+    /// A slot of each shard that WAIT must ask, and the time of the first write on which no WAIT has reported. `None` if a
+    /// failover may have lost a write.
+    pub fn unconfirmed(
+        &mut self,
+        below: &mut Below<'_>,
+        client: Handle,
+    ) -> Option<(Vec<u16>, Option<Monotonic>)> {
+        // Requests for own keys do not pass the upstream. Without a reader of the changes, they leave no trace.
+        let has_written_here = below.session(client).is_some_and(|session| session.last_write.offset > 0);
+        let own = below.view().and_then(|view| view.my_facts()?.slots.iter().next());
+        match own {
+            Some(slot) if has_written_here || !below.changes().has_consumers() => {
+                let server = self.upstream.primary_at(slot.into());
+                self.upstream.record_writes(below.now, client, server);
+            }
+            None if has_written_here && below.is_replica() => {
+                below.session_mut(client)?.last_write.offset = 0;
+                return None;
+            }
+            _ => {}
+        }
+        let Unconfirmed::At { servers, since } = self.upstream.unconfirmed(client) else { return None };
+        let homes = servers.into_iter().filter_map(|server| self.upstream.pool().home_with(server));
+        Some((homes.map(|home| home as u16).collect(), since))
+    }
+
+    /// Records that a client knows that replicas have its writes, or that these are in doubt.
+    pub fn record_wait(&mut self, client: Handle) {
+        self.upstream.record_wait(client);
     }
 
     /// Asks the node of [`Order::watched_slot`] whether the keys are unchanged.
@@ -97,10 +219,9 @@ impl Forwarding {
     /// Gives a client the reply to its order. No node tracks the keys that it has read, so it must not cache them.
     pub fn end_order(&mut self, below: &mut Below<'_>, order: &Order, reply: &[u8], read_keys: &[Vec<u8>]) {
         let (client, now) = (order.client, below.now);
-        let session = below.session(client).filter(|session| session.id == order.client_id);
-        let Some(session) = session else { return };
+        let (Some(session), Origin::Client(expected)) = (order.session(below), &order.origin) else { return };
         let (database, is_resp3) = (session.database, session.is_resp3);
-        self.upstream.answer(below.core_mut(), &order.expected, Answer::Reply(reply));
+        self.upstream.answer(below.core_mut(), expected, Answer::Reply(reply));
         if is_resp3 && !read_keys.is_empty() {
             let mut message = OutputBuffer::new();
             let mut push = Reply::new(&mut message, true);
@@ -146,6 +267,10 @@ impl Forwarding {
         let Call { now, client, route, request, .. } = *call;
         if command.has(Properties::SCRIPT) {
             self.claim_watched_script(base, client, command, &request);
+        }
+        if let Some(kind) = kind_for_all_shards(base, command).filter(|_| !self.relay.is_collecting(client)) {
+            self.order_request(now, base.core_mut(), client, kind, command, &request);
+            return Some(RequestStatus::Done);
         }
         let is_watch = command.id == CommandId::Watch;
         if !is_watch && !matches!(route, Route::Keys | Route::Waiting | Route::Split(_)) {
@@ -234,7 +359,7 @@ impl Forwarding {
     ) {
         let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
         self.upstream.client_mut(client).wait_for_replies();
-        if self.routes.find(command, request) == Some(Route::Waiting) {
+        if self.routes.find(command, request) == Some(Route::Waiting) || kind == OrderKind::Replicas {
             self.upstream.client_mut(client).block(now.monotonic, Some(command.id), request);
         }
         let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
@@ -251,18 +376,25 @@ impl Forwarding {
     ) -> Order {
         let client_id = core.clients.session(client).map_or(0, |session| session.id);
         let is_tracking = self.upstream.clients().is_tracking(client);
-        Order {
-            client,
-            client_id,
-            kind,
-            requests,
-            watched_slot: None,
-            lacks_script: false,
-            is_tracking,
-            has_waited: false,
-            expected,
-        }
+        Order { is_tracking, ..Order::new(client, client_id, kind, requests, Origin::Client(expected)) }
     }
+}
+
+/// The order for a command without keys, if it needs the coordinator. KEYS, DBSIZE and FLUSHALL so have one moment.
+fn kind_for_all_shards(base: &Base, command: &Command) -> Option<OrderKind> {
+    match (command.id, command.targets) {
+        (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),
+        (CommandId::Randomkey, _) => None,
+        (_, Targets::Database(_)) if !base.config().cluster_forwarding_split && all_keep_order(base) => {
+            Some(OrderKind::Command)
+        }
+        _ => None,
+    }
+}
+
+/// Whether no node is known to lack DELIVER and the newer forms of SPAN.
+pub(crate) fn all_keep_order(base: &Base) -> bool {
+    base.view().is_some_and(|view| !view.nodes.iter().any(|node| node.lacks_order))
 }
 
 pub(super) fn has_older_nodes(base: &Base) -> bool {

@@ -6,10 +6,15 @@
 //!
 //! The questions have their own connection to each node, so they never wait behind data. A node that is late
 //! or has failed gets no further questions, so it delays clients only once.
+//!
+//! Published messages travel as questions too, because their answers show that they have arrived.
 
 use super::peers::{ClusterPeer, ClusterPeers};
 use super::questions::{Answers, Question};
 use crate::base::Below;
+use shoal_cluster::NodeMessage;
+use shoal_cluster::messages::Publication;
+use shoal_cluster::view::NodeKey;
 use shoal_protocol::scanner::ReplyScanner;
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::Monotonic;
@@ -17,6 +22,7 @@ use shoal_upstream::layout::Address;
 use shoal_upstream::replies::Answer;
 use shoal_upstream::{Expected, LinkId, Shape, Upstream};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 
 /// The longest time that a client waits for the answers.
 const WAIT_MS: u64 = 1000;
@@ -38,18 +44,29 @@ pub(super) struct Surveys {
 struct Line {
     address: Address,
     link: Option<LinkId>,
-    /// The numbers of the surveys that lack the answer, and their times. None is added after [`WAIT_MS`].
-    asked: VecDeque<(u64, Monotonic)>,
+    /// The questions without an answer. None is added after [`WAIT_MS`].
+    asked: VecDeque<Asked>,
     retry_at: Monotonic,
 }
 
-struct Survey {
+struct Asked {
+    survey: u64,
+    at: Monotonic,
+    publication: Option<(Publication, NodeKey)>,
+}
+
+struct Asker {
     client: Handle,
     expected: Expected,
-    question: Question,
-    answers: Answers,
     /// The messages that the client has got with its own reply.
     pushes: Vec<u8>,
+}
+
+struct Survey {
+    /// `None` for the message of a script or transaction.
+    asker: Option<Asker>,
+    question: Question,
+    answers: Answers,
     /// The nodes whose answers can still arrive.
     awaited: Vec<ClusterPeer>,
     deadline: Monotonic,
@@ -70,27 +87,54 @@ impl Surveys {
         if own.is_empty() || question.is_answered_by(own) {
             return upstream.enqueue(below.core_mut(), client, output);
         }
+        let expected = upstream.expect(below.core(), below.now, client, None, Shape::Whole);
+        self.ask(below, upstream, question, own, Some(Asker { client, expected, pushes }));
+    }
+
+    /// Gives a message to the subscribers of the other nodes.
+    pub fn publish(
+        &mut self,
+        below: &mut Below<'_>,
+        upstream: &mut Upstream,
+        channel: &[u8],
+        message: &[u8],
+    ) {
+        self.ask(below, upstream, Question::of_message(channel, message), b"", None);
+    }
+
+    /// The numbers of the surveys from the first that lacks an answer to the last one.
+    pub fn open_numbers(&self) -> RangeInclusive<u64> {
+        self.open.first_key_value().map_or(self.last_number + 1, |(number, _)| *number)..=self.last_number
+    }
+
+    fn ask(
+        &mut self,
+        below: &mut Below<'_>,
+        upstream: &mut Upstream,
+        question: Question,
+        own: &[u8],
+        asker: Option<Asker>,
+    ) {
         self.follow_view(below, upstream);
         self.last_number += 1;
-        let now = below.now;
+        let now = below.now.monotonic;
         let mut answers = Answers::new(own, below.is_replica());
         let mut awaited = Vec::new();
-        for (member, line) in self.members.iter().zip(&mut self.lines) {
-            if !question.concerns(member) {
-                continue;
-            }
-            let link = line.usable_link(below.core_mut(), upstream, now.monotonic, member);
-            if let Some(link) = link {
+        for (member, line) in
+            self.members.iter().zip(&mut self.lines).filter(|(member, _)| question.concerns(member))
+        {
+            let publication = question.publication.clone().map(|publication| (publication, member.key));
+            let asked = Asked { survey: self.last_number, at: now, publication };
+            if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, question.request());
-                line.asked.push_back((self.last_number, now.monotonic));
+                line.asked.push_back(asked);
                 awaited.push(member.clone());
             } else {
+                asked.use_bus(below);
                 answers.others.push((member.clone(), None));
             }
         }
-        let expected = upstream.expect(below.core(), now, client, None, Shape::Whole);
-        let deadline = now.monotonic.plus_ms(WAIT_MS);
-        let survey = Survey { client, expected, question, answers, pushes, awaited, deadline };
+        let survey = Survey { asker, question, answers, awaited, deadline: now.plus_ms(WAIT_MS) };
         if survey.awaited.is_empty() {
             survey.end(below.core_mut(), upstream);
         } else {
@@ -116,7 +160,7 @@ impl Surveys {
         {
             if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, request);
-                line.asked.push_back((self.last_number, now));
+                line.asked.push_back(Asked { survey: self.last_number, at: now, publication: None });
             }
         }
     }
@@ -135,24 +179,31 @@ impl Surveys {
     }
 
     /// Takes an answer. Ignores other connections.
-    pub fn hear(&mut self, core: &mut ClientCore, upstream: &mut Upstream, link: LinkId, frame: &[u8]) {
+    pub fn hear(&mut self, below: &mut Below<'_>, upstream: &mut Upstream, link: LinkId, frame: &[u8]) {
         let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
-        if let Some((number, _)) = line.asked.pop_front() {
+        if let Some(asked) = line.asked.pop_front() {
             let address = line.address.clone();
-            self.record(core, upstream, number, &address, Some(frame.to_vec()));
+            self.record(below.core_mut(), upstream, asked.survey, &address, Some(frame.to_vec()));
+            if frame.starts_with(b"-") {
+                asked.use_bus(below);
+            }
         }
     }
 
     /// Handles the end of a connection. Ignores other connections.
-    pub fn lose(&mut self, below: &mut Below<'_>, upstream: &mut Upstream, link: LinkId) {
+    pub fn lose(&mut self, below: &mut Below<'_>, upstream: &mut Upstream, link: LinkId, was_ready: bool) {
         let Some(line) = self.lines.iter_mut().find(|line| line.link == Some(link)) else { return };
         line.link = None;
         let address = line.address.clone();
         if !line.asked.is_empty() {
             line.retry_at = below.now.monotonic.plus_ms(RETRY_MS);
         }
-        for (number, _) in std::mem::take(&mut line.asked) {
-            self.record(below.core_mut(), upstream, number, &address, None);
+        for asked in std::mem::take(&mut line.asked) {
+            self.record(below.core_mut(), upstream, asked.survey, &address, None);
+            // A message that may have arrived is not sent again.
+            if !was_ready {
+                asked.use_bus(below);
+            }
         }
     }
 
@@ -207,7 +258,7 @@ impl Line {
         now: Monotonic,
         member: &ClusterPeer,
     ) -> Option<LinkId> {
-        let waited_ms = self.asked.front().map_or(0, |&(_, since)| now.ms_since(since));
+        let waited_ms = self.asked.front().map_or(0, |asked| now.ms_since(asked.at));
         if let Some(link) = self.link.filter(|_| waited_ms >= SILENT_MS) {
             upstream.close_aside(core, link);
         }
@@ -216,15 +267,24 @@ impl Line {
     }
 }
 
+impl Asked {
+    fn use_bus(self, below: &mut Below<'_>) {
+        if let Some((publication, node)) = self.publication {
+            below.notify(NodeMessage::PublishedFor { publication, node });
+        }
+    }
+}
+
 impl Survey {
     fn end(mut self, core: &mut ClientCore, upstream: &mut Upstream) {
+        let Some(Asker { client, expected, pushes }) = self.asker else { return };
         self.answers.others.extend(self.awaited.into_iter().map(|member| (member, None)));
         let mut reply = self.question.join(&self.answers);
-        reply.extend(self.pushes);
+        reply.extend(pushes);
         // The reply shows no keys, so it does not wait for the majority of this node's shard.
-        let is_free = core.output_mut(self.client).is_some_and(|output| output.is_approved());
-        upstream.answer(core, &self.expected, Answer::Reply(&reply));
-        if let Some(output) = core.output_mut(self.client).filter(|_| is_free) {
+        let is_free = core.output_mut(client).is_some_and(|output| output.is_approved());
+        upstream.answer(core, &expected, Answer::Reply(&reply));
+        if let Some(output) = core.output_mut(client).filter(|_| is_free) {
             output.approve_new();
         }
     }

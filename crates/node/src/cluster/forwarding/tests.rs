@@ -84,15 +84,31 @@ impl Peers {
 #[test]
 fn own_keys_take_the_fast_path_and_wait_in_the_queue() {
     let mut peers = Peers::new(&[]);
-    let batch = ["SET k2 a", "GET k1", "INCR k2", "GET k2"].map(|line| OwnedRequest::new(line.split(' ')));
+    let batch = ["SET k2 a", "GET k1", "HLEN k2", "GET k2"].map(|line| OwnedRequest::new(line.split(' ')));
     assert!(peers.fixture.send_batch(&batch, true));
     peers.open_links();
     assert_eq!([OWN, OTHER].map(|port| peers.sent(port)), ["", "GET k1"]);
     assert_eq!(peers.fixture.received(peers.fixture.first()), ["+OK"]);
     assert!(!peers.fixture.node.only_answers(peers.fixture.first()));
-    assert_eq!(peers.answer(OTHER, ":1\r\n"), ":1 ; -ERR value is not an integer or out of range ; \"a\"");
+    let replies = peers.answer(OTHER, ":1\r\n");
+    assert!(replies.starts_with(":1 ; -WRONGTYPE") && replies.ends_with(" ; \"a\""), "{replies}");
     assert!(peers.fixture.send_batch(&[], true) && peers.fixture.node.only_answers(peers.fixture.first()));
     assert!(peers.fixture.text("INFO cluster").contains("forwarded_requests:1\r\nforwarding_errors:0\r\n"));
+}
+
+#[test]
+fn a_request_waits_if_it_could_overtake_one_for_another_shard() {
+    for (first, second) in [("SET k1 a", "SET k2 b"), ("GET k1", "SET k2 b"), ("SET k1 a", "GET k2")] {
+        for (split, calls) in [("no", 0), ("yes", 1)] {
+            let mut peers = Peers::new(&[("cluster-forwarding-split", split)]);
+            peers.ask(first);
+            peers.ask(second);
+            let stats = peers.fixture.node.base.stats();
+            let run = peers.fixture.node.keyspace().len() as u64 + stats.keyspace_misses;
+            assert_eq!(run, calls, "{first}, {second}, {split}");
+            assert_eq!(peers.answer(OTHER, "+OK\r\n").split(" ; ").count(), 2);
+        }
+    }
 }
 
 #[test]
@@ -120,13 +136,13 @@ fn a_write_stays_behind_the_own_part_of_a_split_request() {
 fn a_durable_node_puts_no_own_reply_into_the_queue() {
     let mut peers = Peers::new(&[("durability", "replicated")]);
     peers.ask("GET k1");
-    peers.ask("SET k2 a");
-    assert_eq!(peers.sent(OWN), "SET k2 a");
+    peers.ask("GET k2");
+    assert_eq!(peers.sent(OWN), "GET k2");
 }
 
 #[test]
 fn commands_for_all_keys_leave_the_fast_path() {
-    let mut peers = Peers::new(&[]);
+    let mut peers = Peers::new(&[("cluster-forwarding-split", "yes")]);
     assert_eq!(peers.ask("DBSIZE"), "");
     peers.answer(OWN, ":2\r\n");
     assert_eq!(peers.answer(OTHER, ":3\r\n"), ":5");
@@ -138,7 +154,7 @@ fn only_nodes_of_the_cluster_get_the_password() {
     peers.ask("GET k1");
     assert_eq!(
         peers.greeting,
-        "AUTH node secret CLIENT SETNAME shoal-node CLIENT CAPA trials READWRITE MULTI DISCARD"
+        "AUTH node secret CLIENT SETNAME shoal-node CLIENT CAPA trials READWRITE MULTI DISCARD CLIENT CAPA order"
     );
     peers.answer(OTHER, "-ASK 12706 127.0.0.1:7002\r\n");
     assert_eq!(Vec::from_iter(peers.links.keys()), [&OTHER]);

@@ -91,7 +91,7 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         forwarding.info(&facts.node.base, lines);
     }
     if facts.node.base.is_cluster() {
-        crate::spanning::info(&facts.node.base, lines);
+        crate::spanning::info(facts.now.monotonic, &facts.node.base, facts.node.spanning.as_deref(), lines);
     }
     let view = facts.node.base.view().map(|view| &**view);
     if let Some(IdentityFacts { name, exclusion, twin, foreigner, .. }) = view.map(|view| &view.identity) {

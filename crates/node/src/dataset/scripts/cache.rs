@@ -76,6 +76,7 @@ pub(crate) struct ScriptCache {
     bytes: usize,
     /// The number of evicted scripts, for INFO.
     pub evicted: u64,
+    flushes: u64,
 }
 
 impl ScriptCache {
@@ -202,9 +203,18 @@ impl ScriptCache {
         }
     }
 
+    /// The number of calls of [`ScriptCache::flush`].
+    pub fn flushes(&self) -> u64 {
+        self.flushes
+    }
+
     /// Deletes all scripts, and the interpreter with all data that they have created.
     pub fn flush(&mut self) {
-        *self = Self { evicted: self.evicted, ..Self::new(std::mem::take(&mut self.redis_version)) };
+        *self = Self {
+            evicted: self.evicted,
+            flushes: self.flushes + 1,
+            ..Self::new(std::mem::take(&mut self.redis_version))
+        };
     }
 }
 

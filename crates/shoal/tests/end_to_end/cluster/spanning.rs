@@ -2,7 +2,7 @@
 
 use super::forwarding::{Nodes, check, keys};
 use crate::support::connection::{text_of, words};
-use crate::support::{Cluster, Connection, Kind, LATER, Server, field, wait_for};
+use crate::support::{Cluster, Connection, Kind, LATER, Server, wait_for};
 use shoal_protocol::slot::key_slot;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,6 +41,19 @@ const CASES: &[&str] = &[
     "EVAL return~{KEYS[1]} 1 a; EVALSHA 2b4a1a2bcb6c2bdeb2e5e2ad2b6e4b5b0c1f3d8a 1 b; \
      FUNCTION LOAD REPLACE #!lua~name=lib\nredis.register_function('f',function(k)~return~redis.call('incr',k[1])+redis.call('incr','z')~end); \
      FCALL f 1 a; FCALL f 2 a b; FCALL none 2 a b",
+    "EVAL #!lua~flags=no-cluster\nreturn~redis.call('incr',KEYS[1])+redis.call('incr',KEYS[2]) 2 a b; \
+     EVAL #!lua~flags=no-writes\nreturn~redis.pcall('incr',KEYS[2]) 2 a b; EVAL_RO #!lua\nreturn~1 2 a b",
+    // Long strings change in place, and a failed trial is undone.
+    "SETRANGE a 99999 x; SETRANGE b 99999 y; SETRANGE c 99999 z; \
+     EVAL for~_,k~in~ipairs{'a','b','c'}~do~redis.call('setbit',k,9,1)~redis.call('append',k,k)~redis.call('bitfield',k,'incrby','u8','#700',3)~end~\
+     return~{redis.call('getrange','b',-3,-1),redis.call('strlen','c'),redis.call('bitcount','a'),redis.call('getbit','a',9)} 1 a; \
+     EVAL redis.call('setrange','a',120000,'q')~redis.call('expire','a',99)~redis.call('copy','a','d')~redis.call('setbit','b',1,1)~redis.call('rename','b','e') 1 a; \
+     EVAL return~{redis.sha1hex(table.concat(redis.call('mget','a','c','d','e'))),redis.call('ttl','d')} 0; BITOP OR f a e; BITCOUNT f",
+    // The replies of these loops differ late, when the script has begun to guess them.
+    "SET n40 5; LPUSH n70 x; EVAL local~s=0~for~i=1,60~do~s=s+redis.call('incr','n'..i)~end~return~s 0; \
+     EVAL for~i=61,90~do~redis.call('incr','n'..i)~end 0; DBSIZE; EVAL local~s=0~for~i=1,99~do~s=s+redis.call('del','n'..i)~end~return~s 0",
+    "SADD a 1 2; EVAL for~i=1,3000~do~redis.call('sadd','b',i)~redis.call('zadd','c',i,i)~end 0; SINTER a b; SINTERCARD 2 b a; SDIFF a b; \
+     SUNIONSTORE d a b; SCARD d; ZINTERSTORE e 2 a c; ZRANGE e 0 -1 WITHSCORES; ZRANGESTORE f c 5 6; RENAME c a; ZCARD a; SINTER a b; COPY b g; SCARD g",
 ];
 
 fn request(line: &str) -> Vec<String> {
@@ -79,6 +92,8 @@ fn wait_until_free(cluster: &Cluster) {
 #[test]
 fn a_cluster_replies_like_one_server() {
     let (nodes, server) = (Nodes::start(6, "cluster-databases 16"), Server::shoal(""));
+    // With this size, node 4 sends small operands to larger ones.
+    assert_eq!(nodes.cluster.nodes[4].call(&["CONFIG", "SET", "reply-slice-size", "1"]), "OK");
     for (index, protocol) in [(0, "2"), (4, "3")] {
         for case in CASES {
             let mut clients = [server.connect(), nodes.connect(index)];
@@ -175,7 +190,9 @@ fn a_script_is_known_on_all_shards_after_its_first_eval() {
 fn script_flush_reaches_a_replica_that_has_coordinated_a_script() {
     let (nodes, [a, b, _]) = (Nodes::start(4, ""), keys());
     let digest = Server::shoal("").call(&["SCRIPT", "LOAD", "return 1"]);
-    assert_eq!(nodes.connect(3).text(&["EVAL", "return 1", "2", &a, &b]), "1");
+    let script = format!("EVAL return~1 2 {a} {b}");
+    let replies = nodes.connect(3).pipeline(&["MULTI", &script, "EXEC"].map(request));
+    assert_eq!(replies, ["OK", "QUEUED", "1"]);
     assert_eq!(nodes.cluster.nodes[3].call(&["SCRIPT", "EXISTS", &digest]), "1");
     assert_eq!(nodes.connect(1).text(&["SCRIPT", "FLUSH"]), "OK");
     let replica = &nodes.cluster.nodes[3];
@@ -264,8 +281,8 @@ fn a_script_waits_for_an_undeclared_key_that_has_not_moved_yet() {
     let script = "return redis.call('incr', ARGV[1])";
     assert_eq!(client.text(&["EVAL", script, "1", &moved, &moved]), "1");
     client.send(&["EVAL", script, "1", &moved, &left]);
-    let retries = || nodes.cluster.nodes[2].call(&["INFO", "cluster"]);
-    wait_for("the script waits", LATER, || field(&retries(), "span_retries").unwrap() != "0");
+    let has_retried = |node: &Server| node.info("cluster", "span_retries").unwrap() != "0";
+    wait_for("the script waits", LATER, || nodes.cluster.nodes.iter().any(has_retried));
     migrate(&nodes, &left, "REPLACE");
     let closing = format!("CLUSTER SETSLOT {} NODE {}", slot(&tag), nodes.cluster.id(0));
     nodes.cluster.nodes.iter().for_each(|node| assert_eq!(call(&mut node.connect(), &closing), "OK"));
@@ -303,12 +320,8 @@ fn a_blocked_client_is_counted_and_outlasts_a_key_of_another_type() {
         let mut worker = nodes.connect(0);
         worker.send(&line.split(' ').collect::<Vec<_>>());
         nodes.cluster.nodes[0].wait_for_info("clients", "blocked_clients", "1");
-        let commands = || nodes.cluster.nodes[0].call(&["INFO", "commandstats"]);
-        let is_source = |line: &&str| ["llen", "lindex", "xread"].iter().any(|name| line.contains(name));
-        let looks = || commands().lines().filter(is_source).collect::<String>();
         assert_eq!(client.text(&["SET", &a, "text"]), "OK");
-        let before = looks();
-        wait_for("the client has looked again", LATER, || looks() != before);
+        assert_eq!(client.text(&["MSETNX", &a, "other", &b, "other"]), "0");
         assert_eq!(client.text(&["DEL", &a]), "1");
         call(&mut client, &filling);
         assert!(text_of(&worker.read()).ends_with(end), "{line}");
@@ -398,7 +411,7 @@ fn a_locked_slot_neither_expires_nor_moves_nor_is_flushed() {
     let mut branch = begin_branch(node, &a);
     let target = nodes.cluster.id(1);
     let mut waiting = [(); 3].map(|()| node.connect());
-    waiting[0].send(&["GET", &a]);
+    waiting[0].send(&["GETSET", &a, "newer"]);
     waiting[1].send(&["CLUSTER", "SETSLOT", &slot(&a).to_string(), "MIGRATING", &target]);
     let other = format!("{{{}}}", crate::support::cluster::key_of(0, 3, 1));
     node.call(&["SET", &other, "later", "PX", "1100"]);

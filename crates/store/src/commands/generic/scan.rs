@@ -244,6 +244,6 @@ pub(crate) fn randomkey(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> O
         // On a primary, this call deletes the expired key, so the loop ends when no keys are left. On a replica, the number of
         // tries is limited.
         context.find(&key);
-        tries += usize::from(context.access.on_replica);
+        tries += usize::from(!context.access.reads_delete());
     }
 }

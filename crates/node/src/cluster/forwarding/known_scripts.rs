@@ -1,0 +1,32 @@
+//! The scripts that the other nodes are known to have.
+//!
+//! A node gives back the call of a script that it lacks. So the first call at each node lets the next request of its client wait.
+
+use crate::dataset::{Digest, ScriptCache};
+use std::collections::BTreeSet;
+
+const KNOWN_MAX: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct KnownScripts {
+    /// Each with a server of the upstream.
+    known: BTreeSet<(Digest, Option<usize>)>,
+    /// SCRIPT FLUSH reaches all nodes, and so also the cache of this one.
+    flushes: u64,
+}
+
+impl KnownScripts {
+    /// Returns whether the script was known. The server has it after this call, if any node does.
+    pub fn record_call(&mut self, own: &ScriptCache, digest: Digest, server: Option<usize>) -> bool {
+        if std::mem::replace(&mut self.flushes, own.flushes()) != own.flushes()
+            || self.known.len() > KNOWN_MAX
+        {
+            self.clear();
+        }
+        !self.known.insert((digest, server))
+    }
+
+    pub fn clear(&mut self) {
+        self.known.clear();
+    }
+}

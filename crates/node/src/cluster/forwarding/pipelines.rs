@@ -1,0 +1,165 @@
+//! Keeps the requests of a pipeline in their order, also if they go to different shards.
+//!
+//! A request that could overtake an open one waits. If a client meets that often, its requests are collected instead. The
+//! coordinator then commits them together, which costs far fewer round trips. If that fails, nothing was applied, and they go
+//! to one shard after another.
+
+use shoal_protocol::Command;
+use shoal_protocol::command::Flags;
+use shoal_server_core::{ClientCore, Handle};
+use shoal_spanning::SlotCommand;
+use shoal_state_machine::Now;
+use shoal_upstream::{Expected, RelayContext, Upstream};
+use std::collections::VecDeque;
+
+/// The number of waits after which the requests of a client are collected.
+const WAITS_MAX: u8 = 2;
+/// Up to this number of changes of the shard, one round trip for each is cheaper than a commit.
+const CHANGES_MAX: usize = 2;
+/// The limits of one pipeline. Further requests begin the next one.
+const REQUESTS_MAX: usize = 1024;
+const PIPELINE_MAX_BYTES: usize = 1024 * 1024;
+/// A larger request is not collected, because its commit would copy it.
+pub(super) const REQUEST_MAX_BYTES: usize = 32 * 1024;
+
+/// Requests of one client that have their places among its replies, and were not sent yet.
+#[derive(Debug)]
+pub(crate) struct Pipeline {
+    client: Handle,
+    requests: VecDeque<KeptRequest>,
+    size_bytes: usize,
+    may_commit: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct KeptRequest {
+    pub expected: Expected,
+    pub slot: u16,
+    pub command: &'static Command,
+    pub step: SlotCommand,
+}
+
+/// The limit of open requests bounds the pipelines of each client.
+#[derive(Debug, Default)]
+pub(super) struct Pipelines {
+    waiting: Vec<Pipeline>,
+    /// By the handles of the clients: how often a request has waited since the last short pipeline.
+    waits: Vec<u8>,
+}
+
+impl Pipeline {
+    pub fn requests(&self) -> impl ExactSizeIterator<Item = &KeptRequest> + Clone {
+        self.requests.iter()
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// The numbers of requests that can leave together: those for one server, or reads.
+    fn segments(&self, upstream: &mut Upstream) -> impl Iterator<Item = usize> {
+        let mut rest = self
+            .requests
+            .iter()
+            .map(|request| (upstream.primary_at(request.slot.into()), request.may_write()))
+            .peekable();
+        std::iter::from_fn(move || {
+            let (first, mut has_write) = rest.next()?;
+            let mut is_spread = false;
+            let mut fits = |&(server, may_write): &(Option<usize>, bool)| {
+                is_spread |= server != first;
+                has_write |= may_write;
+                !(is_spread && has_write)
+            };
+            Some(1 + std::iter::from_fn(|| rest.next_if(&mut fits)).count())
+        })
+    }
+
+    fn is_due(&self, core: &ClientCore, upstream: &Upstream) -> bool {
+        self.requests.front().is_none_or(|first| upstream.clients().is_next(core, &first.expected))
+    }
+}
+
+impl KeptRequest {
+    pub fn may_write(&self) -> bool {
+        !self.command.flags.contains(Flags::READONLY)
+    }
+}
+
+impl Pipelines {
+    /// Whether the writes of a client are collected, also those that could leave at once.
+    #[inline]
+    pub fn collects(&self, client: Handle) -> bool {
+        self.waits.get(client.0 as usize) == Some(&WAITS_MAX)
+    }
+
+    pub fn record_wait(&mut self, client: Handle) {
+        self.waits.resize(self.waits.len().max(client.0 as usize + 1), 0);
+        let waits = &mut self.waits[client.0 as usize];
+        *waits = WAITS_MAX.min(*waits + 1);
+    }
+
+    pub fn add(&mut self, client: Handle, request: KeptRequest) {
+        let has_room = |last: &Pipeline| {
+            last.client == client
+                && last.may_commit
+                && last.requests.len() < REQUESTS_MAX
+                && last.size_bytes < PIPELINE_MAX_BYTES
+        };
+        if !self.waiting.last().is_some_and(has_room) {
+            self.waiting.push(Pipeline {
+                client,
+                requests: VecDeque::with_capacity(16),
+                size_bytes: 0,
+                may_commit: true,
+            });
+        }
+        if let Some(last) = self.waiting.last_mut() {
+            last.size_bytes += request.step.size_bytes();
+            last.requests.push_back(request);
+        }
+    }
+
+    /// Takes a pipeline whose commit has applied nothing.
+    pub fn take_back(&mut self, pipeline: Pipeline) {
+        self.waiting.push(Pipeline { may_commit: false, ..pipeline });
+    }
+
+    pub fn forget(&mut self, client: Handle) {
+        self.waiting.retain(|pipeline| pipeline.client != client);
+        self.stop_collecting(client);
+    }
+
+    pub fn has_due(&self, core: &ClientCore, upstream: &Upstream) -> bool {
+        self.waiting.iter().any(|pipeline| pipeline.is_due(core, upstream))
+    }
+
+    /// Continues the pipelines whose earlier requests have their replies. Returns those for the coordinator.
+    pub fn start(&mut self, context: &mut RelayContext<'_>, now: Now) -> Vec<Pipeline> {
+        let due = self.waiting.extract_if(.., |pipeline| pipeline.is_due(context.core, context.upstream));
+        let mut committed = Vec::new();
+        for mut pipeline in due.collect::<Vec<_>>() {
+            if pipeline.requests.front().is_none_or(|first| !first.expected.has_recipient(context.core)) {
+                continue;
+            }
+            if pipeline.may_commit {
+                if pipeline.segments(context.upstream).nth(CHANGES_MAX).is_some() {
+                    committed.push(pipeline);
+                    continue;
+                }
+                pipeline.may_commit = false;
+                self.stop_collecting(pipeline.client);
+            }
+            let count = pipeline.segments(context.upstream).next().unwrap_or(0);
+            for KeptRequest { expected, slot, step, .. } in pipeline.requests.drain(..count) {
+                context.send_kept(now, expected, slot.into(), &step.words.request());
+            }
+            self.waiting.extend((!pipeline.requests.is_empty()).then_some(pipeline));
+        }
+        committed
+    }
+
+    fn stop_collecting(&mut self, client: Handle) {
+        self.waits.get_mut(client.0 as usize).into_iter().for_each(|waits| *waits = 0);
+    }
+}

@@ -1,0 +1,217 @@
+//! The commands that a transaction across shards runs or queues at this node.
+
+use crate::base::{Base, may_write};
+use crate::context::{Caller, NodeContext, Source};
+use crate::dataset::{Conditions, run_privately};
+use crate::spanning::{error_reply, find_command};
+use shoal_cluster::ClusterView;
+use shoal_protocol::command::Flags;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, errors, keys};
+use shoal_server_core::ClientKind;
+use shoal_spanning::plans::uses_all_keys;
+use shoal_spanning::{Memory, Refusal, SlotCommand, SpanId, StepKind};
+use shoal_state_machine::Now;
+use shoal_store::{Access, Effects, Keyspace, Layout};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const NOT_SERVED: ErrorReply =
+    ErrorReply::new("TRYAGAIN A slot of the transaction is moving, or has another owner");
+const UNSUITABLE: ErrorReply =
+    ErrorReply::new("ERR This command cannot be a part of a transaction across shards");
+const SERVE_FIRST: ErrorReply = ErrorReply::new("ERR A blocked client must be served within this pipeline");
+
+/// The keys of the steps of [`StepKind::Scratch`] in one message.
+struct Scratch {
+    keys: Keyspace,
+    /// The locked keys that were copied to them.
+    copied: BTreeSet<Vec<u8>>,
+}
+
+/// Handles RUN. Returns the replies.
+pub(super) fn run(
+    context: &mut NodeContext<'_>,
+    id: SpanId,
+    steps: Vec<SlotCommand>,
+) -> Result<Vec<Vec<u8>>, ErrorReply> {
+    let mut scratch = None;
+    let run = |step: SlotCommand| match step.kind {
+        StepKind::Scratch => run_on_scratch(context, id, &step, &mut scratch),
+        _ => run_one(context, id, step),
+    };
+    steps.into_iter().map(run).collect()
+}
+
+/// Handles QUEUE.
+pub(super) fn queue(context: &mut NodeContext<'_>, id: SpanId, steps: Vec<SlotCommand>) -> Outcome {
+    steps.iter().try_for_each(|step| check_step(context, id, step).map(drop))?;
+    check_waiting_clients(&context.node.base, &steps)?;
+    let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
+    branch.work().into_iter().for_each(|work| work.footprint.add_all());
+    Ok(branch.add_queued(steps)?)
+}
+
+/// Runs a command on the keys of this node, as a part of a transaction of a client of this kind.
+pub(super) fn run_here(
+    context: &mut NodeContext<'_>,
+    now: Now,
+    kind: ClientKind,
+    command: &'static Command,
+    step: &SlotCommand,
+) -> Vec<u8> {
+    let NodeContext { node, session, handle, host, dispatch, .. } = context;
+    let own = (session.kind, session.database, session.is_resp3, session.is_in_exec);
+    (session.kind, session.database, session.is_resp3, session.is_in_exec) =
+        (kind, step.database, step.is_resp3, true);
+    let mark = session.output.mark();
+    let outer = node.base.begin_nested();
+    let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
+    dispatch(node, now, *host, caller, step.words.request());
+    node.base.end_nested(outer);
+    (session.kind, session.database, session.is_resp3, session.is_in_exec) = own;
+    session.output.split_off(mark)
+}
+
+/// Whether the keys of a slot move one by one.
+pub(super) fn is_open(view: &ClusterView, slot: u16) -> bool {
+    view.migrating.contains_key(&slot) || view.importing.contains_key(&slot)
+}
+
+fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Result<Vec<u8>, ErrorReply> {
+    let command = check_step(context, id, &step)?;
+    let connection = context.handle.0;
+    let is_valid = step.database < context.keys().database_count();
+    let hasher = context.keys().hasher();
+    let work = context.node.base.dataset_mut().spans.branch(connection, id)?.work().ok_or(Refusal::Lost)?;
+    work.footprint.add(hasher, command, &step.words.request());
+    let now = work.began;
+    let is_private = is_valid
+        && shoal_store::commands::handler(command.id).is_some()
+        && (may_write(command, command.flags)
+            || !uses_all_keys(command) && work.concerns(command, step.database, &step.words.request()));
+    let shared_reply = match command.id {
+        _ if is_private => None,
+        _ if !is_valid => Some(error_reply(&errors::DB_OUT_OF_RANGE)),
+        CommandId::Spublish => Some(b":0\r\n".to_vec()),
+        _ => {
+            let closes_transaction = context.node.base.changes_mut().open_transaction();
+            let reply = run_here(context, now, ClientKind::Normal, command, &step);
+            if closes_transaction {
+                context.node.base.changes_mut().close_transaction();
+            }
+            Some(reply)
+        }
+    };
+    let (dataset, rng) = context.node.base.dataset_and_rng();
+    let (spans, keys, options) = dataset.spans_and_keys();
+    let branch = spans.branch(connection, id)?;
+    let work = branch.work().ok_or(Refusal::Lost)?;
+    let conditions = Conditions { now, options, rng, access: Access::default() };
+    let (reply, effects) = match shared_reply {
+        None => work.run(keys, conditions, command, step),
+        Some(reply) if command.id == CommandId::Spublish => (reply, vec![step]),
+        Some(reply) if uses_all_keys(command) || command.id == CommandId::Clusterscan => {
+            (work.correct(keys, conditions, command, &step, reply), Vec::new())
+        }
+        Some(reply) => (reply, Vec::new()),
+    };
+    branch.add_run(effects)?;
+    Ok(reply)
+}
+
+fn run_on_scratch(
+    context: &mut NodeContext<'_>,
+    id: SpanId,
+    step: &SlotCommand,
+    scratch: &mut Option<Scratch>,
+) -> Result<Vec<u8>, ErrorReply> {
+    let base = &mut context.node.base;
+    let request = step.words.request();
+    let command =
+        find_command(base.core(), &request).filter(|_| step.database < base.keys().database_count());
+    let command =
+        command.filter(|command| shoal_store::commands::handler(command.id).is_some()).ok_or(UNSUITABLE)?;
+    let (dataset, rng) = base.dataset_and_rng();
+    let (spans, keys, options) = dataset.spans_and_keys();
+    let new = || Scratch {
+        keys: Keyspace::new(keys.database_count(), Layout::Single, keys.hasher()),
+        copied: BTreeSet::new(),
+    };
+    let scratch = scratch.get_or_insert_with(new);
+    let branch = spans.branch(context.handle.0, id)?;
+    let mut own = Vec::new();
+    keys::for_each(command, &request, |key| {
+        own.extend(branch.slots().contains(key_slot(key)).then_some(key))
+    });
+    branch.add_run(Vec::new())?;
+    let work = branch.work().ok_or(Refusal::Lost)?;
+    work.footprint.add(keys.hasher(), command, &request);
+    for key in own.into_iter().filter(|key| scratch.copied.insert(key.to_vec())) {
+        scratch.keys.put_copy(step.database, key, work.copy_of(keys, command, step.database, key));
+    }
+    let conditions = Conditions { now: work.began, options, rng, access: Access::default() };
+    let mut effects = Effects::default();
+    effects.skip_propagation = true;
+    Ok(run_privately(&mut scratch.keys, conditions, &mut effects, command, step))
+}
+
+/// Checks that a command uses only one locked slot, and that this node can take its changes.
+fn check_step(
+    context: &mut NodeContext<'_>,
+    id: SpanId,
+    step: &SlotCommand,
+) -> Result<&'static Command, ErrorReply> {
+    let node = &mut *context.node;
+    let request = step.words.request();
+    let command = find_command(node.base.core(), &request).ok_or(UNSUITABLE)?;
+    let mut first = None;
+    let mut is_split = false;
+    keys::for_each(command, &request, |key| {
+        let slot = key_slot(key);
+        is_split |= *first.get_or_insert(slot) != slot;
+    });
+    if first.zip(node.base.view()).is_some_and(|(slot, view)| is_open(view, slot)) {
+        return Err(NOT_SERVED);
+    }
+    let branch = node.base.dataset_mut().spans.branch(context.handle.0, id)?;
+    let is_for_data = shoal_store::commands::handler(command.id).is_some()
+        || matches!(command.id, CommandId::MemoryUsage | CommandId::Clusterscan);
+    let has_its_slot =
+        !is_split && first.is_some_and(|slot| branch.slots().contains(slot)) || uses_all_keys(command);
+    if !(is_for_data && has_its_slot || command.id == CommandId::Spublish) {
+        return Err(UNSUITABLE);
+    }
+    let needs_memory = match step.memory {
+        Memory::Usual => command.flags.contains(Flags::DENYOOM),
+        memory => memory == Memory::Needed,
+    };
+    let is_full = branch.work().is_some_and(|work| work.was_full);
+    if command.flags.contains(Flags::WRITE) {
+        node.persistence.check_disk(node.config())?;
+        node.replication.check_writable(node.config())?;
+    }
+    if is_full && needs_memory { Err(errors::OUT_OF_MEMORY) } else { Ok(command) }
+}
+
+/// A commit serves blocked clients only at its end. So the requests of a pipeline may only repeat one command on their keys.
+fn check_waiting_clients(base: &Base, steps: &[SlotCommand]) -> Outcome {
+    let observers = base.observers();
+    if observers.blocking.is_empty() && observers.remote_waiters.is_empty() {
+        return Ok(());
+    }
+    let mut first_commands = BTreeMap::new();
+    let mut is_mixed = false;
+    for step in steps.iter().filter(|step| step.kind == StepKind::Pipelined) {
+        let request = step.words.request();
+        let Some(command) = find_command(base.core(), &request) else { continue };
+        keys::for_each(command, &request, |key| {
+            let place = (step.database, key.to_vec());
+            if observers.blocking.waits_for(step.database, key) || observers.remote_waiters.waits_for(&place)
+            {
+                is_mixed |= observers.remote_waiters.is_reserved(&place)
+                    || *first_commands.entry(place).or_insert(command.id) != command.id;
+            }
+        });
+    }
+    if is_mixed { Err(SERVE_FIRST) } else { Ok(()) }
+}

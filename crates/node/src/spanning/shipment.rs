@@ -1,0 +1,111 @@
+//! Sends a script to the primary with most of its declared keys. Commands on these keys then need no round trip, and the scripts
+//! of one queue meet at one coordinator.
+
+use super::carrier::failover_ms;
+use super::links::{LinkId, Links, Owner};
+use super::run::SCRIPT_MAX_MS;
+use super::{Tools, myself, owner_of};
+use crate::base::Below;
+use crate::cluster::{Order, Origin, all_keep_order};
+use crate::dataset::parse_digest;
+use shoal_cluster::NodeFlags;
+use shoal_protocol::keys;
+use shoal_protocol::slot::key_slot;
+use shoal_spanning::{Answer, Message, Peer, SlotCommand, Verb};
+use shoal_state_machine::Monotonic;
+use std::collections::BTreeMap;
+
+pub(super) struct Shipment {
+    site: Peer,
+    link: LinkId,
+    sent_at: Monotonic,
+}
+
+pub(super) enum Arrived {
+    Reply(Vec<u8>),
+    /// The other node has not begun the script.
+    Refusal,
+    /// The other node may have committed it.
+    Nothing,
+}
+
+/// The node that should coordinate a script, unless it is this one.
+pub(super) fn better_site(below: &Below<'_>, order: &Order) -> Option<Peer> {
+    let [(command, words)] = order.requests.as_slice() else { return None };
+    let mut counts: BTreeMap<Peer, usize> = BTreeMap::new();
+    keys::for_each(command, &words.request(), |key| {
+        let owner = owner_of(below.view().map(AsRef::as_ref), key_slot(key));
+        owner.into_iter().for_each(|peer| *counts.entry(peer).or_default() += 1);
+    });
+    let myself = myself(below);
+    let (site, _) = counts.into_iter().max_by_key(|(peer, count)| (*count, Some(*peer) == myself))?;
+    // Only this node knows the user and the cache of the client. PUBLISH in a script counts the subscribers of its coordinator.
+    let is_bound = order.is_tracking
+        || order.session(below).is_none_or(|session| !below.core().is_unrestricted(session))
+        || below.core().has_subscribers() && may_publish(below, words.get(1));
+    let is_of_client = matches!(order.origin, Origin::Client(_));
+    (Some(site) != myself && is_of_client && !is_bound && all_keep_order(below) && is_healthy(below, site))
+        .then_some(site)
+}
+
+impl Shipment {
+    pub fn send(
+        below: &mut Below<'_>,
+        tools: &mut Tools,
+        owner: Owner,
+        order: &Order,
+        site: Peer,
+    ) -> Option<Self> {
+        let session = order.session(below)?;
+        let step = SlotCommand {
+            is_resp3: session.is_resp3,
+            ..SlotCommand::of(session.database, order.requests.first()?.1.clone())
+        };
+        let message = Message { id: tools.new_id(), verb: Verb::Coordinate(step) };
+        let link = tools.links.take(below, site);
+        tools.links.send(below, link, owner, &message);
+        Some(Self { site, link, sent_at: below.now.monotonic })
+    }
+
+    /// Returns `None` while the other node works.
+    pub fn advance(
+        &self,
+        below: &mut Below<'_>,
+        links: &mut Links,
+        owner: Owner,
+        is_abandoned: bool,
+    ) -> Option<Arrived> {
+        let now = below.now.monotonic;
+        let is_late = || now.ms_since(self.sent_at) > 2 * (SCRIPT_MAX_MS + failover_ms(below));
+        match links.receive(self.link, owner) {
+            Ok(Some(reply)) => {
+                links.release(now, self.link);
+                Some(if let Answer::Replies(replies) = Answer::parse(&reply) {
+                    Arrived::Reply(replies.concat())
+                } else {
+                    Arrived::Refusal
+                })
+            }
+            Ok(None) if !is_abandoned && is_healthy(below, self.site) && !is_late() => None,
+            _ => {
+                let arrived = if links.was_open(self.link) { Arrived::Nothing } else { Arrived::Refusal };
+                links.close(below, self.link);
+                Some(arrived)
+            }
+        }
+    }
+}
+
+fn is_healthy(below: &Below<'_>, peer: Peer) -> bool {
+    let node = below.view().and_then(|view| view.node_by_name(&peer.0));
+    node.is_some_and(|node| !node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED))
+}
+
+/// `source` is the text of a script or its digest, or the name of a function.
+fn may_publish(below: &Below<'_>, source: &[u8]) -> bool {
+    let dataset = below.dataset();
+    let of_digest = parse_digest(source).and_then(|digest| dataset.scripts.text(&digest));
+    let of_function = || dataset.libraries.code_of(dataset.libraries.function(source)?);
+    let text = of_digest.or_else(of_function).unwrap_or(source);
+    text.windows(b"publish".len()).any(|word| word.eq_ignore_ascii_case(b"publish"))
+}

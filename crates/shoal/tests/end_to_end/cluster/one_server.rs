@@ -1,0 +1,323 @@
+//! The order, the time and the waiting clients of one server, on the forwarding port.
+
+use super::forwarding::{Nodes, check, keys};
+use crate::support::connection::{text_of, words};
+use crate::support::{Connection, LATER, field, wait_for};
+use shoal_protocol::value::encode_request;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+fn requests(lines: &[&str]) -> Vec<Vec<String>> {
+    lines.iter().map(|line| line.split(' ').map(str::to_owned).collect()).collect()
+}
+
+/// The sum of a field of INFO on the first three nodes.
+fn total(nodes: &Nodes, section: &str, name: &str) -> u64 {
+    nodes.cluster.nodes[..3]
+        .iter()
+        .map(|node| node.info(section, name).unwrap().parse::<u64>().unwrap())
+        .sum()
+}
+
+/// The number of calls of a command on the first three nodes.
+fn calls(nodes: &Nodes, command: &str) -> u64 {
+    let lines = nodes.cluster.nodes[..3]
+        .iter()
+        .filter_map(|node| node.info("commandstats", &format!("cmdstat_{command}")));
+    lines.map(|line| line.split(['=', ',']).nth(1).unwrap().parse::<u64>().unwrap()).sum()
+}
+
+/// Repeats `write` on another thread while `look` runs.
+fn beside(mut write: impl FnMut(u64) + Send, look: impl FnOnce()) {
+    struct Stop<'a>(&'a AtomicBool);
+    impl Drop for Stop<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| (1..1_000_000).take_while(|_| !is_done.load(Ordering::Relaxed)).for_each(&mut write));
+        let _stop = Stop(&is_done);
+        look();
+    });
+}
+
+/// Starts a worker, and waits until it is blocked.
+fn block(nodes: &Nodes, index: usize, request: &[&str]) -> Connection {
+    let before = total(nodes, "clients", "blocked_clients");
+    let mut worker = nodes.connect(index);
+    worker.send(request);
+    wait_for("the worker waits", LATER, || total(nodes, "clients", "blocked_clients") > before);
+    worker
+}
+
+#[test]
+fn all_requests_run_if_the_client_closes_without_reading() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut bytes = Vec::new();
+    for number in 0..100 {
+        let lines = [
+            &format!("INCR {a}"),
+            &format!("MSET {b} {number} x 1"),
+            &format!("EVAL return(redis.call('incr',ARGV[1])) 0 {c}"),
+        ];
+        requests(&lines.map(String::as_str)).iter().for_each(|request| encode_request(request, &mut bytes));
+    }
+    nodes.connect(1).send_raw(&bytes);
+    let mut client = nodes.connect(2);
+    wait_for("all requests have run", LATER, || client.text(&["MGET", &a, &b, &c]) == "100\n99\n100");
+}
+
+#[test]
+fn a_reader_sees_the_writes_of_a_pipeline_in_their_order() {
+    let (nodes, keys) = (Nodes::start(3, ""), keys());
+    let (mut writer, mut reader) = (nodes.connect(0), nodes.connect(1));
+    let write = |round: u64| {
+        let writes = keys.iter().rev().map(|key| words(&["INCR", key])).cycle();
+        assert!(
+            writer
+                .pipeline(&Vec::from_iter(writes.take(3 + round as usize / 16 % 2 * 9)))
+                .iter()
+                .all(|count| count.parse::<u64>().is_ok())
+        );
+    };
+    beside(write, || {
+        let mut looks = 0;
+        wait_for("the pipelines have gone both ways", LATER, || {
+            for _ in 0..100 {
+                let counts =
+                    keys.each_ref().map(|key| reader.text(&["GET", key]).parse::<u64>().unwrap_or(0));
+                assert!(counts.is_sorted(), "{counts:?}");
+                looks += 1;
+            }
+            looks >= 500 && total(&nodes, "cluster", "span_pipelines") > 20
+        });
+    });
+}
+
+#[test]
+fn a_pipeline_serves_a_waiting_client_before_its_next_request() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(0);
+    for _ in 0..4 {
+        let mut worker = block(&nodes, 2, &["BLPOP", &b, "0"]);
+        let lines = [
+            format!("INCR {c}"),
+            format!("INCR {a}"),
+            format!("RPUSH {b} x"),
+            format!("INCR {c}"),
+            format!("LPOP {b}"),
+        ];
+        assert_eq!(client.pipeline(&requests(&lines.each_ref().map(String::as_str)))[4], "");
+        assert_eq!(text_of(&worker.read()), format!("{b}\nx"));
+    }
+}
+
+#[test]
+fn messages_keep_the_order_of_their_connection_and_of_their_scripts() {
+    const COUNTING: &str =
+        "redis.call('publish', 'news', redis.call('incr', KEYS[1])) redis.call('incr', ARGV[1])";
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut subscribers = [0, 1, 2].map(|index| nodes.connect(index));
+    subscribers.iter_mut().for_each(|subscriber| drop(subscriber.call(&["SUBSCRIBE", "news"])));
+    let mut expect = |numbers: std::ops::Range<u32>| {
+        for (subscriber, number) in
+            numbers.flat_map(|number| [0, 1, 2].map(|subscriber| (subscriber, number)))
+        {
+            assert_eq!(text_of(&subscribers[subscriber].read()), format!("message\nnews\n{number}"));
+        }
+    };
+    let ways = |number: u32| match number % 4 {
+        0 => words(&["PUBLISH", "news", &number.to_string()]),
+        way => words(&[
+            "EVAL",
+            "redis.call('publish', 'news', ARGV[1])",
+            "1",
+            [&a, &b, &c][way as usize - 1],
+            &number.to_string(),
+        ]),
+    };
+    nodes.connect(0).pipeline(&Vec::from_iter((0..80).map(ways)));
+    expect(0..80);
+    std::thread::scope(|scope| {
+        for (index, other) in [&a, &b, &c].into_iter().enumerate() {
+            let (mut client, other, a) = (nodes.connect(index), format!("{{{other}}}other"), &a);
+            scope.spawn(move || client.pipeline(&vec![words(&["EVAL", COUNTING, "1", a, &other]); 30]));
+        }
+    });
+    expect(1..91);
+}
+
+#[test]
+fn blocked_clients_keep_their_turn_and_their_element() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let request =
+        |number: usize| if number % 3 == 2 { vec!["BRPOP", &b, "0"] } else { vec!["BRPOP", &a, &b, &c, "0"] };
+    let mut workers = Vec::from_iter((0..7).map(|number| block(&nodes, number % 3, &request(number))));
+    drop(workers.remove(3));
+    wait_for("the worker has left", LATER, || {
+        nodes.cluster.nodes[0].info("clients", "blocked_clients").unwrap() == "2"
+    });
+    let mut client = nodes.connect(2);
+    for (number, worker) in workers.iter_mut().enumerate() {
+        assert_eq!(
+            client.pipeline(&requests(&[&format!("LPUSH {b} {number}"), &format!("LPOP {b}")])),
+            ["1", ""]
+        );
+        assert_eq!(text_of(&worker.read()), format!("{b}\n{number}"));
+    }
+}
+
+#[test]
+fn idle_workers_do_not_look_and_one_element_wakes_one() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut workers =
+        Vec::from_iter((0..9).map(|number| block(&nodes, number % 3, &["BRPOP", &a, &b, &c, "0"])));
+    let (commits, probes) =
+        (calls(&nodes, "llen") + calls(&nodes, "lmpop") + calls(&nodes, "rpop"), calls(&nodes, "span"));
+    wait_for("the nodes have probed each other twice", LATER, || calls(&nodes, "span") >= probes + 18);
+    let looks = || calls(&nodes, "llen") + calls(&nodes, "lmpop") + calls(&nodes, "rpop") - commits;
+    assert!(commits > 0 && looks() == 0);
+    check(&mut nodes.connect(0), &[(&format!("LPUSH {c} x"), "1")]);
+    assert_eq!(text_of(&workers[0].read()), format!("{c}\nx"));
+    assert!(looks() <= 2 * commits / 9, "{} looks", looks());
+}
+
+#[test]
+fn an_element_passes_through_a_chain_of_blocked_clients() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut last = block(&nodes, 0, &["BLPOP", "none", &c, "0"]);
+    let mut movers = [(&b, &c), (&a, &b)].map(|(from, to)| block(&nodes, 1, &["BRPOPLPUSH", from, to, "0"]));
+    check(&mut nodes.connect(2), &[(&format!("LPUSH {a} x"), "1")]);
+    assert_eq!(text_of(&last.read()), format!("{c}\nx"));
+    assert_eq!(movers.each_mut().map(|mover| text_of(&mover.read())), ["x", "x"]);
+}
+
+#[test]
+fn time_stands_still_across_shards() {
+    const SLOW: &str = "local first, clock = redis.call('exists', KEYS[1]), os.clock()
+        while os.clock() - clock < 0.8 do end
+        return first - redis.call('exists', KEYS[2])";
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(0);
+    let [sets, gets] =
+        ["SET # 1 PX 60000", "PEXPIRETIME #"].map(|line| [&a, &b, &c].map(|key| line.replace('#', key)));
+    let lines = Vec::from_iter(
+        ["MULTI"].into_iter().chain(sets.iter().chain(&gets).map(String::as_str)).chain(["EXEC"]),
+    );
+    for _ in 0..50 {
+        let reply = client.pipeline(&requests(&lines)).remove(7);
+        assert!(
+            matches!(Vec::from_iter(reply.lines())[3..], [one, two, three] if one == two && two == three),
+            "{reply}"
+        );
+    }
+    let deadline = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() + 400).to_string();
+    client.pipeline(&[&b, &c].map(|key| words(&["SET", key, "1", "PXAT", &deadline])));
+    assert_eq!(client.text(&["EVAL", SLOW, "2", &b, &c]), "0");
+}
+
+#[test]
+fn all_nodes_have_one_cache_of_scripts() {
+    let (nodes, [a, b, c]) = (Nodes::start(4, ""), keys());
+    let script = "return redis.call('incr', KEYS[1])";
+    let digest = crate::support::Server::shoal("").call(&["SCRIPT", "LOAD", script]);
+    assert_eq!(nodes.cluster.nodes[0].call(&["EVAL", script, "1", &a]), "1");
+    check(
+        &mut nodes.connect(3),
+        &[
+            (&format!("SCRIPT EXISTS {digest} {}", "0".repeat(40)), "1\n0"),
+            (&format!("EVALSHA {digest} 1 {b}"), "1"),
+            ("MULTI", "OK"),
+            (&format!("EVALSHA {digest} 1 {b}"), "QUEUED"),
+            (&format!("EVALSHA {digest} 1 {c}"), "QUEUED"),
+            ("EXEC", "2\n1"),
+            ("SCRIPT FLUSH", "OK"),
+            (&format!("EVALSHA {digest} 1 {a}"), "NOSCRIPT"),
+        ],
+    );
+}
+
+#[test]
+fn commands_for_all_keys_have_one_moment() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let (mut writer, mut client) = (nodes.connect(0), nodes.connect(1));
+    let write = |round: u64| {
+        let request: &[&str] =
+            if round.is_multiple_of(2) { &["DEL", &a, &b, &c] } else { &["MSET", &a, "1", &b, "1", &c, "1"] };
+        writer.call(request);
+    };
+    beside(write, || {
+        for _ in 0..60 {
+            assert!(["0", "3"].contains(&client.text(&["DBSIZE"]).as_str()));
+            assert!([0, 3].contains(&client.text(&["KEYS", "*"]).lines().count()));
+            check(&mut client, &[("FLUSHALL", "OK")]);
+            assert!(["0", "3"].contains(&client.text(&["EXISTS", &a, &b, &c]).as_str()));
+        }
+    });
+}
+
+#[test]
+fn wait_counts_the_replicas_of_the_shards_that_a_client_has_written() {
+    let (nodes, [a, b, c]) = (Nodes::start(6, ""), keys());
+    let mut client = nodes.connect(0);
+    check(&mut client, &[(&format!("MSET {a} 1 {b} 1 {c} 1"), "OK"), ("WAIT 1 0", "1")]);
+    nodes.cluster.nodes[5].signal("STOP");
+    let mut client = nodes.connect(0);
+    check(&mut client, &[(&format!("MSET {a} 2 {b} 2"), "OK"), ("WAIT 1 0", "1")]);
+    check(&mut client, &[(&format!("SET {c} 2"), "OK"), (&format!("SET {a} 3"), "OK"), ("WAIT 1 50", "0")]);
+    nodes.cluster.nodes[5].signal("CONT");
+    check(&mut client, &[("WAIT 1 0", "1"), ("WAIT 1 x", "ERR timeout is not an integer")]);
+}
+
+#[test]
+fn a_script_for_all_keys_stops_only_the_writes_to_its_own() {
+    const ENDLESS: &str =
+        "for _, key in ipairs(redis.call('keys', 'old:*')) do redis.call('del', key) end while true do end";
+    let (nodes, keys) = (Nodes::start(3, "busy-reply-threshold 10"), keys());
+    let (mut cleaner, mut client, mut late) = (nodes.connect(0), nodes.connect(1), nodes.connect(2));
+    client.pipeline(&Vec::from_iter((0..100).map(|number| words(&["SET", &format!("old:{number}"), "1"]))));
+    cleaner.send(&["EVAL", ENDLESS, "0"]);
+    wait_for("the script has all slots", LATER, || {
+        total(&nodes, "cluster", "span_locked_slots") == 16384 && calls(&nodes, "keys") >= 3
+    });
+    late.send(&["INCR", "old:7"]);
+    for key in &keys {
+        check(
+            &mut client,
+            &[
+                (&format!("HSET {key} f 1"), "1"),
+                (&format!("HEXPIRE {key} 0 FIELDS 1 f"), "2"),
+                ("GET old:7", "1"),
+            ],
+        );
+    }
+    wait_for("the script is killed", LATER, || client.text(&["SCRIPT", "KILL"]) == "OK");
+    assert!(text_of(&cleaner.read()).contains("Script killed"));
+    assert_eq!((text_of(&late.read()), client.text(&["DBSIZE"])), ("2".into(), "100".into()));
+}
+
+#[test]
+fn the_scripts_of_one_queue_run_together_and_their_prefix_is_named() {
+    const ADD: &str = "local id = redis.call('incr', KEYS[1]) redis.call('set', 'jobs:' .. id, 1)
+        if id % 50 == 0 then error('refused') end return redis.call('rpush', KEYS[2], id)";
+    let nodes = Nodes::start(3, "");
+    let add = words(&["EVAL", ADD, "2", "jobs:id", "jobs:wait"]);
+    let replies: Vec<String> = std::thread::scope(|scope| {
+        let start = |number: usize| {
+            let (mut client, adds) = (nodes.connect(number % 3), vec![add.clone(); 25]);
+            scope.spawn(move || client.pipeline(&adds))
+        };
+        Vec::from_iter((0..12).map(start)).into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    assert_eq!(replies.iter().filter(|reply| reply.contains("refused")).count(), 6);
+    let mut client = nodes.connect(0);
+    let ids = Vec::from_iter((1..=300).filter(|id| id % 50 != 0).map(|id| id.to_string()));
+    assert_eq!(
+        (client.text(&["LRANGE", "jobs:wait", "0", "-1"]), client.text(&["DBSIZE"])),
+        (ids.join("\n"), "302".into())
+    );
+    let prefix = |node: &crate::support::Server| field(&node.call(&["INFO", "cluster"]), "span_prefix");
+    assert_eq!(nodes.cluster.nodes.iter().find_map(prefix).as_deref(), Some("jobs:"));
+}

@@ -1,0 +1,68 @@
+//! Commands that combine values, such as SINTERSTORE. They run at the node with the most data, on the keys of one message.
+//!
+//! ```text
+//!  sizes ─▶ DUMP at the other nodes ─▶ RESTORE, the command, DUMP of its results ─▶ RESTORE at their nodes
+//! ```
+
+use super::gathered::{self, Place, measure, named_places, questions, store};
+use super::{Plan, PlanRun, Planned, Stop, check, integer};
+use crate::attempt::{Call, Peer};
+use crate::message::{SlotCommand, StepKind};
+use shoal_protocol::command::{Flags, KeyFlags};
+use shoal_protocol::keys;
+use shoal_protocol::slot::key_slot;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
+    let plan = plan_run.plan;
+    let owners = plan_run.surroundings.owners;
+    let owner = |place: &Place| owners(key_slot(&place.1));
+    let Some(large_bytes) = plan_run.surroundings.large_bytes else { return gathered::run(plan_run) };
+    let named = BTreeSet::from_iter(named_places(plan));
+    let sizes = plan_run.ask(|| named.iter().map(|place| measure(plan, place)).collect())?;
+    let sizes = named.iter().zip(sizes.iter().map(|reply| integer(reply).unsigned_abs()));
+    if sizes.clone().all(|(_, bytes)| bytes < large_bytes) {
+        return gathered::run(plan_run);
+    }
+    let operands = places_with(plan, |flags| !flags.contains(KeyFlags::OW));
+    let mut shares: BTreeMap<Option<Peer>, (u64, u16)> = BTreeMap::new();
+    for (place, bytes) in sizes.filter(|(place, _)| operands.contains(place)) {
+        shares.entry(owner(place)).or_insert((0, key_slot(&place.1))).0 += bytes;
+        plan_run.moved_bytes += bytes;
+    }
+    let Some((site, (_, slot))) = shares.into_iter().max_by_key(|(_, share)| *share) else {
+        return gathered::run(plan_run);
+    };
+    let guests: Vec<&Place> = operands.iter().filter(|place| owner(place) != site).collect();
+    let mut fetched: &[Vec<u8>] = &[];
+    if !guests.is_empty() {
+        fetched = plan_run.ask(|| guests.iter().flat_map(|place| questions(plan, place)).collect())?;
+        check(fetched)?;
+    }
+    let writes = plan.command.flags.contains(Flags::WRITE);
+    let results = places_with(plan, |flags| writes && !flags.contains(KeyFlags::RO));
+    let replies = plan_run.ask(|| {
+        let arrivals = guests.iter().zip(fetched.as_chunks().0);
+        let arrivals = arrivals.map(|(place, [dump, expiry])| store(plan, place, dump, expiry).step);
+        let departures = results.iter().flat_map(|place| questions(plan, place)).map(|call| call.step);
+        let steps = arrivals.chain([plan.step.clone()]).chain(departures);
+        let call =
+            |step| Call { slot, may_write: false, step: SlotCommand { kind: StepKind::Scratch, ..step } };
+        steps.map(call).collect()
+    })?;
+    check(replies)?;
+    let Some((reply, values)) = replies.get(guests.len()..).and_then(<[_]>::split_first) else {
+        return Ok(Vec::new());
+    };
+    let stored = results.iter().zip(values.as_chunks().0);
+    let calls: Vec<Call> = stored.map(|(place, [dump, expiry])| store(plan, place, dump, expiry)).collect();
+    if calls.is_empty() { Ok(reply.clone()) } else { Err(Stop::Write(calls, reply.clone())) }
+}
+
+/// The keys that the command names with such flags.
+fn places_with(plan: &Plan, is_meant: impl Fn(KeyFlags) -> bool) -> BTreeSet<Place> {
+    let mut positions = Vec::new();
+    keys::find(plan.command, &plan.step.words.request(), &mut positions);
+    let meant = positions.into_iter().filter(|position| is_meant(position.flags));
+    meant.map(|position| (plan.step.database, plan.word(position.index).to_vec())).collect()
+}
