@@ -15,6 +15,7 @@ use super::speed::{Test, cpu_us_with};
 use super::{Size, median};
 use shoal_client::wait_for;
 use shoal_harness::{Kind, Outcome, Port};
+use shoal_protocol::slot::SLOT_COUNT;
 use std::time::Duration;
 
 const KEYS: u64 = 100_000;
@@ -24,7 +25,7 @@ const PIPELINES: [u64; 2] = [1, 16];
 const FORWARDED_RATIO: f64 = 1.0;
 const LOCAL_RATIO: f64 = 1.02;
 /// Processes are started several times, because the place of their data in memory makes a difference of some percent.
-const STARTS: usize = 3;
+pub const STARTS: usize = 3;
 
 const FIGURES: [(&str, &str, f64); 3] = [
     ("forwarded GET", "× proxy", FORWARDED_RATIO),
@@ -124,6 +125,49 @@ pub fn start(binary: &str, core: Core) -> Outcome<Node> {
     let options =
         ["--cluster-enabled", "yes", "--cluster-forwarding", "yes", "--cluster-forwarding-port", &port];
     Ok(Node { server: Server::start_with(Kind::Shoal, binary, core, &options)?, forwarding })
+}
+
+/// Joins the nodes, and gives each of the owners an equal range of slots.
+pub fn form_cluster(nodes: &[Node], owners: &[Node]) -> Outcome<()> {
+    for (index, owner) in owners.iter().enumerate() {
+        let [first, end] = [index, index + 1].map(|index| index * usize::from(SLOT_COUNT) / owners.len());
+        connect(owner.server.port)?.run(&[
+            "CLUSTER",
+            "ADDSLOTSRANGE",
+            &first.to_string(),
+            &(end - 1).to_string(),
+        ])?;
+    }
+    for node in &nodes[1..] {
+        connect(node.server.port)?.run(&[
+            "CLUSTER",
+            "MEET",
+            "127.0.0.1",
+            &nodes[0].server.port.to_string(),
+        ])?;
+    }
+    for node in nodes {
+        let mut client = connect(node.server.port)?;
+        wait_for("the nodes form a cluster", READY_LIMIT, || {
+            client.text(&["CLUSTER", "INFO"]).is_ok_and(|info| info.contains("cluster_state:ok"))
+        })?;
+    }
+    Ok(())
+}
+
+/// Starts three shards without replicas. Returns the forwarding port of the first node, and the servers.
+pub fn three_shards(binary: &str, cores: [Core; 3]) -> Outcome<(u16, Vec<Server>)> {
+    let nodes = cores.into_iter().map(|core| start(binary, core)).collect::<Outcome<Vec<_>>>()?;
+    form_cluster(&nodes, &nodes)?;
+    Ok((nodes[0].forwarding.number(), nodes.into_iter().map(|node| node.server).collect()))
+}
+
+/// The CPU time of all servers during `work`, in µs for each of its `count` operations.
+pub fn cpu_us_of(servers: &[Server], count: u64, work: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
+    let cpu = || servers.iter().map(Server::cpu_at_rest).sum::<Outcome<Duration>>();
+    let before = cpu()?;
+    work()?;
+    Ok(cpu()?.saturating_sub(before).as_secs_f64() * 1e6 / count as f64)
 }
 
 /// Gives a node all slots and keys.

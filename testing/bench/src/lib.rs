@@ -31,8 +31,10 @@ mod misses;
 mod modes;
 mod page;
 mod persistence;
+mod pipelines;
 mod profiles;
 mod proxy;
+mod queues;
 mod report;
 mod results;
 mod scale;
@@ -168,11 +170,13 @@ enum Measure {
     One(fn(&str, Size) -> Outcome<Vec<Row>>),
     /// Like `One`, but so slow that only `--only` runs the part.
     Long(fn(&str, Size) -> Outcome<Vec<Row>>),
+    /// Takes the path of Shoal's program, followed by that of `--baseline` if there is one.
+    Compared(fn(&[&str], Size) -> Outcome<Vec<Row>>),
     /// Takes the programs of the profiles `release` and `dist`. The second build is slow, so only `--only` runs the part.
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 34] = [
+const PARTS: [(&str, Measure, Peers); 36] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -197,6 +201,8 @@ const PARTS: [(&str, Measure, Peers); 34] = [
     ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
     ("forwarding", Measure::One(forwarding::measure), NONE),
     ("spans", Measure::One(spans::measure), NONE),
+    ("pipelines", Measure::Compared(pipelines::measure), NONE),
+    ("queues", Measure::Compared(queues::measure), NONE),
     ("threads", Measure::One(threads::measure), NEWEST),
     ("settings", Measure::One(settings::measure), NEWEST),
     ("commands", Measure::One(sweep::measure), NEWEST),
@@ -238,6 +244,9 @@ pub struct Options {
     /// The program to measure instead of a new build
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
+    /// An older program that the parts `pipelines` and `queues` measure in alternating rounds, and print as the peer
+    #[arg(long, value_name = "PATH")]
+    baseline: Option<PathBuf>,
     /// The second program of the part `profiles`, instead of a new build with the profile `dist`
     #[arg(long, value_name = "PATH")]
     dist_binary: Option<PathBuf>,
@@ -249,7 +258,7 @@ pub struct Options {
 /// Runs the measurements and prints their rows. After each part, renews the data file, the charts and the documents.
 pub fn run(options: Options) -> Outcome<()> {
     let (size, renews_documents) = (options.size(), !options.quick && options.commands.is_empty());
-    let Options { json, only, profile, binary, dist_binary, render, .. } = options;
+    let Options { json, only, profile, binary, baseline, dist_binary, render, .. } = options;
     if render {
         return page::write(&results::read()?);
     }
@@ -260,10 +269,12 @@ pub fn run(options: Options) -> Outcome<()> {
     // Builds come first, because the measurements pin this process to one core.
     workspace::restart_optimised()?;
     let binary = program(binary, &profile)?;
+    let baseline = baseline.map(|path| program(Some(path), &profile)).transpose()?;
+    let binaries: Vec<&str> = std::iter::once(binary.as_str()).chain(baseline.as_deref()).collect();
     let dist = is_named("profiles").then(|| program(dist_binary, "dist")).transpose()?;
     let mut rows = Vec::new();
     for (name, measure, peers) in PARTS {
-        if !(is_named(name) || only.is_empty() && matches!(measure, Measure::One(_))) {
+        if !(is_named(name) || only.is_empty() && matches!(measure, Measure::One(_) | Measure::Compared(_))) {
             continue;
         }
         let peers = peers.names()?;
@@ -271,11 +282,14 @@ pub fn run(options: Options) -> Outcome<()> {
         Core::Load.enter();
         let measured = match measure {
             Measure::One(measure) | Measure::Long(measure) => measure(&binary, size)?,
+            Measure::Compared(measure) => measure(&binaries, size)?,
             Measure::Both(measure) => measure(&binary, dist.as_deref().unwrap_or_default(), size)?,
         };
         if renews_documents {
             let (order, origin) = (PARTS.map(|(name, ..)| name), results::origin(&profile)?);
-            page::write(&results::replace(&results::read()?, &order, name, &measured, &peers, &origin))?;
+            let alone: Vec<Row> = measured.iter().map(Row::without_baseline).collect();
+            let stored = if matches!(measure, Measure::Compared(_)) { &alone } else { &measured };
+            page::write(&results::replace(&results::read()?, &order, name, stored, &peers, &origin))?;
         }
         rows.extend(measured.into_iter().map(|row| (name, row)));
     }

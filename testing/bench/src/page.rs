@@ -3,6 +3,7 @@
 //! A passage is between the lines `<!-- begin NAME -->` and `<!-- end NAME -->`. People write the rest of a document.
 
 use crate::chart::{self, grouped};
+use crate::queues::{LIBRARIES, SETUPS};
 use crate::report::is_higher_better;
 use crate::results::{self, Record};
 use shoal_harness::{Outcome, workspace};
@@ -11,6 +12,8 @@ use std::collections::BTreeSet;
 const PAGE: &str = "docs/benchmarks.md";
 /// Gets the passage `headline` if it has the two lines.
 const README: &str = "README.md";
+/// Gets each of the passages `queues` and `pipelines` if it has the two lines.
+const FORWARDING: &str = "docs/forwarding.md";
 /// A figure that is at most this many percent worse than that of the best peer counts as noise.
 const NOISE_PERCENT: f64 = 10.0;
 /// The same for percentiles and maxima, which few requests decide.
@@ -99,6 +102,12 @@ fn files(records: &[Record<'_>]) -> Outcome<Vec<(String, String)>> {
     files.push((PAGE.to_owned(), page));
     let readme = workspace::text(README)?.unwrap_or_default();
     files.extend(fill(&readme, "headline", &headline).map(|text| (README.to_owned(), text)));
+    let mut text = workspace::text(FORWARDING)?.unwrap_or_default();
+    let pipelines = table(&of_part(records, "pipelines").collect::<Vec<_>>());
+    for (name, passage) in [("queues", queues(records)), ("pipelines", pipelines)] {
+        text = fill(&text, name, &passage).unwrap_or(text);
+    }
+    files.push((FORWARDING.to_owned(), text));
     Ok(files)
 }
 
@@ -137,6 +146,22 @@ fn table(rows: &[Record<'_>]) -> String {
         text.push_str(&format!("| {} ({}) | {} |\n", row.figure, row.unit, figures.join(" | ")));
     }
     format!("{text}\n{}\n", origin(first))
+}
+
+/// A table with one row for each library and unit, and one column for each setup.
+fn queues(records: &[Record<'_>]) -> String {
+    let Some(first) = of_part(records, "queues").next() else { return String::new() };
+    let mut text = format!("| library | {} |\n|---|{}\n", SETUPS.join(" | "), "---:|".repeat(SETUPS.len()));
+    for library in LIBRARIES {
+        for (unit, title) in [("jobs/s", "jobs per second"), ("µs", "CPU of all servers per job (µs)")] {
+            let figures: Vec<String> = of_part(records, "queues")
+                .filter(|record| record.figure.starts_with(library) && record.unit == unit)
+                .map(|record| grouped(&format!("{:.0}", record.ours.parse().unwrap_or(f64::NAN))))
+                .collect();
+            text.push_str(&format!("| {library}, {title} | {} |\n", figures.join(" | ")));
+        }
+    }
+    format!("{text}\n{}\n", origin(&first))
 }
 
 fn behind(records: &[Record<'_>]) -> String {

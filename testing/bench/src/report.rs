@@ -93,6 +93,21 @@ impl Row {
         Self::shown(name, unit, ours, theirs).at_most_times(ratio).paired(paired)
     }
 
+    /// The medians of the rounds of the measured program, and of the baseline if there is one.
+    pub fn of_programs(
+        name: String,
+        unit: &'static str,
+        samples: impl IntoIterator<Item = Vec<f64>>,
+    ) -> Self {
+        let mut medians = samples.into_iter().map(median);
+        Self::shown(name, unit, medians.next(), Theirs(medians.map(Some).collect()))
+    }
+
+    /// A copy that has only Shoal's figure.
+    pub fn without_baseline(&self) -> Self {
+        Self::shown(self.name.clone(), self.unit, self.ours, Theirs(Vec::new()))
+    }
+
     /// A figure that must be better than that of the best peer.
     pub fn ahead(name: String, unit: &'static str, ours: Option<f64>, theirs: impl Into<Theirs>) -> Self {
         Self { limit: Limit::Ahead, ..Self::shown(name, unit, ours, theirs) }

@@ -2,14 +2,13 @@
 //!
 //! The first node has no slots, and the two others have one half each. The time is the sum of all three.
 
-use super::cluster::READY_LIMIT;
-use super::forwarding::{Node, start};
+use super::forwarding::{Node, form_cluster, start};
 use super::loader::{connect, load};
 use super::modes::ratios;
 use super::report::Row;
 use super::server::Core;
 use super::{Size, median};
-use shoal_client::{Client, wait_for};
+use shoal_client::Client;
 use shoal_harness::Outcome;
 use shoal_protocol::slot::tag_of_slot;
 
@@ -51,7 +50,8 @@ const CASES: [Case; 5] = [
 ];
 
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
-    let nodes = form_cluster(binary)?;
+    let nodes = [start(binary, Core::Server)?, start(binary, Core::Load)?, start(binary, Core::Load)?];
+    form_cluster(&nodes, &nodes[1..])?;
     let mut rows = Vec::new();
     for case in &CASES {
         connect(nodes[0].forwarding.number())?.run(&["FLUSHALL", "SYNC"])?;
@@ -73,22 +73,6 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         ));
     }
     Ok(rows)
-}
-
-fn form_cluster(binary: &str) -> Outcome<[Node; 3]> {
-    let nodes = [start(binary, Core::Server)?, start(binary, Core::Load)?, start(binary, Core::Load)?];
-    for (node, first) in nodes[1..].iter().zip([0, HALF]) {
-        let mut client = connect(node.server.port)?;
-        client.run(&["CLUSTER", "ADDSLOTSRANGE", &first.to_string(), &(first + HALF - 1).to_string()])?;
-        client.run(&["CLUSTER", "MEET", "127.0.0.1", &nodes[0].server.port.to_string()])?;
-    }
-    for node in &nodes {
-        let mut client = connect(node.server.port)?;
-        wait_for("the nodes form a cluster", READY_LIMIT, || {
-            client.text(&["CLUSTER", "INFO"]).is_ok_and(|info| info.contains("cluster_state:ok"))
-        })?;
-    }
-    Ok(nodes)
 }
 
 /// One key of each shard, in slots that no other client uses.

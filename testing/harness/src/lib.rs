@@ -103,11 +103,15 @@ pub fn directory() -> Outcome<TempDir> {
 }
 
 /// Returns the name of a program that Shoal does not bring, such as `redis-cli`. The test fails unless it has the
-/// attribute `ignore`, also on a machine that has the program.
+/// attribute `ignore`, also on a machine that has the program. The commands of `xtask` are not tests, and always pass.
 #[track_caller]
 pub fn outside(program: &str) -> &str {
     let runs_ignored = std::env::args().any(|word| word == "--ignored" || word == "--include-ignored");
-    assert!(runs_ignored, "this test needs {program}: give it the attribute #[ignore = \"needs …\"]");
+    let is_xtask = std::env::current_exe().is_ok_and(|path| path.ends_with("xtask"));
+    assert!(
+        runs_ignored || is_xtask,
+        "this test needs {program}: give it the attribute #[ignore = \"needs …\"]"
+    );
     program
 }
 
