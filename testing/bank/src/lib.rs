@@ -27,7 +27,7 @@ use shoal_state_machine::Rng;
 /// The most requests of one bank. The work of the check grows with the square of this number.
 const REQUESTS_MAX: usize = 800;
 /// The beginnings of the errors after which a request has not run.
-const REFUSALS: [&str; 11] = [
+pub const REFUSALS: [&str; 11] = [
     "TRYAGAIN",
     "CLUSTERDOWN",
     "NOREPLICAS",
@@ -43,8 +43,9 @@ const REFUSALS: [&str; 11] = [
 /// Only the ordinary port may refuse with these.
 const REDIRECTIONS: [&str; 2] = ["MOVED", "ASK"];
 /// The beginnings of the errors after which a request may have run. The addresses of all nodes begin with 10.
-const DOUBTS: [&str; 3] = ["ERR The outcome is unknown", "ERR 10.", "ERR no node"];
-const APPLIED: &str = "ERR The transaction was applied";
+pub const DOUBTS: [&str; 3] = ["ERR The outcome is unknown", "ERR 10.", "ERR no node"];
+/// The beginning of the error that replaces the replies of an applied transaction.
+pub const APPLIED: &str = "ERR The transaction was applied";
 
 /// The words of a command.
 pub type Command = Vec<String>;

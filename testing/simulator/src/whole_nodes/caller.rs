@@ -91,6 +91,13 @@ impl Caller {
         Err(Broken)
     }
 
+    /// See [`Network::leave`].
+    pub fn leave(&mut self, network: &mut Network, node: usize) {
+        if let Some(Connection { socket, .. }) = self.connections.get(&node) {
+            network.leave(*socket);
+        }
+    }
+
     pub fn close(&mut self, network: &mut Network, node: usize) {
         if let Some(Connection { socket, .. }) = self.connections.remove(&node) {
             network.close(socket);

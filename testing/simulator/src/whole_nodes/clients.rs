@@ -9,6 +9,7 @@ use super::history::{History, Outcome};
 use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::network::{Actor, Network, node_at};
+use super::ordering::{VISITORS, Visitors};
 use super::pipelines::{Load, PIPELINES, Pipeline};
 use super::plan::Settings;
 use super::tellers::{TELLERS, Tellers};
@@ -47,6 +48,7 @@ pub(super) const REFUSALS: [&str; 10] = [
 pub(super) struct Clients {
     pub history: History,
     pub tellers: Tellers,
+    pub visitors: Visitors,
     clients: Vec<Client>,
     pipelines: Vec<Pipeline>,
     keys: Vec<Key>,
@@ -129,6 +131,7 @@ impl Clients {
         Self {
             history: History::default(),
             tellers: Tellers::new(),
+            visitors: Visitors::default(),
             clients: (0..Self::COUNT).map(client).collect(),
             pipelines: PIPELINES
                 .filter(|_| settings.forwards())
@@ -175,6 +178,9 @@ impl Clients {
 
     pub fn run(&mut self, index: usize, network: &mut Network, journal: &mut Journal) {
         let now_us = network.now_us();
+        if index == VISITORS {
+            return self.visitors.run(network, journal);
+        }
         if TELLERS.contains(&index) {
             return self.tellers.run(index, &self.nodes, network, journal);
         }

@@ -35,6 +35,16 @@
 //! 9. A half moved slot stays open on the primaries of both shards, and each of them names the other.
 //! 10. Transactions across shards keep the rules of `shoal_bank`, except in an episode with a takeover. Their locks are free
 //!     within 2 seconds after a failover. No settled node keeps a lock or a record.
+//! 11. The confirmed requests of one connection to a forwarding port take effect in their order on all shards, unless both
+//!     only read. An episode with a takeover is an exception.
+//! 12. No message arrives twice, or for a request that was not applied. In *calm* times, subscribers get all messages. They
+//!     get them in the order of each connection, of a shared key, and of real time.
+//! 13. In calm times, all requests of a client that closes without reading run in their order. At other times, rule 11
+//!     holds for the requests that the node has confirmed to the closed connection.
+//! 14. In a settled cluster, a client that waits for lists of several shards gets a new element within 2 seconds.
+//!
+//! A time is calm unless it lies between the first fault of an episode and 2 seconds after the cluster has settled. With
+//! `cluster-forwarding-split yes`, rules 11 and 13 and the order of messages do not hold.
 //!
 //! MIGRATE does not wait for replicas either. So a takeover while it runs may lose whole keys.
 //!
@@ -55,6 +65,7 @@ mod journal;
 mod keys;
 mod network;
 mod operator;
+mod ordering;
 mod pipelines;
 mod plan;
 #[cfg(test)]

@@ -229,6 +229,12 @@ impl Network {
         }
     }
 
+    /// Closes one end as the other end sees it. A checker can still read the bytes that a closed socket would drop.
+    pub fn leave(&mut self, socket: Socket) {
+        let at_us = self.arrival_us();
+        self.deliver(socket.peer(), at_us, CLOSED);
+    }
+
     /// Closes all sockets of a process that has ended.
     pub fn end_process(&mut self, node: usize) {
         self.backlogs.retain(|actor, _| actor.place() != node);

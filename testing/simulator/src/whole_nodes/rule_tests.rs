@@ -46,6 +46,7 @@ fn plan(topology: Topology, steps: &[Timed]) -> Plan {
         values: Values::Small,
         has_slow_replicas: false,
         has_banks: false,
+        visitors: None,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,
         sabotage: Sabotage::None,

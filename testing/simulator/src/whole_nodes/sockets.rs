@@ -3,6 +3,7 @@
 use super::executor::NodeHost;
 use super::heap::outside;
 use super::network::{Actor, Packet, Socket, node_at};
+use super::ordering::VISITORS;
 use super::pipelines::PIPELINES;
 use super::tellers::FIRST_ORDINARY;
 use crate::addresses::address;
@@ -40,7 +41,21 @@ struct Connection<L> {
     unread: Vec<u8>,
     /// The program has resumed the client.
     is_queued: bool,
+    input: Input,
+    /// The system reports that the client has closed its end. It does so again after the first write to that client.
+    has_hang_up: bool,
+    has_written_in_vain: bool,
+    /// The connection is closed at the end of the turn.
     is_ended: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Input {
+    Open,
+    /// The client has closed its end. Its last requests may not have run yet.
+    Closed,
+    /// The shell has also read the end of the input.
+    Drained,
 }
 
 /// The connections and the outside world during a turn.
@@ -134,16 +149,25 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             _ => "10.0.1.1".into(),
         };
         let peer = self.host.network().peer_of(socket);
-        let forwards =
-            matches!(peer, Actor::Client(index) if (PIPELINES.start..FIRST_ORDINARY).contains(&index));
+        let is_forwarded = |index| index == VISITORS || (PIPELINES.start..FIRST_ORDINARY).contains(&index);
+        let forwards = matches!(peer, Actor::Client(index) if is_forwarded(index));
         let local_address = format!("{}:{}", address(self.host.node()), if forwards { 7379 } else { 6379 });
         Identity { address: format!("{host}:50000"), local_address, ..Identity::default() }
     }
 
     fn add(&mut self, handle: Handle, socket: Socket, link: Option<S::Link>) {
         let reader = RequestReader::new();
-        let connection =
-            Connection { socket, link, reader, unread: Vec::new(), is_queued: false, is_ended: false };
+        let connection = Connection {
+            socket,
+            link,
+            reader,
+            unread: Vec::new(),
+            is_queued: false,
+            input: Input::Open,
+            has_hang_up: false,
+            has_written_in_vain: false,
+            is_ended: false,
+        };
         if let Some(forgotten) = self.sockets.connections.insert(handle, connection) {
             self.host.network().close(forgotten.socket);
         }
@@ -185,7 +209,7 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
 
     fn serve_client(&mut self, program: &mut S, handle: Handle) {
         let Some(connection) = self.sockets.connections.get_mut(&handle) else { return };
-        while !connection.is_ended
+        while connection.input == Input::Open
             && let Some(packet) = self.host.network().receive(connection.socket)
         {
             match packet {
@@ -193,12 +217,36 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
                     outside(|| connection.unread.extend(bytes));
                     connection.is_queued = true;
                 }
-                _ => connection.is_ended = true,
+                _ => (connection.input, connection.has_hang_up) = (Input::Closed, true),
             }
         }
-        if !std::mem::take(&mut connection.is_queued) || ClientService::is_waiting(program, handle) {
+        let is_queued = std::mem::take(&mut connection.is_queued);
+        let has_hang_up = std::mem::take(&mut connection.has_hang_up);
+        if connection.is_ended || !is_queued && !has_hang_up {
             return;
         }
+        let is_waiting = ClientService::is_waiting(program, handle);
+        if is_waiting && has_hang_up {
+            // A client that waits is not read. So its unread requests end with its connection.
+            connection.is_ended = !(program.has_deferred_request(handle)
+                || program.core().close_of(handle) == Close::AfterReply && program.input_ended(handle));
+            return;
+        }
+        if is_queued && !is_waiting {
+            self.run_requests(program, handle);
+        }
+
+        let Some(connection) = self.sockets.connections.get_mut(&handle) else { return };
+        if connection.input == Input::Closed && !ClientService::is_waiting(program, handle) {
+            connection.input = Input::Drained;
+        }
+        if connection.input == Input::Drained {
+            connection.is_ended = !(program.has_deferred_request(handle) || program.input_ended(handle));
+        }
+    }
+
+    fn run_requests(&mut self, program: &mut S, handle: Handle) {
+        let Some(connection) = self.sockets.connections.get_mut(&handle) else { return };
         let (now, bytes) = (self.host.now(), std::mem::take(&mut connection.unread));
         let reader = &mut connection.reader;
         if !bytes.is_empty() {
@@ -232,9 +280,10 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
         program.core_mut().input_left(handle, reader.waiting_bytes(), reader.free_bytes());
     }
 
-    /// Sends the output of a connection. Returns true if the connection must be closed.
+    /// Sends the output of a connection. Returns true if the connection must be closed. A write to a client that has
+    /// closed its end only drops the output.
     fn write(&mut self, program: &mut S, handle: Handle) -> bool {
-        let Some(connection) = self.sockets.connections.get(&handle) else { return false };
+        let Some(connection) = self.sockets.connections.get_mut(&handle) else { return false };
         if program.core().close_of(handle) == Close::Now {
             return true;
         }
@@ -249,6 +298,11 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             ClientService::output_sent(program, handle, bytes.len());
             self.host.sabotage().change_output(connection.link.and_then(S::node_link), &mut bytes);
             self.host.network().send(connection.socket, bytes);
+            if connection.input != Input::Open
+                && !std::mem::replace(&mut connection.has_written_in_vain, true)
+            {
+                (connection.has_hang_up, self.sockets.has_more) = (true, true);
+            }
         }
         let close = program.core().close_of(handle);
         close == Close::Now || close == Close::AfterReply && !ClientService::has_output(program, handle)

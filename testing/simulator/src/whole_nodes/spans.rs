@@ -42,6 +42,13 @@ pub(super) struct Spans {
 
 /// Opens a bank with this slot and one slot of each shard.
 pub(super) fn open_bank(cluster: &mut Cluster, layout: &Layout, slot: Option<u16>) {
+    let tags = spread_tags(cluster, layout, slot).iter().map(u32::to_string).collect();
+    let banks = &mut cluster.clients.tellers.banks;
+    banks.push(Bank::new(banks.len(), tags, cluster.settings.databases()));
+}
+
+/// Returns the hash tags of this slot and of one slot of each shard.
+pub(super) fn spread_tags(cluster: &mut Cluster, layout: &Layout, slot: Option<u16>) -> Vec<u32> {
     let mut keys = Key::all(layout.shards.len());
     cluster.network.rng.shuffle(&mut keys);
     let of_shard = |shard| keys.iter().find(|key| layout.owners[&key.slot] == shard);
@@ -52,12 +59,7 @@ pub(super) fn open_bank(cluster: &mut Cluster, layout: &Layout, slot: Option<u16
     for key in &keys {
         tags.extend((tags.len() < layout.shards.len()).then_some(key.tag));
     }
-    let banks = &mut cluster.clients.tellers.banks;
-    banks.push(Bank::new(
-        banks.len(),
-        tags.iter().map(u32::to_string).collect(),
-        cluster.settings.databases(),
-    ));
+    tags.into_iter().collect()
 }
 
 /// Ends the load of the bank in a settled cluster. Then no node may keep a lock or a record.
@@ -159,14 +161,14 @@ pub(super) fn bank_keys(cluster: &Cluster) -> Vec<(u16, String)> {
     cluster.clients.tellers.banks.iter().flat_map(Bank::names).collect()
 }
 
-/// Adds the keys of the banks to the numbers of keys of the shards.
+/// Adds those of these keys that exist to the numbers of keys of the shards.
 pub(super) fn count_keys(
     operator: &mut Operator,
     cluster: &mut Cluster,
     layout: &Layout,
+    keys: &[(u16, String)],
     counts: &mut [usize],
 ) -> Result<(), String> {
-    let keys = bank_keys(cluster);
     for (slot, &shard) in &layout.owners {
         let names: String =
             keys.iter().filter(|key| key.0 == *slot).map(|(_, name)| format!(" {name}")).collect();

@@ -23,6 +23,7 @@ pub(super) fn plan_with(step: Step) -> Plan {
         values: Values::Small,
         has_slow_replicas: false,
         has_banks: false,
+        visitors: None,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,
         sabotage: Sabotage::None,

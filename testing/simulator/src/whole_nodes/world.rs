@@ -7,6 +7,7 @@ use super::history::{Outcome, Promise, Write};
 use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::operator::{Layout, Operator};
+use super::ordering::Rounds;
 use super::plan::{Durability, Episode, Fault, Plan, Step};
 use super::spans::{self, Spans};
 use super::tellers::Load;
@@ -27,6 +28,7 @@ pub(super) struct World {
     operator: Operator,
     users: Users,
     spans: Spans,
+    rounds: Rounds,
     ballast: Ballast,
     /// The layout and the time of the last settled cluster.
     layout: Layout,
@@ -54,6 +56,7 @@ impl World {
             operator,
             users: Users::default(),
             spans: Spans::default(),
+            rounds: Rounds::default(),
             ballast: Ballast::default(),
             layout: Layout::default(),
             settled_us: 0,
@@ -75,15 +78,26 @@ impl World {
     fn run_episodes(&mut self) -> Result<(), String> {
         self.cluster.record(|| format!("{:?}", self.plan.settings));
         self.fill()?;
+        self.rounds.run_calm(&mut self.operator, &mut self.cluster, &self.layout)?;
         self.plan.episodes.clone().iter().try_for_each(|episode| self.run_episode(episode))?;
         self.cluster.clients.rest();
         self.cluster.run_for(TIMEOUT_US)?;
+        self.rounds.run_calm(&mut self.operator, &mut self.cluster, &self.layout)?;
         self.cluster.run_until(u64::MAX, |cluster| cluster.clients.are_pipelines_done().then_some(()));
         let mut counts = self.check_keys()?;
         self.spans.check(&mut self.cluster, &self.layout)?;
-        spans::count_keys(&mut self.operator, &mut self.cluster, &self.layout, &mut counts)?;
+        let keys = self.keys_of_episodes();
+        spans::count_keys(&mut self.operator, &mut self.cluster, &self.layout, &keys, &mut counts)?;
         self.check_copies(&counts)?;
-        if self.plan.settings.forwards() { self.check_forwarding_ports(counts.iter().sum()) } else { Ok(()) }
+        if self.plan.settings.forwards() {
+            self.check_forwarding_ports(counts.iter().sum())?;
+        }
+        self.rounds.conclude(&mut self.cluster)
+    }
+
+    /// The slots and the names of the keys of all banks and rounds.
+    fn keys_of_episodes(&self) -> Vec<(u16, String)> {
+        spans::bank_keys(&self.cluster).into_iter().chain(self.rounds.keys()).collect()
     }
 
     /// Checks that each node counts and finds the keys of all shards.
@@ -91,7 +105,7 @@ impl World {
         let shards = self.layout.shards.len();
         let mut operator = Operator::of_forwarding_ports(shards);
         let names = Key::all(shards).into_iter().map(|key| key.to_string()).chain(self.ballast.names());
-        let names = names.chain(spans::bank_keys(&self.cluster).into_iter().map(|(_, name)| name));
+        let names = names.chain(self.keys_of_episodes().into_iter().map(|(_, name)| name));
         let keys: String = names.map(|key| format!(" {key}")).collect();
         for &node in self.layout.shards.iter().flatten() {
             for line in ["DBSIZE".to_owned(), format!("EXISTS{keys}")] {
@@ -136,16 +150,19 @@ impl World {
     }
 
     fn run_episode(&mut self, episode: &Episode) -> Result<(), String> {
-        let Self { cluster, layout, .. } = self;
+        let Self { cluster, layout, rounds, .. } = self;
+        if episode.first_fault_us().is_none() {
+            rounds.await_calm(cluster)?;
+        }
+        let begin_us = cluster.network.now_us();
         cluster.record(|| format!("episode {episode:?} in {:?}, {:?}", layout.shards, layout.owners));
         cluster.back_up();
         if let [(_, Step::Ambush(ambush))] = episode.steps[..] {
             cluster.clients.rest();
             let end_us = ambush.run(&mut self.operator, cluster, layout)?;
             self.operator.wait_until(cluster, end_us)?;
-            return self.end_episode(episode, None);
+            return self.end_episode(episode, begin_us, None);
         }
-        let begin_us = cluster.network.now_us();
         let slots: Vec<u16> = layout
             .owners
             .iter()
@@ -159,6 +176,7 @@ impl World {
         let mut end_us = begin_us + last_us + HURRY_US;
         let hurry_until_us = end_us.min(begin_us + HURRY_MAX_US);
         cluster.clients.focus_on(&mut cluster.network, slot, hurry_until_us);
+        rounds.begin(cluster, layout, Some(slot), hurry_until_us);
         if cluster.settings.has_banks {
             spans::open_bank(cluster, layout, Some(slot));
             cluster.clients.tellers.work(&mut cluster.network, Load::Mixed, hurry_until_us);
@@ -175,7 +193,7 @@ impl World {
         if let Some(Move { step: Step::OpenSlot { .. }, .. }) = moved {
             self.operator.check_open_slot(&mut self.cluster)?;
         }
-        self.end_episode(episode, moved)
+        self.end_episode(episode, begin_us, moved)
     }
 
     /// Runs the steps of the operator.
@@ -215,7 +233,8 @@ impl World {
     }
 
     /// Waits until the cluster has settled, and records the takeovers.
-    fn end_episode(&mut self, episode: &Episode, moved: Option<Move>) -> Result<(), String> {
+    fn end_episode(&mut self, episode: &Episode, begin_us: u64, moved: Option<Move>) -> Result<(), String> {
+        Rounds::rest(&mut self.cluster);
         if self.plan.settings.has_banks {
             self.operator.settle(&mut self.cluster)?;
             spans::close_bank(&mut self.operator, &mut self.cluster)?;
@@ -242,7 +261,8 @@ impl World {
             nodes.iter().map(|node| node % layout.shards.len()).chain(forced).collect();
         self.cluster.journal.count("episodes with takeovers", u64::from(!shards.is_empty()));
         self.cluster.record(|| format!("settled at {settled_us}, with takeovers of the shards {shards:?}"));
-        if !shards.is_empty() && self.plan.promise == Promise::Asynchronous {
+        let may_lose_writes = !shards.is_empty() && self.plan.promise == Promise::Asynchronous;
+        if may_lose_writes {
             self.spans.excuse(&self.cluster);
         }
         let migration = moved.as_ref().map(|moved| (moved.slot, moved.to));
@@ -259,7 +279,10 @@ impl World {
             self.cluster.clients.history.record_takeover(slot, self.settled_us..=settled_us);
         }
         (self.layout, self.settled_us) = (layout, settled_us);
-        Ok(())
+        if let Some(at_us) = episode.first_fault_us().or((!shards.is_empty()).then_some(0)) {
+            self.rounds.disturb(begin_us + at_us, settled_us);
+        }
+        self.rounds.end(&mut self.operator, &mut self.cluster, &self.layout, may_lose_writes)
     }
 
     /// Reads all keys, and checks their histories. Returns the number of keys that each shard must have.

@@ -1,7 +1,8 @@
 //! The plans for clusters whose nodes forward. They add clients, changes of shared users and one episode to the other plans of a cluster.
 
-use super::{Episode, Fault, Plan, Step, Topology, Who};
+use super::{Episode, Fault, Plan, SPLIT, Step, Topology, Who};
 use crate::whole_nodes::history::Promise;
+use crate::whole_nodes::ordering::Pace;
 use shoal_state_machine::Rng;
 
 /// Two migrations fit into this time, and it is shorter than the node timeout.
@@ -23,6 +24,8 @@ impl Plan {
         }
         // No node has joined or left yet, so all ranks exist.
         plan.episodes.insert(0, plan.away_and_back(rng));
+        plan.settings.visitors = Some(Pace::Pipelined);
+        plan.settings.directives.extend(rng.chance(1, 10).then_some(SPLIT));
         plan
     }
 

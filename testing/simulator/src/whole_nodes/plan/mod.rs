@@ -8,6 +8,7 @@ mod varied;
 use super::ballast::LIMIT_BYTES;
 use super::clients::{Clients, TIMEOUT_US};
 use super::history::Promise;
+use super::ordering::Pace;
 use super::pipelines::USER;
 use super::sabotage::Sabotage;
 use super::spans::Ambush;
@@ -43,6 +44,7 @@ const DAMAGES: [Fault; 5] =
     [Fault::LoseKeys, Fault::LoseDisk, Fault::FlipBit, Fault::ShortFile, Fault::OldDirectory];
 
 const FEW_CLIENTS: (&str, &str) = ("maxclients", "200");
+const SPLIT: (&str, &str) = ("cluster-forwarding-split", "yes");
 const TWO_DATABASES: (&str, &str) = ("cluster-databases", "2");
 
 #[derive(Clone, Debug)]
@@ -67,6 +69,8 @@ pub(super) struct Settings {
     pub has_slow_replicas: bool,
     /// Each episode has a bank, whose clients send transactions across shards.
     pub has_banks: bool,
+    /// The pace of the clients that check the order of forwarding ports, if the run has them.
+    pub visitors: Option<Pace>,
     pub directives: Vec<(&'static str, &'static str)>,
     /// The time after which clients give up most requests.
     pub timeout_us: u64,
@@ -217,6 +221,7 @@ impl Plan {
             values: pick(rng, &[Values::Small, Values::Uneven, Values::NearLimit]),
             has_slow_replicas: rng.chance(1, 5),
             has_banks: false,
+            visitors: None,
             directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
             timeout_us: TIMEOUT_US,
             sabotage: Sabotage::None,
@@ -255,6 +260,11 @@ impl Settings {
         self.directives.contains(&("cluster-forwarding", "yes"))
     }
 
+    /// Whether the forwarding ports keep only the order of the writes to each key.
+    pub fn splits(&self) -> bool {
+        self.directives.contains(&SPLIT)
+    }
+
     pub fn shares_settings(&self) -> bool {
         self.directives.contains(&("cluster-shared-settings", "yes"))
     }
@@ -290,6 +300,17 @@ impl Settings {
         format!(
             "{mode}{user}{shared}{DIRECTIVES}{storage}\ncluster-replica-no-failover {no_failover}\n{chosen}{limit}{durability}"
         )
+    }
+}
+
+impl Episode {
+    /// The time of the first fault since the begin of the episode. Moving slots and coordinated failovers are not faults.
+    pub fn first_fault_us(&self) -> Option<u64> {
+        let is_fault = |step: &Step| match step {
+            Step::Command(_, line) => line.ends_with("FORCE") || line.ends_with("TAKEOVER"),
+            _ => matches!(step, Step::Fault { .. } | Step::Ambush(_) | Step::Leave(_)),
+        };
+        self.steps.iter().filter(|(_, step)| is_fault(step)).map(|(at_us, _)| *at_us).min()
     }
 }
 

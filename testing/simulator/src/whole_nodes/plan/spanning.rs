@@ -1,6 +1,6 @@
 //! The plans for transactions across shards. They add the clients of banks and one ambush to the plans with forwarding.
 
-use super::{Durability, Episode, Fault, Plan, Step, Who, pick};
+use super::{Durability, Episode, Fault, Plan, SPLIT, Step, Who, pick};
 use crate::whole_nodes::history::Promise;
 use crate::whole_nodes::spans::Ambush;
 use shoal_bank::Kind;
@@ -15,6 +15,8 @@ impl Plan {
         let mut plan = Self::forwarding(seed, promise);
         let settings = &mut plan.settings;
         settings.has_banks = true;
+        // A bank needs an atomic MSET.
+        settings.directives.retain(|directive| *directive != SPLIT);
         let mut anyone = || Who { shard: rng.index(settings.shards), rank: usize::from(rng.chance(1, 3)) };
         let coordinator = anyone();
         let primary = Who { rank: 0, ..anyone() };

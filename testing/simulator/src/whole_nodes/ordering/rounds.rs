@@ -1,0 +1,258 @@
+//! Begins, ends and judges the rounds. A broken rule does not end the run, so that one seed shows all broken rules.
+
+use super::Visitors;
+use super::calm::Calm;
+use super::effects::{Lists, Request};
+use super::line::Fate;
+use super::messages::DELIVERY_US;
+use super::publishers::Publishers;
+use super::scene::Scene;
+use super::workers::{ELEMENT, Workers};
+use super::writers::{Writers, value_in};
+use crate::whole_nodes::cluster::Cluster;
+use crate::whole_nodes::keys::numbers_in;
+use crate::whole_nodes::operator::{Layout, Operator};
+use crate::whole_nodes::spans::spread_tags;
+use shoal_protocol::slot::key_slot;
+use shoal_protocol::value::Value;
+use std::collections::BTreeMap;
+
+/// The length of a round without an episode.
+const CALM_ROUND_US: u64 = 300_000;
+/// The latest time of the first requests of a round. Most faults and orders come at about that time.
+const FIRST_BURST_US: u64 = 100_000;
+/// The time in which a worker must get an element.
+const WAKE_MAX_US: u64 = 2_000_000;
+/// The time in which the requests of a closed connection must run.
+const ABANDONED_MAX_US: u64 = 1_000_000;
+
+#[derive(Default)]
+pub(in crate::whole_nodes) struct Rounds {
+    calm: Calm,
+    /// The begin of the open round.
+    begin_us: Option<u64>,
+    /// The keys of all rounds. A request with an unknown outcome can create a key after its round.
+    keys: Vec<String>,
+    /// The first failure of each rule.
+    failures: BTreeMap<&'static str, String>,
+}
+
+/// The means to read and write keys in a settled cluster.
+struct Desk<'a> {
+    operator: &'a mut Operator,
+    cluster: &'a mut Cluster,
+    layout: &'a Layout,
+}
+
+impl Rounds {
+    /// The slots and the names of the keys that may exist.
+    pub fn keys(&self) -> impl Iterator<Item = (u16, String)> {
+        self.keys.iter().map(|key| (key_slot(key.as_bytes()), key.clone()))
+    }
+
+    /// Records the time from the first fault of an episode until the cluster has settled.
+    pub fn disturb(&mut self, begin_us: u64, settled_us: u64) {
+        self.calm.disturb(begin_us, settled_us);
+    }
+
+    /// Waits until the earlier faults excuse nothing.
+    pub fn await_calm(&self, cluster: &mut Cluster) -> Result<(), String> {
+        if cluster.settings.visitors.is_none() {
+            return Ok(());
+        }
+        cluster.run_for(self.calm.returns_us().saturating_sub(cluster.network.now_us()))
+    }
+
+    /// Runs a round without faults.
+    pub fn run_calm(
+        &mut self,
+        operator: &mut Operator,
+        cluster: &mut Cluster,
+        layout: &Layout,
+    ) -> Result<(), String> {
+        if cluster.settings.visitors.is_none() {
+            return Ok(());
+        }
+        self.await_calm(cluster)?;
+        self.begin(cluster, layout, None, u64::MAX);
+        cluster.run_for(CALM_ROUND_US)?;
+        self.end(operator, cluster, layout, false)
+    }
+
+    /// Begins a round with keys in this slot and in each shard. The clients send many requests until this time.
+    pub fn begin(&mut self, cluster: &mut Cluster, layout: &Layout, slot: Option<u16>, hurry_until_us: u64) {
+        let Some(pace) = cluster.settings.visitors else { return };
+        let tags = spread_tags(cluster, layout, slot);
+        let (visitors, network) = (&mut cluster.clients.visitors, &mut cluster.network);
+        let now_us = network.now_us();
+        self.begin_us = Some(now_us);
+        visitors.scene = Scene { round: visitors.scene.round + 1, pace, nodes: layout.shards.concat(), tags };
+        visitors.hurry_until_us = hurry_until_us;
+        visitors.publishers.subscribe(&visitors.scene, network);
+        if network.rng.chance(1, 2) {
+            visitors.workers.begin(&visitors.scene, network);
+        }
+        visitors.send_at(network, now_us, FIRST_BURST_US);
+    }
+
+    /// Lets the clients begin no further requests.
+    pub fn rest(cluster: &mut Cluster) {
+        cluster.clients.visitors.due_us = None;
+    }
+
+    /// Judges the open round in a settled cluster, and deletes its keys.
+    pub fn end(
+        &mut self,
+        operator: &mut Operator,
+        cluster: &mut Cluster,
+        layout: &Layout,
+        may_lose_writes: bool,
+    ) -> Result<(), String> {
+        let Some(begin_us) = self.begin_us.take() else { return Ok(()) };
+        Self::rest(cluster);
+        cluster.run_until(u64::MAX, |cluster| cluster.clients.visitors.are_done().then_some(()));
+        let desk = &mut Desk { operator, cluster, layout };
+        self.judge_worker(desk)?;
+        self.judge_effects(desk, begin_us, may_lose_writes)?;
+
+        let (now_us, scene) = (desk.cluster.network.now_us(), &desk.cluster.clients.visitors.scene);
+        let (round, of_publishers) = (scene.round, Publishers::keys(scene));
+        let keys =
+            [Writers::lists(scene), Writers::strings(scene), Workers::keys(scene), of_publishers.to_vec()]
+                .concat();
+        let ledger = desk.read_lists(&of_publishers[..1])?.into_values().next().unwrap_or_default();
+        desk.ask_each(&keys, |key| format!("DEL {key}"))?;
+        self.keys.extend(keys);
+        let Visitors { writers, publishers, workers, .. } = &mut desk.cluster.clients.visitors;
+        publishers.messages.record_ledger(round, &ledger, now_us, may_lose_writes);
+        publishers.close(&mut desk.cluster.network);
+        writers.close(&mut desk.cluster.network);
+        workers.close(&mut desk.cluster.network);
+        Ok(())
+    }
+
+    /// Judges the messages. Returns the first failure of each rule.
+    pub fn conclude(&mut self, cluster: &mut Cluster) -> Result<(), String> {
+        if cluster.settings.visitors.is_none() {
+            return Ok(());
+        }
+        cluster.run_for(DELIVERY_US)?;
+        let messages = &cluster.clients.visitors.publishers.messages;
+        self.note("surplus message", messages.check_once());
+        let delivered = messages.check_delivery(&self.calm);
+        self.note("lost message", delivered.map(|count| cluster.journal.count("judged messages", count)));
+        if !cluster.settings.splits() {
+            self.note("order of messages", messages.check_order(&self.calm));
+        }
+
+        let texts: Vec<String> =
+            self.failures.iter().map(|(rule, text)| format!("[{rule}] {text}")).collect();
+        if texts.is_empty() { Ok(()) } else { Err(texts.join("; ")) }
+    }
+
+    fn judge_worker(&mut self, desk: &mut Desk<'_>) -> Result<(), String> {
+        let Some(worker) = &desk.cluster.clients.visitors.workers.waiting else { return Ok(()) };
+        let (lists, command) = ([worker.list.clone()], worker.command.clone());
+        desk.ask_each(&lists, |list| format!("RPUSH {list} {ELEMENT}"))?;
+        let pushed_us = desk.cluster.network.now_us();
+        let is_served =
+            |cluster: &mut Cluster| cluster.clients.visitors.workers.waiting.is_none().then_some(());
+        if desk.cluster.run_until(pushed_us + WAKE_MAX_US, is_served).is_some() {
+            desk.cluster.journal.count("woken workers", 1);
+            return Ok(());
+        }
+
+        let worker = desk.cluster.clients.visitors.workers.waiting.as_ref();
+        let may_be_taken = worker.is_some_and(|worker| worker.was_interrupted);
+        let is_left = desk.ask_each(&lists, |list| format!("LLEN {list}"))? != [Value::Integer(0)];
+        if is_left || !may_be_taken {
+            let (fate, pushed_s) =
+                (if is_left { "stays in" } else { "is lost from" }, pushed_us as f64 / 1e6);
+            self.note(
+                "idle worker",
+                Err(format!("{command}: the element of {pushed_s:.6} {fate} {}", lists[0])),
+            );
+        }
+        Ok(())
+    }
+
+    fn judge_effects(
+        &mut self,
+        desk: &mut Desk<'_>,
+        begin_us: u64,
+        may_lose_writes: bool,
+    ) -> Result<(), String> {
+        let Visitors { scene, writers, .. } = &mut desk.cluster.clients.visitors;
+        let (names, strings) = (Writers::lists(scene), Writers::strings(scene));
+        let mut effects = std::mem::take(&mut writers.effects);
+        let keeps_order = !may_lose_writes && !desk.cluster.settings.splits();
+        let mut lists = desk.read_lists(&names)?;
+        if keeps_order && self.calm.covers(begin_us, desk.cluster.network.now_us()) {
+            if effects.check_abandoned(&lists).is_err() {
+                desk.cluster.run_for(ABANDONED_MAX_US)?;
+                lists = desk.read_lists(&names)?;
+            }
+            self.note("early close", effects.check_abandoned(&lists));
+            let count = effects.requests.iter().filter(|request| request.is_abandoned).count();
+            desk.cluster.journal.count("judged abandoned requests", count as u64);
+        }
+
+        let begin_us = desk.cluster.network.now_us();
+        let replies = desk.ask_each(&strings, |key| format!("GET {key}"))?;
+        for (key, reply) in strings.into_iter().zip(replies) {
+            let value = value_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))?;
+            effects.requests.push(Request {
+                text: format!("GET {key}"),
+                connection: usize::MAX,
+                begin_us,
+                fate: Fate::Applied { end_us: desk.cluster.network.now_us() },
+                reads: vec![(key, value)],
+                writes: Vec::new(),
+                is_abandoned: false,
+            });
+        }
+        self.note("surplus write", effects.check_once(&lists));
+        if keeps_order {
+            self.note("order of requests", effects.check_order(&lists));
+            desk.cluster.journal.count("judged ordered requests", effects.requests.len() as u64);
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, rule: &'static str, result: Result<(), String>) {
+        if let Err(text) = result {
+            self.failures.entry(rule).or_insert(text);
+        }
+    }
+}
+
+impl Desk<'_> {
+    fn read_lists(&mut self, keys: &[String]) -> Result<Lists, String> {
+        let replies = self.ask_each(keys, |key| format!("LRANGE {key} 0 -1"))?;
+        let list = |(key, reply): (&String, Value)| {
+            Ok((key.clone(), numbers_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))?))
+        };
+        keys.iter().zip(replies).map(list).collect()
+    }
+
+    /// Sends one command for each key to its primary. The commands of one slot share a transaction, which saves time.
+    fn ask_each(&mut self, keys: &[String], command: impl Fn(&str) -> String) -> Result<Vec<Value>, String> {
+        let mut slots: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
+        for (index, key) in keys.iter().enumerate() {
+            slots.entry(key_slot(key.as_bytes())).or_default().push(index);
+        }
+
+        let mut replies = BTreeMap::new();
+        self.operator.database = 0;
+        for (slot, indexes) in slots {
+            let lines: String = indexes.iter().map(|&index| command(&keys[index]) + "\n").collect();
+            let (node, lines) =
+                (self.layout.primary(self.layout.owners[&slot]), format!("MULTI\n{lines}EXEC"));
+            let reply = self
+                .operator
+                .insist(self.cluster, |operator, cluster| operator.ask(cluster, node, &lines))?;
+            replies.extend(indexes.into_iter().zip(reply.as_elements().unwrap_or_default().iter().cloned()));
+        }
+        Ok(replies.into_values().collect())
+    }
+}
