@@ -80,6 +80,9 @@ impl Service for Node {
         if !self.replication.quorum.is_idle(self.base.config()) {
             self.advance_quorum(host);
         }
+        if self.cluster.forwarding.as_ref().is_some_and(|forwarding| forwarding.has_held_messages()) {
+            self.release_messages(host);
+        }
         if !self.base.changes().aof.is_empty() {
             self.flush_aof(host);
         }

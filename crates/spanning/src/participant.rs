@@ -370,16 +370,15 @@ impl<W> Participant<W> {
         self.locks(true).next().is_some() || !self.reservations.is_empty()
     }
 
-    /// Whether an ordinary command on a key of this slot must wait. `has_used` tells whether a branch has used that key.
+    /// Whether an ordinary command on a key of this slot must wait. `conflicts` tells that from the data of a working branch.
     ///
-    /// No node shows the changes of a branch that still works. So the command can come before it, unless it changes
-    /// what the branch has seen.
-    pub fn stops(&self, slot: u16, only_reads: bool, has_used: impl Fn(&W) -> bool) -> bool {
+    /// No node shows the changes of such a branch. So a command without a conflict can come before it.
+    pub fn stops(&self, slot: u16, conflicts: impl Fn(&W) -> bool) -> bool {
         let prepared = self.ledger.prepared().filter(|_| Rule::KeepLocks.applies());
         let mut ending = prepared.chain(self.held.values().map(|held| &held.slots));
-        let mut working = self.branches.values().filter(|branch| !only_reads && branch.slots.contains(slot));
+        let mut working = self.branches.values().filter(|branch| branch.slots.contains(slot));
         ending.any(|slots| slots.contains(slot))
-            || working.any(|branch| branch.work.as_ref().is_none_or(&has_used))
+            || working.any(|branch| branch.work.as_ref().is_none_or(&conflicts))
             || self.reservations.slots().any(|reserved| reserved == slot)
     }
 

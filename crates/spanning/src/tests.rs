@@ -168,19 +168,18 @@ fn the_home_is_the_own_node_unless_another_one_has_large_changes() {
 }
 
 #[test]
-fn a_working_branch_stops_only_writes_to_the_keys_that_it_has_used() {
+fn a_working_branch_stops_only_commands_with_a_conflict() {
     let mut participant = Participant::default();
     participant.lock(Monotonic(0), 1, ID, &claim(Need::Lock, 5, true), || ()).unwrap();
-    let stops = |only_reads, has_used| participant.stops(5, only_reads, |()| has_used);
-    assert_eq!([stops(true, true), stops(false, false), stops(false, true)], [false, false, true]);
-    assert!(prepared().stops(5, true, |()| false));
+    assert_eq!([false, true].map(|conflicts| participant.stops(5, |()| conflicts)), [false, true]);
+    assert!(prepared().stops(5, |()| false) && !prepared().stops(6, |()| true));
 }
 
 #[test]
 fn a_reservation_keeps_a_slot_for_one_connection_and_expires() {
     let mut participant = Participant::default();
     participant.reserve(Monotonic(0), 1, 5);
-    assert!(participant.stops(5, true, |()| false));
+    assert!(participant.stops(5, |()| false));
     let claim = claim(Need::Lock, 5, false);
     assert_eq!(participant.lock(Monotonic(0), 2, OTHER, &claim, || ()), Err(Refusal::Reserved));
     assert_eq!(participant.lock(Monotonic(0), 1, ID, &claim, || ()), Ok(()));

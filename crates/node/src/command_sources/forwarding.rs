@@ -1,6 +1,6 @@
 //! The requests on the forwarding port that the short paths have not served.
 
-use crate::cluster::{Arrival, Knowledge, Place, Question, UNINFORMED, has_one_key};
+use crate::cluster::{Arrival, Knowledge, Majority, Place, Question, UNINFORMED, has_one_key};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
 use crate::node::Node;
@@ -119,6 +119,20 @@ impl Node {
         {
             forwarding.take_back(&mut self.base.below(now, host), handle, command, request, verdict);
             self.requests.leave_short_paths();
+        }
+    }
+
+    /// Sends the messages of scripts and transactions that have waited for the majority.
+    pub(crate) fn release_messages(&mut self, host: &mut dyn Host) {
+        let quorum = &self.replication.quorum;
+        let offset = (!self.base.changes().is_collecting()).then(|| self.base.stream().changed_until());
+        let majority = Majority {
+            holding: quorum.holding(),
+            offset,
+            has_confirmed: &|offset| quorum.has_confirmed(offset),
+        };
+        if let Some(forwarding) = &mut self.cluster.forwarding {
+            forwarding.release_messages(&mut self.base.below(host.now(), host), &majority);
         }
     }
 

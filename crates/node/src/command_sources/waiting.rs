@@ -91,7 +91,7 @@ impl Node {
         let is_held =
             self.base.pauses().kind().is_some_and(|kind| is_paused(kind, session, command, command.flags))
                 || self.base.has_locks()
-                    && self.base.dataset().has_taken_key(command, &request.as_request(), false);
+                    && !self.base.dataset().taken_slots(command, &request.as_request(), false).is_empty();
         if is_held || session.close != Close::No {
             return !is_held;
         }

@@ -54,7 +54,12 @@ pub(super) fn send(context: &mut NodeContext<'_>, channel: &[u8], message: &[u8]
     if let Some(forwarding) = node.cluster.forwarding.as_mut().filter(|_| is_in_order) {
         // A plain PUBLISH on the forwarding port reaches the other nodes with the question for their receivers.
         if node.base.changes().is_collecting() || !session.identity.is_forwarding {
-            forwarding.publish(&mut node.base.below(*now, *host), channel, message);
+            forwarding.publish(
+                &mut node.base.below(*now, *host),
+                channel,
+                message,
+                node.replication.quorum.holding(),
+            );
         }
     } else if node.base.is_cluster() {
         let publication = Publication { channel: channel.into(), message: message.into() };

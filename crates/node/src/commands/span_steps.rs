@@ -2,7 +2,7 @@
 
 use crate::base::{Base, may_write};
 use crate::context::{Caller, NodeContext, Source};
-use crate::dataset::{Conditions, run_privately};
+use crate::dataset::{Conditions, Use, run_privately};
 use crate::spanning::{error_reply, find_command};
 use shoal_cluster::ClusterView;
 use shoal_protocol::command::Flags;
@@ -47,7 +47,7 @@ pub(super) fn queue(context: &mut NodeContext<'_>, id: SpanId, steps: Vec<SlotCo
     steps.iter().try_for_each(|step| check_step(context, id, step).map(drop))?;
     check_waiting_clients(&context.node.base, &steps)?;
     let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
-    branch.work().into_iter().for_each(|work| work.footprint.add_all());
+    branch.work().into_iter().for_each(|work| work.footprint.add_all(Use::Changed));
     Ok(branch.add_queued(steps)?)
 }
 

@@ -5,7 +5,7 @@ use super::transaction::has_expired_watch;
 use crate::base::{Base, Hold};
 use crate::cluster::{Order, OrderKind, Origin};
 use crate::context::NodeContext;
-use crate::dataset::Workspace;
+use crate::dataset::{Use, Workspace};
 use crate::node::Node;
 use crate::spanning::{error_reply, find_command};
 use shoal_cluster::view::ViewRole;
@@ -206,7 +206,14 @@ fn check_expiries(base: &Base, slots: &SlotRanges, unlocked: Range<Monotonic>) -
 /// Replies with the ID if the watches of this connection hold, while the transaction has locked their keys here.
 fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
     // Commands could otherwise still change the keys that the transaction has not used.
-    context.node.base.dataset_mut().spans.work_of(id).into_iter().for_each(|work| work.footprint.add_all());
+    context
+        .node
+        .base
+        .dataset_mut()
+        .spans
+        .work_of(id)
+        .into_iter()
+        .for_each(|work| work.footprint.add_all(Use::Read));
     let is_broken = context.session.watches.is_broken || has_expired_watch(context);
     // This node sees no changes of a key that has moved to another one.
     let has_all = |slots: &SlotRanges| {

@@ -1,43 +1,56 @@
-//! The keys that a transaction across shards has seen at this node. Other keys of its slots can still change.
+//! The keys that a transaction across shards has read or changed at this node. Commands on other keys of its slots need not wait.
 
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::{Command, CommandId, Request, keys};
-use shoal_spanning::plans::uses_all_keys;
+use shoal_spanning::plans::{may_write, uses_all_keys};
 use shoal_store::Hasher;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-/// With more patterns, all keys count as seen.
+/// With more patterns, all keys count as read.
 const PATTERNS_MAX: usize = 16;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Use {
+    #[default]
+    None,
+    Read,
+    Changed,
+}
 
 /// It does not tell databases apart.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
-    hashes: BTreeSet<u64>,
+    by_hash: BTreeMap<u64, Use>,
     /// The patterns of KEYS and SCAN.
     patterns: Vec<Vec<u8>>,
-    has_all: bool,
+    of_all: Use,
 }
 
 impl Footprint {
     pub fn add(&mut self, hasher: Hasher, command: &Command, request: &Request<'_>) {
+        let new = if may_write(command) { Use::Changed } else { Use::Read };
         if !uses_all_keys(command) && command.id != CommandId::Clusterscan {
-            return keys::for_each(command, request, |key| _ = self.hashes.insert(hasher.hash(key)));
+            return keys::for_each(command, request, |key| {
+                let old = self.by_hash.entry(hasher.hash(key)).or_default();
+                *old = new.max(*old);
+            });
         }
         match pattern_of(command, request) {
             Some(pattern) if self.patterns.iter().any(|known| known == pattern) => {}
             Some(pattern) if self.patterns.len() < PATTERNS_MAX => self.patterns.push(pattern.to_vec()),
-            _ => self.add_all(),
+            _ => self.add_all(new),
         }
     }
 
-    pub fn add_all(&mut self) {
-        self.has_all = true;
+    pub fn add_all(&mut self, new: Use) {
+        self.of_all = self.of_all.max(new);
     }
 
-    pub fn has(&self, hasher: Hasher, key: &[u8]) -> bool {
-        self.has_all
-            || self.hashes.contains(&hasher.hash(key))
-            || self.patterns.iter().any(|pattern| glob::matches(pattern, key, Case::Sensitive))
+    /// Whether another command on this key must wait. Two reads do not conflict.
+    pub fn conflicts(&self, hasher: Hasher, key: &[u8], only_reads: bool) -> bool {
+        let own = self.by_hash.get(&hasher.hash(key)).copied().unwrap_or_default().max(self.of_all);
+        let is_listed = || self.patterns.iter().any(|pattern| glob::matches(pattern, key, Case::Sensitive));
+        own == Use::Changed || !only_reads && (own == Use::Read || is_listed())
     }
 }
 
@@ -50,5 +63,32 @@ fn pattern_of<'a>(command: &Command, request: &Request<'a>) -> Option<&'a [u8]> 
             Some(request.argument(place + 1))
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_protocol::OwnedRequest;
+
+    #[test]
+    fn a_read_waits_only_for_a_changed_key_and_a_write_for_each_used_one() {
+        let (hasher, mut footprint) = (Hasher::new(1, 2), Footprint::default());
+        let mut conflicts_after = |line: &str| {
+            let words = OwnedRequest::new(line.split(' '));
+            footprint.add(
+                hasher,
+                Command::lookup(words.as_request().argument(0)).unwrap(),
+                &words.as_request(),
+            );
+            ["a", "b:1"].map(|key| {
+                [true, false].map(|only_reads| footprint.conflicts(hasher, key.as_bytes(), only_reads))
+            })
+        };
+        assert_eq!(conflicts_after("GET a"), [[false, true], [false, false]]);
+        assert_eq!(conflicts_after("DEL a"), [[true, true], [false, false]]);
+        assert_eq!(conflicts_after("GET a"), [[true, true], [false, false]]);
+        assert_eq!(conflicts_after("SCAN 0 MATCH b:*"), [[true, true], [false, true]]);
+        assert_eq!(conflicts_after("FLUSHDB"), [[true, true], [true, true]]);
     }
 }

@@ -7,6 +7,7 @@ mod scripts;
 mod unrecorded;
 mod workspace;
 
+pub(crate) use footprint::Use;
 pub(crate) use scripts::{
     Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
     digest_text, log_of_script, names_all_keys, parse_digest,

@@ -4,8 +4,9 @@
 use super::{Dataset, OwnKeys, Workspace};
 use shoal_protocol::request::UpcomingWords;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, Request, keys};
+use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
 use shoal_spanning::Participant;
+use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::{Now, Rng};
 use shoal_store::batch::Batch;
 use shoal_store::defragmentation::{KeyCounts, Pass};
@@ -146,15 +147,21 @@ impl Dataset {
 
     /// Whether a command on a key must wait for a transaction across shards, or for a blocked client of another node.
     pub fn is_taken(&self, key: &[u8], only_reads: bool) -> bool {
-        let has_used = |work: &Workspace| work.footprint.has(self.keyspace.hasher(), key);
-        !self.spans.is_idle() && self.spans.stops(key_slot(key), only_reads, has_used)
+        let conflicts = |work: &Workspace| work.footprint.conflicts(self.keyspace.hasher(), key, only_reads);
+        !self.spans.is_idle() && self.spans.stops(key_slot(key), conflicts)
     }
 
-    /// Whether one of the keys of a request [is taken](Dataset::is_taken).
-    pub fn has_taken_key(&self, command: &Command, request: &Request<'_>, only_reads: bool) -> bool {
-        let mut is_taken = false;
-        keys::for_each(command, request, |key| is_taken |= self.is_taken(key, only_reads));
-        is_taken
+    /// The slots in which a request has a key that [is taken](Dataset::is_taken).
+    pub fn taken_slots(&self, command: &Command, request: &Request<'_>, only_reads: bool) -> SlotRanges {
+        // A transaction that lists all keys must find a moving one on exactly one node.
+        let needs_slot = command.id == CommandId::Migrate || reads_other_keys(command, request);
+        let mut slots = SlotRanges::default();
+        keys::for_each(command, request, |key| {
+            if self.is_taken(key, only_reads) || needs_slot && self.is_locked(key) {
+                slots.insert(key_slot(key));
+            }
+        });
+        slots
     }
 
     /// Whether a transaction across shards has the slot of a key. The key must then not expire.

@@ -61,13 +61,8 @@ fn only_reads(command: &Command) -> bool {
 /// A script finds the locks of other keys in its trial.
 fn add_taken_slots(slots: &mut SlotRanges, dataset: &Dataset, command: &Command, request: &Request<'_>) {
     let mut has_keys = false;
-    keys::for_each(command, request, |key| {
-        has_keys = true;
-        // A transaction that lists all keys must find a moving one on exactly one node.
-        if command.id == CommandId::Migrate || dataset.is_taken(key, only_reads(command)) {
-            slots.insert(key_slot(key));
-        }
-    });
+    keys::for_each(command, request, |_| has_keys = true);
+    slots.add(&dataset.taken_slots(command, request, only_reads(command)));
     let uses_any_key = command.flags.contains(Flags::WRITE) && command.parent != Some(CommandId::Function)
         || command.id == CommandId::ClusterSetslot;
     if !has_keys && uses_any_key {

@@ -222,11 +222,7 @@ fn awaited_slots(base: &Base, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
     if command.has(Properties::FLUSH) {
         return dataset.spans.has_locks().then(SlotRanges::all);
     }
-    let mut slots = SlotRanges::default();
-    let only_reads = !may_write(command, command.flags);
-    keys::for_each(command, &keys.request, |key| {
-        slots.extend(dataset.is_taken(key, only_reads).then(|| key_slot(key)))
-    });
+    let slots = dataset.taken_slots(command, &keys.request, !may_write(command, command.flags));
     (!slots.is_empty()).then_some(slots)
 }
 

@@ -10,6 +10,7 @@
 
 mod confirmations;
 mod feeds;
+mod held_messages;
 mod known_scripts;
 mod peers;
 mod pipelines;
@@ -31,6 +32,8 @@ use crate::base::{Base, Below};
 use crate::host::Action;
 use confirmations::Confirmations;
 use feeds::Feeds;
+use held_messages::HeldMessages;
+pub(crate) use held_messages::Majority;
 use known_scripts::KnownScripts;
 use peers::Peers;
 use pipelines::Pipelines;
@@ -65,6 +68,7 @@ pub(crate) struct Forwarding {
     surveys: Surveys,
     pipelines: Pipelines,
     confirmations: Confirmations,
+    held_messages: HeldMessages,
     known_scripts: KnownScripts,
     /// The running script or transaction has published a message.
     has_published: bool,
@@ -91,6 +95,7 @@ impl Forwarding {
                 surveys: Surveys::default(),
                 pipelines: Pipelines::default(),
                 confirmations: Confirmations::default(),
+                held_messages: HeldMessages::default(),
                 known_scripts: KnownScripts::default(),
                 has_published: false,
                 is_holding: false,

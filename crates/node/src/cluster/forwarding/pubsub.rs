@@ -1,13 +1,14 @@
 //! Channels and patterns are served by the client's own node. Shard channels stay with their slots.
 
 use super::confirmations::Waiter;
-use super::{Forwarding, Place, SpanInput};
+use super::{Forwarding, Majority, Place, Question, SpanInput};
 use crate::base::Below;
 use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Command, CommandId};
 use shoal_server_core::{Channel, Handle, ReplyMode, Session};
 use shoal_state_machine::Now;
 use shoal_upstream::{Call, PauseCause, Route, Shape, has_key_events};
+use std::ops::RangeInclusive;
 
 /// Whether a request outside of a transaction is one for [`Forwarding::place_pubsub`].
 pub(super) fn is_pubsub(command: &Command, route: Route) -> bool {
@@ -16,10 +17,29 @@ pub(super) fn is_pubsub(command: &Command, route: Route) -> bool {
 }
 
 impl Forwarding {
-    /// Gives the other nodes a message of a script or transaction.
-    pub fn publish(&mut self, below: &mut Below<'_>, channel: &[u8], message: &[u8]) {
-        self.surveys.publish(below, &mut self.upstream, channel, message);
+    /// Gives the other nodes a message of a script or transaction. `holding` is that of the quorum.
+    pub fn publish(&mut self, below: &mut Below<'_>, channel: &[u8], message: &[u8], holding: Option<u64>) {
+        let (number, message) = (self.surveys.new_number(), Question::of_message(channel, message));
+        if holding.is_some() || self.has_held_messages() {
+            self.held_messages.add(number, message, holding);
+        } else {
+            self.surveys.publish(below, &mut self.upstream, number, message);
+        }
         self.has_published = true;
+    }
+
+    #[inline]
+    pub fn has_held_messages(&self) -> bool {
+        self.held_messages.first_survey().is_some()
+    }
+
+    /// Sends the messages whose writes the majority has.
+    pub fn release_messages(&mut self, below: &mut Below<'_>, majority: &Majority<'_>) {
+        for (number, message) in self.held_messages.release(majority) {
+            self.surveys.publish(below, &mut self.upstream, number, message);
+        }
+        self.settle(below);
+        self.end_confirmations(below);
     }
 
     /// Must follow each script and transaction. Its reply, from `mark` on, waits until the other nodes have its messages.
@@ -44,7 +64,7 @@ impl Forwarding {
         session: &mut Session,
         mark: OutputPosition,
     ) {
-        let open = self.surveys.open_numbers();
+        let open = self.open_surveys();
         if !open.is_empty() && session.reply_mode == ReplyMode::On {
             session.output.withhold(mark);
             self.confirmations.add(now.monotonic, Waiter::Reply(client, session.id), *open.end());
@@ -54,7 +74,7 @@ impl Forwarding {
     /// Returns false if the other nodes have all messages so far. Otherwise [`SpanInput::Published`] follows.
     pub fn await_messages(&mut self, now: Now, job: u64) -> bool {
         self.has_published = false;
-        let open = self.surveys.open_numbers();
+        let open = self.open_surveys();
         if !open.is_empty() {
             self.confirmations.add(now.monotonic, Waiter::Job(job), *open.end());
         }
@@ -64,7 +84,7 @@ impl Forwarding {
     /// Continues all that has waited for messages.
     pub(super) fn end_confirmations(&mut self, below: &mut Below<'_>) {
         while let Some(waiter) =
-            self.confirmations.take_due(below.now.monotonic, *self.surveys.open_numbers().start())
+            self.confirmations.take_due(below.now.monotonic, *self.open_surveys().start())
         {
             match waiter {
                 Waiter::Reply(client, id) => {
@@ -75,6 +95,11 @@ impl Forwarding {
                 Waiter::Job(job) => self.spans.add_input(SpanInput::Published(job)),
             }
         }
+    }
+
+    fn open_surveys(&self) -> RangeInclusive<u64> {
+        let (first, last) = self.surveys.open_numbers().into_inner();
+        self.held_messages.first_survey().map_or(first, |held| held.min(first))..=last
     }
 
     /// Lets a request run here, or defers it.

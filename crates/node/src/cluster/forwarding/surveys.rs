@@ -88,7 +88,14 @@ impl Surveys {
             return upstream.enqueue(below.core_mut(), client, output);
         }
         let expected = upstream.expect(below.core(), below.now, client, None, Shape::Whole);
-        self.ask(below, upstream, question, own, Some(Asker { client, expected, pushes }));
+        let number = self.new_number();
+        self.ask(below, upstream, (number, question), own, Some(Asker { client, expected, pushes }));
+    }
+
+    /// The number for a survey that [`Surveys::publish`] begins.
+    pub fn new_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
     }
 
     /// Gives a message to the subscribers of the other nodes.
@@ -96,10 +103,10 @@ impl Surveys {
         &mut self,
         below: &mut Below<'_>,
         upstream: &mut Upstream,
-        channel: &[u8],
-        message: &[u8],
+        number: u64,
+        message: Question,
     ) {
-        self.ask(below, upstream, Question::of_message(channel, message), b"", None);
+        self.ask(below, upstream, (number, message), b"", None);
     }
 
     /// The numbers of the surveys from the first that lacks an answer to the last one.
@@ -111,12 +118,11 @@ impl Surveys {
         &mut self,
         below: &mut Below<'_>,
         upstream: &mut Upstream,
-        question: Question,
+        (number, question): (u64, Question),
         own: &[u8],
         asker: Option<Asker>,
     ) {
         self.follow_view(below, upstream);
-        self.last_number += 1;
         let now = below.now.monotonic;
         let mut answers = Answers::new(own, below.is_replica());
         let mut awaited = Vec::new();
@@ -124,7 +130,7 @@ impl Surveys {
             self.members.iter().zip(&mut self.lines).filter(|(member, _)| question.concerns(member))
         {
             let publication = question.publication.clone().map(|publication| (publication, member.key));
-            let asked = Asked { survey: self.last_number, at: now, publication };
+            let asked = Asked { survey: number, at: now, publication };
             if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, question.request());
                 line.asked.push_back(asked);
@@ -138,7 +144,7 @@ impl Surveys {
         if survey.awaited.is_empty() {
             survey.end(below.core_mut(), upstream);
         } else {
-            self.open.insert(self.last_number, survey);
+            self.open.insert(number, survey);
         }
     }
 
