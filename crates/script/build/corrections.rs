@@ -95,4 +95,6 @@ pub const CORRECTIONS: &[(&str, &str, &str)] = &[
         }
         $0",
     ),
+    // A command whose reply the script drops need not wait for another node.
+    ("lapi.c", "LUA_API int lua_gettop (", "LUA_API int lua_wantedresults (lua_State *L) { return L->ci->nresults; }\n$0"),
 ];

@@ -100,6 +100,7 @@ fn run(arguments: Arguments<'_>, stack: &mut Stack) -> Result<bool, Fault> {
     read_words(arguments, &mut command.request)?;
     let replication = context.replication.get();
     command.is_resp3 = context.is_resp3.get();
+    command.drops_reply = stack.drops_results();
     command.feeds_aof = replication & REPLICATE_AOF != 0;
     command.feeds_replicas = replication & REPLICATE_REPLICAS != 0;
     if let Some(text) = context.take_turn(|server| server.call(&mut command))? {

@@ -40,6 +40,8 @@ pub struct Command {
     pub reply: OutputBuffer,
     /// Whether the reply uses RESP3.
     pub is_resp3: bool,
+    /// The script does not look at the reply. Only an error can change its course.
+    pub drops_reply: bool,
     /// Whether effects go to the append-only file.
     pub feeds_aof: bool,
     /// Whether effects go to replicas.

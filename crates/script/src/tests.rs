@@ -74,6 +74,10 @@ impl Server for SmallServer {
                 writer.array(words.len() - 1);
                 words.iter().skip(1).for_each(|word| writer.bulk(word));
             }
+            b"drops" => {
+                self.log.push(command.drops_reply.to_string());
+                writer.ok();
+            }
             b"reply" => reply_of_type(&mut writer, words.argument(1)),
             _ => writer.error(&"ERR Unknown Redis command called from script".into()),
         }

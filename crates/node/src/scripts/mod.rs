@@ -30,7 +30,7 @@ use shoal_state_machine::Now;
 use std::sync::Arc;
 
 /// The script or function that is run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ScriptName {
     Script(Digest),
     Function(Vec<u8>),

@@ -1,37 +1,99 @@
-//! Lets a loop in a script continue without waiting for each reply.
+//! Lets a script continue without waiting for each reply.
 //!
-//! After a command has had the same reply many times, the script gets that reply at once, and the call leaves later with others.
-//! If the real reply differs, the attempt is repeated without guesses for this command. Nothing was committed until then.
+//! A script needs no reply that it drops, and gets a guess for one that has been the same many times. The call then leaves later,
+//! with others. If the real reply is an error or differs, the attempt is repeated without guesses for this site. Nothing was
+//! committed until then.
 
-use shoal_protocol::CommandId;
+use crate::scripts::ScriptName;
+use shoal_protocol::{CommandId, Request};
 use shoal_spanning::Call;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The number of equal replies before the first guess.
-const EQUAL_REPLIES: usize = 16;
+/// The number of equal replies before the first guess. Each wrong guess multiplies it.
+const EQUAL_REPLIES: u32 = 16;
+const DOUBT_FACTOR: u32 = 8;
+/// With more sites, all are forgotten.
+const SITES_MAX: usize = 4096;
 /// The maximum number of unchecked guesses, and the size of their calls.
 const UNSENT_MAX: usize = 1024;
 const UNSENT_MAX_BYTES: usize = 1024 * 1024;
 const REPLY_MAX_BYTES: usize = 32;
 
+/// Stands for a place in a script that calls a command. Two places can have the same one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Site {
+    script: u64,
+    command: usize,
+    words: usize,
+}
+
+/// The replies that scripts have got at this node.
+#[derive(Default)]
+pub(super) struct Habits(BTreeMap<Site, Habit>);
+
+struct Habit {
+    reply: Vec<u8>,
+    /// How often it has come in a row, and how often it must.
+    count: u32,
+    needed: u32,
+}
+
+/// The guesses of one attempt.
 #[derive(Default)]
 pub(super) struct Guesses {
-    /// The last reply of each command by its ID, and how often it has come in a row.
-    replies: BTreeMap<usize, (Vec<u8>, usize)>,
-    /// The commands whose guesses were wrong, also in earlier attempts.
-    wrong: Vec<CommandId>,
+    /// The sites whose guesses were wrong, also in earlier attempts.
+    wrong: Vec<Site>,
     unsent: Vec<Call>,
     unsent_bytes: usize,
-    /// The commands of the guesses without a real reply.
-    unchecked: Vec<CommandId>,
+    /// The guesses without a real reply. `None` stands for any reply but an error.
+    unchecked: Vec<(Site, Option<Vec<u8>>)>,
+}
+
+impl Site {
+    pub fn new(script: &ScriptName, command: CommandId, request: &Request<'_>) -> Self {
+        let mut hasher = DefaultHasher::new();
+        script.hash(&mut hasher);
+        Self { script: hasher.finish(), command: command as usize, words: request.len() }
+    }
+}
+
+impl Habits {
+    pub fn probable_reply(&self, site: Site) -> Option<&[u8]> {
+        self.0.get(&site).filter(|habit| habit.count >= habit.needed).map(|habit| habit.reply.as_slice())
+    }
+
+    /// Takes the real reply to a call without a guess.
+    pub fn learn(&mut self, site: Site, reply: &[u8]) {
+        if self.0.len() > SITES_MAX {
+            self.0.clear();
+        }
+        let habit =
+            self.0.entry(site).or_insert(Habit { reply: Vec::new(), count: 0, needed: EQUAL_REPLIES });
+        if reply.len() > REPLY_MAX_BYTES || reply.starts_with(b"-") {
+            habit.count = 0;
+        } else if habit.reply == reply {
+            habit.count = habit.count.saturating_add(1);
+        } else {
+            reply.clone_into(&mut habit.reply);
+            habit.count = 1;
+        }
+    }
+
+    /// Records a wrong guess.
+    pub fn doubt(&mut self, site: Site) {
+        if let Some(habit) = self.0.get_mut(&site).filter(|habit| habit.count >= habit.needed) {
+            (habit.count, habit.needed) = (0, habit.needed.saturating_mul(DOUBT_FACTOR));
+        }
+    }
 }
 
 impl Guesses {
-    pub fn except(wrong: Vec<CommandId>) -> Self {
+    pub fn except(wrong: Vec<Site>) -> Self {
         Self { wrong, ..Self::default() }
     }
 
-    pub fn wrong(&self) -> &[CommandId] {
+    pub fn wrong(&self) -> &[Site] {
         &self.wrong
     }
 
@@ -39,31 +101,15 @@ impl Guesses {
         !self.unchecked.is_empty()
     }
 
-    /// Returns the probable reply, and keeps the call for later. The error gives the call back.
-    pub fn guess(&mut self, command: CommandId, call: Call) -> Result<Vec<u8>, Call> {
-        let has_room = self.unsent.len() < UNSENT_MAX && self.unsent_bytes < UNSENT_MAX_BYTES;
-        match self.replies.get(&(command as usize)) {
-            Some((reply, count)) if *count >= EQUAL_REPLIES && has_room && !self.wrong.contains(&command) => {
-                self.unsent_bytes += call.step.size_bytes();
-                self.unsent.push(call);
-                self.unchecked.push(command);
-                Ok(reply.clone())
-            }
-            _ => Err(call),
-        }
+    pub fn may_guess(&self, site: Site) -> bool {
+        self.unsent.len() < UNSENT_MAX && self.unsent_bytes < UNSENT_MAX_BYTES && !self.wrong.contains(&site)
     }
 
-    /// Takes the real reply to a call without a guess.
-    pub fn learn(&mut self, command: CommandId, reply: &[u8]) {
-        let (last, count) = self.replies.entry(command as usize).or_default();
-        if reply.len() > REPLY_MAX_BYTES || reply.starts_with(b"-") {
-            *count = 0;
-        } else if last == reply {
-            *count += 1;
-        } else {
-            reply.clone_into(last);
-            *count = 1;
-        }
+    /// Keeps a call for later. Without a `reply`, only an error makes the guess wrong.
+    pub fn put_off(&mut self, site: Site, call: Call, reply: Option<Vec<u8>>) {
+        self.unsent_bytes += call.step.size_bytes();
+        self.unsent.push(call);
+        self.unchecked.push((site, reply));
     }
 
     /// The calls of the guesses, and then these.
@@ -72,15 +118,32 @@ impl Guesses {
         if self.unsent.is_empty() { calls } else { self.unsent.drain(..).chain(calls).collect() }
     }
 
-    /// Removes the replies to the guesses. Returns false if one differs.
+    /// Removes the replies to the calls that have left. Returns false if one differs from its guess.
     pub fn check(&mut self, replies: &mut Vec<Vec<u8>>) -> bool {
         let count = self.unchecked.len().min(replies.len());
         let mut pairs = self.unchecked.drain(..count).zip(replies.drain(..count));
-        let is_right = |(command, reply): &(CommandId, Vec<u8>)| {
-            self.replies.get(&(*command as usize)).is_some_and(|(guess, _)| guess == reply)
-        };
-        let wrong = pairs.find(|pair| !is_right(pair)).map(|(command, _)| command);
-        self.wrong.extend(wrong);
+        let wrong = pairs.find(|((_, guess), reply)| {
+            guess.as_ref().map_or(reply.starts_with(b"-"), |guess| guess != reply)
+        });
+        self.wrong.extend(wrong.as_ref().map(|((site, _), _)| *site));
         wrong.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_site_needs_more_equal_replies_after_each_wrong_guess() {
+        let (mut habits, site) = (Habits::default(), Site { script: 1, command: 2, words: 2 });
+        for needed in [16, 128, 1024] {
+            let learned = (1..2000).find(|_| {
+                habits.learn(site, b":1\r\n");
+                habits.probable_reply(site).is_some()
+            });
+            assert_eq!(learned, Some(needed));
+            habits.doubt(site);
+        }
     }
 }

@@ -11,7 +11,7 @@
 
 use super::carrier::{Carrier, failover_ms};
 use super::finding::{Finding, missing_scripts};
-use super::guesses::Guesses;
+use super::guesses::{Guesses, Site};
 use super::links::{LinkId, Owner};
 use super::observers::Observers;
 use super::program::{Client, Program};
@@ -22,7 +22,7 @@ use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, sha
 use crate::base::Below;
 use crate::cluster::{Order, OrderKind, Origin};
 use shoal_protocol::encoded::is_null;
-use shoal_protocol::{CommandId, ErrorReply, SlotRanges};
+use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_server_core::{Handle, Session};
 use shoal_spanning::{ALIVE_MS, Failure, Message, Peer, Refusal, Verb};
 use shoal_state_machine::Monotonic;
@@ -76,7 +76,7 @@ struct Lessons {
     failing_since: Option<Monotonic>,
     /// The clients whose scripts have met a node without memory.
     full: Vec<Handle>,
-    wrong_guesses: Vec<CommandId>,
+    wrong_guesses: Vec<Site>,
 }
 
 pub(super) struct Job {
@@ -452,8 +452,12 @@ impl Job {
                 } else {
                     SlotRanges::all()
                 });
-                run.programs.iter().for_each(|program| lessons.wrong_guesses.extend(program.wrong_guesses()));
-                lessons.wrong_guesses.dedup();
+                for &site in run.programs.iter().flat_map(Program::wrong_guesses) {
+                    if !lessons.wrong_guesses.contains(&site) {
+                        lessons.wrong_guesses.push(site);
+                        tools.interpreters.habits.doubt(site);
+                    }
+                }
                 self.due_at(now)
             }
             // A client that was woken has its own turn.

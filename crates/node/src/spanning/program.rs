@@ -3,7 +3,7 @@
 //! Commands that do not need the replies of earlier ones go to the participants in the same round. Those without keys run on this
 //! node after the commit, so an attempt that fails leaves no trace.
 
-use super::guesses::Guesses;
+use super::guesses::{Guesses, Site};
 use super::script::{Interpreters, Script, Turned};
 use super::{Surroundings, error_reply, find_command, owner_of, shard_slots};
 use crate::base::{Base, Below};
@@ -161,7 +161,7 @@ impl Program {
         self.moved_bytes.max(self.script.as_ref().map_or(0, |script| script.moved_bytes()))
     }
 
-    pub fn wrong_guesses(&self) -> &[CommandId] {
+    pub fn wrong_guesses(&self) -> &[Site] {
         self.client.guesses.wrong()
     }
 

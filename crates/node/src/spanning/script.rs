@@ -1,5 +1,6 @@
 //! A script that the coordinator runs. It waits on its own stack for each command, so each has an interpreter of its own.
 
+use super::guesses::{Habits, Site};
 use super::program::{Client, Results, Want, next_of};
 use super::{Surroundings, error_reply};
 use crate::base::Below;
@@ -16,7 +17,7 @@ use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Request, SlotRanges, errors};
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
 use shoal_spanning::plans::{Next, Plan, may_write, uses_all_keys};
-use shoal_spanning::{Call, Memory, SlotCommand};
+use shoal_spanning::{Call, Memory, SlotCommand, StepKind};
 
 /// The maximum number of scripts that run at a time. Further ones wait.
 const RUNNING_MAX: usize = 64;
@@ -25,6 +26,8 @@ const SPARE_MAX: usize = 16;
 /// The time for which a script runs before other clients have their turn.
 const SLICE_US: u64 = 2000;
 
+/// Replaces a reply that the script drops.
+const DROPPED: &[u8] = b":0\r\n";
 const NO_FUNCTION: ErrorReply = ErrorReply::new("ERR Function not found");
 const WRITES_IN_READ_ONLY: ErrorReply =
     ErrorReply::new("ERR Can not execute a script with write flag using *_ro command.");
@@ -39,6 +42,7 @@ struct Compiler {
 pub(super) struct Interpreters {
     spare: Vec<Compiler>,
     running: usize,
+    pub habits: Habits,
 }
 
 pub(super) struct Script {
@@ -61,8 +65,9 @@ struct State {
 
 enum Open {
     /// A command on one key, and its reply.
-    Single(CommandId, Option<Vec<u8>>),
-    Planned(Box<Plan>),
+    Single(Site, Option<Vec<u8>>),
+    /// It has a site if the script drops its reply.
+    Planned(Box<Plan>, Option<Site>),
 }
 
 pub(super) enum Turned {
@@ -129,14 +134,14 @@ impl Script {
 
     /// See [`Plan::moved_bytes`].
     pub fn moved_bytes(&self) -> u64 {
-        if let Some(Open::Planned(plan)) = &self.state.open { plan.moved_bytes() } else { 0 }
+        if let Some(Open::Planned(plan, _)) = &self.state.open { plan.moved_bytes() } else { 0 }
     }
 
     pub fn feed(&mut self, mut replies: Vec<Vec<u8>>) {
         match &mut self.state.open {
             Some(Open::Single(_, reply)) => *reply = replies.pop(),
             // A script that has paused waits for no replies.
-            Some(Open::Planned(plan)) if !replies.is_empty() => plan.feed(replies),
+            Some(Open::Planned(plan, _)) if !replies.is_empty() => plan.feed(replies),
             _ => {}
         }
     }
@@ -152,9 +157,19 @@ impl Script {
         results: &mut Results,
     ) -> Turned {
         let deadline_us = node.below().host.stopwatch_us() + SLICE_US;
-        let state = &mut self.state;
-        let mut server =
-            Serving { node, order, client, locked, results, state, deadline_us, want: Want::Pause };
+        let (name, state, habits) = (&self.name, &mut self.state, &mut interpreters.habits);
+        let mut server = Serving {
+            node,
+            order,
+            client,
+            locked,
+            results,
+            name,
+            state,
+            habits,
+            deadline_us,
+            want: Want::Pause,
+        };
         if self.interpreter.run(&mut server) == Progress::Waits {
             let want = server.want;
             return Turned::Waits(self, want);
@@ -269,14 +284,17 @@ struct Serving<'a> {
     client: &'a mut Client,
     locked: &'a SlotRanges,
     results: &'a mut Results,
+    name: &'a ScriptName,
     state: &'a mut State,
+    habits: &'a mut Habits,
     deadline_us: u64,
     want: Want,
 }
 
 impl Serving<'_> {
     /// Returns the reply, or `None` if the command needs other nodes.
-    fn begin_command(&mut self, request: Request<'_>, is_resp3: bool) -> Result<Option<Vec<u8>>, ErrorReply> {
+    fn begin_command(&mut self, asked: &shoal_script::Command) -> Result<Option<Vec<u8>>, ErrorReply> {
+        let (request, is_resp3) = (asked.request.as_request(), asked.is_resp3);
         let Below { base, now, .. } = self.node.below();
         let command =
             base.core().names.find(&request).map_err(|(command, _)| unknown_call(command.is_some()))?;
@@ -311,45 +329,54 @@ impl Serving<'_> {
             self.results.messages.push((self.state.place, step));
             return Ok(Some(integer_reply(base.core().count_receivers(request.argument(1), false) as i64)));
         }
+        let site = Site::new(self.name, command.id, &request);
         if has_one_key(command, &request) && shoal_store::commands::handler(command.id).is_some() {
             self.results.keys.extend(self.order.is_tracking.then(|| request.argument(1).to_vec()));
             let call = Call { slot: key_slot(request.argument(1)), may_write: may_write(command), step };
-            return Ok(self
-                .client
-                .guesses
-                .guess(command.id, call)
-                .map_err(|call| self.ask(command.id, call))
-                .ok());
+            return Ok(self.guess_or_ask(site, call, asked.drops_reply));
         }
         let Some(plan) = Plan::new(command, step.clone()) else {
             return Ok(Some(self.node.run_here(self.order, self.client.now, command, &step)));
         };
         self.results.keys.extend(plan.keys().filter(|_| self.order.is_tracking).map(<[u8]>::to_vec));
-        self.state.open = Some(Open::Planned(Box::new(plan)));
+        self.state.open = Some(Open::Planned(Box::new(plan), asked.drops_reply.then_some(site)));
         Ok(self.continue_command())
     }
 
-    fn ask(&mut self, command: CommandId, call: Call) {
-        self.state.open = Some(Open::Single(command, None));
+    /// Returns the reply with which the script can continue at once.
+    fn guess_or_ask(&mut self, site: Site, call: Call, drops_reply: bool) -> Option<Vec<u8>> {
+        let guess = self.habits.probable_reply(site).filter(|_| !drops_reply).map(<[u8]>::to_vec);
+        if (drops_reply || guess.is_some()) && self.client.guesses.may_guess(site) {
+            self.client.guesses.put_off(site, call, guess.clone());
+            return guess.or_else(|| Some(DROPPED.to_vec()));
+        }
+        self.state.open = Some(Open::Single(site, None));
         self.want = Want::Calls { calls: self.client.guesses.before(vec![call]), is_last: false };
+        None
     }
 
     /// Returns the reply to the open command, or notes what it needs.
     fn continue_command(&mut self) -> Option<Vec<u8>> {
         let reply = match self.state.open.as_mut()? {
-            Open::Single(command, reply) => {
-                reply.take().inspect(|reply| self.client.guesses.learn(*command, reply))?
-            }
-            Open::Planned(plan) if plan.keys().next().is_none() && *self.locked != SlotRanges::all() => {
+            Open::Single(site, reply) => reply.take().inspect(|reply| self.habits.learn(*site, reply))?,
+            Open::Planned(plan, _) if plan.keys().next().is_none() && *self.locked != SlotRanges::all() => {
                 self.want = Want::AllSlots;
                 return None;
             }
-            Open::Planned(plan) => match next_of(&mut self.node.below(), self.client, plan) {
-                Next::Calls { calls, .. } => {
+            Open::Planned(plan, site) => match (next_of(&mut self.node.below(), self.client, plan), *site) {
+                (Next::Calls { calls, is_last: true }, Some(site))
+                    if plan.moved_bytes() == 0
+                        && calls.iter().all(|call| call.step.kind == StepKind::Usual)
+                        && self.client.guesses.may_guess(site) =>
+                {
+                    calls.into_iter().for_each(|call| self.client.guesses.put_off(site, call, None));
+                    DROPPED.to_vec()
+                }
+                (Next::Calls { calls, .. }, _) => {
                     self.want = Want::Calls { calls: self.client.guesses.before(calls), is_last: false };
                     return None;
                 }
-                Next::Reply(reply) => reply,
+                (Next::Reply(reply), _) => reply,
             },
         };
         self.state.open = None;
@@ -361,9 +388,7 @@ impl Server for Serving<'_> {
     fn call(&mut self, asked: &mut shoal_script::Command) -> Turn {
         let reply = match self.state.open {
             Some(_) => self.continue_command(),
-            None => self
-                .begin_command(asked.request.as_request(), asked.is_resp3)
-                .unwrap_or_else(|error| Some(error_reply(&error))),
+            None => self.begin_command(asked).unwrap_or_else(|error| Some(error_reply(&error))),
         };
         let Some(reply) = reply else { return Turn::Again };
         asked.reply.extend(&reply);

@@ -33,10 +33,13 @@ pub(super) enum Arrived {
 pub(super) fn better_site(below: &Below<'_>, order: &Order) -> Option<Peer> {
     let [(command, words)] = order.requests.as_slice() else { return None };
     let mut counts: BTreeMap<Peer, usize> = BTreeMap::new();
+    let mut owners = Vec::new();
     keys::for_each(command, &words.request(), |key| {
-        let owner = owner_of(below.view().map(AsRef::as_ref), key_slot(key));
-        owner.into_iter().for_each(|peer| *counts.entry(peer).or_default() += 1);
+        owners.extend(owner_of(below.view().map(AsRef::as_ref), key_slot(key)))
     });
+    owners.iter().for_each(|&peer| *counts.entry(peer).or_default() += 1);
+    // The scripts of one queue usually begin with the same key. Its weight lets them agree if the others are spread evenly.
+    *counts.entry(*owners.first()?).or_default() += owners.len() / 3;
     let myself = myself(below);
     let (site, _) = counts.into_iter().max_by_key(|(peer, count)| (*count, Some(*peer) == myself))?;
     // Only this node knows the user and the cache of the client. PUBLISH in a script counts the subscribers of its coordinator.

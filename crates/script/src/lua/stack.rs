@@ -221,6 +221,16 @@ impl Stack {
         Ok(())
     }
 
+    /// Whether the caller of the running function drops its results.
+    pub fn drops_results(&self) -> bool {
+        unsafe extern "C" {
+            /// `build/corrections.rs` adds it.
+            fn lua_wantedresults(state: *mut ffi::lua_State) -> c_int;
+        }
+        // SAFETY: this call only reads.
+        unsafe { lua_wantedresults(self.state) == 0 }
+    }
+
     /// The number of values, arguments included.
     pub fn top(&self) -> i32 {
         // SAFETY: this call only reads.

@@ -111,3 +111,13 @@ fn check_limit(is_strict: bool) {
         );
     }
 }
+
+#[test]
+fn the_server_learns_whether_a_script_drops_a_reply() {
+    let mut fixture = Fixture::new();
+    fixture.run(
+        "redis.call('drops') local kept = redis.call('drops') pcall(redis.call, 'drops')
+         local function last() return redis.call('drops') end last() redis.pcall('drops')",
+    );
+    assert_eq!(fixture.server.log, ["true", "false", "false", "false", "true"]);
+}

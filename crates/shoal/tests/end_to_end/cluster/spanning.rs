@@ -52,6 +52,8 @@ const CASES: &[&str] = &[
     // The replies of these loops differ late, when the script has begun to guess them.
     "SET n40 5; LPUSH n70 x; EVAL local~s=0~for~i=1,60~do~s=s+redis.call('incr','n'..i)~end~return~s 0; \
      EVAL for~i=61,90~do~redis.call('incr','n'..i)~end 0; DBSIZE; EVAL local~s=0~for~i=1,99~do~s=s+redis.call('del','n'..i)~end~return~s 0",
+    "LPUSH b x; EVAL redis.call('set','a',1)~redis.call('incr','b')~redis.call('set','c',1) 0; MGET a c; \
+     EVAL redis.pcall('incr','b')~redis.call('del','a','b','c')~redis.call('mset','a',2,'c',2)~return~redis.call('get','c') 0; EXISTS a b c",
     "SADD a 1 2; EVAL for~i=1,3000~do~redis.call('sadd','b',i)~redis.call('zadd','c',i,i)~end 0; SINTER a b; SINTERCARD 2 b a; SDIFF a b; \
      SUNIONSTORE d a b; SCARD d; ZINTERSTORE e 2 a c; ZRANGE e 0 -1 WITHSCORES; ZRANGESTORE f c 5 6; RENAME c a; ZCARD a; SINTER a b; COPY b g; SCARD g",
 ];
