@@ -185,10 +185,14 @@ impl Attempt {
                 self.replies.push(None);
             }
         }
+        // The calls need not wait for their locks, because a refused lock ends its branch.
+        if self.phase == Phase::Running {
+            (0..self.branches.len()).for_each(|index| self.send_calls(index));
+        }
     }
 
     /// Adds slots without waiting for them. The attempt must be ready.
-    pub fn lock_on_the_way(&mut self, owners: Owners<'_>, slots: impl Iterator<Item = u16>) {
+    fn lock_on_the_way(&mut self, owners: Owners<'_>, slots: impl Iterator<Item = u16>) {
         let mut missing: BTreeMap<Peer, SlotRanges> = BTreeMap::new();
         for slot in slots {
             if !self.branches.iter().any(|branch| branch.slots.contains(slot)) {

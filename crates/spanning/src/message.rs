@@ -40,7 +40,7 @@ pub enum Memory {
 pub enum StepKind {
     #[default]
     Usual,
-    /// A request of a pipeline. Waiting clients must be served before the next request uses its key.
+    /// A request of a pipeline, or a command of a script that follows another one. Waiting clients must be served before the next request uses its key.
     Pipelined,
     /// The command runs on keys that last only for its message. These begin as copies of the locked keys, and can
     /// have any slots.
@@ -123,8 +123,8 @@ pub enum Verb {
     Cover {
         age_ms: u64,
     },
-    /// Lets this node coordinate a script. The reply is that of the script.
-    Coordinate(SlotCommand),
+    /// Lets this node coordinate scripts, in their order. The reply has theirs.
+    Coordinate(Vec<SlotCommand>),
 }
 
 /// The wish for slots.
@@ -161,9 +161,8 @@ impl Message {
 
     pub fn encode(&self, output: &mut OutputBuffer) {
         let (count, steps): (usize, &[SlotCommand]) = match &self.verb {
-            Verb::Run(steps) | Verb::Queue(steps) => (0, steps),
+            Verb::Run(steps) | Verb::Queue(steps) | Verb::Coordinate(steps) => (0, steps),
             Verb::Lock(Claim { need: Need::Lock, .. }) | Verb::Commit(_) | Verb::Ask(_) => (1, &[]),
-            Verb::Coordinate(step) => (0, std::slice::from_ref(step)),
             Verb::Yield(_) | Verb::Extend { .. } | Verb::Cover { .. } => (1, &[]),
             Verb::Lock(_) | Verb::Prepare { .. } | Verb::Decide { .. } | Verb::Time { .. } => (2, &[]),
             Verb::Observe { keys, .. } => (2 + keys.len(), &[]),
@@ -225,7 +224,7 @@ impl Message {
             b"EXTEND" => Verb::Extend { silence_ms: words.value()? },
             b"HOLD" => Verb::Hold,
             b"COVER" => Verb::Cover { age_ms: words.value()? },
-            b"COORDINATE" => Verb::Coordinate(words.steps()?.pop()?),
+            b"COORDINATE" => Verb::Coordinate(words.steps()?),
             _ => return None,
         };
         words.next().is_none().then_some(Self { id, verb })

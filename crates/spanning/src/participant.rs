@@ -44,6 +44,8 @@ pub enum Refusal {
     Lost,
     Full,
     TooLarge,
+    /// See [`crate::StepKind::Pipelined`].
+    ServeFirst,
 }
 
 /// The work of a commit. The caller runs the changes and writes the record, as one transaction.
@@ -532,6 +534,7 @@ impl From<Refusal> for ErrorReply {
             Refusal::Lost => "TRYAGAIN A node has given up its part of the transaction",
             Refusal::Full => "TRYAGAIN A node has too many transactions across shards",
             Refusal::TooLarge => "ERR A transaction across shards can write at most 384 MiB to each shard",
+            Refusal::ServeFirst => "ERR A blocked client must be served between these requests",
         })
     }
 }

@@ -272,7 +272,7 @@ fn messages_survive_their_encoding() {
         Verb::Lock(Claim { need: Need::Lock, slots: SlotRanges::all(), waits: true }),
         Verb::Run(vec![step.clone(), step.clone()]),
         Verb::Queue(vec![SlotCommand { memory: Memory::Needed, kind: StepKind::Pipelined, ..step.clone() }]),
-        Verb::Coordinate(step),
+        Verb::Coordinate(vec![step]),
         Verb::Yield(SlotRanges::one(3)),
         Verb::Time { unix_us: 1 << 51, age_us: 9 },
         Verb::Extend { silence_ms: 7000 },

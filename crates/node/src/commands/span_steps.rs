@@ -1,6 +1,7 @@
 //! The commands that a transaction across shards runs or queues at this node.
 
 use crate::base::{Base, may_write};
+use crate::cluster::has_one_key;
 use crate::context::{Caller, NodeContext, Source};
 use crate::dataset::{Conditions, Use, run_privately};
 use crate::spanning::{error_reply, find_command};
@@ -19,7 +20,6 @@ pub(super) const NOT_SERVED: ErrorReply =
     ErrorReply::new("TRYAGAIN A slot of the transaction is moving, or has another owner");
 const UNSUITABLE: ErrorReply =
     ErrorReply::new("ERR This command cannot be a part of a transaction across shards");
-const SERVE_FIRST: ErrorReply = ErrorReply::new("ERR A blocked client must be served within this pipeline");
 
 /// The keys of the steps of [`StepKind::Scratch`] in one message.
 struct Scratch {
@@ -44,8 +44,8 @@ pub(super) fn run(
 
 /// Handles QUEUE.
 pub(super) fn queue(context: &mut NodeContext<'_>, id: SpanId, steps: Vec<SlotCommand>) -> Outcome {
-    steps.iter().try_for_each(|step| check_step(context, id, step).map(drop))?;
-    check_waiting_clients(&context.node.base, &steps)?;
+    let commands = steps.iter().map(|step| check_step(context, id, step)).collect::<Result<Vec<_>, _>>()?;
+    check_waiting_clients(&context.node.base, &commands, &steps)?;
     let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
     branch.work().into_iter().for_each(|work| work.footprint.add_all(Use::Changed));
     Ok(branch.add_queued(steps)?)
@@ -82,7 +82,13 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
     let connection = context.handle.0;
     let is_valid = step.database < context.keys().database_count();
     let hasher = context.keys().hasher();
+    let awaited = awaited_keys(&context.node.base, command, &step);
     let work = context.node.base.dataset_mut().spans.branch(connection, id)?.work().ok_or(Refusal::Lost)?;
+    // A further element does not change what the waiting clients get.
+    let only_adds = command.flags.contains(Flags::DENYOOM) && has_one_key(command, &step.words.request());
+    if !only_adds && awaited.iter().any(|(_, key)| work.footprint.conflicts(hasher, key, true)) {
+        return Err(Refusal::ServeFirst.into());
+    }
     work.footprint.add(hasher, command, &step.words.request());
     let now = work.began;
     let is_private = is_valid
@@ -193,25 +199,26 @@ fn check_step(
     if is_full && needs_memory { Err(errors::OUT_OF_MEMORY) } else { Ok(command) }
 }
 
-/// A commit serves blocked clients only at its end. So the requests of a pipeline may only repeat one command on their keys.
-fn check_waiting_clients(base: &Base, steps: &[SlotCommand]) -> Outcome {
-    let observers = base.observers();
-    if observers.blocking.is_empty() && observers.remote_waiters.is_empty() {
-        return Ok(());
+/// The keys of a step of [`StepKind::Pipelined`] for which clients wait. A commit serves these only at its end.
+fn awaited_keys(base: &Base, command: &Command, step: &SlotCommand) -> Vec<(usize, Vec<u8>)> {
+    let (blocking, remote_waiters) = (&base.observers().blocking, &base.observers().remote_waiters);
+    let mut places = Vec::new();
+    if step.kind == StepKind::Pipelined && !(blocking.is_empty() && remote_waiters.is_empty()) {
+        keys::for_each(command, &step.words.request(), |key| places.push((step.database, key.to_vec())));
+        places.retain(|place| blocking.waits_for(place.0, &place.1) || remote_waiters.waits_for(place));
     }
+    places
+}
+
+/// The queued requests of a pipeline may only repeat one command on the keys for which clients wait.
+fn check_waiting_clients(base: &Base, commands: &[&Command], steps: &[SlotCommand]) -> Outcome {
     let mut first_commands = BTreeMap::new();
     let mut is_mixed = false;
-    for step in steps.iter().filter(|step| step.kind == StepKind::Pipelined) {
-        let request = step.words.request();
-        let Some(command) = find_command(base.core(), &request) else { continue };
-        keys::for_each(command, &request, |key| {
-            let place = (step.database, key.to_vec());
-            if observers.blocking.waits_for(step.database, key) || observers.remote_waiters.waits_for(&place)
-            {
-                is_mixed |= observers.remote_waiters.is_reserved(&place)
-                    || *first_commands.entry(place).or_insert(command.id) != command.id;
-            }
-        });
+    for (command, step) in commands.iter().zip(steps) {
+        for place in awaited_keys(base, command, step) {
+            is_mixed |= base.observers().remote_waiters.is_reserved(&place)
+                || *first_commands.entry(place).or_insert(command.id) != command.id;
+        }
     }
-    if is_mixed { Err(SERVE_FIRST) } else { Ok(()) }
+    if is_mixed { Err(Refusal::ServeFirst.into()) } else { Ok(()) }
 }

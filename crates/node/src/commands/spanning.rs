@@ -3,7 +3,7 @@
 use super::span_steps::{self, NOT_SERVED, is_open};
 use super::transaction::has_expired_watch;
 use crate::base::{Base, Hold};
-use crate::cluster::{Order, OrderKind, Origin};
+use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX};
 use crate::context::NodeContext;
 use crate::dataset::{Use, Workspace};
 use crate::node::Node;
@@ -16,7 +16,9 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome, SlotRanges, errors};
 use shoal_server_core::ClientKind;
 use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, SpanId, Verb, Wanted};
 use shoal_state_machine::{Monotonic, Now};
+use std::cell::RefCell;
 use std::ops::Range;
+use std::rc::Rc;
 
 /// The largest difference of clocks, including the time of the message, at which a node takes the time of the coordinator.
 const CLOCKS_APART_MAX_US: u64 = 250_000;
@@ -43,8 +45,8 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
     if verb == Verb::Await && remote_waiters.await_change(context.handle) {
         return Ok(());
     }
-    if let Verb::Coordinate(step) = verb {
-        return coordinate(context, step);
+    if let Verb::Coordinate(steps) = verb {
+        return coordinate(context, steps);
     }
     if verb == Verb::Watched {
         return check_watches(context, id);
@@ -157,21 +159,31 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     Ok(Answer::Done)
 }
 
-/// Lets this node run a script of another node's client. The connection waits for the reply.
-fn coordinate(context: &mut NodeContext<'_>, step: SlotCommand) -> Outcome {
+/// Lets this node run the scripts of another node's client. The connection waits for the replies.
+fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome {
     let base = &context.node.base;
-    let command =
-        find_command(base.core(), &step.words.request()).filter(|command| command.has(Properties::SCRIPT));
-    let command = command.filter(|_| step.database < base.keys().database_count()).ok_or(errors::SYNTAX)?;
-    let origin = Origin::Node { database: step.database, is_resp3: step.is_resp3 };
-    let order = Order::new(
-        context.handle,
-        context.session.id,
-        OrderKind::Command,
-        vec![(command, step.words)],
-        origin,
-    );
-    context.node.spanning.as_mut().ok_or(NOT_SERVED)?.add_order(order);
+    let replies = Rc::new(RefCell::new(vec![Vec::new(); steps.len()]));
+    let order = |(place, step): (usize, SlotCommand)| {
+        let command = find_command(base.core(), &step.words.request())
+            .filter(|command| command.has(Properties::SCRIPT));
+        let command = command.filter(|_| step.database < base.keys().database_count())?;
+        let origin = Origin::Node {
+            database: step.database,
+            is_resp3: step.is_resp3,
+            place,
+            replies: replies.clone(),
+        };
+        Some(Order::new(
+            context.handle,
+            context.session.id,
+            OrderKind::Command,
+            vec![(command, step.words)],
+            origin,
+        ))
+    };
+    let orders: Option<Vec<Order>> = steps.into_iter().enumerate().map(order).collect();
+    let orders = orders.filter(|orders| (1..=SCRIPTS_MAX).contains(&orders.len())).ok_or(errors::SYNTAX)?;
+    context.node.spanning.as_mut().ok_or(NOT_SERVED)?.add_orders(orders);
     context.session.choices.takes_trials = true;
     context.session.is_blocked = true;
     Ok(())

@@ -20,14 +20,15 @@ struct Question {
     reply: Option<Vec<u8>>,
 }
 
-/// The scripts of an order that this node or the node of their keys lacks.
-pub(super) fn missing_scripts(below: &Below<'_>, order: &Order) -> BTreeSet<Digest> {
-    let calls = order
-        .requests
-        .iter()
-        .filter(|(command, _)| matches!(command.id, CommandId::Evalsha | CommandId::EvalshaRo));
+/// The scripts of orders that this node or the node of their keys lacks.
+pub(super) fn missing_scripts(below: &Below<'_>, orders: &[Order]) -> BTreeSet<Digest> {
+    let requests = orders.iter().flat_map(|order| &order.requests);
+    let calls =
+        requests.filter(|(command, _)| matches!(command.id, CommandId::Evalsha | CommandId::EvalshaRo));
     let digests = calls.filter_map(|(_, words)| parse_digest(words.get(1)));
-    digests.filter(|digest| order.lacks_script || below.dataset().scripts.text(digest).is_none()).collect()
+    digests
+        .filter(|digest| orders[0].lacks_script || below.dataset().scripts.text(digest).is_none())
+        .collect()
 }
 
 impl Finding {

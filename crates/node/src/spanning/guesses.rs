@@ -44,10 +44,16 @@ struct Habit {
 pub(super) struct Guesses {
     /// The sites whose guesses were wrong, also in earlier attempts.
     wrong: Vec<Site>,
-    unsent: Vec<Call>,
+    unsent: Vec<(Guess, Call)>,
     unsent_bytes: usize,
-    /// The guesses without a real reply. `None` stands for any reply but an error.
-    unchecked: Vec<(Site, Option<Vec<u8>>)>,
+    /// Those whose calls have left.
+    sent: Vec<Guess>,
+}
+
+struct Guess {
+    site: Site,
+    /// `None` stands for any reply but an error.
+    reply: Option<Vec<u8>>,
 }
 
 impl Site {
@@ -97,36 +103,45 @@ impl Guesses {
         &self.wrong
     }
 
-    pub fn has_unchecked(&self) -> bool {
-        !self.unchecked.is_empty()
+    pub fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
     }
 
     pub fn may_guess(&self, site: Site) -> bool {
-        self.unsent.len() < UNSENT_MAX && self.unsent_bytes < UNSENT_MAX_BYTES && !self.wrong.contains(&site)
+        self.has_room() && !self.wrong.contains(&site)
     }
 
     /// Keeps a call for later. Without a `reply`, only an error makes the guess wrong.
     pub fn put_off(&mut self, site: Site, call: Call, reply: Option<Vec<u8>>) {
         self.unsent_bytes += call.step.size_bytes();
-        self.unsent.push(call);
-        self.unchecked.push((site, reply));
+        self.unsent.push((Guess { site, reply }, call));
     }
 
-    /// The calls of the guesses, and then these.
-    pub fn before(&mut self, calls: Vec<Call>) -> Vec<Call> {
-        self.unsent_bytes = 0;
-        if self.unsent.is_empty() { calls } else { self.unsent.drain(..).chain(calls).collect() }
+    /// The kept calls for the slots that are due, and then these calls. All are due if there is no more room.
+    pub fn before(&mut self, calls: Vec<Call>, is_due: impl Fn(u16) -> bool) -> Vec<Call> {
+        let has_room = self.has_room();
+        let (sent, mut due): (_, Vec<Call>) =
+            self.unsent.extract_if(.., |(_, call)| !has_room || is_due(call.slot)).unzip();
+        self.sent = sent;
+        self.unsent_bytes -= due.iter().map(|call| call.step.size_bytes()).sum::<usize>();
+        due.extend(calls);
+        due
     }
 
-    /// Removes the replies to the calls that have left. Returns false if one differs from its guess.
+    /// Removes the replies to the kept calls that have left. Returns false if one differs from its guess.
     pub fn check(&mut self, replies: &mut Vec<Vec<u8>>) -> bool {
-        let count = self.unchecked.len().min(replies.len());
-        let mut pairs = self.unchecked.drain(..count).zip(replies.drain(..count));
-        let wrong = pairs.find(|((_, guess), reply)| {
-            guess.as_ref().map_or(reply.starts_with(b"-"), |guess| guess != reply)
-        });
-        self.wrong.extend(wrong.as_ref().map(|((site, _), _)| *site));
+        let count = self.sent.len().min(replies.len());
+        let is_wrong = |(guess, reply): &(Guess, Vec<u8>)| {
+            guess.reply.as_ref().map_or(reply.starts_with(b"-"), |guess| guess != reply)
+        };
+        let wrong =
+            self.sent.drain(..count).zip(replies.drain(..count)).find(is_wrong).map(|(guess, _)| guess.site);
+        self.wrong.extend(wrong);
         wrong.is_none()
+    }
+
+    fn has_room(&self) -> bool {
+        self.unsent.len() < UNSENT_MAX && self.unsent_bytes < UNSENT_MAX_BYTES
     }
 }
 

@@ -20,7 +20,7 @@ use super::run::{Run, SLOW_SCRIPT, WATCH_BROKEN};
 use super::shipment::{Arrived, Shipment};
 use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, shard_slots, slow_log};
 use crate::base::Below;
-use crate::cluster::{Order, OrderKind, Origin};
+use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX};
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_server_core::{Handle, Session};
@@ -36,8 +36,6 @@ const RETRY_MS: RangeInclusive<u64> = 2..=100;
 const CONFLICTS_MAX: u32 = 5;
 /// How often a job lets blocked clients go first.
 const YIELDS_MAX: u32 = 2;
-/// The maximum number of scripts that run together.
-const SCRIPTS_MAX: usize = 64;
 /// The maximum size of orders whose messages share their connections. Larger ones would delay the others.
 const SHARING_MAX_BYTES: usize = 1024 * 1024;
 /// The time for the replies to WATCH, SCRIPT SHOW and YIELD.
@@ -82,7 +80,7 @@ struct Lessons {
 pub(super) struct Job {
     number: u64,
     orders: Vec<Order>,
-    /// The scripts that run after the present ones. Each client has at most one.
+    /// The scripts that run after the present ones. Each client has at most [`SCRIPTS_MAX`].
     followers: VecDeque<Order>,
     state: State,
     wake_at: Monotonic,
@@ -94,10 +92,10 @@ pub(super) struct Job {
 }
 
 impl Job {
-    pub fn new(now: Monotonic, number: u64, order: Order, site: Option<Peer>) -> Self {
+    pub fn new(now: Monotonic, number: u64, orders: Vec<Order>, site: Option<Peer>) -> Self {
         Self {
             number,
-            orders: vec![order],
+            orders,
             followers: VecDeque::new(),
             state: State::New(site),
             wake_at: now,
@@ -203,7 +201,7 @@ impl Job {
             return State::Replicating(ReplicaWait::begin(node, tools, owner, order));
         }
         let below = &mut node.below();
-        let missing = missing_scripts(below, order);
+        let missing = missing_scripts(below, &self.orders);
         let state = if order.kind == OrderKind::Watch {
             let keys = order.requests.iter().flat_map(|(_, words)| words.iter().skip(1));
             State::Watching(tools.watches.add(below, &mut tools.links, owner, order.client, keys))
@@ -211,7 +209,7 @@ impl Job {
             State::Finding(Finding::begin(below, &mut tools.links, owner, &missing))
         } else {
             return site
-                .and_then(|site| Shipment::send(below, tools, owner, order, site))
+                .and_then(|site| Shipment::send(below, tools, owner, &self.orders, site))
                 .map_or(State::Due, State::Shipped);
         };
         self.wake_at = below.now.monotonic.plus_ms(QUESTION_MS);
@@ -269,16 +267,17 @@ impl Job {
         let now = below.now.monotonic;
         self.wake_at = now.plus_ms(ALIVE_MS);
         let is_abandoned = self.orders[0].session(below).is_none();
-        let reply = match shipment.advance(below, &mut tools.links, self.owner(), is_abandoned) {
+        let replies = match shipment.advance(below, &mut tools.links, self.owner(), is_abandoned) {
             None => return (State::Shipped(shipment), false),
             Some(Arrived::Refusal) => return (self.due_at(now), true),
-            Some(Arrived::Reply(reply)) => reply,
-            Some(Arrived::Nothing) => error_reply(&UNKNOWN),
+            Some(Arrived::Replies(replies)) if replies.len() == self.orders.len() => replies,
+            Some(_) => vec![error_reply(&UNKNOWN); self.orders.len()],
         };
         if let Some((forwarding, below)) = node.forwarding() {
             forwarding.record_writes(&below, &self.orders[0], None);
         }
-        (self.end(node, &reply), false)
+        self.orders.iter().zip(replies).for_each(|(order, reply)| answer(node, order, &reply, &[]));
+        (State::Ended, false)
     }
 
     fn begin_attempt(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> State {
@@ -286,7 +285,7 @@ impl Job {
         let mut slots = self.lessons.slots.clone();
         for order in std::mem::take(&mut self.orders) {
             let mut below = node.below();
-            let Some(client) = self.client_of(&below, &order) else { continue };
+            let Some(client) = self.client_of(&below, &order, !programs.is_empty()) else { continue };
             match Program::new(&mut below, &order, client) {
                 Ok((program, named)) => {
                     programs.push(program);
@@ -324,17 +323,23 @@ impl Job {
     }
 
     /// Returns `None` if the client has disconnected.
-    fn client_of(&self, below: &Below<'_>, order: &Order) -> Option<Client> {
+    fn client_of(&self, below: &Below<'_>, order: &Order, is_follower: bool) -> Option<Client> {
         let own = order.session(below)?;
         let mut session = Box::new(Session::new(own.id, own.identity.clone(), below.now));
         session.user = own.user;
         session.is_authenticated = true;
         (session.database, session.is_resp3) = match order.origin {
             Origin::Client(_) => (own.database, own.is_resp3),
-            Origin::Node { database, is_resp3 } => (database, is_resp3),
+            Origin::Node { database, is_resp3, .. } => (database, is_resp3),
         };
         let guesses = Guesses::except(self.lessons.wrong_guesses.clone());
-        Some(Client { session, now: below.now, is_full: self.lessons.full.contains(&order.client), guesses })
+        Some(Client {
+            session,
+            now: below.now,
+            is_follower,
+            is_full: self.lessons.full.contains(&order.client),
+            guesses,
+        })
     }
 
     fn run(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut run: Box<Run>) -> (State, bool) {
@@ -501,10 +506,8 @@ impl Job {
         let client = self.orders[index].client;
         if text.starts_with(b"OOM ") && !self.lessons.full.contains(&client) {
             self.lessons.full.push(client);
-        } else if index > 0 && (text == SLOW_SCRIPT || text == ErrorReply::from(Refusal::TooLarge).as_bytes())
-        {
-            // The limits of time and size are for each script, so the earlier ones commit first.
-            self.followers.extend(self.orders.drain(index..));
+        } else if index > 0 && needs_own_commit(text) {
+            self.orders.drain(index..).rev().for_each(|order| self.followers.push_front(order));
         } else {
             refuse(node, &self.orders.remove(index), text);
         }
@@ -538,6 +541,14 @@ impl Job {
         self.orders.iter().for_each(|order| answer(node, order, reply, &[]));
         State::Ended
     }
+}
+
+/// The limits of time and size are for each script, and waiting clients are served between two scripts.
+fn needs_own_commit(refusal: &[u8]) -> bool {
+    refusal == SLOW_SCRIPT
+        || [Refusal::TooLarge, Refusal::ServeFirst]
+            .into_iter()
+            .any(|other| refusal == ErrorReply::from(other).as_bytes())
 }
 
 /// Answers an order of which nothing was applied.

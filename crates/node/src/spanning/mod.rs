@@ -27,7 +27,7 @@ mod slow_log;
 mod watches;
 
 use crate::base::{Base, Below};
-use crate::cluster::{Forwarding, Order, OrderKind, Origin, SpanInput};
+use crate::cluster::{Forwarding, Order, Origin, SpanInput};
 use crate::host::Action;
 use crate::scripts::killed_error;
 use batches::Batches;
@@ -39,9 +39,7 @@ use program::Program;
 use recoveries::Recoveries;
 use script::Interpreters;
 use shoal_cluster::ClusterView;
-use shoal_protocol::command::Properties;
-use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, ErrorReply, Request, SlotRanges, keys};
+use shoal_protocol::{Command, ErrorReply, Request, SlotRanges};
 use shoal_server_core::info::Lines;
 use shoal_server_core::{ClientCore, Handle, Identity};
 use shoal_spanning::{Answer, Failure, Message, Peer, SlotCommand, SpanId, Verb};
@@ -76,7 +74,7 @@ struct Tools {
     last_id: SpanId,
 }
 
-/// A client has at most one order. It ends with its client, or as soon as its commit allows.
+/// A client has at most one job. Its orders end with it, or as soon as their commit allows.
 pub(crate) struct Spanning {
     jobs: BTreeMap<u64, Job>,
     last_job: u64,
@@ -84,7 +82,7 @@ pub(crate) struct Spanning {
     /// The jobs that run scripts, each with the slots that its first one has declared.
     scripts: BTreeMap<u64, SlotRanges>,
     /// The orders of other nodes, and the jobs that must stop waiting.
-    orders: Vec<Order>,
+    orders: Vec<Vec<Order>>,
     prompted: BTreeSet<u64>,
     batches: Batches,
     recoveries: Recoveries,
@@ -143,9 +141,9 @@ impl Spanning {
         self.leads_since
     }
 
-    /// Takes the script of another node.
-    pub fn add_order(&mut self, order: Order) {
-        self.orders.push(order);
+    /// Takes the scripts of another node.
+    pub fn add_orders(&mut self, orders: Vec<Order>) {
+        self.orders.push(orders);
     }
 
     #[inline]
@@ -163,8 +161,7 @@ impl Spanning {
     pub fn work(&mut self, node: &mut dyn Surroundings) {
         let mut due = self.tools.links.take_news();
         let inputs = node.forwarding().map(|(forwarding, mut below)| forwarding.take_span_inputs(&mut below));
-        let orders =
-            std::mem::take(&mut self.orders).into_iter().map(|order| SpanInput::Order(Box::new(order)));
+        let orders = std::mem::take(&mut self.orders).into_iter().map(SpanInput::Orders);
         for input in orders.chain(inputs.into_iter().flatten()) {
             due.extend(self.take_input(&mut node.below(), input).map(Owner::Job));
         }
@@ -253,29 +250,30 @@ impl Spanning {
         }
     }
 
-    /// A script joins a job whose first one has declared one of its slots. It would have to wait for that job anyway.
-    fn take_order(&mut self, below: &Below<'_>, order: Order) -> u64 {
-        let slots = slots_of_script(&order).filter(|_| finding::missing_scripts(below, &order).is_empty());
-        let site = slots.as_ref().and_then(|_| shipment::better_site(below, &order));
+    /// Scripts join a job whose first one has declared one of their slots. They would have to wait for that job anyway.
+    fn take_orders(&mut self, below: &Below<'_>, orders: Vec<Order>) -> u64 {
+        let slots =
+            orders[0].slots_of_script().filter(|_| finding::missing_scripts(below, &orders).is_empty());
+        let site = slots.as_ref().and_then(|_| shipment::better_site(below, &orders));
         let slots = slots.filter(|_| site.is_none());
         let leader =
             slots.as_ref().and_then(|slots| self.scripts.iter().find(|(_, others)| others.intersects(slots)));
         if let Some((number, job)) =
             leader.and_then(|(number, _)| Some((*number, self.jobs.get_mut(number)?)))
         {
-            job.add_follower(order);
+            orders.into_iter().for_each(|order| job.add_follower(order));
             return number;
         }
         self.last_job += 1;
         self.scripts.extend(slots.map(|slots| (self.last_job, slots)));
-        self.jobs.insert(self.last_job, Job::new(below.now.monotonic, self.last_job, order, site));
+        self.jobs.insert(self.last_job, Job::new(below.now.monotonic, self.last_job, orders, site));
         self.last_job
     }
 
     /// Returns the job that must continue.
     fn take_input(&mut self, below: &mut Below<'_>, input: SpanInput) -> Option<u64> {
         match input {
-            SpanInput::Order(order) => Some(self.take_order(below, *order)),
+            SpanInput::Orders(orders) => Some(self.take_orders(below, orders)),
             SpanInput::Pipeline(pipeline) => {
                 self.batches.add(pipeline);
                 None
@@ -356,28 +354,21 @@ fn shard_slots(view: Option<&ClusterView>) -> Vec<u16> {
     slots
 }
 
-/// The slots that an order declares, if it is one script.
-fn slots_of_script(order: &Order) -> Option<SlotRanges> {
-    let [(command, words)] = order.requests.as_slice() else { return None };
-    (order.kind == OrderKind::Command && command.has(Properties::SCRIPT)).then(|| {
-        let mut slots = SlotRanges::default();
-        keys::for_each(command, &words.request(), |key| slots.insert(key_slot(key)));
-        slots
-    })
-}
-
 /// Gives an order its reply. `read_keys` are those that a client with a cache has read.
 fn answer(node: &mut dyn Surroundings, order: &Order, reply: &[u8], read_keys: &[Vec<u8>]) {
-    if let Origin::Client(_) = order.origin {
+    let Origin::Node { place, replies, .. } = &order.origin else {
         return node
             .forwarding()
             .into_iter()
             .for_each(|(forwarding, mut below)| forwarding.end_order(&mut below, order, reply, read_keys));
-    }
+    };
+    let mut replies = replies.borrow_mut();
+    replies[*place] = reply.to_vec();
     let mut below = node.below();
-    if let Some(session) = below.session_mut(order.client).filter(|session| session.id == order.client_id) {
+    let session = below.session_mut(order.client).filter(|session| session.id == order.client_id);
+    if let Some(session) = session.filter(|_| !replies.iter().any(Vec::is_empty)) {
         session.is_blocked = false;
-        Answer::Replies(vec![reply.to_vec()]).write(&mut session.reply());
+        Answer::Replies(std::mem::take(&mut replies)).write(&mut session.reply());
         below.core_mut().clients.mark_pending(order.client);
         below.ask(Action::Resume(order.client));
     }

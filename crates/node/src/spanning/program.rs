@@ -65,6 +65,8 @@ pub(super) struct Client {
     pub now: Now,
     /// An earlier attempt has found one of the nodes without memory. So scripts see a full server.
     pub is_full: bool,
+    /// Its script follows another one in this attempt.
+    pub is_follower: bool,
     pub guesses: Guesses,
 }
 
@@ -219,9 +221,12 @@ impl Program {
                 if let Some(want) = self.run_script(node, interpreters, order, locked) {
                     return want;
                 }
-                if self.client.guesses.has_unchecked() {
+                if self.client.guesses.has_unsent() {
                     self.next += 1;
-                    return Want::Calls { calls: self.client.guesses.before(Vec::new()), is_last: false };
+                    return Want::Calls {
+                        calls: self.client.guesses.before(Vec::new(), |_| true),
+                        is_last: false,
+                    };
                 }
             } else if let Some((calls, is_last)) = self.follow_plan(&mut node.below(), self.next) {
                 self.open.push((self.next, calls.len()));

@@ -2,7 +2,7 @@
 
 use super::guesses::{Habits, Site};
 use super::program::{Client, Results, Want, next_of};
-use super::{Surroundings, error_reply};
+use super::{Surroundings, error_reply, owner_of};
 use crate::base::Below;
 use crate::cluster::{Order, RequestKeys, has_one_key, selected_by};
 use crate::dataset::{
@@ -18,6 +18,7 @@ use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Re
 use shoal_script::{Interpreter, Invocation, Progress, Server, Turn};
 use shoal_spanning::plans::{Next, Plan, may_write, uses_all_keys};
 use shoal_spanning::{Call, Memory, SlotCommand, StepKind};
+use std::collections::BTreeSet;
 
 /// The maximum number of scripts that run at a time. Further ones wait.
 const RUNNING_MAX: usize = 64;
@@ -320,7 +321,8 @@ impl Serving<'_> {
             self.state.memory = Some(if needs_memory { Memory::Usual } else { Memory::Ignored });
         }
         let memory = self.state.memory.unwrap_or_default();
-        let step = SlotCommand { is_resp3, memory, ..SlotCommand::of(self.state.database, request) };
+        let kind = if self.client.is_follower { StepKind::Pipelined } else { StepKind::Usual };
+        let step = SlotCommand { is_resp3, memory, kind, ..SlotCommand::of(self.state.database, request) };
         if let Some(database) = selected_by(base.keys(), command, &request) {
             self.state.database = database;
             return Ok(Some(b"+OK\r\n".to_vec()));
@@ -351,8 +353,17 @@ impl Serving<'_> {
             return guess.or_else(|| Some(DROPPED.to_vec()));
         }
         self.state.open = Some(Open::Single(site, None));
-        self.want = Want::Calls { calls: self.client.guesses.before(vec![call]), is_last: false };
+        self.ask(vec![call]);
         None
+    }
+
+    /// Sends calls, after the earlier ones for the same nodes.
+    fn ask(&mut self, calls: Vec<Call>) {
+        let below = self.node.below();
+        let owner = |slot| owner_of(below.view().map(AsRef::as_ref), slot);
+        let peers = BTreeSet::from_iter(calls.iter().map(|call| owner(call.slot)));
+        let calls = self.client.guesses.before(calls, |slot| peers.contains(&owner(slot)));
+        self.want = Want::Calls { calls, is_last: false };
     }
 
     /// Returns the reply to the open command, or notes what it needs.
@@ -366,14 +377,14 @@ impl Serving<'_> {
             Open::Planned(plan, site) => match (next_of(&mut self.node.below(), self.client, plan), *site) {
                 (Next::Calls { calls, is_last: true }, Some(site))
                     if plan.moved_bytes() == 0
-                        && calls.iter().all(|call| call.step.kind == StepKind::Usual)
+                        && calls.iter().all(|call| call.step.kind != StepKind::Scratch)
                         && self.client.guesses.may_guess(site) =>
                 {
                     calls.into_iter().for_each(|call| self.client.guesses.put_off(site, call, None));
                     DROPPED.to_vec()
                 }
                 (Next::Calls { calls, .. }, _) => {
-                    self.want = Want::Calls { calls: self.client.guesses.before(calls), is_last: false };
+                    self.ask(calls);
                     return None;
                 }
                 (Next::Reply(reply), _) => reply,

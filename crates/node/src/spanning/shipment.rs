@@ -11,7 +11,7 @@ use crate::dataset::parse_digest;
 use shoal_cluster::NodeFlags;
 use shoal_protocol::keys;
 use shoal_protocol::slot::key_slot;
-use shoal_spanning::{Answer, Message, Peer, SlotCommand, Verb};
+use shoal_spanning::{Answer, Message, Peer, SlotCommand, Verb, Words};
 use shoal_state_machine::Monotonic;
 use std::collections::BTreeMap;
 
@@ -22,15 +22,17 @@ pub(super) struct Shipment {
 }
 
 pub(super) enum Arrived {
-    Reply(Vec<u8>),
+    /// One for each script.
+    Replies(Vec<Vec<u8>>),
     /// The other node has not begun the script.
     Refusal,
     /// The other node may have committed it.
     Nothing,
 }
 
-/// The node that should coordinate a script, unless it is this one.
-pub(super) fn better_site(below: &Below<'_>, order: &Order) -> Option<Peer> {
+/// The node that should coordinate the scripts of one client, unless it is this one.
+pub(super) fn better_site(below: &Below<'_>, orders: &[Order]) -> Option<Peer> {
+    let order = orders.first()?;
     let [(command, words)] = order.requests.as_slice() else { return None };
     let mut counts: BTreeMap<Peer, usize> = BTreeMap::new();
     let mut owners = Vec::new();
@@ -39,13 +41,17 @@ pub(super) fn better_site(below: &Below<'_>, order: &Order) -> Option<Peer> {
     });
     owners.iter().for_each(|&peer| *counts.entry(peer).or_default() += 1);
     // The scripts of one queue usually begin with the same key. Its weight lets them agree if the others are spread evenly.
-    *counts.entry(*owners.first()?).or_default() += owners.len() / 3;
+    *counts.entry(*owners.first()?).or_default() += (owners.len() - 1) / 2;
     let myself = myself(below);
     let (site, _) = counts.into_iter().max_by_key(|(peer, count)| (*count, Some(*peer) == myself))?;
     // Only this node knows the user and the cache of the client. PUBLISH in a script counts the subscribers of its coordinator.
     let is_bound = order.is_tracking
         || order.session(below).is_none_or(|session| !below.core().is_unrestricted(session))
-        || below.core().has_subscribers() && may_publish(below, words.get(1));
+        || below.core().has_subscribers()
+            && orders
+                .iter()
+                .flat_map(|order| &order.requests)
+                .any(|(_, words)| may_publish(below, words.get(1)));
     let is_of_client = matches!(order.origin, Origin::Client(_));
     (Some(site) != myself && is_of_client && !is_bound && all_keep_order(below) && is_healthy(below, site))
         .then_some(site)
@@ -56,15 +62,16 @@ impl Shipment {
         below: &mut Below<'_>,
         tools: &mut Tools,
         owner: Owner,
-        order: &Order,
+        orders: &[Order],
         site: Peer,
     ) -> Option<Self> {
-        let session = order.session(below)?;
-        let step = SlotCommand {
+        let session = orders.first()?.session(below)?;
+        let step = |(_, words): &(_, Words)| SlotCommand {
             is_resp3: session.is_resp3,
-            ..SlotCommand::of(session.database, order.requests.first()?.1.clone())
+            ..SlotCommand::of(session.database, words.clone())
         };
-        let message = Message { id: tools.new_id(), verb: Verb::Coordinate(step) };
+        let steps = orders.iter().flat_map(|order| &order.requests).map(step).collect();
+        let message = Message { id: tools.new_id(), verb: Verb::Coordinate(steps) };
         let link = tools.links.take(below, site);
         tools.links.send(below, link, owner, &message);
         Some(Self { site, link, sent_at: below.now.monotonic })
@@ -84,7 +91,7 @@ impl Shipment {
             Ok(Some(reply)) => {
                 links.release(now, self.link);
                 Some(if let Answer::Replies(replies) = Answer::parse(&reply) {
-                    Arrived::Reply(replies.concat())
+                    Arrived::Replies(replies)
                 } else {
                     Arrived::Refusal
                 })

@@ -247,7 +247,11 @@ impl Plan {
 
     /// A command that reads the key in its second word.
     fn read(&self, words: &[&[u8]]) -> Call {
-        Call { slot: key_slot(words[1]), may_write: false, step: SlotCommand::new(self.step.database, words) }
+        Call {
+            slot: key_slot(words[1]),
+            may_write: false,
+            step: SlotCommand { kind: self.step.kind, ..SlotCommand::new(self.step.database, words) },
+        }
     }
 
     /// A command that changes the key in its second word.

@@ -193,6 +193,10 @@ impl Forwarding {
         let is_read = command.flags.contains(Flags::READONLY);
         let call =
             Call { now, client, command: Some(command), is_read, route, request, restriction: &restriction };
+        if command.has(Properties::SCRIPT) && self.add_to_scripts(below.core(), &call, command) {
+            below.stats_mut().forwarded_requests += 1;
+            return Place::Elsewhere(RequestStatus::Done);
+        }
         let mut context = self.context(below.core_mut());
         if let Some(status) = context.check_order(call) {
             return Place::Elsewhere(status);

@@ -1,7 +1,9 @@
 //! The requests on the forwarding port that have keys of several slots. The node's coordinator takes them from here.
 //!
-//! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait for it.
+//! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait for it. Only
+//! further scripts on the same keys can join it.
 
+use super::pipelines::REQUEST_MAX_BYTES;
 use super::{Forwarding, Pipeline};
 use crate::base::{Base, Below};
 use crate::cluster::has_one_key;
@@ -10,7 +12,7 @@ use shoal_protocol::command::Properties;
 use shoal_protocol::join::Targets;
 use shoal_protocol::request::Limits;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, OutputBuffer, Reply, Request, RequestReader, keys};
+use shoal_protocol::{Command, CommandId, OutputBuffer, Reply, Request, RequestReader, SlotRanges, keys};
 use shoal_server_core::{ClientCore, Handle, RequestStatus, Session};
 use shoal_spanning::Words;
 use shoal_spanning::plans::reads_other_keys;
@@ -19,7 +21,12 @@ use shoal_upstream::replies::Answer;
 use shoal_upstream::{
     Call, Expected, Handover, MISSING_SCRIPT, RelayContext, Route, Shape, Unconfirmed, Upstream, WatchCheck,
 };
+use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// The maximum number of scripts that run together.
+pub(crate) const SCRIPTS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OrderKind {
@@ -32,12 +39,12 @@ pub(crate) enum OrderKind {
 }
 
 /// The receiver of the reply to an order.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum Origin {
     /// A client of the forwarding port.
     Client(Expected),
-    /// Another node has sent a script of its client, and waits on its connection.
-    Node { database: usize, is_resp3: bool },
+    /// Another node has sent scripts of its client, and waits on its connection for all their replies.
+    Node { database: usize, is_resp3: bool, place: usize, replies: Rc<RefCell<Vec<Vec<u8>>>> },
 }
 
 #[derive(Debug)]
@@ -88,6 +95,13 @@ impl Order {
         !matches!(&self.origin, Origin::Client(expected) if !upstream.clients().is_next(core, expected))
     }
 
+    /// The slots that the order declares, if it is one script.
+    pub fn slots_of_script(&self) -> Option<SlotRanges> {
+        let [(command, words)] = self.requests.as_slice() else { return None };
+        (self.kind == OrderKind::Command && command.has(Properties::SCRIPT))
+            .then(|| slots_of(command, &words.request()))
+    }
+
     pub fn is_transaction(&self) -> bool {
         self.kind == OrderKind::Transaction
     }
@@ -96,7 +110,8 @@ impl Order {
 /// Work for the coordinator.
 #[derive(Debug)]
 pub(crate) enum SpanInput {
-    Order(Box<Order>),
+    /// One order, or scripts that a client has sent one after another.
+    Orders(Vec<Order>),
     /// The watches of a client have ended.
     Unwatch(Handle),
     /// The reply to [`Forwarding::check_watch`].
@@ -109,11 +124,11 @@ pub(crate) enum SpanInput {
     UsersChanged,
 }
 
-/// Each client has at most one order, and one input of each other kind for each of its requests.
+/// Each client has at most one list of orders, and one input of each other kind for each of its requests.
 #[derive(Debug, Default)]
 pub(super) struct Spans {
     /// The orders that wait for earlier replies.
-    waiting: Vec<Order>,
+    waiting: Vec<Vec<Order>>,
     inputs: Vec<SpanInput>,
     /// The clients for which the coordinator watches keys.
     watchers: BTreeSet<Handle>,
@@ -128,7 +143,7 @@ impl Spans {
 impl Forwarding {
     pub fn has_span_inputs(&self, core: &ClientCore) -> bool {
         !self.spans.inputs.is_empty()
-            || self.spans.waiting.iter().any(|order| order.is_due(core, &self.upstream))
+            || self.spans.waiting.iter().any(|orders| orders[0].is_due(core, &self.upstream))
             || self.pipelines.has_due(core, &self.upstream)
     }
 
@@ -142,8 +157,8 @@ impl Forwarding {
             .inputs
             .extend(self.pipelines.start(&mut context, now).into_iter().map(SpanInput::Pipeline));
         self.settle(below);
-        let due = self.spans.waiting.extract_if(.., |order| order.is_due(below.core(), &self.upstream));
-        self.spans.inputs.extend(due.map(|order| SpanInput::Order(Box::new(order))));
+        let due = self.spans.waiting.extract_if(.., |orders| orders[0].is_due(below.core(), &self.upstream));
+        self.spans.inputs.extend(due.map(SpanInput::Orders));
         std::mem::take(&mut self.spans.inputs)
     }
 
@@ -254,7 +269,7 @@ impl Forwarding {
             .waiting
             .last_mut()
             .into_iter()
-            .for_each(|order| order.lacks_script = verdict == MISSING_SCRIPT);
+            .for_each(|orders| orders[0].lacks_script = verdict == MISSING_SCRIPT);
     }
 
     /// Orders a request outside of a transaction, if it needs the coordinator.
@@ -298,6 +313,39 @@ impl Forwarding {
         Some(RequestStatus::Done)
     }
 
+    /// Lets a script follow the waiting ones of its client, if they have a common slot. Returns false otherwise.
+    pub(super) fn add_to_scripts(
+        &mut self,
+        core: &ClientCore,
+        call: &Call<'_>,
+        command: &'static Command,
+    ) -> bool {
+        let Call { now, client, request, .. } = *call;
+        let has_room = |orders: &&Vec<Order>| {
+            orders[0].client == client
+                && orders[0].client_id == client_id(core, client)
+                && orders.len() < SCRIPTS_MAX
+        };
+        let first = self.spans.waiting.last().filter(has_room).and_then(|orders| orders[0].slots_of_script());
+        let fits = request.received_bytes() <= REQUEST_MAX_BYTES
+            && first.is_some_and(|first| {
+                let slots = slots_of(command, &request);
+                slots.len() > 1 && slots.intersects(&first)
+            });
+        if fits {
+            let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
+            let order =
+                self.new_order(core, client, OrderKind::Command, expected, vec![(command, request.into())]);
+            self.spans
+                .waiting
+                .last_mut()
+                .into_iter()
+                .zip([order])
+                .for_each(|(orders, order)| orders.push(order));
+        }
+        fits
+    }
+
     pub(super) fn take_handover(&mut self, core: &mut ClientCore, handover: Handover) {
         let Handover { client, expected, is_transaction, lacks_script, .. } = handover;
         let limits = Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
@@ -314,7 +362,7 @@ impl Forwarding {
         let kind = if is_transaction { OrderKind::Transaction } else { OrderKind::Command };
         let watched_slot = self.relay.watched_home(client).filter(|_| is_transaction).map(|home| home as u16);
         let order = self.new_order(core, client, kind, expected, requests);
-        self.spans.waiting.push(Order { watched_slot, lacks_script, ..order });
+        self.spans.waiting.push(vec![Order { watched_slot, lacks_script, ..order }]);
     }
 
     /// Tells the coordinator if the transaction of a client has ended.
@@ -363,7 +411,7 @@ impl Forwarding {
             self.upstream.client_mut(client).block(now.monotonic, Some(command.id), request);
         }
         let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
-        self.spans.waiting.push(order);
+        self.spans.waiting.push(vec![order]);
     }
 
     fn new_order(
@@ -374,10 +422,22 @@ impl Forwarding {
         expected: Expected,
         requests: Vec<(&'static Command, Words)>,
     ) -> Order {
-        let client_id = core.clients.session(client).map_or(0, |session| session.id);
         let is_tracking = self.upstream.clients().is_tracking(client);
-        Order { is_tracking, ..Order::new(client, client_id, kind, requests, Origin::Client(expected)) }
+        Order {
+            is_tracking,
+            ..Order::new(client, client_id(core, client), kind, requests, Origin::Client(expected))
+        }
     }
+}
+
+fn client_id(core: &ClientCore, client: Handle) -> u64 {
+    core.clients.session(client).map_or(0, |session| session.id)
+}
+
+fn slots_of(command: &Command, request: &Request<'_>) -> SlotRanges {
+    let mut slots = SlotRanges::default();
+    keys::for_each(command, request, |key| slots.insert(key_slot(key)));
+    slots
 }
 
 /// The order for a command without keys, if it needs the coordinator. KEYS, DBSIZE and FLUSHALL so have one moment.

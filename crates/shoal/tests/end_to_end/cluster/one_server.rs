@@ -317,3 +317,24 @@ fn the_scripts_of_one_queue_run_together_and_their_prefix_is_named() {
     let prefix = |node: &crate::support::Server| field(&node.call(&["INFO", "cluster"]), "span_prefix");
     assert_eq!(nodes.cluster.nodes.iter().find_map(prefix).as_deref(), Some("jobs:"));
 }
+
+#[test]
+fn pipelined_scripts_keep_their_order_and_serve_a_waiting_client_between_them() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let script = |text: &str| words(&["EVAL", text, "3", &a, &b, &c]);
+    let [count, push, pop] = [
+        "return redis.call('incr', KEYS[3])",
+        "redis.call('rpush', KEYS[2], 'x')",
+        "return redis.call('lpop', KEYS[2])",
+    ]
+    .map(script);
+    for (round, index) in [0, 1, 2].into_iter().enumerate() {
+        let mut worker = block(&nodes, 2, &["BLPOP", &b, "0"]);
+        let pipeline =
+            [&count, &push, &pop, &count, &script("return nonsense("), &push, &pop].map(Clone::clone);
+        let mut replies = nodes.connect(index).pipeline(&pipeline);
+        assert!(replies.remove(4).starts_with("ERR Error compiling"));
+        assert_eq!(replies, [&(2 * round + 1).to_string(), "", "", &(2 * round + 2).to_string(), "", "x"]);
+        assert_eq!(text_of(&worker.read()), format!("{b}\nx"));
+    }
+}
