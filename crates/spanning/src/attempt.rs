@@ -12,7 +12,7 @@ use crate::participant::{CHANGES_MAX_BYTES, Refusal};
 use crate::rule::Rule;
 use crate::waiters::Need;
 use shoal_protocol::{ErrorReply, SlotRanges};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// The beginnings of errors that end by themselves.
 const TEMPORARY: [&[u8]; 5] = [b"TRYAGAIN ", b"LOADING ", b"CLUSTERDOWN ", b"READONLY ", b"MASTERDOWN "];
@@ -140,10 +140,9 @@ pub struct Attempt {
 impl Attempt {
     /// Creates an attempt that will lock these slots. Its first messages follow [`Attempt::proceed`].
     pub fn new(id: SpanId, owners: Owners<'_>, slots: &SlotRanges) -> Self {
-        let mut by_peer: BTreeMap<Option<Peer>, SlotRanges> = BTreeMap::new();
-        slots.iter().for_each(|slot| by_peer.entry(owners(slot)).or_default().insert(slot));
-        let failure = by_peer.remove(&None).map(|_| Failure::Temporary(UNSERVED.to_vec()));
-        let branches = by_peer.into_iter().filter_map(|(peer, slots)| Some(Branch::new(peer?, slots)));
+        let by_peer = by_owner(owners, slots.iter());
+        let failure = by_peer.is_none().then(|| Failure::Temporary(UNSERVED.to_vec()));
+        let branches = by_peer.into_iter().flatten().map(|(peer, slots)| Branch::new(peer, slots));
         Self {
             id,
             phase: if failure.is_some() { Phase::Ended(failure) } else { Phase::Locking },
@@ -177,9 +176,14 @@ impl Attempt {
         if calls.iter().map(|call| call.step.size_bytes()).sum::<usize>() > CHANGES_MAX_BYTES {
             self.abort(Failure::Refused(ErrorReply::from(Refusal::TooLarge).as_bytes().to_vec()));
         }
-        self.lock_on_the_way(owners, calls.iter().map(|call| call.slot));
-        for call in calls {
-            if let Some(branch) = self.branches.iter_mut().find(|branch| branch.slots.contains(call.slot)) {
+        let find =
+            |branches: &[Branch], slot: u16| branches.iter().position(|branch| branch.slots.contains(slot));
+        let places = Vec::from_iter(calls.iter().map(|call| find(&self.branches, call.slot)));
+        let missing = calls.iter().zip(&places).filter(|(_, place)| place.is_none());
+        self.lock_on_the_way(owners, missing.map(|(call, _)| call.slot));
+        for (call, place) in calls.into_iter().zip(places) {
+            if let Some(index) = place.or_else(|| find(&self.branches, call.slot)) {
+                let branch = &mut self.branches[index];
                 branch.write_bytes += if call.may_write { call.step.size_bytes() } else { 0 };
                 branch.unsent.push((self.replies.len(), call));
                 self.replies.push(None);
@@ -193,15 +197,9 @@ impl Attempt {
 
     /// Adds slots without waiting for them. The attempt must be ready.
     fn lock_on_the_way(&mut self, owners: Owners<'_>, slots: impl Iterator<Item = u16>) {
-        let mut missing: BTreeMap<Peer, SlotRanges> = BTreeMap::new();
-        for slot in slots {
-            if !self.branches.iter().any(|branch| branch.slots.contains(slot)) {
-                let Some(peer) = owners(slot) else {
-                    return self.abort(Failure::Temporary(UNSERVED.to_vec()));
-                };
-                missing.entry(peer).or_default().insert(slot);
-            }
-        }
+        let Some(missing) = by_owner(owners, slots) else {
+            return self.abort(Failure::Temporary(UNSERVED.to_vec()));
+        };
         for (peer, slots) in missing {
             let index = self.branches.iter().position(|branch| branch.peer == peer).unwrap_or_else(|| {
                 self.branches.push(Branch::new(peer, SlotRanges::default()));
@@ -515,4 +513,19 @@ impl Failure {
             Self::Refused(text)
         }
     }
+}
+
+/// The slots of each node, in the order of the nodes. `None` if one has no owner.
+fn by_owner(owners: Owners<'_>, slots: impl Iterator<Item = u16>) -> Option<Vec<(Peer, SlotRanges)>> {
+    let mut groups: Vec<(Peer, SlotRanges)> = Vec::new();
+    for slot in slots {
+        let peer = owners(slot)?;
+        // Neighbouring slots usually have the same owner.
+        match groups.iter_mut().rfind(|(other, _)| *other == peer) {
+            Some((_, slots)) => slots.insert(slot),
+            None => groups.push((peer, SlotRanges::one(slot))),
+        }
+    }
+    groups.sort_unstable_by_key(|(peer, _)| *peer);
+    Some(groups)
 }

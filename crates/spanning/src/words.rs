@@ -179,7 +179,8 @@ impl<'a> Reader<'a> {
 
     /// Takes all remaining words.
     pub fn steps(&mut self) -> Option<Vec<SlotCommand>> {
-        let mut steps = Vec::new();
+        // A usual step has three words, and three more for its database, flags and length.
+        let mut steps = Vec::with_capacity(self.rest.len() / 6);
         while let Some(database) = self.next() {
             let flags: u8 = self.value()?;
             let count = self.value().filter(|count| (1..=self.rest.len()).contains(count))?;

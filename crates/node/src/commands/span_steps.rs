@@ -13,6 +13,7 @@ use shoal_server_core::ClientKind;
 use shoal_spanning::plans::uses_all_keys;
 use shoal_spanning::{Memory, Refusal, SlotCommand, SpanId, StepKind};
 use shoal_state_machine::Now;
+use shoal_store::prefetch::REQUESTS_MAX;
 use shoal_store::{Access, Effects, Keyspace, Layout};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +71,15 @@ pub(super) fn run_here(
     node.base.end_nested(outer);
     (session.kind, session.database, session.is_resp3, session.is_in_exec) = own;
     session.output.split_off(mark)
+}
+
+/// Prefetches the keys of the first of these steps.
+pub(super) fn prefetch(base: &mut Base, steps: &[SlotCommand]) {
+    let [first, _, ..] = steps else { return };
+    let words = steps.iter().take(REQUESTS_MAX).map(|step| [1, 2, 3].map(|index| step.words.get(index)));
+    if first.database < base.keys().database_count() {
+        base.dataset_mut().prefetch(first.database, &Vec::from_iter(words));
+    }
 }
 
 /// Whether the keys of a slot move one by one.

@@ -16,6 +16,7 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome, SlotRanges, errors};
 use shoal_server_core::ClientKind;
 use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, SpanId, Verb, Wanted};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::prefetch;
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -263,8 +264,12 @@ fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
     let is_queued = commit.changes.is_queued;
     let closes_transaction = context.node.base.changes_mut().open_transaction();
     let kind = if is_queued { ClientKind::Normal } else { ClientKind::Import };
-    let mut replies = Vec::new();
-    for step in &commit.changes.steps {
+    let steps = &commit.changes.steps;
+    let mut replies = Vec::with_capacity(if is_queued { steps.len() } else { 0 });
+    for (index, step) in steps.iter().enumerate() {
+        if index.is_multiple_of(prefetch::REQUESTS_MAX) {
+            span_steps::prefetch(&mut context.node.base, &steps[index..]);
+        }
         let is_valid = step.database < context.keys().database_count();
         let command = find_command(context.node.base.core(), &step.words.request()).filter(|_| is_valid);
         let reply = command.map(|command| span_steps::run_here(context, now, kind, command, step));

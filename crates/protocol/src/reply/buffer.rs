@@ -353,12 +353,9 @@ impl OutputBuffer {
     /// Removes and returns all bytes written after `mark`. Bytes after the mark must not have been sent.
     pub fn split_off(&mut self, mark: OutputPosition) -> Vec<u8> {
         let first = mark.block - self.popped.min(mark.block);
-        let mut bytes = Vec::new();
-        for block in self.sealed.iter().skip(first) {
-            bytes.extend_from_slice(block.bytes());
-        }
-        bytes.extend_from_slice(&self.tail);
-        bytes.drain(..mark.offset);
+        let mut blocks = self.sealed.iter().skip(first).map(Block::bytes).chain([self.tail.as_slice()]);
+        let mut bytes = blocks.next().map(|block| block[mark.offset..].to_vec()).unwrap_or_default();
+        blocks.for_each(|block| bytes.extend_from_slice(block));
         self.truncate(mark);
         bytes
     }
