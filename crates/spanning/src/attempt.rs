@@ -342,9 +342,9 @@ impl Attempt {
             .collect()
     }
 
-    /// Whether one of the first locks is missing.
-    pub fn is_locking(&self) -> bool {
-        self.phase == Phase::Locking
+    /// The replies so far, if the home has decided.
+    pub fn committed_replies(&self) -> Option<&[Option<Vec<u8>>]> {
+        (self.phase == Phase::Committing).then_some(&self.replies)
     }
 
     /// Whether the attempt has some of its first locks, and waits for others.

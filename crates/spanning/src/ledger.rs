@@ -1,7 +1,7 @@
 //! The part of a participant's state that belongs to its shard: prepared branches and decisions.
 
 use crate::message::{SlotCommand, SpanId};
-use crate::words::{Reader, Writer};
+use crate::words::{Reader, Writer, parse};
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::{OutputBuffer, OwnedRequest, SlotRanges};
 use std::collections::BTreeMap;
@@ -9,12 +9,17 @@ use std::collections::BTreeMap;
 /// The beginning of each record. It tells records from other arguments of ECHO.
 const MARK: &[u8] = b"shoal-span-1 ";
 
+/// The name of a last step that carries [`Changes::time_us`]. An earlier release runs it without an effect.
+const TIME_STEP: &[u8] = b"PING";
+
 /// The commands that a commit runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Changes {
     pub steps: Vec<SlotCommand>,
     /// The steps are the commands of the client. Otherwise they are effects, which must not see that keys have expired since.
     pub is_queued: bool,
+    /// The Unix time at which queued steps run, also at another node and much later.
+    pub time_us: Option<u64>,
 }
 
 /// A change of the [`Ledger`].
@@ -40,6 +45,13 @@ pub enum Record {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ledger(BTreeMap<SpanId, Record>);
 
+impl Changes {
+    fn of(is_queued: bool, mut steps: Vec<SlotCommand>) -> Self {
+        let time = steps.pop_if(|step| step.words.get(0) == TIME_STEP);
+        Self { steps, is_queued, time_us: time.and_then(|step| parse(step.words.get(1))) }
+    }
+}
+
 impl Record {
     pub fn id(&self) -> SpanId {
         match self {
@@ -53,9 +65,12 @@ impl Record {
         output.extend(MARK);
         match self {
             Self::Prepared { id, home, slots, changes } => {
-                let mut words = Writer::begin(&mut output, 5, &changes.steps);
+                let time = changes
+                    .time_us
+                    .map(|time_us| SlotCommand::new(0, [TIME_STEP, time_us.to_string().as_bytes()]));
+                let mut words = Writer::begin(&mut output, 5 + time.iter().count() * 5, &changes.steps);
                 words.push(b"prepared").id(*id).number(*home).slots(slots);
-                words.flag(changes.is_queued).steps(&changes.steps);
+                words.flag(changes.is_queued).steps(&changes.steps).steps(time.as_slice());
             }
             Self::Decided { id, home, others } => {
                 Writer::begin(&mut output, 4, &[]).push(b"decided").id(*id).number(*home).slots(others);
@@ -77,7 +92,7 @@ impl Record {
                 id,
                 home: words.slot()?,
                 slots: words.slots().filter(|slots| !slots.is_empty())?,
-                changes: Changes { is_queued: words.value()?, steps: words.steps()? },
+                changes: Changes::of(words.value()?, words.steps()?),
             },
             b"decided" => Self::Decided { id, home: words.slot()?, others: words.slots()? },
             b"ended" => Self::Ended(id),

@@ -142,6 +142,11 @@ impl<W> Branch<W> {
         self.add(steps)
     }
 
+    /// See [`Changes::time_us`].
+    pub fn set_time(&mut self, unix_us: u64) {
+        self.changes.time_us = Some(unix_us);
+    }
+
     /// Handles EXTEND.
     pub fn extend(&mut self, silence_ms: u64) {
         self.extension_ms = silence_ms.min(EXTENSION_MAX_MS);

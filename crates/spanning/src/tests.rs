@@ -106,7 +106,7 @@ fn a_slot_on_the_way_is_only_tried() {
     assert_eq!(attempt.proceed(), Progress::Ready);
     attempt.call(&owner, vec![call(205, false)], false);
     answer(&mut attempt, 2, &[Answer::Refused(b"LOCKED by another".to_vec())]);
-    assert_eq!(sent(&mut attempt), "2TRY 0ABORT 2ABORT");
+    assert_eq!(sent(&mut attempt), "2TRY 2RUN 0ABORT 2ABORT");
     assert_eq!(attempt.proceed(), Progress::Failed(Failure::Conflict));
 }
 

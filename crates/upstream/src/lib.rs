@@ -52,7 +52,7 @@ mod upstream;
 mod versions;
 mod views;
 
-pub use clients::{Client, Clients, FAILOVER_MS, OPEN_REQUESTS, Shape, Unconfirmed};
+pub use clients::{Client, Clients, FAILOVER_MS, Look, OPEN_REQUESTS, Shape, Unconfirmed};
 pub use counters::Counters;
 pub use dialect::{FailureText, LinkDialect, RelayDialect};
 pub use event::{Event, Handover};

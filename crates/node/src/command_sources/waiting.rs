@@ -88,10 +88,13 @@ impl Node {
             return true;
         };
         let (command, request, spent_us) = (waiter.command, Arc::clone(&waiter.retry), waiter.spent_us);
-        let is_held =
-            self.base.pauses().kind().is_some_and(|kind| is_paused(kind, session, command, command.flags))
-                || self.base.has_locks()
-                    && !self.base.dataset().taken_slots(command, &request.as_request(), false).is_empty();
+        let is_held = self
+            .base
+            .pauses()
+            .kind()
+            .is_some_and(|kind| is_paused(kind, session, command, command.flags))
+            || self.base.has_locks()
+                && !self.base.dataset().taken_slots(now, command, &request.as_request(), false).is_empty();
         if is_held || session.close != Close::No {
             return !is_held;
         }

@@ -48,7 +48,10 @@ pub(super) fn queue(context: &mut NodeContext<'_>, id: SpanId, steps: Vec<SlotCo
     let commands = steps.iter().map(|step| check_step(context, id, step)).collect::<Result<Vec<_>, _>>()?;
     check_waiting_clients(&context.node.base, &commands, &steps)?;
     let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
-    branch.work().into_iter().for_each(|work| work.footprint.add_all(Use::Changed));
+    let work = branch.work().ok_or(Refusal::Lost)?;
+    work.footprint.add_all(Use::Changed);
+    let time_us = work.began.unix_us;
+    branch.set_time(time_us);
     Ok(branch.add_queued(steps)?)
 }
 

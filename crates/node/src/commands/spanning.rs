@@ -260,7 +260,8 @@ fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
 /// Runs the changes of a branch and writes its record, as one transaction.
 fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
     // Copies share parts with the keys, so they must end before the keys change.
-    let now = commit.work.map_or(context.now, |work| work.began);
+    let recorded = Now::new(context.now.monotonic, commit.changes.time_us.unwrap_or(context.now.unix_us));
+    let now = commit.work.map_or(recorded, |work| work.began);
     let is_queued = commit.changes.is_queued;
     let closes_transaction = context.node.base.changes_mut().open_transaction();
     let kind = if is_queued { ClientKind::Normal } else { ClientKind::Import };

@@ -8,6 +8,7 @@ use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
 use shoal_spanning::Participant;
 use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::{Now, Rng};
+use shoal_store::Value;
 use shoal_store::batch::Batch;
 use shoal_store::defragmentation::{KeyCounts, Pass};
 use shoal_store::eviction::{EvictionContext, EvictionPolicy, EvictionPool, Victim};
@@ -152,12 +153,20 @@ impl Dataset {
     }
 
     /// The slots in which a request has a key that [is taken](Dataset::is_taken).
-    pub fn taken_slots(&self, command: &Command, request: &Request<'_>, only_reads: bool) -> SlotRanges {
+    pub fn taken_slots(
+        &self,
+        now: Now,
+        command: &Command,
+        request: &Request<'_>,
+        only_reads: bool,
+    ) -> SlotRanges {
         // A transaction that lists all keys must find a moving one on exactly one node.
         let needs_slot = command.id == CommandId::Migrate || reads_other_keys(command, request);
         let mut slots = SlotRanges::default();
         keys::for_each(command, request, |key| {
-            if self.is_taken(key, only_reads) || needs_slot && self.is_locked(key) {
+            if self.is_taken(key, only_reads)
+                || self.is_locked(key) && (needs_slot || self.has_expired(now, key))
+            {
                 slots.insert(key_slot(key));
             }
         });
@@ -167,6 +176,15 @@ impl Dataset {
     /// Whether a transaction across shards has the slot of a key. The key must then not expire.
     pub fn is_locked(&self, key: &[u8]) -> bool {
         !self.spans.is_idle() && self.spans.is_locked(key_slot(key))
+    }
+
+    /// Whether a key or one of its fields has expired, in any database. A transaction has an earlier time, and could renew it.
+    fn has_expired(&self, now: Now, key: &[u8]) -> bool {
+        let databases = (0..self.keyspace.database_count()).map(|index| self.keyspace.database(index));
+        databases.filter_map(|database| Some(database.entry(database.find(key)?))).any(|entry| {
+            let of_fields = if let Value::Hash(hash) = entry.value() { hash.first_expiry_ms() } else { None };
+            entry.expiry_ms().into_iter().chain(of_fields).any(|at| at <= now.unix_ms())
+        })
     }
 
     /// Hidden keys expire at the owner of their slot.

@@ -98,7 +98,7 @@ impl Node {
             Admission::Slowed
         } else if self.base.has_locks()
             && session.kind == ClientKind::Normal
-            && locks::must_wait(&mut self.base, handle, session, keys)
+            && locks::must_wait(&mut self.base, now, handle, session, keys)
         {
             Admission::Locked
         } else {

@@ -9,9 +9,16 @@ use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
 use shoal_server_core::{Handle, Session};
 use shoal_spanning::{Message, Need};
+use shoal_state_machine::Now;
 
 /// Returns true if the client must wait. [`Base::resume_unlocked`] then resumes it.
-pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys: &RequestKeys<'_>) -> bool {
+pub(super) fn must_wait(
+    base: &mut Base,
+    now: Now,
+    handle: Handle,
+    session: &Session,
+    keys: &RequestKeys<'_>,
+) -> bool {
     let (command, request) = (keys.command, &keys.request);
     let mut slots = SlotRanges::default();
     let need = match command.id {
@@ -28,7 +35,7 @@ pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys
         }
         CommandId::Exec => {
             for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
-                add_taken_slots(&mut slots, base.dataset(), command, &request.as_request());
+                add_taken_slots(&mut slots, base.dataset(), now, command, &request.as_request());
                 // EXEC cannot wait after a trial, because it has ended its watch.
                 if command.has(Properties::SCRIPT) && !session.takes_trials() {
                     slots = SlotRanges::all();
@@ -39,7 +46,7 @@ pub(super) fn must_wait(base: &mut Base, handle: Handle, session: &Session, keys
             Need::Use
         }
         _ => {
-            add_taken_slots(&mut slots, base.dataset(), command, request);
+            add_taken_slots(&mut slots, base.dataset(), now, command, request);
             if only_reads(command) { Need::Read } else { Need::Use }
         }
     };
@@ -59,10 +66,16 @@ fn only_reads(command: &Command) -> bool {
 }
 
 /// A script finds the locks of other keys in its trial.
-fn add_taken_slots(slots: &mut SlotRanges, dataset: &Dataset, command: &Command, request: &Request<'_>) {
+fn add_taken_slots(
+    slots: &mut SlotRanges,
+    dataset: &Dataset,
+    now: Now,
+    command: &Command,
+    request: &Request<'_>,
+) {
     let mut has_keys = false;
     keys::for_each(command, request, |_| has_keys = true);
-    slots.add(&dataset.taken_slots(command, request, only_reads(command)));
+    slots.add(&dataset.taken_slots(now, command, request, only_reads(command)));
     let uses_any_key = command.flags.contains(Flags::WRITE) && command.parent != Some(CommandId::Function)
         || command.id == CommandId::ClusterSetslot;
     if !has_keys && uses_any_key {

@@ -159,7 +159,7 @@ impl Rules {
         }
         if base.is_cluster() && !is_obeyed {
             let checked = self.check_slot(base, conditions.cluster, now, session, keys);
-            let awaited = checked.is_ok().then(|| awaited_slots(base, keys)).flatten();
+            let awaited = checked.is_ok().then(|| awaited_slots(base, now, keys)).flatten();
             let checked = if awaited.is_some() { Err(KEY_LOCKED) } else { checked };
             if let Some(trial) = base.trial_mut().filter(|_| checked.is_err()) {
                 trial.verdict = if trial.is_forwarded {
@@ -214,7 +214,7 @@ impl Rules {
 }
 
 /// The slots for which a command of a script would have to wait. The script has waited only for its declared keys.
-fn awaited_slots(base: &Base, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
+fn awaited_slots(base: &Base, now: Now, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
     let (command, dataset) = (keys.command, base.dataset());
     if !base.has_locks() {
         return None;
@@ -222,7 +222,7 @@ fn awaited_slots(base: &Base, keys: &RequestKeys<'_>) -> Option<SlotRanges> {
     if command.has(Properties::FLUSH) {
         return dataset.spans.has_locks().then(SlotRanges::all);
     }
-    let slots = dataset.taken_slots(command, &keys.request, !may_write(command, command.flags));
+    let slots = dataset.taken_slots(now, command, &keys.request, !may_write(command, command.flags));
     (!slots.is_empty()).then_some(slots)
 }
 

@@ -7,19 +7,21 @@ use super::links::Owner;
 use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, error_reply};
 use crate::base::Below;
 use crate::cluster::Pipeline;
-use shoal_protocol::SlotRanges;
+use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_spanning::plans::may_write;
 use shoal_spanning::{Call, Failure, Progress};
 use shoal_state_machine::Monotonic;
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 /// A batch takes no further pipeline after this number of requests, or of bytes.
 const REQUESTS_MAX: usize = 4096;
 const BATCH_MAX_BYTES: usize = 1024 * 1024;
 /// The time after which the next batch does not wait for a running one. That one may need a failed node.
 const TURN_MS: u64 = 20;
-/// The time in which a batch must have its locks.
-const LOCKING_MS: u64 = 250;
+/// The time after which a batch gives up, or answers the pipelines that do not need a silent node.
+const WAIT_MS: u64 = 250;
 /// The time for which batches wait for their locks after a conflict, and for which none begins after a vain wait.
 const LESSON_MS: u64 = 1000;
 
@@ -37,6 +39,9 @@ struct Batch {
     carrier: Carrier,
     began_at: Monotonic,
     waits: bool,
+    is_late: bool,
+    /// The indexes of the pipelines that have their replies before the end.
+    answered: BTreeSet<usize>,
 }
 
 impl Batches {
@@ -90,23 +95,35 @@ impl Batches {
         let now = below.now.monotonic;
         let Some(batch) = self.running.get_mut(&number) else { return };
         batch.carrier.receive(below, &mut tools.links);
-        if batch.waits && batch.carrier.attempt.is_locking() && now.ms_since(batch.began_at) >= LOCKING_MS {
+        let was_late = batch.is_late;
+        batch.is_late = now.ms_since(batch.began_at) >= WAIT_MS;
+        if batch.is_late && !was_late {
             self.paused_until = now.plus_ms(LESSON_MS);
             batch.carrier.attempt.abort(Failure::Temporary(Vec::new()));
         }
         let failure = match batch.carrier.proceed(below, &mut tools.links) {
+            Progress::Busy if batch.is_late => return batch.answer_complete(node),
             Progress::Busy | Progress::Ready => return,
             Progress::Committed => None,
             Progress::Failed(failure) => Some(failure),
         };
-        let Some(Batch { pipelines, mut carrier, waits, .. }) = self.running.remove(&number) else { return };
+        let Some(Batch { pipelines, answered, mut carrier, waits, .. }) = self.running.remove(&number) else {
+            return;
+        };
         carrier.end(below, &mut tools.links);
         match failure {
             None | Some(Failure::RepliesLost) => {
                 below.stats_mut().span_pipelines += 1;
-                answer(node, &pipelines, &carrier.attempt.take_replies(), &error_reply(&REPLIES_LOST));
+                let replies = carrier.attempt.take_replies();
+                for (index, (pipeline, places)) in with_places(&pipelines).enumerate() {
+                    if !answered.contains(&index) {
+                        answer(node, pipeline, replies[places].iter().map(Vec::as_slice), &REPLIES_LOST);
+                    }
+                }
             }
-            Some(Failure::Unknown) => answer(node, &pipelines, &[], &error_reply(&UNKNOWN)),
+            Some(Failure::Unknown) => {
+                pipelines.iter().for_each(|pipeline| answer(node, pipeline, std::iter::empty(), &UNKNOWN))
+            }
             Some(Failure::Conflict) if !waits => {
                 below.stats_mut().span_retries += 1;
                 self.waits_until = now.plus_ms(LESSON_MS);
@@ -132,25 +149,53 @@ impl Batch {
         carrier.call(below, calls.collect(), true);
         carrier.attempt.choose_locks(waits);
         carrier.attempt.commit();
-        Self { pipelines, carrier, began_at: below.now.monotonic, waits }
+        Self {
+            pipelines,
+            carrier,
+            began_at: below.now.monotonic,
+            waits,
+            is_late: false,
+            answered: BTreeSet::new(),
+        }
     }
 
     fn wake_at(&self) -> Monotonic {
-        let may_give_up = self.waits && self.carrier.attempt.is_locking();
-        self.carrier.wake_at().min(if may_give_up {
-            self.began_at.plus_ms(LOCKING_MS)
-        } else {
-            Monotonic(u64::MAX)
-        })
+        let late_at = (!self.is_late).then(|| self.began_at.plus_ms(WAIT_MS));
+        late_at.into_iter().fold(self.carrier.wake_at(), Monotonic::min)
+    }
+
+    /// Answers the pipelines whose nodes have all committed.
+    fn answer_complete(&mut self, node: &mut dyn Surroundings) {
+        let Some(replies) = self.carrier.attempt.committed_replies() else { return };
+        for (index, (pipeline, places)) in with_places(&self.pipelines).enumerate() {
+            if !replies[places.clone()].contains(&None) && self.answered.insert(index) {
+                answer(node, pipeline, replies[places].iter().flatten().map(Vec::as_slice), &REPLIES_LOST);
+            }
+        }
     }
 }
 
+/// Each pipeline with the places of its replies.
+fn with_places(pipelines: &[Pipeline]) -> impl Iterator<Item = (&Pipeline, Range<usize>)> {
+    pipelines.iter().scan(0, |end, pipeline| {
+        let start = std::mem::replace(end, *end + pipeline.requests().len());
+        Some((pipeline, start..*end))
+    })
+}
+
 /// The requests without a reply get the error.
-fn answer(node: &mut dyn Surroundings, pipelines: &[Pipeline], replies: &[Vec<u8>], error: &[u8]) {
+fn answer<'a>(
+    node: &mut dyn Surroundings,
+    pipeline: &Pipeline,
+    mut replies: impl Iterator<Item = &'a [u8]>,
+    error: &ErrorReply,
+) {
     let Some((forwarding, mut below)) = node.forwarding() else { return };
-    let replies = replies.iter().map(|reply| if reply.is_empty() { error } else { reply });
-    let mut replies = replies.chain(std::iter::repeat(error));
-    pipelines.iter().for_each(|pipeline| forwarding.end_pipeline(&mut below, pipeline, &mut replies));
+    let error = LazyCell::new(|| error_reply(error));
+    let next = || {
+        Some(replies.next().filter(|reply| !reply.is_empty()).map_or_else(|| error.as_slice(), |reply| reply))
+    };
+    forwarding.end_pipeline(&mut below, pipeline, std::iter::from_fn(next));
 }
 
 fn give_back(node: &mut dyn Surroundings, pipelines: impl Iterator<Item = Pipeline>) {

@@ -12,6 +12,7 @@
 use super::carrier::{Carrier, failover_ms};
 use super::finding::{Finding, missing_scripts};
 use super::guesses::{Guesses, Site};
+use super::libraries::{self, Codes};
 use super::links::{LinkId, Owner};
 use super::observers::Observers;
 use super::program::{Client, Program};
@@ -46,6 +47,8 @@ const TIMED_WAIT_MS: u64 = 1000;
 const WHOLE_READ_MS: u64 = 1000;
 pub(super) const NEVER: Monotonic = Monotonic(u64::MAX);
 
+const NO_LIBRARIES: &[u8] = b"CLUSTERDOWN No primary has sent its functions. Nothing was changed";
+
 enum State {
     /// The node that should coordinate the script, unless it is this one.
     New(Option<Peer>),
@@ -54,6 +57,8 @@ enum State {
     Replicating(ReplicaWait),
     Shipped(Shipment),
     Finding(Finding),
+    /// A primary sends its libraries.
+    Fetching(LinkId),
     /// A blocked client goes first.
     Yielding(LinkId),
     Due,
@@ -75,6 +80,7 @@ struct Lessons {
     /// The clients whose scripts have met a node without memory.
     full: Vec<Handle>,
     wrong_guesses: Vec<Site>,
+    libraries: Option<Codes>,
 }
 
 pub(super) struct Job {
@@ -89,6 +95,7 @@ pub(super) struct Job {
     observers: Observers,
     /// The end of the timeout of a blocking command.
     ends_at: Option<Monotonic>,
+    may_block: bool,
 }
 
 impl Job {
@@ -103,6 +110,7 @@ impl Job {
             lessons: Lessons::default(),
             observers: Observers::default(),
             ends_at: None,
+            may_block: false,
         }
     }
 
@@ -162,6 +170,18 @@ impl Job {
                     tools.links.release(now, link);
                     (self.due_at(now), true)
                 }
+                State::Due
+                    if is_late
+                        && self.lessons.libraries.is_none()
+                        && libraries::are_needed(&node.below(), &self.orders) =>
+                {
+                    self.wake_at = now.plus_ms(QUESTION_MS);
+                    match libraries::ask(&mut node.below(), &mut tools.links, self.owner()) {
+                        Some(link) => (State::Fetching(link), false),
+                        None => (self.retry(node, now, NO_LIBRARIES), false),
+                    }
+                }
+                State::Fetching(link) => self.fetch(node, tools, link, is_late),
                 State::Due if is_late => (self.begin_attempt(node, tools), true),
                 State::Running(run) => self.run(node, tools, run),
                 State::Publishing(run, replies) if is_late => (self.reply(node, tools, *run, &replies), true),
@@ -252,7 +272,11 @@ impl Job {
         tools: &mut Tools,
         mut wait: ReplicaWait,
     ) -> State {
-        self.wake_at = node.below().now.monotonic.plus_ms(ALIVE_MS);
+        let now = node.below().now.monotonic;
+        if now.ms_since(self.began_at) >= ALIVE_MS {
+            record_blocked(node, &self.orders[0]);
+        }
+        self.wake_at = now.plus_ms(ALIVE_MS);
         let reply = wait.advance(node, &mut tools.links, self.owner(), &self.orders[0]);
         reply.map_or(State::Replicating(wait), |reply| self.end(node, &reply))
     }
@@ -278,6 +302,43 @@ impl Job {
         }
         self.orders.iter().zip(replies).for_each(|(order, reply)| answer(node, order, &reply, &[]));
         (State::Ended, false)
+    }
+
+    fn fetch(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        link: LinkId,
+        is_late: bool,
+    ) -> (State, bool) {
+        let now = node.below().now.monotonic;
+        let received = tools.links.receive(link, self.owner());
+        if matches!(received, Ok(None)) && !is_late {
+            return (State::Fetching(link), false);
+        }
+        tools.links.release(now, link);
+        self.lessons.libraries = received.ok().flatten().and_then(|reply| libraries::parse(&reply));
+        if self.lessons.libraries.is_some() {
+            (self.due_at(now), true)
+        } else {
+            (self.retry(node, now, NO_LIBRARIES), false)
+        }
+    }
+
+    /// Waits for the next attempt after a temporary failure, unless the failures have lasted too long.
+    fn retry(&mut self, node: &mut dyn Surroundings, failed_at: Monotonic, text: &[u8]) -> State {
+        if self.may_block {
+            record_blocked(node, &self.orders[0]);
+        }
+        let below = node.below();
+        let now = below.now.monotonic;
+        let failing_ms = now.ms_since(*self.lessons.failing_since.get_or_insert(failed_at));
+        let may_wait = self.may_block && self.ends_at.is_none_or(|at| at > now);
+        if failing_ms > failover_ms(&below).max(if may_wait { FAILOVER_MS } else { 0 }) {
+            self.orders.iter().for_each(|order| refuse(node, order, text));
+            return State::Ended;
+        }
+        self.due_at(now.plus_ms((failing_ms / 2).clamp(*RETRY_MS.start(), *RETRY_MS.end())))
     }
 
     fn begin_attempt(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> State {
@@ -337,6 +398,7 @@ impl Job {
             session,
             now: below.now,
             is_follower,
+            libraries: self.lessons.libraries.clone(),
             is_full: self.lessons.full.contains(&order.client),
             guesses,
         })
@@ -353,6 +415,7 @@ impl Job {
             return (State::Running(run), false);
         };
         run.programs.iter_mut().for_each(|program| program.cancel(&mut tools.interpreters));
+        self.may_block = run.wait.is_some();
         let timeout_ms = run.wait.as_ref().map(|wait| wait.timeout_ms).filter(|timeout_ms| *timeout_ms > 0);
         self.ends_at =
             timeout_ms.map(|timeout_ms| self.began_at.plus_ms(timeout_ms.min(u64::from(u32::MAX))));
@@ -393,6 +456,8 @@ impl Job {
                 request.1 = words;
             }
             self.orders[0].has_waited = true;
+            record_blocked(node, &self.orders[0]);
+            let mut below = node.below();
             self.lessons = Lessons::default();
             if run.carrier.attempt.leaves_branches() || run.observers.is_empty() {
                 return self.due_at(now.plus_ms(*RETRY_MS.start()));
@@ -481,13 +546,7 @@ impl Job {
             Failure::Temporary(text) => {
                 // Its turn would keep elements from the other clients.
                 self.observers.end(below, tools, owner);
-                let failing_ms = now.ms_since(*lessons.failing_since.get_or_insert(run.began_at));
-                let may_wait = run.wait.is_some() && self.ends_at.is_none_or(|at| at > now);
-                if failing_ms > failover_ms(below).max(if may_wait { FAILOVER_MS } else { 0 }) {
-                    self.orders.iter().for_each(|order| refuse(node, order, &text));
-                    return State::Ended;
-                }
-                self.due_at(now.plus_ms((failing_ms / 2).clamp(*RETRY_MS.start(), *RETRY_MS.end())))
+                self.retry(node, run.began_at, &text)
             }
             Failure::Refused(text) if text == WATCH_BROKEN => return self.end_with_null(node),
             Failure::Refused(text) => return self.take_refusal(node, run, &text),
@@ -541,6 +600,12 @@ impl Job {
         self.orders.iter().for_each(|order| answer(node, order, reply, &[]));
         State::Ended
     }
+}
+
+fn record_blocked(node: &mut dyn Surroundings, order: &Order) {
+    node.forwarding()
+        .into_iter()
+        .for_each(|(forwarding, mut below)| forwarding.record_blocked(&mut below, order));
 }
 
 /// The limits of time and size are for each script, and waiting clients are served between two scripts.

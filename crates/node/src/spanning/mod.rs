@@ -13,6 +13,7 @@ mod carrier;
 mod finding;
 mod guesses;
 mod job;
+mod libraries;
 mod links;
 mod observers;
 mod own_links;
@@ -255,7 +256,7 @@ impl Spanning {
         let slots =
             orders[0].slots_of_script().filter(|_| finding::missing_scripts(below, &orders).is_empty());
         let site = slots.as_ref().and_then(|_| shipment::better_site(below, &orders));
-        let slots = slots.filter(|_| site.is_none());
+        let slots = slots.filter(|_| site.is_none() && !libraries::are_needed(below, &orders));
         let leader =
             slots.as_ref().and_then(|slots| self.scripts.iter().find(|(_, others)| others.intersects(slots)));
         if let Some((number, job)) =

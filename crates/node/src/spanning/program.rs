@@ -4,6 +4,7 @@
 //! node after the commit, so an attempt that fails leaves no trace.
 
 use super::guesses::{Guesses, Site};
+use super::libraries::Codes;
 use super::script::{Interpreters, Script, Turned};
 use super::{Surroundings, error_reply, find_command, owner_of, shard_slots};
 use crate::base::{Base, Below};
@@ -68,6 +69,8 @@ pub(super) struct Client {
     /// Its script follows another one in this attempt.
     pub is_follower: bool,
     pub guesses: Guesses,
+    /// They replace those of this node.
+    pub libraries: Option<Codes>,
 }
 
 /// The things that commands and scripts leave for the end.
@@ -295,9 +298,7 @@ impl Program {
         let script = match self.script.take() {
             Some(script) => Ok(script),
             None if interpreters.are_taken() => return Some(Want::Pause),
-            None => {
-                Script::begin(&mut node.below(), interpreters, command, step, self.next, self.client.is_full)
-            }
+            None => Script::begin(&mut node.below(), interpreters, command, step, self.next, &self.client),
         };
         let turned = script
             .map(|script| script.run(node, interpreters, order, &mut self.client, locked, &mut self.results));

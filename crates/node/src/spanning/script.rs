@@ -1,6 +1,7 @@
 //! A script that the coordinator runs. It waits on its own stack for each command, so each has an interpreter of its own.
 
 use super::guesses::{Habits, Site};
+use super::libraries::Codes;
 use super::program::{Client, Results, Want, next_of};
 use super::{Surroundings, error_reply, owner_of};
 use crate::base::Below;
@@ -103,13 +104,13 @@ impl Script {
         command: &Command,
         step: &SlotCommand,
         place: usize,
-        is_full: bool,
+        client: &Client,
     ) -> Result<Box<Self>, ErrorReply> {
         let version = || below.config().reported_redis_version.clone();
         let new = || Compiler { scripts: ScriptCache::new(version()), libraries: Libraries::new(version()) };
         let mut compiler = interpreters.spare.pop().unwrap_or_else(new);
         interpreters.running += 1;
-        match compiler.begin(below, command, step, is_full) {
+        match compiler.begin(below, command, step, client) {
             Ok((interpreter, name, flags)) => {
                 let is_declared = !flags.contains(ScriptFlags::UNDECLARED);
                 let state = State {
@@ -172,7 +173,14 @@ impl Script {
             want: Want::Pause,
         };
         if self.interpreter.run(&mut server) == Progress::Waits {
-            let want = server.want;
+            // A wrong guess may be the reason why the script runs for so long.
+            let (want, client) = (server.want, server.client);
+            let want = match want {
+                Want::Pause if client.guesses.has_unsent() => {
+                    Want::Calls { calls: client.guesses.before(Vec::new(), |_| true), is_last: false }
+                }
+                want => want,
+            };
             return Turned::Waits(self, want);
         }
         let mut reply = OutputBuffer::new();
@@ -204,16 +212,16 @@ impl Compiler {
         below: &mut Below<'_>,
         command: &Command,
         step: &SlotCommand,
-        is_full: bool,
+        client: &Client,
     ) -> Result<(Box<Interpreter>, ScriptName, ScriptFlags), ErrorReply> {
         let mut arguments = Arguments::new(step.words.request(), 1);
-        let (name, flags) = self.compile(below, command, arguments.take()?)?;
+        let (name, flags) = self.compile(below, command, arguments.take()?, client.libraries.as_ref())?;
         let key_count = take_key_count(&name, &mut arguments)?;
         let writes = !flags.contains(ScriptFlags::UNDECLARED) && !flags.contains(ScriptFlags::NO_WRITES);
         if writes && command.flags.contains(Flags::READONLY) {
             return Err(WRITES_IN_READ_ONLY);
         }
-        if is_full && memory_of(flags) == Some(Memory::Needed) {
+        if client.is_full && memory_of(flags) == Some(Memory::Needed) {
             return Err(NEEDS_MEMORY);
         }
         let words = arguments.rest();
@@ -236,6 +244,7 @@ impl Compiler {
         below: &mut Below<'_>,
         command: &Command,
         source: &[u8],
+        fetched: Option<&Codes>,
     ) -> Result<(ScriptName, ScriptFlags), ErrorReply> {
         let digest = match command.id {
             CommandId::Eval | CommandId::EvalRo => {
@@ -244,6 +253,21 @@ impl Compiler {
                 digest
             }
             CommandId::Evalsha | CommandId::EvalshaRo => parse_digest(source).ok_or(errors::NO_SCRIPT)?,
+            _ if let Some(codes) = fetched => {
+                let is_known = |code: &Vec<u8>| {
+                    Libraries::name_in(code).and_then(|name| self.libraries.code(&name)) == Some(code)
+                };
+                if self.libraries.iter().len() != codes.len() || !codes.iter().all(is_known) {
+                    self.libraries.restore(
+                        below.host,
+                        codes,
+                        Joining::Flush,
+                        Some(configured_limit(below.base.config())),
+                    )?;
+                }
+                let function = self.libraries.function(source).ok_or(NO_FUNCTION)?;
+                return Ok((ScriptName::Function(function.name.clone()), function.flags));
+            }
             _ => {
                 let shared = &below.base.dataset().libraries;
                 let function = shared.function(source).ok_or(NO_FUNCTION)?;

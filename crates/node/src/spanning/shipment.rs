@@ -41,7 +41,7 @@ pub(super) fn better_site(below: &Below<'_>, orders: &[Order]) -> Option<Peer> {
     });
     owners.iter().for_each(|&peer| *counts.entry(peer).or_default() += 1);
     // The scripts of one queue usually begin with the same key. Its weight lets them agree if the others are spread evenly.
-    *counts.entry(*owners.first()?).or_default() += (owners.len() - 1) / 2;
+    *counts.entry(*owners.first()?).or_default() += owners.len().saturating_sub(1) / 2;
     let myself = myself(below);
     let (site, _) = counts.into_iter().max_by_key(|(peer, count)| (*count, Some(*peer) == myself))?;
     // Only this node knows the user and the cache of the client. PUBLISH in a script counts the subscribers of its coordinator.

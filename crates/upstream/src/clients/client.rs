@@ -1,7 +1,7 @@
 //! The open requests of one client, and the rules that keep later requests from overtaking them.
 
 use super::own_links::OwnLinks;
-use super::wait::Wait;
+use super::wait::{Look, Wait};
 use super::written::{Written, server_bit};
 use crate::expected::{Expected, Recipient};
 use crate::links::Lanes;
@@ -68,6 +68,11 @@ impl Client {
     pub fn block(&mut self, now: Monotonic, command: Option<CommandId>, request: &Request<'_>) {
         self.waits_for_replies = true;
         self.wait = Some(Wait::new(now, command, request));
+    }
+
+    /// The state of the open request that waits for data, if there is one.
+    pub fn look(&mut self) -> Option<&mut Look> {
+        self.wait.as_mut().filter(|_| !self.replies.is_empty()).map(|wait| &mut wait.look)
     }
 
     /// [`crate::Upstream::follow_session`] must follow.

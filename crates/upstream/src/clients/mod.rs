@@ -8,7 +8,7 @@ mod written;
 
 pub use client::{Client, OPEN_REQUESTS, Shape};
 pub(crate) use own_links::{Binding, Fault, Messages};
-pub use wait::FAILOVER_MS;
+pub use wait::{FAILOVER_MS, Look};
 pub use written::Unconfirmed;
 
 use crate::expected::Expected;
@@ -67,18 +67,22 @@ impl Clients {
     /// Whether a client that is leaving still gets replies. Data for a client that has left would be lost, so its
     /// waiting ends at once.
     pub fn can_get_replies(&self, client: Handle) -> bool {
-        self.owes_replies(client) && !self.waits_for_data(client)
+        self.owes_replies(client) && !self.is_blocked(client)
     }
 
     /// See `ClientService::has_deferred_request`.
     pub fn has_deferred_request(&self, core: &ClientCore, client: Handle) -> bool {
-        !self.waits_for_data(client)
-            && core.clients.session(client).is_some_and(|session| session.is_deferred)
+        !self.is_blocked(client) && core.clients.session(client).is_some_and(|session| session.is_deferred)
     }
 
     /// Whether the last request of a client is open, and waits for data.
     pub fn waits_for_data(&self, client: Handle) -> bool {
         self.get(client).is_some_and(|state| state.wait().is_some() && state.owes_replies())
+    }
+
+    fn is_blocked(&self, client: Handle) -> bool {
+        let wait = self.get(client).filter(|state| state.owes_replies()).and_then(Client::wait);
+        wait.is_some_and(|wait| matches!(wait.look, Look::Unknown | Look::Ended))
     }
 
     /// Must precede the first request of a client.

@@ -24,6 +24,18 @@ pub(crate) struct Wait {
     streams: StreamEnds,
     /// The command, for another check of its rights.
     request: OwnedRequest,
+    pub look: Look,
+}
+
+/// Whether a command may still find data at once. A client that has left is served until that is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Look {
+    /// The command counts as blocked.
+    Unknown,
+    Running,
+    /// The same, but the server does not report that it has found nothing.
+    RunningUntil(Monotonic),
+    Ended,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +57,7 @@ impl Wait {
             lost: None,
             streams,
             request: OwnedRequest::new(request.iter()),
+            look: Look::Unknown,
         }
     }
 

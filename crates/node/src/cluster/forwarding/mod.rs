@@ -12,6 +12,7 @@ mod confirmations;
 mod feeds;
 mod held_messages;
 mod known_scripts;
+mod looks;
 mod peers;
 mod pipelines;
 mod pubsub;
@@ -35,6 +36,7 @@ use feeds::Feeds;
 use held_messages::HeldMessages;
 pub(crate) use held_messages::Majority;
 use known_scripts::KnownScripts;
+use looks::Looks;
 use peers::Peers;
 use pipelines::Pipelines;
 use shoal_config::Config;
@@ -70,6 +72,7 @@ pub(crate) struct Forwarding {
     confirmations: Confirmations,
     held_messages: HeldMessages,
     known_scripts: KnownScripts,
+    looks: Looks,
     /// The running script or transaction has published a message.
     has_published: bool,
     /// Replies wait for the majority of this node's shard.
@@ -97,6 +100,7 @@ impl Forwarding {
                 confirmations: Confirmations::default(),
                 held_messages: HeldMessages::default(),
                 known_scripts: KnownScripts::default(),
+                looks: Looks::default(),
                 has_published: false,
                 is_holding: false,
                 spare_output: OutputBuffer::new(),
@@ -118,6 +122,7 @@ impl Forwarding {
             self.feeds.wake_at(),
             self.surveys.wake_at(),
             self.confirmations.wake_at(),
+            self.looks.wake_at(),
         ];
         times.into_iter().flatten().min()
     }
@@ -136,6 +141,7 @@ impl Forwarding {
         self.upstream.send_due(below.core_mut(), now);
         self.feeds.work(below, &mut self.upstream);
         self.surveys.work(below, &mut self.upstream);
+        self.looks.work(below, &mut self.upstream);
         self.settle(below);
         self.end_confirmations(below);
         let (upstream, mut resumed) = (&self.upstream, Vec::new());

@@ -8,7 +8,7 @@ use crate::base::{Base, Below};
 use crate::change_log::encoded;
 use crate::cluster::RequestKeys;
 use crate::cluster::routing::{Router, has_one_key};
-use crate::dataset::parse_digest;
+use crate::dataset::{digest_of, parse_digest};
 use shoal_cluster::command::CLUSTER_DISABLED;
 use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::value::encode_request;
@@ -199,6 +199,7 @@ impl Forwarding {
         }
         let mut context = self.context(below.core_mut());
         if let Some(status) = context.check_order(call) {
+            self.looks.allow(now.monotonic, &mut self.upstream, client);
             return Place::Elsewhere(status);
         }
         let is_for_transaction = context.is_for_transaction(&call);
@@ -242,8 +243,8 @@ impl Forwarding {
             }
         };
         below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
-        if command.id == CommandId::ScriptFlush && !is_for_transaction && status != RequestStatus::Deferred {
-            self.flush_other_scripts(below, &request);
+        if !is_for_transaction && status != RequestStatus::Deferred {
+            self.follow_script_command(below, command, &request);
         }
         Place::Elsewhere(status)
     }
@@ -322,19 +323,34 @@ impl Forwarding {
         }
     }
 
-    /// Each node keeps the scripts that it has coordinated, but the relay sends SCRIPT FLUSH only to the owners
-    /// of slots.
-    fn flush_other_scripts(&mut self, below: &mut Below<'_>, request: &Request<'_>) {
-        if below.view().and_then(|view| view.my_facts()).is_some_and(|myself| myself.slots.is_empty())
-            && !below.is_script_running()
-        {
-            below.dataset_mut().scripts.flush();
+    /// The relay sends SCRIPT LOAD and SCRIPT FLUSH only to the owners of slots. But other nodes keep the scripts that they have
+    /// coordinated, and a loaded script must last as long as the connection of its client.
+    fn follow_script_command(&mut self, below: &mut Below<'_>, command: &Command, request: &Request<'_>) {
+        let is_left_out = |base: &Base| {
+            base.view().and_then(|view| view.my_facts()).is_some_and(|myself| myself.slots.is_empty())
+                && !base.is_script_running()
+        };
+        match command.id {
+            CommandId::ScriptLoad if is_left_out(below) => {
+                // The primaries report the errors of a text.
+                _ = below.dataset_mut().scripts.add(
+                    digest_of(request.argument(2)),
+                    request.argument(2),
+                    true,
+                );
+            }
+            CommandId::ScriptFlush => {
+                if is_left_out(below) {
+                    below.dataset_mut().scripts.flush();
+                }
+                self.surveys.tell_nodes_without_slots(
+                    below,
+                    &mut self.upstream,
+                    &encoded(&Vec::from_iter(request.iter())),
+                );
+            }
+            _ => {}
         }
-        self.surveys.tell_nodes_without_slots(
-            below,
-            &mut self.upstream,
-            &encoded(&Vec::from_iter(request.iter())),
-        );
     }
 
     /// Gives the relay a request outside of a transaction. `slot` is that of all its keys.

@@ -4,7 +4,7 @@
 //! further scripts on the same keys can join it.
 
 use super::pipelines::REQUEST_MAX_BYTES;
-use super::{Forwarding, Pipeline};
+use super::{Forwarding, Pipeline, looks};
 use crate::base::{Base, Below};
 use crate::cluster::has_one_key;
 use crate::dataset::{ScriptFlags, names_all_keys, parse_digest};
@@ -19,7 +19,8 @@ use shoal_spanning::plans::reads_other_keys;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::replies::Answer;
 use shoal_upstream::{
-    Call, Expected, Handover, MISSING_SCRIPT, RelayContext, Route, Shape, Unconfirmed, Upstream, WatchCheck,
+    Call, Expected, Handover, Look, MISSING_SCRIPT, RelayContext, Route, Shape, Unconfirmed, Upstream,
+    WatchCheck,
 };
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -220,6 +221,13 @@ impl Forwarding {
         Some((homes.map(|home| home as u16).collect(), since))
     }
 
+    /// Records that an order has found no data, or too few replicas.
+    pub fn record_blocked(&mut self, below: &mut Below<'_>, order: &Order) {
+        if order.session(below).is_some() {
+            looks::end(below, &mut self.upstream, order.client, Look::Running);
+        }
+    }
+
     /// Records that a client knows that replicas have its writes, or that these are in doubt.
     pub fn record_wait(&mut self, client: Handle) {
         self.upstream.record_wait(client);
@@ -409,6 +417,7 @@ impl Forwarding {
         self.upstream.client_mut(client).wait_for_replies();
         if self.routes.find(command, request) == Some(Route::Waiting) || kind == OrderKind::Replicas {
             self.upstream.client_mut(client).block(now.monotonic, Some(command.id), request);
+            self.upstream.client_mut(client).look().into_iter().for_each(|look| *look = Look::Running);
         }
         let order = self.new_order(core, client, kind, expected, vec![(command, (*request).into())]);
         self.spans.waiting.push(vec![order]);

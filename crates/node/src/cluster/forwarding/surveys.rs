@@ -28,6 +28,8 @@ use std::ops::RangeInclusive;
 const WAIT_MS: u64 = 1000;
 /// A connection with a question of this age is replaced.
 const SILENT_MS: u64 = 10_000;
+/// The size of the messages that wait for a late node. Further ones take the bus.
+const LATE_MAX_BYTES: usize = 32 * 1024 * 1024;
 /// The pause after a connection has ended without its answers.
 const RETRY_MS: u64 = 250;
 
@@ -44,8 +46,10 @@ pub(super) struct Surveys {
 struct Line {
     address: Address,
     link: Option<LinkId>,
-    /// The questions without an answer. None is added after [`WAIT_MS`].
+    /// The questions without an answer. After [`WAIT_MS`], only messages are added.
     asked: VecDeque<Asked>,
+    /// The size of these messages.
+    late_bytes: usize,
     retry_at: Monotonic,
 }
 
@@ -136,7 +140,7 @@ impl Surveys {
                 line.asked.push_back(asked);
                 awaited.push(member.clone());
             } else {
-                asked.use_bus(below);
+                line.send_late(below, upstream, asked, question.request());
                 answers.others.push((member.clone(), None));
             }
         }
@@ -245,6 +249,7 @@ impl Surveys {
                     address: address.clone(),
                     link: None,
                     asked: VecDeque::new(),
+                    late_bytes: 0,
                     retry_at: Monotonic(0),
                 },
             });
@@ -256,6 +261,20 @@ impl Surveys {
 }
 
 impl Line {
+    /// A message for a late node follows the earlier ones on their connection. On the bus, it could overtake them.
+    fn send_late(&mut self, below: &mut Below<'_>, upstream: &mut Upstream, asked: Asked, request: &[u8]) {
+        self.late_bytes += request.len() + size_of::<Asked>();
+        match self.link.filter(|_| {
+            asked.publication.is_some() && !self.asked.is_empty() && self.late_bytes < LATE_MAX_BYTES
+        }) {
+            Some(link) => {
+                upstream.send_aside(below.core_mut(), link, request);
+                self.asked.push_back(asked);
+            }
+            None => asked.use_bus(below),
+        }
+    }
+
     /// Returns `None` if the node would probably not answer in time.
     fn usable_link(
         &mut self,
@@ -267,6 +286,9 @@ impl Line {
         let waited_ms = self.asked.front().map_or(0, |asked| now.ms_since(asked.at));
         if let Some(link) = self.link.filter(|_| waited_ms >= SILENT_MS) {
             upstream.close_aside(core, link);
+        }
+        if self.asked.is_empty() {
+            self.late_bytes = 0;
         }
         let is_usable = waited_ms < WAIT_MS && self.retry_at <= now && !member.is_failing;
         is_usable.then(|| *self.link.get_or_insert_with(|| upstream.open_aside(self.address.clone())))

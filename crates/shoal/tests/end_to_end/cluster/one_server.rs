@@ -70,6 +70,29 @@ fn all_requests_run_if_the_client_closes_without_reading() {
 }
 
 #[test]
+fn a_client_that_has_left_is_served_until_a_command_blocks() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(2);
+    for (round, destination) in [&b, &format!("{{{a}}}taken")].into_iter().enumerate() {
+        check(&mut client, &[(&format!("RPUSH {a} 1 2 3"), "3")]);
+        let mut bytes = Vec::new();
+        let lines = [format!("BLMOVE {a} {destination} LEFT LEFT 0"), format!("INCR {c}")];
+        requests(&[&lines[0], &lines[1]])
+            .iter()
+            .cycle()
+            .take(8)
+            .for_each(|request| encode_request(request, &mut bytes));
+        nodes.connect(1).send_raw(&bytes);
+        let count = (3 * round + 3).to_string();
+        wait_for("three moves have run, and the client has ended", LATER, || {
+            client.text(&["GET", &c]) == count
+                && !nodes.cluster.nodes[1].call(&["CLIENT", "LIST"]).contains("cmd=incr")
+                && total(&nodes, "clients", "blocked_clients") == 0
+        });
+    }
+}
+
+#[test]
 fn a_reader_sees_the_writes_of_a_pipeline_in_their_order() {
     let (nodes, keys) = (Nodes::start(3, ""), keys());
     let (mut writer, mut reader) = (nodes.connect(0), nodes.connect(1));
@@ -337,4 +360,43 @@ fn pipelined_scripts_keep_their_order_and_serve_a_waiting_client_between_them() 
         assert_eq!(replies, [&(2 * round + 1).to_string(), "", "", &(2 * round + 2).to_string(), "", "x"]);
         assert_eq!(text_of(&worker.read()), format!("{b}\nx"));
     }
+}
+
+#[test]
+fn a_wrong_guess_does_not_keep_a_script_in_its_loop() {
+    const ROUND: &str = "local step, at = tonumber(redis.call('get', KEYS[2])), 0
+        if ARGV[1] == 'loop' then while at < 100 do at = at + step end end return at";
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(0);
+    let mut lines = vec![words(&["SET", &b, "0"])];
+    lines.extend(vec![words(&["EVAL", ROUND, "2", &a, &b, "none"]); 40]);
+    lines.extend([words(&["SET", &b, "60"]), words(&["EVAL", ROUND, "2", &a, &b, "loop"])]);
+    assert_eq!(client.pipeline(&lines).last().unwrap(), "120");
+}
+
+#[test]
+fn a_replica_runs_the_newest_functions_and_keeps_a_loaded_script() {
+    let (nodes, [a, b, _]) = (Nodes::start(4, "enable-debug-command yes"), keys());
+    // The replica gets no more changes.
+    nodes.cluster.nodes[0].call(&[
+        "CONFIG",
+        "SET",
+        "repl-diskless-sync",
+        "yes",
+        "repl-diskless-sync-delay",
+        "1000",
+    ]);
+    nodes.cluster.nodes[0].call(&["DEBUG", "CHANGE-REPL-ID"]);
+    nodes.cluster.nodes[0].call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    let mut client = nodes.connect(3);
+    for version in ["1", "2"] {
+        let code = format!(
+            "#!lua name=lib\nredis.register_function('f', function() redis.call('mset', '{a}', 1, '{b}', 1) return {version} end)"
+        );
+        assert_eq!(client.text(&["FUNCTION", "LOAD", "REPLACE", &code]), "lib");
+        check(&mut client, &[("FCALL f 0", version), ("FCALL none 0", "ERR Function not found")]);
+    }
+    let digest = client.text(&["SCRIPT", "LOAD", "return 7"]);
+    nodes.cluster.nodes[..3].iter().for_each(|node| drop(node.call(&["SCRIPT", "FLUSH"])));
+    check(&mut client, &[(&format!("EVALSHA {digest} 1 {b}"), "7")]);
 }

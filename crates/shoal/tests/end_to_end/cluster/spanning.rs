@@ -459,6 +459,51 @@ fn promoted_replicas_finish_or_abort_the_span_of_a_lost_coordinator() {
 }
 
 #[test]
+fn a_recovered_branch_commits_at_the_time_of_its_transaction() {
+    let (mut nodes, [a, b, _]) = (Nodes::start(6, ""), keys());
+    let mut home = begin_branch(&nodes.cluster.nodes[0], &a);
+    let mut other = nodes.cluster.nodes[1].connect();
+    let (lock, prepare) = (format!("SPAN LOCK a-1 {}", slot(&b)), format!("SPAN PREPARE a-1 2 {}", slot(&a)));
+    let lines = [
+        &format!("SET {b} paid PX 1000"),
+        &lock,
+        &format!("SPAN QUEUE a-1 0 0 2 PERSIST {b}"),
+        &prepare,
+        "WAIT 1 0",
+    ];
+    assert_eq!(other.pipeline(&lines.map(request)), ["OK", "OK", "OK", "PREPARED", "1"]);
+    assert_eq!(span(&mut home, "DECIDE", &format!("2 {}", slot(&b))), "OK");
+    nodes.cluster.nodes[1].signal("STOP");
+    // The replica hides the key, but only a primary deletes it.
+    let mut replica = nodes.cluster.nodes[4].connect();
+    replica.call(&["READONLY"]);
+    wait_for("the key has expired", LATER, || {
+        replica.text(&["EXISTS", &b]) == "0" || nodes.cluster.role(4).unwrap() == "master"
+    });
+    nodes.cluster.nodes[1].kill();
+    assert_eq!(nodes.connect(2).text(&["MGET", &a, &b]), "new\npaid");
+}
+
+#[test]
+fn a_key_that_a_transaction_can_still_renew_is_not_seen_expired() {
+    let (nodes, [a, ..]) = (Nodes::start(3, ""), keys());
+    let node = &nodes.cluster.nodes[0];
+    let (mut branch, mut reader) = (node.connect(), node.connect());
+    let lines = [format!("SET {a} held PX 300"), format!("SPAN LOCK a-1 {}", slot(&a))];
+    assert_eq!(branch.pipeline(&lines.map(|line| request(&line))), ["OK", "OK"]);
+    let clock = crate::support::cluster::key_of(0, 3, 1);
+    node.call(&["SET", &clock, "1", "PX", "300"]);
+    wait_for("the time has passed", LATER, || {
+        span(&mut branch, "ALIVE", "") == "OK" && node.call(&["EXISTS", &clock]) == "0"
+    });
+    reader.send(&["GET", &a]);
+    wait_for("GET has arrived", LATER, || node.call(&["CLIENT", "LIST"]).contains("cmd=get"));
+    assert_eq!(span(&mut branch, "RUN", &format!("0 0 2 PERSIST {a}")), "1");
+    branch.call(&["SPAN", "DECIDE", "a-1", "2", ""]);
+    assert_eq!(text_of(&reader.read()), "held");
+}
+
+#[test]
 fn a_prepared_branch_survives_in_each_kind_of_file() {
     for (lines, command) in [
         ("save 3600 1", "SAVE"),
