@@ -69,7 +69,7 @@ enum Coordinator {
     New,
     /// `called` is the number of commands that the attempt has got.
     Running {
-        attempt: Attempt,
+        attempt: Box<Attempt>,
         called: usize,
     },
     /// The client knows whether the span is applied, unless this is `None`.
@@ -537,12 +537,12 @@ impl Work {
         let mut attempt = Attempt::new(SpanId { process: 0, number: span as u64 }, &peers(owners), &slots)
             .at(Some(peer(span + 1)));
         let (Self::Transaction(accesses) | Self::Hasty(accesses)) = self else {
-            return Coordinator::Running { attempt, called: 0 };
+            return Coordinator::Running { attempt: Box::new(attempt), called: 0 };
         };
         attempt.call(&peers(owners), accesses.iter().map(|access| access.call()).collect(), true);
         attempt.choose_locks(matches!(self, Self::Transaction(_)));
         attempt.commit();
-        Coordinator::Running { attempt, called: accesses.len() }
+        Coordinator::Running { attempt: Box::new(attempt), called: accesses.len() }
     }
 }
 

@@ -160,7 +160,7 @@ fn run_on_scratch(
     let branch = spans.branch(context.handle.0, id)?;
     let mut own = Vec::new();
     keys::for_each(command, &request, |key| {
-        own.extend(branch.slots().contains(key_slot(key)).then_some(key))
+        own.extend(branch.slots().contains(key_slot(key)).then_some(key));
     });
     branch.add_run(Vec::new())?;
     let work = branch.work().ok_or(Refusal::Lost)?;

@@ -324,10 +324,10 @@ fn check_slots(base: &Base, now: Now, slots: &SlotRanges) -> Outcome {
         base.view().filter(|view| view.is_ok && !view.is_stale(now.monotonic)).ok_or(errors::CLUSTER_DOWN)?;
     // KEYS and FLUSHALL need no whole slots. Each command with a key is checked.
     let has_open = !(view.migrating.is_empty() && view.importing.is_empty());
-    let needs_whole = has_open
-        && view.my_facts().is_none_or(|myself| myself.slots.iter().any(|slot| !slots.contains(slot)));
+    let own = &view.my_facts().ok_or(NOT_SERVED)?.slots;
+    let needs_whole = has_open && own.iter().any(|slot| !slots.contains(slot));
     let is_stable = |slot| {
-        view.owns(slot) && !(needs_whole && is_open(view, slot)) && base.pauses().hold_of(slot).is_none()
+        own.contains(slot) && !(needs_whole && is_open(view, slot)) && base.pauses().hold_of(slot).is_none()
     };
     if slots.iter().all(is_stable) { Ok(()) } else { Err(NOT_SERVED) }
 }

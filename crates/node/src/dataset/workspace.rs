@@ -178,7 +178,7 @@ impl Copies {
         };
         self.patches.run(twins, command, &request, &mut run).unwrap_or_else(|| {
             keys::for_each(command, &request, |key| {
-                self.patches.prepare(&mut self.keys, command, step.database, key)
+                self.patches.prepare(&mut self.keys, command, step.database, key);
             });
             let reply = run(&mut self.keys);
             self.patches.forget_deleted(&self.keys);

@@ -46,13 +46,7 @@ impl Node {
             (is_counted.then(|| keys.slot(&self.base, session)).flatten(), session.output.len());
         let is_good = match shoal_store::commands::handler(command.id) {
             Some(handler) => {
-                let reads_other_keys = matches!(command.id, CommandId::Sort | CommandId::SortRo);
-                let denies_other_keys =
-                    reads_other_keys && !self.base.core().allows_every_key(session, command, &request);
-                let mut access =
-                    Access { denies_other_keys, ..self.base.access(session, command.id != CommandId::Touch) };
-                access.keeps_expired |=
-                    self.base.has_locks() && locks::may_read_locked(&self.base, command, &request);
+                let access = access_of(&self.base, session, command, &request);
                 self.run_on_keys(now, host, session, (command, request), handler, access)
             }
             None => self.run_on_node(now, host, (handle, session), command, request),
@@ -244,6 +238,14 @@ impl Node {
             base.core_mut().record_duration(now, session, command, request, duration_us);
         }
     }
+}
+
+fn access_of(base: &Base, session: &Session, command: &'static Command, request: &Request<'_>) -> Access {
+    let reads_other_keys = matches!(command.id, CommandId::Sort | CommandId::SortRo);
+    let denies_other_keys = reads_other_keys && !base.core().allows_every_key(session, command, request);
+    let mut access = Access { denies_other_keys, ..base.access(session, command.id != CommandId::Touch) };
+    access.keeps_expired |= base.has_locks() && locks::may_read_locked(base, command, request);
+    access
 }
 
 /// Shares the cost of a command among its keys, while HOTKEYS runs.

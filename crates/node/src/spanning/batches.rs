@@ -11,7 +11,6 @@ use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_spanning::plans::may_write;
 use shoal_spanning::{Call, Failure, Progress};
 use shoal_state_machine::Monotonic;
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -122,7 +121,7 @@ impl Batches {
                 }
             }
             Some(Failure::Unknown) => {
-                pipelines.iter().for_each(|pipeline| answer(node, pipeline, std::iter::empty(), &UNKNOWN))
+                pipelines.iter().for_each(|pipeline| answer(node, pipeline, std::iter::empty(), &UNKNOWN));
             }
             Some(Failure::Conflict) if !waits => {
                 below.stats_mut().span_retries += 1;
@@ -191,10 +190,8 @@ fn answer<'a>(
     error: &ErrorReply,
 ) {
     let Some((forwarding, mut below)) = node.forwarding() else { return };
-    let error = LazyCell::new(|| error_reply(error));
-    let next = || {
-        Some(replies.next().filter(|reply| !reply.is_empty()).map_or_else(|| error.as_slice(), |reply| reply))
-    };
+    let error = error_reply(error);
+    let next = || Some(replies.next().filter(|reply| !reply.is_empty()).unwrap_or(&error));
     forwarding.end_pipeline(&mut below, pipeline, std::iter::from_fn(next));
 }
 

@@ -143,9 +143,9 @@ impl Carrier {
         self.leave_branches(below, links);
         for link in std::mem::take(&mut self.links).into_values() {
             if self.shares_links {
-                links.leave(link, self.owner)
+                links.leave(link, self.owner);
             } else {
-                links.release(below.now.monotonic, link)
+                links.release(below.now.monotonic, link);
             }
         }
     }

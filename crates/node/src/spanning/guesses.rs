@@ -20,7 +20,7 @@ const UNSENT_MAX: usize = 1024;
 const UNSENT_MAX_BYTES: usize = 1024 * 1024;
 const REPLY_MAX_BYTES: usize = 32;
 
-/// Stands for a place in a script that calls a command. Two places can have the same one.
+/// A place in a script that calls a command. Two places can have the same one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Site {
     script: u64,
@@ -52,7 +52,7 @@ pub(super) struct Guesses {
 
 struct Guess {
     site: Site,
-    /// `None` stands for any reply but an error.
+    /// `None` means any reply but an error.
     reply: Option<Vec<u8>>,
 }
 
@@ -117,7 +117,7 @@ impl Guesses {
         self.unsent.push((Guess { site, reply }, call));
     }
 
-    /// The kept calls for the slots that are due, and then these calls. All are due if there is no more room.
+    /// The kept calls for the slots that are due, and then these calls. All are due if the room is used up.
     pub fn before(&mut self, calls: Vec<Call>, is_due: impl Fn(u16) -> bool) -> Vec<Call> {
         let has_room = self.has_room();
         let (sent, mut due): (_, Vec<Call>) =

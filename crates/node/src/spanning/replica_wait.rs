@@ -76,9 +76,9 @@ impl ReplicaWait {
         }
         for shard in &self.shards {
             if shard.replies.len() == 2 {
-                links.release(below.now.monotonic, shard.link)
+                links.release(below.now.monotonic, shard.link);
             } else {
-                links.close(below, shard.link)
+                links.close(below, shard.link);
             }
         }
         let (command, words) = order.requests.first()?;

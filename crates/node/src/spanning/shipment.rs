@@ -37,7 +37,7 @@ pub(super) fn better_site(below: &Below<'_>, orders: &[Order]) -> Option<Peer> {
     let mut counts: BTreeMap<Peer, usize> = BTreeMap::new();
     let mut owners = Vec::new();
     keys::for_each(command, &words.request(), |key| {
-        owners.extend(owner_of(below.view().map(AsRef::as_ref), key_slot(key)))
+        owners.extend(owner_of(below.view().map(AsRef::as_ref), key_slot(key)));
     });
     owners.iter().for_each(|&peer| *counts.entry(peer).or_default() += 1);
     // The scripts of one queue usually begin with the same key. Its weight lets them agree if the others are spread evenly.

@@ -383,7 +383,7 @@ impl RelayContext<'_> {
         let expected = Expected { since: now.monotonic, ..expected };
         match state.reach(home, false) {
             Ok(server) => {
-                link_choice::send_encoded(state, core, now, server, expected, &encoded(request), false)
+                link_choice::send_encoded(state, core, now, server, expected, &encoded(request), false);
             }
             Err(error) => {
                 let target = Target { home, is_read: false };

@@ -274,7 +274,7 @@ impl Forwarding {
             Event::Disconnect(link) => below.ask(Action::DisconnectPeer(link)),
             Event::Handover(handover) => self.take_handover(below.core_mut(), *handover),
             Event::WatchChecked { client, reply } => {
-                self.spans.add_input(SpanInput::WatchChecked(client, reply))
+                self.spans.add_input(SpanInput::WatchChecked(client, reply));
             }
             Event::Aside { link, frame } => {
                 self.feeds.hear(below, link, &frame);

@@ -197,12 +197,23 @@ impl Forwarding {
             below.stats_mut().forwarded_requests += 1;
             return Place::Elsewhere(RequestStatus::Done);
         }
-        let mut context = self.context(below.core_mut());
-        if let Some(status) = context.check_order(call) {
+        if let Some(status) = self.context(below.core_mut()).check_order(call) {
             self.looks.allow(now.monotonic, &mut self.upstream, client);
             return Place::Elsewhere(status);
         }
-        let is_for_transaction = context.is_for_transaction(&call);
+        self.place_in_order(below, arrival, command, call)
+    }
+
+    /// Chooses the place of a request that has passed its checks, and need not wait for a connection.
+    fn place_in_order(
+        &mut self,
+        below: &mut Below<'_>,
+        arrival: Arrival<'_>,
+        command: &'static Command,
+        call: Call<'_>,
+    ) -> Place {
+        let Call { client, route, request, .. } = call;
+        let is_for_transaction = self.context(below.core_mut()).is_for_transaction(&call);
         let keys = RequestKeys::new(command, request);
         let has_keys = !is_for_transaction && matches!(route, Route::Keys | Route::Split(_));
         let slot = below.session(client).filter(|_| has_keys).and_then(|session| keys.slot(below, session));

@@ -107,7 +107,7 @@ fn a_reader_sees_the_writes_of_a_pipeline_in_their_order() {
     };
     beside(write, || {
         let mut looks = 0;
-        wait_for("the pipelines have gone both ways", LATER, || {
+        wait_for("pipelines were sent singly and committed", LATER, || {
             for _ in 0..100 {
                 let counts =
                     keys.each_ref().map(|key| reader.text(&["GET", key]).parse::<u64>().unwrap_or(0));
