@@ -1,7 +1,6 @@
 //! The commands that a transaction across shards runs or queues at this node.
 
 use crate::base::{Base, may_write};
-use crate::cluster::has_one_key;
 use crate::context::{Caller, NodeContext, Source};
 use crate::dataset::{Conditions, Use, run_privately};
 use crate::spanning::{error_reply, find_command};
@@ -15,7 +14,7 @@ use shoal_spanning::{Memory, Refusal, SlotCommand, SpanId, StepKind};
 use shoal_state_machine::Now;
 use shoal_store::prefetch::REQUESTS_MAX;
 use shoal_store::{Access, Effects, Keyspace, Layout};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub(super) const NOT_SERVED: ErrorReply =
     ErrorReply::new("TRYAGAIN A slot of the transaction is moving, or has another owner");
@@ -97,9 +96,7 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
     let hasher = context.keys().hasher();
     let awaited = awaited_keys(&context.node.base, command, &step);
     let work = context.node.base.dataset_mut().spans.branch(connection, id)?.work().ok_or(Refusal::Lost)?;
-    // A further element does not change what the waiting clients get.
-    let only_adds = command.flags.contains(Flags::DENYOOM) && has_one_key(command, &step.words.request());
-    if !only_adds && awaited.iter().any(|(_, key)| work.footprint.conflicts(hasher, key, true)) {
+    if awaited.iter().any(|(_, key)| work.footprint.conflicts(hasher, key, true)) {
         return Err(Refusal::ServeFirst.into());
     }
     work.footprint.add(hasher, command, &step.words.request());
@@ -223,15 +220,11 @@ fn awaited_keys(base: &Base, command: &Command, step: &SlotCommand) -> Vec<(usiz
     places
 }
 
-/// The queued requests of a pipeline may only repeat one command on the keys for which clients wait.
+/// The queued requests of a pipeline may serve waiting clients only once. Those of other nodes can also wait at another shard.
 fn check_waiting_clients(base: &Base, commands: &[&Command], steps: &[SlotCommand]) -> Outcome {
-    let mut first_commands = BTreeMap::new();
-    let mut is_mixed = false;
-    for (command, step) in commands.iter().zip(steps) {
-        for place in awaited_keys(base, command, step) {
-            is_mixed |= base.observers().remote_waiters.is_reserved(&place)
-                || *first_commands.entry(place).or_insert(command.id) != command.id;
-        }
-    }
+    let places = commands.iter().zip(steps).flat_map(|(command, step)| awaited_keys(base, command, step));
+    let is_mixed = places
+        .enumerate()
+        .any(|(index, place)| index > 0 || base.observers().remote_waiters.waits_for(&place));
     if is_mixed { Err(Refusal::ServeFirst.into()) } else { Ok(()) }
 }

@@ -273,7 +273,7 @@ impl Job {
         mut wait: ReplicaWait,
     ) -> State {
         let now = node.below().now.monotonic;
-        if now.ms_since(self.began_at) >= ALIVE_MS {
+        if now.ms_since(self.began_at) >= ALIVE_MS && wait.has_reached_all() && self.wake_at <= now {
             record_blocked(node, &self.orders[0]);
         }
         self.wake_at = now.plus_ms(ALIVE_MS);

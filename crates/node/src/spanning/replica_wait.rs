@@ -55,6 +55,11 @@ impl ReplicaWait {
         Self { is_in_doubt: slots.is_empty() || shards.len() < slots.len(), shards, ends_at }
     }
 
+    /// Whether each primary has taken the command, so that only replicas can delay it.
+    pub fn has_reached_all(&self) -> bool {
+        self.shards.iter().all(|shard| !shard.replies.is_empty())
+    }
+
     /// Returns the reply at the end.
     pub fn advance(
         &mut self,

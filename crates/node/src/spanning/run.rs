@@ -172,13 +172,18 @@ impl Run {
         orders: &[Order],
         is_locked: bool,
     ) {
-        let now = node.below().now;
-        self.programs.iter_mut().for_each(|program| program.set_time(now));
-        if self.stops_time && all_keep_order(&node.below()) {
-            self.carrier.stop_time(now);
-        }
+        self.set_time(&mut node.below());
         self.stage = Stage::Running;
         self.advance_programs(node, tools, orders, is_locked);
+    }
+
+    /// Gives the next program the present time, on all nodes.
+    fn set_time(&mut self, below: &mut Below<'_>) {
+        let now = if self.current == 0 { below.now } else { below.host.now() };
+        self.programs[self.current].set_time(now);
+        if self.stops_time && all_keep_order(below) {
+            self.carrier.stop_time(now);
+        }
     }
 
     fn advance_programs(
@@ -202,6 +207,7 @@ impl Run {
                 // Only scripts run together, and these end without open calls.
                 Want::Calls { is_last: true, .. } if has_next => {
                     self.current += 1;
+                    self.set_time(&mut below);
                     continue;
                 }
                 Want::Calls { calls, is_last } => {

@@ -2,37 +2,69 @@
 //!
 //! A client that closes its connection ends a blocked command, and drops the requests behind it. All must run if it does not block.
 
+use super::surveys::Surveys;
 use crate::base::Below;
+use crate::change_log::encoded;
 use crate::host::Action;
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use shoal_upstream::{Look, Upstream};
 use std::collections::VecDeque;
 
-/// The time in which another node answers a command that finds data.
-const LOOK_MS: u64 = 250;
+/// The time between two stages.
+const STAGE_MS: u64 = 80;
 
-/// The ends of the looks. A client has at most one for each of its commands within [`LOOK_MS`].
+/// A primary does not report that a forwarded command blocks. So it counts as blocked after all primaries have answered a later PING.
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Sent,
+    /// The number of the survey.
+    Probed(u64),
+    Answered,
+}
+
+/// Each with the end of its stage. A client has at most one for each of its commands within [`STAGE_MS`].
 #[derive(Debug, Default)]
-pub(super) struct Looks(VecDeque<(Monotonic, Handle)>);
+pub(super) struct Looks(VecDeque<(Monotonic, Handle, Stage)>);
 
 impl Looks {
     /// Must follow the deferral of a request.
     pub fn allow(&mut self, now: Monotonic, upstream: &mut Upstream, client: Handle) {
         if let Some(look @ Look::Unknown) = upstream.client_mut(client).look() {
-            *look = Look::RunningUntil(now.plus_ms(LOOK_MS));
-            self.0.push_back((now.plus_ms(LOOK_MS), client));
+            self.begin_stage(now, client, look, Stage::Sent);
         }
     }
 
     pub fn wake_at(&self) -> Option<Monotonic> {
-        self.0.front().map(|&(at, _)| at)
+        self.0.front().map(|&(at, ..)| at)
     }
 
-    pub fn work(&mut self, below: &mut Below<'_>, upstream: &mut Upstream) {
-        while let Some((at, client)) = self.0.pop_front_if(|(at, _)| *at <= below.now.monotonic) {
-            end(below, upstream, client, Look::RunningUntil(at));
+    pub fn work(&mut self, below: &mut Below<'_>, upstream: &mut Upstream, surveys: &mut Surveys) {
+        let now = below.now.monotonic;
+        while let Some((at, client, stage)) = self.0.pop_front_if(|(at, ..)| *at <= now) {
+            if upstream.client_mut(client).look().is_none_or(|look| *look != Look::RunningUntil(at)) {
+                continue;
+            }
+            let next = match stage {
+                Stage::Sent => Stage::Probed(surveys.tell(below, upstream, true, &encoded(&["PING"]))),
+                Stage::Probed(number) if surveys.awaits_primary(number) => stage,
+                Stage::Probed(_) => Stage::Answered,
+                Stage::Answered => {
+                    end(below, upstream, client, Look::RunningUntil(at));
+                    continue;
+                }
+            };
+            upstream
+                .client_mut(client)
+                .look()
+                .into_iter()
+                .for_each(|look| self.begin_stage(now, client, look, next));
         }
+    }
+
+    fn begin_stage(&mut self, now: Monotonic, client: Handle, look: &mut Look, stage: Stage) {
+        *look = Look::RunningUntil(now.plus_ms(STAGE_MS));
+        self.0.push_back((now.plus_ms(STAGE_MS), client, stage));
     }
 }
 

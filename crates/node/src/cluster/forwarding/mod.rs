@@ -141,7 +141,7 @@ impl Forwarding {
         self.upstream.send_due(below.core_mut(), now);
         self.feeds.work(below, &mut self.upstream);
         self.surveys.work(below, &mut self.upstream);
-        self.looks.work(below, &mut self.upstream);
+        self.looks.work(below, &mut self.upstream, &mut self.surveys);
         self.settle(below);
         self.end_confirmations(below);
         let (upstream, mut resumed) = (&self.upstream, Vec::new());

@@ -354,9 +354,10 @@ impl Forwarding {
                 if is_left_out(below) {
                     below.dataset_mut().scripts.flush();
                 }
-                self.surveys.tell_nodes_without_slots(
+                self.surveys.tell(
                     below,
                     &mut self.upstream,
+                    false,
                     &encoded(&Vec::from_iter(request.iter())),
                 );
             }

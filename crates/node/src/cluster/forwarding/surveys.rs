@@ -152,13 +152,14 @@ impl Surveys {
         }
     }
 
-    /// Sends a request whose answers no client waits for.
-    pub fn tell_nodes_without_slots(
+    /// Sends the other nodes with slots, or those without, a request whose answers no client waits for. Returns its number.
+    pub fn tell(
         &mut self,
         below: &mut Below<'_>,
         upstream: &mut Upstream,
+        has_slots: bool,
         request: &[u8],
-    ) {
+    ) -> u64 {
         self.follow_view(below, upstream);
         self.last_number += 1;
         let now = below.now.monotonic;
@@ -166,13 +167,21 @@ impl Surveys {
             .members
             .iter()
             .zip(&mut self.lines)
-            .filter(|(member, _)| !member.has_slots && !member.is_myself)
+            .filter(|(member, _)| member.has_slots == has_slots && !member.is_myself)
         {
             if let Some(link) = line.usable_link(below.core_mut(), upstream, now, member) {
                 upstream.send_aside(below.core_mut(), link, request);
                 line.asked.push_back(Asked { survey: self.last_number, at: now, publication: None });
             }
         }
+        self.last_number
+    }
+
+    /// Whether a primary that has not failed owes an answer up to this number.
+    pub fn awaits_primary(&self, number: u64) -> bool {
+        let mut lines =
+            self.members.iter().zip(&self.lines).filter(|(member, _)| member.has_slots && !member.is_failing);
+        lines.any(|(_, line)| line.asked.front().is_some_and(|asked| asked.survey <= number))
     }
 
     pub fn wake_at(&self) -> Option<Monotonic> {

@@ -4,6 +4,7 @@ use super::forwarding::{Nodes, check, keys};
 use crate::support::connection::{text_of, words};
 use crate::support::{Connection, LATER, field, wait_for};
 use shoal_protocol::value::encode_request;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -123,16 +124,20 @@ fn a_reader_sees_the_writes_of_a_pipeline_in_their_order() {
 fn a_pipeline_serves_a_waiting_client_before_its_next_request() {
     let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
     let mut client = nodes.connect(0);
-    for _ in 0..4 {
+    for last in [format!("LPOP {b}"), format!("RPUSH {b} y")].iter().cycle().take(8) {
+        nodes.cluster.nodes[1].call(&["DEL", &b]);
         let mut worker = block(&nodes, 2, &["BLPOP", &b, "0"]);
         let lines = [
             format!("INCR {c}"),
             format!("INCR {a}"),
             format!("RPUSH {b} x"),
             format!("INCR {c}"),
-            format!("LPOP {b}"),
+            last.clone(),
         ];
-        assert_eq!(client.pipeline(&requests(&lines.each_ref().map(String::as_str)))[4], "");
+        assert_eq!(
+            client.pipeline(&requests(&lines.each_ref().map(String::as_str)))[4],
+            if last.starts_with("LPOP") { "" } else { "1" }
+        );
         assert_eq!(text_of(&worker.read()), format!("{b}\nx"));
     }
 }
@@ -399,4 +404,15 @@ fn a_replica_runs_the_newest_functions_and_keeps_a_loaded_script() {
     let digest = client.text(&["SCRIPT", "LOAD", "return 7"]);
     nodes.cluster.nodes[..3].iter().for_each(|node| drop(node.call(&["SCRIPT", "FLUSH"])));
     check(&mut client, &[(&format!("EVALSHA {digest} 1 {b}"), "7")]);
+}
+
+#[test]
+fn each_script_of_a_pipeline_has_its_own_time() {
+    const TIMED: &str = "local clock = os.clock() while os.clock() - clock < 0.005 do end
+        redis.call('set', KEYS[2], 1, 'px', 60000) return {redis.call('pexpiretime', KEYS[2]), redis.call('time')[2]}";
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let replies = nodes.connect(0).pipeline(&vec![words(&["EVAL", TIMED, "2", &a, &b]); 10]);
+    let different =
+        |line: usize| BTreeSet::from_iter(replies.iter().map(|reply| reply.lines().nth(line))).len();
+    assert_eq!([0, 1].map(different), [10, 10]);
 }
