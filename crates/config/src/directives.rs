@@ -564,6 +564,7 @@ directives! {
     /// The port for `cluster-forwarding`. It uses TLS if `tls-port` is set. 0 means `port` plus 1000, and `tls-port` plus 1000.
     cluster_forwarding_port: u16 = 0, "cluster-forwarding-port", integer(0, 65535), [IMMUTABLE NEWER];
     /// Whether the forwarding port splits MGET, MSET, DEL, UNLINK, EXISTS and TOUCH by slot. That is faster, but not atomic.
+    /// Only the requests for one key then keep their order.
     cluster_forwarding_split: bool = false, "cluster-forwarding-split", Kind::Bool, [NEWER];
     /// Whether CLUSTER SLOT-STATS counts time and bytes (Valkey 8).
     cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", Kind::Bool, [NEWER];
