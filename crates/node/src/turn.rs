@@ -602,7 +602,7 @@ impl Node {
         self.base.set_time(now);
         self.apply_stream(now, host);
         self.with_parts(now, host, |Parts { below, replication, cluster, .. }| {
-            cluster.migrations.tick(below, |offset| replication.has_spread(offset));
+            cluster.migrations.tick(below, |offset, heirs| replication.has_spread(offset, heirs));
             // The reply of a timeout would show that the keys are empty.
             let refusal = below.pauses().gate().filter(|gate| gate.stops == Hold::All).map(|_| NO_MAJORITY);
             while let Some(handle) = below.observers().blocking.first_expired(now.monotonic) {

@@ -127,14 +127,16 @@ impl Replication {
     }
 
     /// Whether a failover cannot lose the stream up to this offset: a majority has it, or all replicas with `async`.
-    pub fn has_spread(&self, offset: u64) -> bool {
+    /// `heirs` is the number of replicas that could be elected. Some of them may be disconnected.
+    pub fn has_spread(&self, offset: u64, heirs: usize) -> bool {
         let replicas = &self.primary.replicas;
         let confirmed = self
             .quorum
             .has_confirmed(offset)
             .map(|is_confirmed| is_confirmed || !Rule::ConfirmImports.applies());
         confirmed.unwrap_or_else(|| {
-            !self.quorum.is_candidate() && replicas.acknowledged(offset) >= replicas.streaming_count()
+            !self.quorum.is_candidate()
+                && replicas.acknowledged(offset) >= replicas.streaming_count().max(heirs)
         })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The target runs the commands as a replica does: keys do not expire, and an error ends the migration. SCAN, KEYS, RANDOMKEY,
 //! DBSIZE, INFO, eviction and expiry skip the keys, also on replicas. When the target waits for its replicas, it ignores those
-//! that are disconnected or loading.
+//! that have failed or have no data.
 
 use super::facts::JobFacts;
 use super::key_deletion::Drops;
@@ -13,8 +13,8 @@ use shoal_cluster::command::NOT_SAVED;
 use shoal_cluster::slot_migration::{
     EPOCH_IS_OLD, Import, ImportInput, ImportOutput, ImportState, JobName, LinkMessage, Outcome,
 };
-use shoal_cluster::view::ViewRole;
-use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeId, NodeMessage, SlotRanges};
+use shoal_cluster::view::{RestartStage, ViewRole};
+use shoal_cluster::{ClusterCommand, ClusterView, CommandResult, NodeFlags, NodeId, NodeMessage, SlotRanges};
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 use shoal_store::Keyspace;
@@ -211,12 +211,20 @@ impl ImportJob {
         self.input(below, drops, ImportInput::LinkLost, &mut None);
     }
 
-    pub fn tick(&mut self, below: &mut Below<'_>, drops: &mut Drops, has_acknowledged: impl Fn(u64) -> bool) {
+    /// See [`crate::replication::Replication::has_spread`].
+    pub fn tick(
+        &mut self,
+        below: &mut Below<'_>,
+        drops: &mut Drops,
+        has_spread: impl Fn(u64, usize) -> bool,
+    ) {
         if let Some(session) = self.handle.and_then(|handle| below.session(handle)) {
             self.machine.heard(session.last_input_at);
         }
         // The replicas count before their time limit, because this node may have been late itself.
-        if self.wanted_offset.is_some_and(has_acknowledged) {
+        let is_safe =
+            |offset| below.view().and_then(|view| heirs(view)).is_some_and(|heirs| has_spread(offset, heirs));
+        if self.wanted_offset.is_some_and(is_safe) {
             self.input(below, drops, ImportInput::ReplicasCaughtUp, &mut None);
         }
         let mut outputs = Vec::new();
@@ -316,6 +324,13 @@ impl ImportJob {
             }
         }
     }
+}
+
+/// The number of replicas that have data and are alive. `None` while a restarted primary does not know them yet.
+fn heirs(view: &ClusterView) -> Option<usize> {
+    let alive = view.replicas_of(view.myself).filter(|replica| !replica.flags.has(NodeFlags::FAILED));
+    (view.restart != RestartStage::Comparing)
+        .then(|| alive.filter(|replica| replica.replication_offset > 0).count())
 }
 
 /// The name of a message in CLUSTER SYNCSLOTS.

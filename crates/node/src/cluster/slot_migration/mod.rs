@@ -141,12 +141,12 @@ impl Migrations {
     }
 
     /// Runs the tasks that are due. `has_acknowledged` tells whether all replicas have an offset.
-    pub fn tick(&mut self, below: &mut Below<'_>, has_acknowledged: impl Fn(u64) -> bool) {
+    pub fn tick(&mut self, below: &mut Below<'_>, has_spread: impl Fn(u64, usize) -> bool) {
         self.imports.begin_tick(below, &mut self.past);
         self.with_invitations(below, Invitations::tick);
         self.exports.tick(below, &mut self.past);
         let Self { imports, past, .. } = self;
-        imports.each(below, past, |_| true, |job, below, drops| job.tick(below, drops, &has_acknowledged));
+        imports.each(below, past, |_| true, |job, below, drops| job.tick(below, drops, &has_spread));
     }
 
     /// Aborts all migrations, because all keys were deleted.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
 
-use crate::support::cluster::share;
+use crate::support::cluster::{key_of, share};
 use crate::support::connection::words;
 use crate::support::{Cluster, Connection, Kind, LATER, wait_for};
 
@@ -408,4 +408,28 @@ fn restarted_nodes_in_the_middle_of_a_migration() {
         &[Fault::RestartTarget, Fault::RestartSource],
         "appendonly yes\ncluster-replica-no-failover yes",
     );
+}
+
+/// Such a replica could be elected, and would own the slots without their keys.
+#[test]
+fn a_target_waits_for_a_replica_that_has_lost_its_link() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal); 6]);
+    cluster.join(3);
+    let (target, replica) = (&cluster.nodes[1], &cluster.nodes[4]);
+    let key = format!("{{{}}}key", moving_tag());
+    cluster.write(&[words(&["SET", &key, "1"]), words(&["SET", &key_of(1, 3, 0), "1"])]);
+    wait_for("the target knows that its replica has data", LATER, || {
+        let shards = target.call(&["CLUSTER", "SHARDS"]);
+        shards
+            .split_once(&cluster.id(4))
+            .and_then(|(_, rest)| rest.split_once("replication-offset\n"))
+            .is_some_and(|(_, rest)| !rest.starts_with('0'))
+    });
+    replica.call(&["CONFIG", "SET", "masterauth", "wrong"]);
+    target.call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    assert_eq!(migrate(&cluster, 0, 1, (0, LAST_SLOT)), "OK");
+    wait_for_state(&cluster, 1, "waiting-for-replicas");
+    replica.call(&["CONFIG", "SET", "masterauth", ""]);
+    assert_eq!(outcome(&cluster, 0, &format!("0-{LAST_SLOT}"))[0], "success");
+    assert_eq!(replica.call(&["CLUSTER", "COUNTKEYSINSLOT", &key_slot(key.as_bytes()).to_string()]), "1");
 }
