@@ -113,6 +113,11 @@ impl Pauses {
             .any(|reason| self.entries[*reason as usize].is_some())
     }
 
+    /// Whether a replica may have taken over already, although this node has not learned that yet.
+    pub fn may_be_replaced(&self) -> bool {
+        self.entries[PauseReason::Failover as usize].is_some()
+    }
+
     /// The time when the next pause ends.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.entries.iter().flatten().map(|&(_, until)| until).min()
