@@ -67,6 +67,7 @@ struct Shell {
     /// The replicas that wait for the snapshot file.
     file_receivers: Vec<(Handle, Vec<u8>)>,
     has_stopped: bool,
+    has_cancelled_shutdown: bool,
 }
 
 /// The process that writes a snapshot.
@@ -96,8 +97,13 @@ impl Executor {
         let run_id = rng.hex_id().map(char::from).iter().collect();
         let identity = ServerIdentity { run_id, ..ServerIdentity::default() };
         let settings = NodeSettings { config, identity, seed: rng.next_u64(), hash_key: (rng.next_u64(), 1) };
-        let shell =
-            Shell { sockets: Sockets::new(), child: None, file_receivers: Vec::new(), has_stopped: false };
+        let shell = Shell {
+            sockets: Sockets::new(),
+            child: None,
+            file_receivers: Vec::new(),
+            has_stopped: false,
+            has_cancelled_shutdown: false,
+        };
         Ok(Self { node: Node::new(settings, now)?, stage: Stage::New, shell })
     }
 
@@ -123,6 +129,11 @@ impl Executor {
     /// Whether the node has finished its shutdown.
     pub fn has_stopped(&self) -> bool {
         self.shell.has_stopped
+    }
+
+    /// Whether the node has cancelled a shutdown since the last call, because it could not save.
+    pub fn take_cancelled_shutdown(&mut self) -> bool {
+        std::mem::take(&mut self.shell.has_cancelled_shutdown)
     }
 
     /// Runs one turn. Returns the time at which the next one must begin, even without input.
@@ -262,7 +273,8 @@ impl<H: NodeHost> Io<Node> for Turn<'_, H> {
                     .push((handle, outside(|| self.host.files().host.snapshot_file.clone())));
             }
             Action::Shutdown(_) => self.shell.has_stopped = true,
-            Action::ShutdownAborted | Action::DelaySmallPackets(_) => {}
+            Action::ShutdownAborted => self.shell.has_cancelled_shutdown = true,
+            Action::DelaySmallPackets(_) => {}
         }
     }
 

@@ -345,6 +345,11 @@ impl Cluster {
             self.record(|| format!("n{node} has shut down"));
             return self.end_process(node, down_us);
         }
+        if let Program::Node(executor) = &mut executor
+            && executor.take_cancelled_shutdown()
+        {
+            process.terminated_for_us = None;
+        }
         process.executor = Some(executor);
         let is_busy = next_us == Ok(Some(now_us + TURN_US));
         process.busy_turns = if is_busy { process.busy_turns + 1 } else { 0 };

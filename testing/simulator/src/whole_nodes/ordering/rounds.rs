@@ -23,6 +23,8 @@ const CALM_ROUND_US: u64 = 300_000;
 const FIRST_BURST_US: u64 = 100_000;
 /// The time in which a worker must get an element.
 const WAKE_MAX_US: u64 = 2_000_000;
+/// The time for which a node may refuse writes after a full disk. It repeats a failed snapshot after 5 seconds.
+const REFUSED_MAX_US: u64 = 8_000_000;
 /// The time in which the requests of a closed connection must run.
 const ABANDONED_MAX_US: u64 = 1_000_000;
 
@@ -155,9 +157,11 @@ impl Rounds {
         let (lists, command) = ([worker.list.clone()], worker.command.clone());
         desk.ask_each(&lists, |list| format!("RPUSH {list} {ELEMENT}"))?;
         let pushed_us = desk.cluster.network.now_us();
-        let is_served =
-            |cluster: &mut Cluster| cluster.clients.visitors.workers.waiting.is_none().then_some(());
-        if desk.cluster.run_until(pushed_us + WAKE_MAX_US, is_served).is_some() {
+        let has_ended = |cluster: &mut Cluster| {
+            let Some(worker) = &cluster.clients.visitors.workers.waiting else { return Some(true) };
+            (cluster.network.now_us() > pushed_us.max(worker.refused_us) + WAKE_MAX_US).then_some(false)
+        };
+        if desk.cluster.run_until(pushed_us + REFUSED_MAX_US, has_ended) == Some(true) {
             desk.cluster.journal.count("woken workers", 1);
             return Ok(());
         }

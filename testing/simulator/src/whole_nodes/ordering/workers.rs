@@ -8,6 +8,7 @@ use crate::whole_nodes::caller::{Broken, Caller};
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::network::Network;
 use shoal_bank::describe;
+use shoal_protocol::value::Value;
 
 /// The only element that a worker can get.
 pub(super) const ELEMENT: &str = "job";
@@ -26,6 +27,8 @@ pub(super) struct Worker {
     pub list: String,
     /// An earlier request has failed. It may still take an element.
     pub was_interrupted: bool,
+    /// The time at which a node has last refused the request, because its last snapshot had failed.
+    pub refused_us: u64,
     caller: Caller,
     node: Option<usize>,
     due_us: u64,
@@ -45,7 +48,15 @@ impl Workers {
             _ => (format!("BRPOP {} 0", lists.join(" ")), rng.index(lists.len())),
         };
         let (list, caller) = (lists.swap_remove(place), Caller::new(ACTOR));
-        self.waiting = Some(Worker { command, list, was_interrupted: false, caller, node: None, due_us: 0 });
+        self.waiting = Some(Worker {
+            command,
+            list,
+            was_interrupted: false,
+            refused_us: 0,
+            caller,
+            node: None,
+            due_us: 0,
+        });
         network.wake(ACTOR, 0);
     }
 
@@ -65,6 +76,9 @@ impl Workers {
                 let text =
                     format!("v n{node} {}: {}", worker.command, describe(std::slice::from_ref(&reply)));
                 journal.record(now_us, || text.clone());
+                if matches!(&reply, Value::Error(text) if text.starts_with(b"MISCONF ")) {
+                    worker.refused_us = now_us;
+                }
                 if !is_failure(&reply) {
                     let element = reply.as_elements().and_then(<[_]>::last).unwrap_or(&reply);
                     if element.as_bytes() != Some(ELEMENT.as_bytes()) {
