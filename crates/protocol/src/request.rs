@@ -13,6 +13,7 @@
 mod ahead;
 mod error;
 mod line;
+mod list;
 mod owned;
 
 use crate::quoting;
@@ -21,6 +22,7 @@ use crate::{block_bytes, size_class};
 use ahead::{Ahead, whole_request};
 pub use error::ProtocolError;
 use line::short_line;
+pub use list::{ListedRequest, RequestList};
 use memchr::memchr;
 pub use owned::OwnedRequest;
 use std::sync::Arc;
@@ -111,6 +113,11 @@ impl Words {
     }
 
     #[inline]
+    fn request<'a>(&'a self, buffer: &'a [u8]) -> Request<'a> {
+        Request { buffer, places: &self.places, blocks: &self.blocks }
+    }
+
+    #[inline]
     fn push_range(&mut self, buffer: &[u8], start: usize, end: usize) {
         if end < RANGES_MAX_BYTES {
             self.places.push(Place { start: start as u32, end: end as u32 });
@@ -146,20 +153,21 @@ impl Words {
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     buffer: &'a [u8],
-    words: &'a Words,
+    places: &'a [Place],
+    blocks: &'a Vec<SharedBytes>,
 }
 
 impl<'a> Request<'a> {
     /// The number of words, the command's name included. Never zero.
     #[allow(clippy::len_without_is_empty, reason = "a request always has a name")]
     pub fn len(&self) -> usize {
-        self.words.places.len()
+        self.places.len()
     }
 
     /// The word at `index`, or an empty slice if there is none.
     #[inline]
     pub fn argument(&self, index: usize) -> &'a [u8] {
-        let Some(&Place { start, end }) = self.words.places.get(index) else { return &[] };
+        let Some(&Place { start, end }) = self.places.get(index) else { return &[] };
         match self.buffer.get(start as usize..end as usize) {
             Some(bytes) => bytes,
             None => self.shared(index).map_or(&[], |block| block),
@@ -169,21 +177,26 @@ impl<'a> Request<'a> {
     /// The shared block of the word at `index`, if it has one. Callers can keep the block without a copy.
     #[inline]
     pub fn shared(&self, index: usize) -> Option<&'a SharedBytes> {
-        let place = self.words.places.get(index).filter(|place| place.end < place.start)?;
-        self.words.blocks.get(place.end as usize)
+        let place = self.places.get(index).filter(|place| place.end < place.start)?;
+        self.blocks.get(place.end as usize)
     }
 
     /// Appends the request in the form in which clients send it. Large words are not copied.
     #[inline]
     pub fn write_to(&self, output: &mut OutputBuffer) {
-        // The words of an array begin after its first lines. Others begin at 0.
-        let is_array = self.words.places.first().is_some_and(|place| place.start > 0);
-        if is_array && self.words.blocks.is_empty() {
-            output.extend(self.buffer);
-            return;
+        if self.is_encoded() {
+            return output.extend(self.buffer);
         }
         Reply::new(output, false).array(self.len());
-        (0..self.len()).for_each(|index| self.write_word_to(index, output));
+        self.write_words_to(output);
+    }
+
+    /// Appends all words with their lengths, but not their number.
+    pub fn write_words_to(&self, output: &mut OutputBuffer) {
+        match self.is_encoded().then(|| self.buffer.iter().position(|&byte| byte == b'$')).flatten() {
+            Some(start) => output.extend(&self.buffer[start..]),
+            None => (0..self.len()).for_each(|index| self.write_word_to(index, output)),
+        }
     }
 
     /// Appends one word with its length. A large word is not copied.
@@ -206,14 +219,19 @@ impl<'a> Request<'a> {
     /// About [`Request::encoded_bytes`], without a look at the words of a small request.
     #[inline]
     pub fn received_bytes(&self) -> usize {
-        let is_array = self.words.places.first().is_some_and(|place| place.start > 0);
-        if is_array && self.words.blocks.is_empty() { self.buffer.len() } else { self.encoded_bytes() }
+        if self.is_encoded() { self.buffer.len() } else { self.encoded_bytes() }
     }
 
     /// All words in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
         let request = *self;
         (0..request.len()).map(move |index| request.argument(index))
+    }
+
+    /// Whether the buffer has exactly the request as an array. Its words then begin after its first lines, and others at 0.
+    #[inline]
+    fn is_encoded(&self) -> bool {
+        self.places.first().is_some_and(|place| place.start > 0) && self.blocks.is_empty()
     }
 }
 
@@ -495,7 +513,7 @@ impl RequestReader {
         if !self.take_whole(limits) {
             return self.next_in_steps(limits);
         }
-        Ok(Some(Request { buffer: &self.buffer[self.start..][..self.position], words: &self.words }))
+        Ok(Some(self.words.request(&self.buffer[self.start..][..self.position])))
     }
 
     fn next_in_steps(&mut self, limits: &Limits) -> Result<Option<Request<'_>>, ProtocolError> {
@@ -514,14 +532,14 @@ impl RequestReader {
                     return match self.read_inline(limits)? {
                         Inline::Incomplete => self.check_buffered(limits),
                         Inline::Empty => continue,
-                        Inline::Request => Ok(Some(Request { buffer: &self.inline, words: &self.words })),
+                        Inline::Request => Ok(Some(self.words.request(&self.inline))),
                     };
                 }
                 State::Arguments { remaining: 0 } => {
                     self.state = State::Idle;
                     self.complete = true;
                     let end = self.start + self.position;
-                    return Ok(Some(Request { buffer: &self.buffer[self.start..end], words: &self.words }));
+                    return Ok(Some(self.words.request(&self.buffer[self.start..end])));
                 }
                 State::Arguments { remaining } => {
                     if !self.read_length(remaining, limits)? {

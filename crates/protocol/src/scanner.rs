@@ -106,7 +106,8 @@ pub fn elements(reply: &[u8]) -> Option<Vec<&[u8]>> {
     let count = crate::number::parse_i64(
         line.strip_prefix(b"*").or_else(|| line.strip_prefix(b">"))?.strip_suffix(b"\r\n")?,
     )?;
-    let mut elements = Vec::new();
+    // The shortest element has three bytes.
+    let mut elements = Vec::with_capacity(usize::try_from(count).unwrap_or(0).min(rest.len() / 3));
     for _ in 0..count {
         let length = ReplyScanner::default().end(rest).ok()??;
         let (element, others) = rest.split_at(length);

@@ -19,9 +19,12 @@ impl SlotRanges {
     /// Reads the text of [`SlotRanges::with_commas`].
     pub fn parse(text: &[u8]) -> Option<Self> {
         let mut ranges: Vec<(u16, u16)> = Vec::new();
-        for range in str::from_utf8(text).ok()?.split_terminator(',') {
-            let (first, last) = range.split_once('-').unwrap_or((range, range));
-            let range: (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
+        let mut rest = text;
+        while !rest.is_empty() {
+            let first = take_number(&mut rest)?;
+            let last = if take_byte(&mut rest, b'-') { take_number(&mut rest)? } else { first };
+            (take_byte(&mut rest, b',') || rest.is_empty()).then_some(())?;
+            let range = (first, last);
             let follows = ranges.last().is_none_or(|earlier| earlier.1 + 1 < range.0);
             (follows && range.0 <= range.1 && range.1 < SLOT_COUNT).then_some(())?;
             ranges.push(range);
@@ -53,11 +56,15 @@ impl SlotRanges {
         other.0.iter().any(|&(first, last)| self.has_any_of(first, last))
     }
 
+    #[inline]
     pub fn insert(&mut self, slot: u16) {
         self.insert_range(slot, slot);
     }
 
     pub fn add(&mut self, other: &Self) {
+        if self.is_empty() {
+            return self.0.clone_from(&other.0);
+        }
         other.0.iter().for_each(|&(first, last)| self.insert_range(first, last));
     }
 
@@ -74,7 +81,7 @@ impl SlotRanges {
 
     /// The text in the records of spans and in backups, such as `5,7-9`.
     pub fn with_commas(&self) -> String {
-        let mut text = String::new();
+        let mut text = String::with_capacity(self.0.len() * "16383,".len());
         for &(first, last) in &self.0 {
             text.push_str(itoa::Buffer::new().format(first));
             if first != last {
@@ -97,6 +104,7 @@ impl SlotRanges {
         self.with_commas().split_terminator(',').map(str::to_owned).collect()
     }
 
+    #[inline]
     pub(crate) fn insert_range(&mut self, first: u16, last: u16) {
         match self.0.last_mut() {
             Some((_, end)) if u32::from(*end) + 1 == u32::from(first) => *end = last,
@@ -133,6 +141,19 @@ impl FromIterator<u16> for SlotRanges {
     }
 }
 
+fn take_number(text: &mut &[u8]) -> Option<u16> {
+    let mut number = None;
+    while let [digit @ b'0'..=b'9', rest @ ..] = text {
+        number = Some(number.unwrap_or(0u16).checked_mul(10)?.checked_add(u16::from(digit - b'0'))?);
+        *text = rest;
+    }
+    number
+}
+
+fn take_byte(text: &mut &[u8], byte: u8) -> bool {
+    text.strip_prefix(&[byte]).map(|rest| *text = rest).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,7 +173,7 @@ mod tests {
 
     #[test]
     fn wrong_texts_are_refused() {
-        for text in ["16384", "5-4", "2,1", "1,2", "1,,3", "x", "1-", "65535,1"] {
+        for text in ["16384", "5-4", "2,1", "1,2", "1,,3", "x", "1-", "65535,1", "65536", "1-2-3", "1x"] {
             assert_eq!(SlotRanges::parse(text.as_bytes()), None, "{text}");
         }
         assert_eq!(SlotRanges::parse(b""), Some(SlotRanges::default()));

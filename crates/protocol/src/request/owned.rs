@@ -5,8 +5,8 @@ use super::{Place, Request, SharedBytes, Words};
 /// A request that owns its words. It is used for commands queued in MULTI, for commands of scripts, and in tests.
 #[derive(Clone, Debug, Default)]
 pub struct OwnedRequest {
-    buffer: Vec<u8>,
-    words: Words,
+    pub(super) buffer: Vec<u8>,
+    pub(super) words: Words,
 }
 
 impl OwnedRequest {
@@ -66,7 +66,7 @@ impl OwnedRequest {
     }
 
     pub fn as_request(&self) -> Request<'_> {
-        Request { buffer: &self.buffer, words: &self.words }
+        self.words.request(&self.buffer)
     }
 
     /// The size of the allocated memory.
