@@ -106,11 +106,19 @@ struct Branch {
     may_write: bool,
     /// The size of its calls that can write, also of the unsent ones.
     write_bytes: usize,
-    /// The calls that are not sent yet, with the places of their replies.
-    unsent: Vec<(usize, Call)>,
+    unsent: Unsent,
     /// The places of the replies that follow with the commit.
     queued: Vec<usize>,
     awaited: VecDeque<Awaited>,
+}
+
+/// The calls of a branch that are not sent yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Unsent {
+    steps: Vec<SlotCommand>,
+    /// The places of their replies.
+    places: Vec<usize>,
+    may_write: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -181,17 +189,25 @@ impl Attempt {
         let places = Vec::from_iter(calls.iter().map(|call| find(&self.branches, call.slot)));
         let missing = calls.iter().zip(&places).filter(|(_, place)| place.is_none());
         self.lock_on_the_way(owners, missing.map(|(call, _)| call.slot));
+        let share = calls.len().div_ceil(self.branches.len().max(1));
+        self.replies.reserve(calls.len());
         for (call, place) in calls.into_iter().zip(places) {
             if let Some(index) = place.or_else(|| find(&self.branches, call.slot)) {
-                let branch = &mut self.branches[index];
-                branch.write_bytes += if call.may_write { call.step.size_bytes() } else { 0 };
-                branch.unsent.push((self.replies.len(), call));
+                let Branch { write_bytes, unsent, .. } = &mut self.branches[index];
+                if unsent.steps.is_empty() {
+                    unsent.steps.reserve(2 * share);
+                    unsent.places.reserve(2 * share);
+                }
+                *write_bytes += if call.may_write { call.step.size_bytes() } else { 0 };
+                unsent.may_write |= call.may_write;
+                unsent.steps.push(call.step);
+                unsent.places.push(self.replies.len());
                 self.replies.push(None);
             }
         }
         // The calls need not wait for their locks, because a refused lock ends its branch.
         if self.phase == Phase::Running {
-            (0..self.branches.len()).for_each(|index| self.send_calls(index));
+            self.send_all_calls();
         }
     }
 
@@ -217,8 +233,7 @@ impl Attempt {
     /// `waits` needs no order and blocks no connection, but can end with [`Failure::Conflict`]. It must precede
     /// [`Attempt::proceed`].
     pub fn choose_locks(&mut self, waits: bool) {
-        let mut calls = self.branches.iter().flat_map(|branch| &branch.unsent);
-        if self.has_all_calls && calls.all(|(_, call)| !call.may_write) {
+        if self.has_all_calls && !self.branches.iter().any(|branch| branch.unsent.may_write) {
             self.need = Need::Share;
         }
         self.waits = waits;
@@ -259,8 +274,8 @@ impl Attempt {
         while !self.is_waiting() {
             match &self.phase {
                 Phase::Locking => self.lock_next(),
-                Phase::Running if self.branches.iter().any(|branch| !branch.unsent.is_empty()) => {
-                    (0..self.branches.len()).for_each(|index| self.send_calls(index));
+                Phase::Running if self.branches.iter().any(|branch| !branch.unsent.steps.is_empty()) => {
+                    self.send_all_calls();
                 }
                 Phase::Running if self.is_committing => self.prepare(),
                 Phase::Running => return Progress::Ready,
@@ -344,7 +359,24 @@ impl Attempt {
 
     /// The replies so far, if the home has decided.
     pub fn committed_replies(&self) -> Option<&[Option<Vec<u8>>]> {
-        (self.phase == Phase::Committing).then_some(&self.replies)
+        matches!(self.phase, Phase::Committing | Phase::Ended(Some(Failure::RepliesLost)))
+            .then_some(&self.replies)
+    }
+
+    /// One slot of each participant that has not sent the replies of its queued calls.
+    pub fn unanswered_slots(&self) -> impl Iterator<Item = u16> {
+        self.branches
+            .iter()
+            .filter(|branch| !branch.queued.is_empty())
+            .filter_map(|branch| branch.slots.first())
+    }
+
+    /// Takes the replies for one of [`Attempt::unanswered_slots`], after [`Failure::RepliesLost`].
+    pub fn add_late_replies(&mut self, slot: u16, replies: Vec<Vec<u8>>) {
+        let branch = self.branches.iter_mut().find(|branch| branch.slots.contains(slot));
+        let places = branch.into_iter().flat_map(|branch| std::mem::take(&mut branch.queued));
+        places.zip(replies).for_each(|(place, reply)| self.replies[place] = Some(reply));
+        self.phase = Phase::Ended(self.replies.contains(&None).then_some(Failure::RepliesLost));
     }
 
     /// Whether the attempt has some of its first locks, and waits for others.
@@ -394,17 +426,19 @@ impl Attempt {
         self.send_calls(index);
     }
 
+    fn send_all_calls(&mut self) {
+        (0..self.branches.len()).for_each(|index| self.send_calls(index));
+    }
+
     fn send_calls(&mut self, index: usize) {
         let branch = &mut self.branches[index];
-        let (places, calls): (Vec<usize>, Vec<Call>) = std::mem::take(&mut branch.unsent).into_iter().unzip();
-        if calls.is_empty() {
+        let Unsent { steps, places, may_write } = std::mem::take(&mut branch.unsent);
+        if steps.is_empty() {
             return;
         }
-        let may_write = calls.iter().any(|call| call.may_write);
         let is_queued = self.has_all_calls && may_write && !branch.may_write;
         branch.may_write |= may_write;
-        branch.steps += calls.len();
-        let steps = calls.into_iter().map(|call| call.step).collect();
+        branch.steps += steps.len();
         if is_queued {
             branch.queued = places;
             self.send(index, Verb::Queue(steps), Awaited::Queue);
@@ -491,7 +525,7 @@ impl Branch {
             steps: 0,
             may_write: false,
             write_bytes: 0,
-            unsent: Vec::new(),
+            unsent: Unsent::default(),
             queued: Vec::new(),
             awaited: VecDeque::new(),
         }

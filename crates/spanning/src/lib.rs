@@ -24,7 +24,7 @@ mod words;
 
 pub use attempt::{Attempt, Call, Failure, Owners, Peer, Progress};
 pub use ledger::{Changes, Ledger, Record};
-pub use message::{Answer, Claim, Memory, Message, SlotCommand, SpanId, StepKind, Verb, Wanted};
+pub use message::{Answer, Claim, Memory, Message, PartOf, SlotCommand, SpanId, StepKind, Verb, Wanted};
 pub use participant::{ALIVE_MS, Branch, Commit, Connection, Participant, Refusal};
 pub use recovery::{Recovery, Target};
 pub use rule::Rule;

@@ -21,6 +21,7 @@ pub struct SlotCommand {
     pub is_resp3: bool,
     pub memory: Memory,
     pub kind: StepKind,
+    pub part_of: PartOf,
     pub words: Words,
 }
 
@@ -45,6 +46,15 @@ pub enum StepKind {
     /// The command runs on keys that last only for its message. These begin as copies of the locked keys, and can
     /// have any slots.
     Scratch,
+}
+
+/// The command of the client whose keyspace events a step causes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum PartOf {
+    #[default]
+    Itself,
+    Rename,
+    Copy,
 }
 
 /// The changes for which a blocked client waits.
@@ -294,6 +304,17 @@ impl Wanted {
     }
 }
 
+impl PartOf {
+    /// The events of the step that get another name, each with that name.
+    pub fn event_names(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Itself => &[],
+            Self::Rename => &[("del", "rename_from"), ("restore", "rename_to")],
+            Self::Copy => &[("restore", "copy_to")],
+        }
+    }
+}
+
 impl Answer {
     /// Reads one whole reply. An unknown one counts as a refusal.
     pub fn parse(reply: &[u8]) -> Self {
@@ -335,7 +356,14 @@ impl SlotCommand {
 
     /// As [`SlotCommand::new`], without a copy.
     pub fn of(database: usize, words: impl Into<Words>) -> Self {
-        Self { database, is_resp3: false, memory: Memory::Usual, kind: StepKind::Usual, words: words.into() }
+        Self {
+            database,
+            is_resp3: false,
+            memory: Memory::Usual,
+            kind: StepKind::Usual,
+            part_of: PartOf::Itself,
+            words: words.into(),
+        }
     }
 
     pub fn size_bytes(&self) -> usize {

@@ -161,7 +161,11 @@ impl<W> Branch<W> {
             return Err(Refusal::Lost);
         }
         self.changes_bytes += steps.iter().map(SlotCommand::size_bytes).sum::<usize>();
-        self.changes.steps.extend(steps);
+        if self.changes.steps.is_empty() {
+            self.changes.steps = steps;
+        } else {
+            self.changes.steps.extend(steps);
+        }
         if self.changes_bytes > CHANGES_MAX_BYTES { Err(Refusal::TooLarge) } else { Ok(()) }
     }
 }

@@ -266,6 +266,7 @@ fn messages_survive_their_encoding() {
         is_resp3: true,
         memory: Memory::Ignored,
         kind: StepKind::Scratch,
+        part_of: crate::PartOf::Rename,
         words: Words::new(["GET", ""]),
     };
     for verb in [

@@ -1,6 +1,7 @@
 //! The words of commands, messages and records. Large words are shared, and not copied.
 
-use crate::message::{Memory, SlotCommand, SpanId, StepKind};
+use crate::message::{Memory, PartOf, SlotCommand, SpanId, StepKind};
+use shoal_protocol::request::{ListedRequest, RequestList};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{OutputBuffer, OwnedRequest, Request, SlotRanges};
 use std::fmt;
@@ -12,14 +13,20 @@ use std::sync::Arc;
 /// The flags of a step, beside 1 for RESP3. Older nodes ignore those that they do not know.
 const MEMORY_FLAGS: [(Memory, u8); 2] = [(Memory::Ignored, 2), (Memory::Needed, 4)];
 const KIND_FLAGS: [(StepKind, u8); 2] = [(StepKind::Pipelined, 8), (StepKind::Scratch, 16)];
+const PART_FLAGS: [(PartOf, u8); 2] = [(PartOf::Rename, 32), (PartOf::Copy, 64)];
 
 /// The words of a command. A clone shares them.
 #[derive(Clone, Default)]
-pub struct Words(Arc<OwnedRequest>);
+pub struct Words(Arc<RequestList>, ListedRequest);
 
 impl Words {
     pub fn new(words: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
         OwnedRequest::new(words).into()
+    }
+
+    /// The words of one request of a list.
+    pub fn listed(list: &Arc<RequestList>, listed: ListedRequest) -> Self {
+        Self(Arc::clone(list), listed)
     }
 
     /// The words at these indexes of a request.
@@ -31,11 +38,13 @@ impl Words {
         owned.into()
     }
 
+    #[inline]
     pub fn request(&self) -> Request<'_> {
-        self.0.as_request()
+        self.0.get(self.1)
     }
 
     /// The word at `index`, or an empty slice if there is none.
+    #[inline]
     pub fn get(&self, index: usize) -> &[u8] {
         self.request().argument(index)
     }
@@ -50,19 +59,22 @@ impl Words {
 
     /// About the size of their memory.
     pub fn size_bytes(&self) -> usize {
-        self.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum()
+        self.0.size_bytes(self.1) + self.count() * size_of::<Vec<u8>>()
     }
 }
 
 impl From<OwnedRequest> for Words {
     fn from(request: OwnedRequest) -> Self {
-        Self(Arc::new(request))
+        let (list, listed) = RequestList::of(request);
+        Self(Arc::new(list), listed)
     }
 }
 
 impl From<Request<'_>> for Words {
     fn from(request: Request<'_>) -> Self {
-        Self::chosen(request, 0..request.len())
+        let mut list = RequestList::default();
+        let listed = list.push(request);
+        Self(Arc::new(list), listed)
     }
 }
 
@@ -102,8 +114,14 @@ impl<'a> Writer<'a> {
         self
     }
 
+    #[inline]
     pub fn number(&mut self, number: impl itoa::Integer) -> &mut Self {
-        self.push(itoa::Buffer::new().format(number).as_bytes())
+        match itoa::Buffer::new().format(number).as_bytes() {
+            // Each step has three numbers, and most of them have one digit.
+            &[digit] => self.0.extend(&[b'$', b'1', b'\r', b'\n', digit, b'\r', b'\n']),
+            digits => _ = self.push(digits),
+        }
+        self
     }
 
     pub fn flag(&mut self, flag: bool) -> &mut Self {
@@ -134,11 +152,13 @@ impl<'a> Writer<'a> {
     /// Each step has its database, its flags, the number of its words, and these words.
     pub fn steps(&mut self, steps: &[SlotCommand]) -> &mut Self {
         for step in steps {
-            let flags =
-                u8::from(step.is_resp3) | flag_of(MEMORY_FLAGS, step.memory) | flag_of(KIND_FLAGS, step.kind);
+            let flags = u8::from(step.is_resp3)
+                | flag_of(MEMORY_FLAGS, step.memory)
+                | flag_of(KIND_FLAGS, step.kind)
+                | flag_of(PART_FLAGS, step.part_of);
             let request = step.words.request();
             self.number(step.database).number(flags).number(request.len());
-            (0..request.len()).for_each(|index| request.write_word_to(index, self.0));
+            request.write_words_to(self.0);
         }
         self
     }
@@ -181,21 +201,35 @@ impl<'a> Reader<'a> {
     pub fn steps(&mut self) -> Option<Vec<SlotCommand>> {
         // A usual step has three words, and three more for its database, flags and length.
         let mut steps = Vec::with_capacity(self.rest.len() / 6);
-        while let Some(database) = self.next() {
-            let flags: u8 = self.value()?;
-            let count = self.value().filter(|count| (1..=self.rest.len()).contains(count))?;
-            let words = Words::chosen(self.request, self.rest.start..self.rest.start + count);
-            self.rest.start += count;
-            let database = parse(database)?;
-            steps.push(SlotCommand {
+        let mut list = RequestList::with_capacity(self.rest.len() / 2, self.rest.len() * 8);
+        while !self.rest.is_empty() {
+            let (database, flags) = (self.number()?, u8::try_from(self.number()?).ok()?);
+            let count = self.number().filter(|count| (1..=self.rest.len()).contains(count))?;
+            steps.push((
                 database,
-                is_resp3: flags & 1 != 0,
-                memory: value_of(MEMORY_FLAGS, flags),
-                kind: value_of(KIND_FLAGS, flags),
-                words,
-            });
+                flags,
+                list.push_words(self.request, self.rest.start..self.rest.start + count),
+            ));
+            self.rest.start += count;
         }
-        Some(steps)
+        let list = Arc::new(list);
+        let step = |(database, flags, listed): (usize, u8, ListedRequest)| SlotCommand {
+            database,
+            is_resp3: flags & 1 != 0,
+            memory: value_of(MEMORY_FLAGS, flags),
+            kind: value_of(KIND_FLAGS, flags),
+            part_of: value_of(PART_FLAGS, flags),
+            words: Words::listed(&list, listed),
+        };
+        Some(steps.into_iter().map(step).collect())
+    }
+
+    #[inline]
+    fn number(&mut self) -> Option<usize> {
+        match self.next()? {
+            &[digit @ b'0'..=b'9'] => Some(usize::from(digit - b'0')),
+            word => parse(word),
+        }
     }
 }
 

@@ -16,11 +16,13 @@ use shoal_server_core::ClientCore;
 pub const CROSS_SHARD: &[u8] = b"!10\r\nCROSSSHARD\r\n";
 pub const MISSING_SCRIPT: &[u8] = b"!8\r\nNOSCRIPT\r\n";
 
-/// Whether a command in a transaction concerns all keys, or the connection of the client.
+/// Whether a command in a transaction concerns all keys, the connection of the client, or its node.
 pub(crate) fn needs_owner(command: &Command) -> bool {
     use CommandId as Id;
     matches!(command.targets, Targets::Database(_) | Targets::Cursor)
         || matches!(command.id, Id::Select | Id::Info | Id::ClientId | Id::ClientGetname | Id::ClientSetname)
+        || matches!(command.id, Id::ClientInfo | Id::ClientSetinfo | Id::AclWhoami | Id::Role | Id::Lastsave)
+        || matches!(command.id, Id::SlowlogGet | Id::SlowlogLen | Id::SlowlogReset | Id::Wait | Id::Waitaof)
 }
 
 /// Gives a request to the owner. The next request of its client waits for the reply.

@@ -189,6 +189,13 @@ impl Base {
 
     fn pass_on_events(&mut self, mut own: Own<'_>) {
         let is_replica = self.is_replica();
+        for &(own, other) in self.effects.event_names {
+            self.effects
+                .events
+                .iter_mut()
+                .filter(|event| event.name == own)
+                .for_each(|event| event.name = other);
+        }
         match &mut self.trial {
             Some(trial) => trial.withheld.push(Withheld::Events(std::mem::take(&mut self.effects.events))),
             None => publish_events(&mut self.core, &mut own, &self.effects.events, is_replica),

@@ -10,7 +10,7 @@ use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, errors, keys};
 use shoal_server_core::ClientKind;
 use shoal_spanning::plans::uses_all_keys;
-use shoal_spanning::{Memory, Refusal, SlotCommand, SpanId, StepKind};
+use shoal_spanning::{Changes, Memory, Refusal, SlotCommand, SpanId, StepKind};
 use shoal_state_machine::Now;
 use shoal_store::prefetch::REQUESTS_MAX;
 use shoal_store::{Access, Effects, Keyspace, Layout};
@@ -44,8 +44,17 @@ pub(super) fn run(
 
 /// Handles QUEUE.
 pub(super) fn queue(context: &mut NodeContext<'_>, id: SpanId, steps: Vec<SlotCommand>) -> Outcome {
-    let commands = steps.iter().map(|step| check_step(context, id, step)).collect::<Result<Vec<_>, _>>()?;
-    check_waiting_clients(&context.node.base, &commands, &steps)?;
+    let mut awaited = Vec::new();
+    for step in &steps {
+        let command = check_step(context, id, step)?;
+        awaited.append(&mut awaited_keys(&context.node.base, command, step));
+    }
+    // A pipeline may serve waiting clients only once. Those of other nodes can also wait at another shard.
+    if awaited.len() > 1
+        || awaited.iter().any(|place| context.node.base.observers().remote_waiters.waits_for(place))
+    {
+        return Err(Refusal::ServeFirst.into());
+    }
     let branch = context.node.base.dataset_mut().spans.branch(context.handle.0, id)?;
     let work = branch.work().ok_or(Refusal::Lost)?;
     work.footprint.add_all(Use::Changed);
@@ -54,39 +63,61 @@ pub(super) fn queue(context: &mut NodeContext<'_>, id: SpanId, steps: Vec<SlotCo
     Ok(branch.add_queued(steps)?)
 }
 
-/// Runs a command on the keys of this node, as a part of a transaction of a client of this kind.
-pub(super) fn run_here(
-    context: &mut NodeContext<'_>,
-    now: Now,
-    kind: ClientKind,
-    command: &'static Command,
-    step: &SlotCommand,
-) -> Vec<u8> {
-    let NodeContext { node, session, handle, host, dispatch, .. } = context;
-    let own = (session.kind, session.database, session.is_resp3, session.is_in_exec);
-    (session.kind, session.database, session.is_resp3, session.is_in_exec) =
-        (kind, step.database, step.is_resp3, true);
-    let mark = session.output.mark();
-    let outer = node.base.begin_nested();
-    let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
-    dispatch(node, now, *host, caller, step.words.request());
-    node.base.end_nested(outer);
-    (session.kind, session.database, session.is_resp3, session.is_in_exec) = own;
-    session.output.split_off(mark)
-}
-
-/// Prefetches the keys of the first of these steps.
-pub(super) fn prefetch(base: &mut Base, steps: &[SlotCommand]) {
-    let [first, _, ..] = steps else { return };
-    let words = steps.iter().take(REQUESTS_MAX).map(|step| [1, 2, 3].map(|index| step.words.get(index)));
-    if first.database < base.keys().database_count() {
-        base.dataset_mut().prefetch(first.database, &Vec::from_iter(words));
+/// Runs the changes of a commit. The reply is an array with the replies of queued commands.
+pub(super) fn apply(context: &mut NodeContext<'_>, now: Now, changes: &Changes) {
+    let kind = if changes.is_queued { ClientKind::Normal } else { ClientKind::Import };
+    context.reply().array(if changes.is_queued { changes.steps.len() } else { 0 });
+    let mark = context.session.output.mark();
+    let outer = context.node.base.begin_nested();
+    for steps in changes.steps.chunks(REQUESTS_MAX) {
+        prefetch(&mut context.node.base, steps);
+        for step in steps {
+            let is_valid = step.database < context.keys().database_count();
+            match find_command(context.node.base.core(), &step.words.request()).filter(|_| is_valid) {
+                Some(command) => run_here(context, now, kind, command, step),
+                None => context.reply().error(&errors::DB_OUT_OF_RANGE),
+            }
+        }
+    }
+    context.node.base.end_nested(outer);
+    if !changes.is_queued {
+        context.session.output.truncate(mark);
     }
 }
 
 /// Whether the keys of a slot move one by one.
 pub(super) fn is_open(view: &ClusterView, slot: u16) -> bool {
     view.migrating.contains_key(&slot) || view.importing.contains_key(&slot)
+}
+
+/// Runs a nested command on the keys of this node, as a part of a transaction of a client of this kind.
+fn run_here(
+    context: &mut NodeContext<'_>,
+    now: Now,
+    kind: ClientKind,
+    command: &'static Command,
+    step: &SlotCommand,
+) {
+    let NodeContext { node, session, handle, host, dispatch, .. } = context;
+    let own = (session.kind, session.database, session.is_resp3, session.is_in_exec);
+    (session.kind, session.database, session.is_resp3, session.is_in_exec) =
+        (kind, step.database, step.is_resp3, true);
+    let caller = Caller { handle: *handle, session, source: Source::Transaction(command) };
+    node.base.effects_mut().event_names = step.part_of.event_names();
+    dispatch(node, now, *host, caller, step.words.request());
+    node.base.effects_mut().event_names = &[];
+    (session.kind, session.database, session.is_resp3, session.is_in_exec) = own;
+}
+
+fn prefetch(base: &mut Base, steps: &[SlotCommand]) {
+    let [first, _, ..] = steps else { return };
+    let words = steps
+        .iter()
+        .map(|step| step.words.request())
+        .map(|request| [1, 2, 3].map(|index| request.argument(index)));
+    if first.database < base.keys().database_count() {
+        base.dataset_mut().prefetch(first.database, &Vec::from_iter(words));
+    }
 }
 
 fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Result<Vec<u8>, ErrorReply> {
@@ -111,11 +142,13 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
         CommandId::Spublish => Some(b":0\r\n".to_vec()),
         _ => {
             let closes_transaction = context.node.base.changes_mut().open_transaction();
-            let reply = run_here(context, now, ClientKind::Normal, command, &step);
+            let (mark, outer) = (context.session.output.mark(), context.node.base.begin_nested());
+            run_here(context, now, ClientKind::Normal, command, &step);
+            context.node.base.end_nested(outer);
             if closes_transaction {
                 context.node.base.changes_mut().close_transaction();
             }
-            Some(reply)
+            Some(context.session.output.split_off(mark))
         }
     };
     let (dataset, rng) = context.node.base.dataset_and_rng();
@@ -218,13 +251,4 @@ fn awaited_keys(base: &Base, command: &Command, step: &SlotCommand) -> Vec<(usiz
         places.retain(|place| blocking.waits_for(place.0, &place.1) || remote_waiters.waits_for(place));
     }
     places
-}
-
-/// The queued requests of a pipeline may serve waiting clients only once. Those of other nodes can also wait at another shard.
-fn check_waiting_clients(base: &Base, commands: &[&Command], steps: &[SlotCommand]) -> Outcome {
-    let places = commands.iter().zip(steps).flat_map(|(command, step)| awaited_keys(base, command, step));
-    let is_mixed = places
-        .enumerate()
-        .any(|(index, place)| index > 0 || base.observers().remote_waiters.waits_for(&place));
-    if is_mixed { Err(Refusal::ServeFirst.into()) } else { Ok(()) }
 }

@@ -7,7 +7,7 @@ use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX};
 use crate::context::NodeContext;
 use crate::dataset::{Use, Workspace};
 use crate::node::Node;
-use crate::spanning::{error_reply, find_command};
+use crate::spanning::find_command;
 use shoal_cluster::view::ViewRole;
 use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Properties;
@@ -16,7 +16,6 @@ use shoal_protocol::{Arguments, ErrorReply, Outcome, SlotRanges, errors};
 use shoal_server_core::ClientKind;
 use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, SpanId, Verb, Wanted};
 use shoal_state_machine::{Monotonic, Now};
-use shoal_store::prefetch;
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -31,7 +30,8 @@ const OLD_REPLICA: ErrorReply = ErrorReply::new(
      an older Shoal. Upgrade it, or give the keys the same {tag}",
 );
 
-type Answered = Result<Answer, ErrorReply>;
+/// `None` means that a commit has written its replies.
+type Answered = Result<Option<Answer>, ErrorReply>;
 
 pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outcome {
     context.require_cluster()?;
@@ -64,7 +64,7 @@ pub(super) fn span(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> O
         Err(_) => spans.leave(context.handle.0, id),
     }
     let mark = context.session.output.mark();
-    answered?.write(&mut context.reply());
+    answered?.into_iter().for_each(|answer| answer.write(&mut context.reply()));
     if let Some(forwarding) = context.node.cluster.forwarding.as_mut().filter(|_| is_hold) {
         forwarding.withhold_behind_messages(context.now, context.handle, context.session, mark);
     }
@@ -112,7 +112,7 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         }
         Verb::Extend { silence_ms } => base.dataset_mut().spans.branch(connection, id)?.extend(silence_ms),
         Verb::Hold => base.dataset_mut().spans.hold(now.monotonic, connection, id)?,
-        Verb::Run(steps) => return span_steps::run(context, id, steps).map(Answer::Replies),
+        Verb::Run(steps) => return Ok(Some(Answer::Replies(span_steps::run(context, id, steps)?))),
         Verb::Queue(steps) => span_steps::queue(context, id, steps)?,
         Verb::Cover { age_ms } => {
             let leads_since = context.node.spanning.as_ref().map(|spanning| spanning.leads_since());
@@ -122,21 +122,15 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
             (context.session.last_write.offset, context.session.last_write.aof_position) =
                 base.changes().positions();
         }
-        Verb::Prepare { steps, home } => {
-            check_branch(context, id, false)?;
-            let base = &mut context.node.base;
-            let record = base.dataset_mut().spans.prepare(connection, id, steps, home)?.cloned();
-            let Some(record) = record else { return Ok(Answer::Released) };
-            write_record(base, &record);
-            return Ok(Answer::Prepared);
-        }
+        Verb::Prepare { steps, home } => return prepare(context, id, steps, home).map(Some),
         Verb::Decide { steps, others } => {
             check_branch(context, id, true)?;
             if !others.is_empty() {
                 check_replicas(&context.node.base)?;
             }
             let commit = context.node.base.dataset_mut().spans.decide(connection, id, steps, others)?;
-            return Ok(apply(context, commit));
+            apply(context, commit);
+            return Ok(None);
         }
         Verb::Commit(slot) => return commit(context, id, slot),
         Verb::Abort => {
@@ -148,7 +142,11 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         Verb::Leave => base.dataset_mut().spans.leave(connection, id),
         Verb::Ask(slot) => {
             check_owner(base, context.now, slot)?;
-            return Ok(if base.dataset_mut().spans.ask(id) { Answer::Committed } else { Answer::Aborted });
+            return Ok(Some(if base.dataset_mut().spans.ask(id) {
+                Answer::Committed
+            } else {
+                Answer::Aborted
+            }));
         }
         Verb::Alive
         | Verb::Await
@@ -157,7 +155,7 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
         | Verb::Yield(_)
         | Verb::Coordinate(_) => {}
     }
-    Ok(Answer::Done)
+    Ok(Some(Answer::Done))
 }
 
 /// Lets this node run the scripts of another node's client. The connection waits for the replies.
@@ -240,6 +238,18 @@ fn check_watches(context: &mut NodeContext<'_>, id: SpanId) -> Outcome {
     Ok(())
 }
 
+fn prepare(context: &mut NodeContext<'_>, id: SpanId, steps: usize, home: u16) -> Result<Answer, ErrorReply> {
+    check_branch(context, id, false)?;
+    let base = &mut context.node.base;
+    let is_needed = base.changes().has_consumers();
+    let Some(record) = base.dataset_mut().spans.prepare(context.handle.0, id, steps, home)? else {
+        return Ok(Answer::Released);
+    };
+    let bytes = is_needed.then(|| record.encode());
+    write_encoded(base, bytes);
+    Ok(Answer::Prepared)
+}
+
 fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
     let base = &mut context.node.base;
     // An operator has given the slot away, or has loaded the files of another cluster.
@@ -251,41 +261,46 @@ fn commit(context: &mut NodeContext<'_>, id: SpanId, slot: u16) -> Answered {
         write_record(base, &end);
     }
     if let Some(commit) = base.dataset_mut().spans.commit(id) {
-        return Ok(apply(context, commit));
+        let (mark, is_orphan) =
+            (context.session.output.mark(), commit.work.is_none() && commit.changes.is_queued);
+        apply(context, commit);
+        if let Some(spanning) = context.node.spanning.as_mut().filter(|_| is_orphan) {
+            let reply = context.session.output.split_off(mark);
+            context.session.output.extend(&reply);
+            spanning.kept_replies().add(context.now.monotonic, id, reply);
+        }
+        return Ok(None);
     }
     check_owner(base, context.now, slot)?;
-    Ok(Answer::Done)
+    let Some(reply) = context.node.spanning.as_mut().and_then(|spanning| spanning.kept_replies().find(id))
+    else {
+        return Ok(Some(Answer::Done));
+    };
+    context.session.output.extend(reply);
+    Ok(None)
 }
 
 /// Runs the changes of a branch and writes its record, as one transaction.
-fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) -> Answer {
+fn apply(context: &mut NodeContext<'_>, commit: Commit<Workspace>) {
     // Copies share parts with the keys, so they must end before the keys change.
     let recorded = Now::new(context.now.monotonic, commit.changes.time_us.unwrap_or(context.now.unix_us));
     let now = commit.work.map_or(recorded, |work| work.began);
-    let is_queued = commit.changes.is_queued;
     let closes_transaction = context.node.base.changes_mut().open_transaction();
-    let kind = if is_queued { ClientKind::Normal } else { ClientKind::Import };
-    let steps = &commit.changes.steps;
-    let mut replies = Vec::with_capacity(if is_queued { steps.len() } else { 0 });
-    for (index, step) in steps.iter().enumerate() {
-        if index.is_multiple_of(prefetch::REQUESTS_MAX) {
-            span_steps::prefetch(&mut context.node.base, &steps[index..]);
-        }
-        let is_valid = step.database < context.keys().database_count();
-        let command = find_command(context.node.base.core(), &step.words.request()).filter(|_| is_valid);
-        let reply = command.map(|command| span_steps::run_here(context, now, kind, command, step));
-        replies.extend(is_queued.then(|| reply.unwrap_or_else(|| error_reply(&errors::DB_OUT_OF_RANGE))));
-    }
+    span_steps::apply(context, now, &commit.changes);
     commit.record.iter().for_each(|record| write_record(&mut context.node.base, record));
     if closes_transaction {
         context.node.base.changes_mut().close_transaction();
     }
-    Answer::Replies(replies)
 }
 
 fn write_record(base: &mut Base, record: &Record) {
-    if base.changes().has_consumers() {
-        base.changes_mut().add_own(0, [b"ECHO".as_slice(), &record.encode()]);
+    write_encoded(base, base.changes().has_consumers().then(|| record.encode()));
+}
+
+/// Without a reader of the changes, the record needs no bytes.
+fn write_encoded(base: &mut Base, record: Option<Vec<u8>>) {
+    if let Some(bytes) = record {
+        base.changes_mut().add_own(0, [b"ECHO".as_slice(), &bytes]);
     }
     base.dataset_mut().count_changes(1);
 }

@@ -8,8 +8,7 @@ use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, error_reply};
 use crate::base::Below;
 use crate::cluster::Pipeline;
 use shoal_protocol::{ErrorReply, SlotRanges};
-use shoal_spanning::plans::may_write;
-use shoal_spanning::{Call, Failure, Progress};
+use shoal_spanning::{Failure, Progress};
 use shoal_state_machine::Monotonic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -135,17 +134,13 @@ impl Batches {
 
 impl Batch {
     fn new(below: &Below<'_>, tools: &mut Tools, number: u64, pipelines: Vec<Pipeline>, waits: bool) -> Self {
-        let requests = pipelines.iter().flat_map(Pipeline::requests);
-        let mut slots = Vec::from_iter(requests.clone().map(|request| request.slot));
+        let mut calls = Vec::with_capacity(pipelines.iter().map(|pipeline| pipeline.requests().len()).sum());
+        pipelines.iter().for_each(|pipeline| calls.extend(pipeline.calls()));
+        let mut slots = Vec::from_iter(calls.iter().map(|call| call.slot));
         slots.sort_unstable();
         let mut carrier =
             Carrier::new(below, tools, Owner::Batch(number), &SlotRanges::from_iter(slots), !waits);
-        let calls = requests.map(|request| Call {
-            slot: request.slot,
-            may_write: may_write(request.command),
-            step: request.step.clone(),
-        });
-        carrier.call(below, calls.collect(), true);
+        carrier.call(below, calls, true);
         carrier.attempt.choose_locks(waits);
         carrier.attempt.commit();
         Self {

@@ -1,5 +1,6 @@
 //! Carries the messages of one [`Attempt`] on the links, and watches its participants.
 
+use super::late_replies::Inquiry;
 use super::links::{LinkId, Links, Owner};
 use super::{Tools, myself, owner_of};
 use crate::base::Below;
@@ -28,6 +29,7 @@ pub(super) struct Carrier {
     alive_at: Monotonic,
     /// The further time that large values may take.
     extension_ms: u64,
+    inquiry: Option<Inquiry>,
 }
 
 impl Carrier {
@@ -54,6 +56,7 @@ impl Carrier {
             heard_at: now,
             alive_at: now.plus_ms(ALIVE_MS),
             extension_ms: 0,
+            inquiry: None,
         }
     }
 
@@ -82,7 +85,7 @@ impl Carrier {
 
     /// The time of the next look, unless a reply arrives.
     pub fn wake_at(&self) -> Monotonic {
-        self.alive_at
+        self.inquiry.as_ref().map_or(self.alive_at, Inquiry::wake_at)
     }
 
     pub fn silent_ms(&self, now: Monotonic) -> u64 {
@@ -135,7 +138,7 @@ impl Carrier {
                 );
             }
         }
-        progress
+        if progress == Progress::Failed(Failure::RepliesLost) { self.inquire(below, links) } else { progress }
     }
 
     /// Gives up the connections at the end of the attempt.
@@ -155,6 +158,21 @@ impl Carrier {
         self.leave_branches(below, links);
         self.links.values().for_each(|&link| links.ignore_replies(link));
         std::mem::take(&mut self.links)
+    }
+
+    /// Waits for the replies that a successor can still send. The other participants need not keep anything meanwhile.
+    fn inquire(&mut self, below: &mut Below<'_>, links: &mut Links) -> Progress {
+        if self.inquiry.is_none() {
+            self.leave_branches(below, links);
+        }
+        let ends_at = self.heard_at.plus_ms(failover_ms(below));
+        let inquiry =
+            self.inquiry.get_or_insert_with(|| Inquiry::new(below.now.monotonic, ends_at, &self.attempt));
+        if inquiry.advance(below, links, self.owner, &mut self.attempt) {
+            self.attempt.proceed()
+        } else {
+            Progress::Busy
+        }
     }
 
     fn leave_branches(&self, below: &mut Below<'_>, links: &mut Links) {

@@ -1,31 +1,31 @@
 //! Runs requests across shards until they have their replies. It retries after conflicts, and waits for data if a command blocks.
 //!
 //! ```text
-//!  finding scripts ─▶ due ─▶ running ─┬─▶ publishing ─▶ the reply ─▶ the scripts that have waited
-//!                      ▲              ├─ conflict, or temporary failure ─┐
-//!                      │              └─ no data ─▶ awaiting a change ───┤
-//!                      └─────────────────────────────────────────────────┘
+//!  an errand ─▶ due ─▶ running ─┬─▶ publishing ─▶ the reply ─▶ the scripts that have waited
+//!                ▲              ├─ conflict, or temporary failure ─┐
+//!                │              └─ no data ─▶ awaiting a change ───┤
+//!                └─────────────────────────────────────────────────┘
 //! ```
 //!
 //! A job has one order, or several scripts with common slots. These run one after another under the same locks.
 
 use super::carrier::{Carrier, failover_ms};
-use super::finding::{Finding, missing_scripts};
+use super::errands::{Ending, Errand};
 use super::guesses::{Guesses, Site};
 use super::libraries::{self, Codes};
-use super::links::{LinkId, Owner};
+use super::links::Owner;
 use super::observers::Observers;
 use super::program::{Client, Program};
-use super::replica_wait::ReplicaWait;
 use super::run::{Run, SLOW_SCRIPT, WATCH_BROKEN};
-use super::shipment::{Arrived, Shipment};
-use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, shard_slots, slow_log};
+use super::{
+    REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, record_blocked, shard_slots, slow_log,
+};
 use crate::base::Below;
-use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX};
+use crate::cluster::{Order, Origin, SCRIPTS_MAX};
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_server_core::{Handle, Session};
-use shoal_spanning::{ALIVE_MS, Failure, Message, Peer, Refusal, Verb};
+use shoal_spanning::{Failure, Message, Peer, Refusal, Verb};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::FAILOVER_MS;
 use std::collections::VecDeque;
@@ -39,8 +39,6 @@ const CONFLICTS_MAX: u32 = 5;
 const YIELDS_MAX: u32 = 2;
 /// The maximum size of orders whose messages share their connections. Larger ones would delay the others.
 const SHARING_MAX_BYTES: usize = 1024 * 1024;
-/// The time for the replies to WATCH, SCRIPT SHOW and YIELD.
-const QUESTION_MS: u64 = 2000;
 /// The time after which a blocking command looks again, if time alone can let it succeed.
 const TIMED_WAIT_MS: u64 = 1000;
 /// The time after which KEYS and DBSIZE do without their one moment, because slots keep moving.
@@ -52,15 +50,7 @@ const NO_LIBRARIES: &[u8] = b"CLUSTERDOWN No primary has sent its functions. Not
 enum State {
     /// The node that should coordinate the script, unless it is this one.
     New(Option<Peer>),
-    /// The job waits for one reply on each of these connections.
-    Watching(Vec<LinkId>),
-    Replicating(ReplicaWait),
-    Shipped(Shipment),
-    Finding(Finding),
-    /// A primary sends its libraries.
-    Fetching(LinkId),
-    /// A blocked client goes first.
-    Yielding(LinkId),
+    Away(Errand),
     Due,
     Running(Box<Run>),
     /// The committed attempt keeps its locks until the other nodes have its messages. Then the orders get these replies.
@@ -155,34 +145,12 @@ impl Job {
             let now = node.below().now.monotonic;
             let is_late = std::mem::take(&mut is_prompted) || self.wake_at <= now;
             let (state, continues) = match std::mem::replace(&mut self.state, State::Ended) {
-                State::New(site) => (self.begin(node, tools, site), true),
-                State::Watching(open) => (self.watch(node, tools, open, is_late), false),
-                State::Replicating(wait) => (self.await_replicas(node, tools, wait), false),
-                State::Shipped(shipment) => self.await_shipment(node, tools, shipment),
-                State::Finding(mut finding) => {
-                    let has_ended =
-                        finding.advance(&mut node.below(), &mut tools.links, self.owner(), is_late);
-                    (if has_ended { self.due_at(now) } else { State::Finding(finding) }, has_ended)
+                State::New(site) => {
+                    let errand = Errand::first(node, tools, self.owner(), &self.orders, site);
+                    (errand.map_or(State::Due, State::Away), true)
                 }
-                State::Yielding(link)
-                    if is_late || !matches!(tools.links.receive(link, self.owner()), Ok(None)) =>
-                {
-                    tools.links.release(now, link);
-                    (self.due_at(now), true)
-                }
-                State::Due
-                    if is_late
-                        && self.lessons.libraries.is_none()
-                        && libraries::are_needed(&node.below(), &self.orders) =>
-                {
-                    self.wake_at = now.plus_ms(QUESTION_MS);
-                    match libraries::ask(&mut node.below(), &mut tools.links, self.owner()) {
-                        Some(link) => (State::Fetching(link), false),
-                        None => (self.retry(node, now, NO_LIBRARIES), false),
-                    }
-                }
-                State::Fetching(link) => self.fetch(node, tools, link, is_late),
-                State::Due if is_late => (self.begin_attempt(node, tools), true),
+                State::Away(errand) => self.await_errand(node, tools, errand),
+                State::Due if is_late => self.begin_next(node, tools),
                 State::Running(run) => self.run(node, tools, run),
                 State::Publishing(run, replies) if is_late => (self.reply(node, tools, *run, &replies), true),
                 State::Awaiting => self.await_change(node, tools, is_late),
@@ -211,31 +179,6 @@ impl Job {
         State::Due
     }
 
-    fn begin(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, site: Option<Peer>) -> State {
-        let owner = self.owner();
-        let order = &self.orders[0];
-        if order.session(&node.below()).is_none() {
-            return State::Due;
-        }
-        if order.kind == OrderKind::Replicas {
-            return State::Replicating(ReplicaWait::begin(node, tools, owner, order));
-        }
-        let below = &mut node.below();
-        let missing = missing_scripts(below, &self.orders);
-        let state = if order.kind == OrderKind::Watch {
-            let keys = order.requests.iter().flat_map(|(_, words)| words.iter().skip(1));
-            State::Watching(tools.watches.add(below, &mut tools.links, owner, order.client, keys))
-        } else if !missing.is_empty() {
-            State::Finding(Finding::begin(below, &mut tools.links, owner, &missing))
-        } else {
-            return site
-                .and_then(|site| Shipment::send(below, tools, owner, &self.orders, site))
-                .map_or(State::Due, State::Shipped);
-        };
-        self.wake_at = below.now.monotonic.plus_ms(QUESTION_MS);
-        state
-    }
-
     fn take_followers(&mut self, now: Monotonic) -> State {
         self.orders = self.followers.drain(..self.followers.len().min(SCRIPTS_MAX)).collect();
         // The followers have waited for the same failed node.
@@ -244,84 +187,41 @@ impl Job {
         self.due_at(now)
     }
 
-    fn watch(
+    fn await_errand(
         &mut self,
         node: &mut dyn Surroundings,
         tools: &mut Tools,
-        mut open: Vec<LinkId>,
-        is_late: bool,
-    ) -> State {
-        let mut is_broken = false;
-        open.retain(|&link| {
-            let received = tools.links.receive(link, self.owner()).transpose();
-            is_broken |=
-                received.as_ref().is_some_and(|reply| !reply.as_ref().is_ok_and(|reply| reply == b"+OK\r\n"));
-            received.is_none()
-        });
-        let order = &self.orders[0];
-        if let Some(watch) = tools.watches.of(order.client).filter(|_| order.session(&node.below()).is_some())
-        {
-            watch.is_broken |= is_broken || is_late && !open.is_empty();
-        }
-        if open.is_empty() || is_late { self.end(node, b"+OK\r\n") } else { State::Watching(open) }
-    }
-
-    fn await_replicas(
-        &mut self,
-        node: &mut dyn Surroundings,
-        tools: &mut Tools,
-        mut wait: ReplicaWait,
-    ) -> State {
-        let now = node.below().now.monotonic;
-        if now.ms_since(self.began_at) >= ALIVE_MS && wait.has_reached_all() && self.wake_at <= now {
-            record_blocked(node, &self.orders[0]);
-        }
-        self.wake_at = now.plus_ms(ALIVE_MS);
-        let reply = wait.advance(node, &mut tools.links, self.owner(), &self.orders[0]);
-        reply.map_or(State::Replicating(wait), |reply| self.end(node, &reply))
-    }
-
-    fn await_shipment(
-        &mut self,
-        node: &mut dyn Surroundings,
-        tools: &mut Tools,
-        shipment: Shipment,
+        mut errand: Errand,
     ) -> (State, bool) {
-        let below = &mut node.below();
+        let now = node.below().now.monotonic;
+        match errand.advance(node, tools, &self.orders) {
+            None => {
+                self.wake_at = errand.wake_at();
+                (State::Away(errand), false)
+            }
+            Some(Ending::Answered(replies)) => {
+                self.orders.iter().zip(replies).for_each(|(order, reply)| answer(node, order, &reply, &[]));
+                (State::Ended, false)
+            }
+            Some(Ending::Libraries(None)) => (self.retry(node, now, NO_LIBRARIES), false),
+            Some(Ending::Libraries(libraries)) => {
+                self.lessons.libraries = libraries;
+                (self.due_at(now), true)
+            }
+            Some(Ending::Ready) => (self.due_at(now), true),
+        }
+    }
+
+    /// Begins the attempt, or fetches the libraries that it needs.
+    fn begin_next(&mut self, node: &mut dyn Surroundings, tools: &mut Tools) -> (State, bool) {
+        let mut below = node.below();
+        if self.lessons.libraries.is_some() || !libraries::are_needed(&below, &self.orders) {
+            return (self.begin_attempt(node, tools), true);
+        }
         let now = below.now.monotonic;
-        self.wake_at = now.plus_ms(ALIVE_MS);
-        let is_abandoned = self.orders[0].session(below).is_none();
-        let replies = match shipment.advance(below, &mut tools.links, self.owner(), is_abandoned) {
-            None => return (State::Shipped(shipment), false),
-            Some(Arrived::Refusal) => return (self.due_at(now), true),
-            Some(Arrived::Replies(replies)) if replies.len() == self.orders.len() => replies,
-            Some(_) => vec![error_reply(&UNKNOWN); self.orders.len()],
-        };
-        if let Some((forwarding, below)) = node.forwarding() {
-            forwarding.record_writes(&below, &self.orders[0], None);
-        }
-        self.orders.iter().zip(replies).for_each(|(order, reply)| answer(node, order, &reply, &[]));
-        (State::Ended, false)
-    }
-
-    fn fetch(
-        &mut self,
-        node: &mut dyn Surroundings,
-        tools: &mut Tools,
-        link: LinkId,
-        is_late: bool,
-    ) -> (State, bool) {
-        let now = node.below().now.monotonic;
-        let received = tools.links.receive(link, self.owner());
-        if matches!(received, Ok(None)) && !is_late {
-            return (State::Fetching(link), false);
-        }
-        tools.links.release(now, link);
-        self.lessons.libraries = received.ok().flatten().and_then(|reply| libraries::parse(&reply));
-        if self.lessons.libraries.is_some() {
-            (self.due_at(now), true)
-        } else {
-            (self.retry(node, now, NO_LIBRARIES), false)
+        match Errand::fetch_libraries(&mut below, tools, self.owner()) {
+            Some(errand) => (State::Away(errand), true),
+            None => (self.retry(node, now, NO_LIBRARIES), false),
         }
     }
 
@@ -426,7 +326,7 @@ impl Job {
                 self.fail(node, tools, &run, failure)
             }
         };
-        let continues = matches!(state, State::Due);
+        let continues = matches!(state, State::Due | State::Away(_));
         (state, continues)
     }
 
@@ -538,10 +438,8 @@ impl Job {
                 lessons.yields += 1;
                 let slots = run.carrier.attempt.participants().find(|(other, _)| *other == peer);
                 let verb = Verb::Yield(slots.map(|(_, slots)| slots.clone()).unwrap_or_default());
-                let link = tools.links.take(below, peer);
-                tools.links.send(below, link, owner, &Message { id: run.carrier.attempt.id(), verb });
-                self.wake_at = now.plus_ms(QUESTION_MS);
-                State::Yielding(link)
+                let message = Message { id: run.carrier.attempt.id(), verb };
+                State::Away(Errand::give_way(below, tools, owner, peer, &message))
             }
             Failure::Temporary(text) => {
                 // Its turn would keep elements from the other clients.
@@ -600,12 +498,6 @@ impl Job {
         self.orders.iter().for_each(|order| answer(node, order, reply, &[]));
         State::Ended
     }
-}
-
-fn record_blocked(node: &mut dyn Surroundings, order: &Order) {
-    node.forwarding()
-        .into_iter()
-        .for_each(|(forwarding, mut below)| forwarding.record_blocked(&mut below, order));
 }
 
 /// The limits of time and size are for each script, and waiting clients are served between two scripts.

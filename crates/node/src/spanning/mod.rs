@@ -10,9 +10,11 @@
 
 mod batches;
 mod carrier;
+mod errands;
 mod finding;
 mod guesses;
 mod job;
+mod late_replies;
 mod libraries;
 mod links;
 mod observers;
@@ -33,6 +35,7 @@ use crate::host::Action;
 use crate::scripts::killed_error;
 use batches::Batches;
 use job::Job;
+use late_replies::KeptReplies;
 use links::{Links, Owner};
 use own_links::OwnLinks;
 use prefixes::Prefixes;
@@ -87,6 +90,7 @@ pub(crate) struct Spanning {
     prompted: BTreeSet<u64>,
     batches: Batches,
     recoveries: Recoveries,
+    kept_replies: KeptReplies,
     tools: Tools,
     probed_at: Monotonic,
     /// The version of the view at the last look at the waiting jobs.
@@ -120,6 +124,7 @@ impl Spanning {
             prompted: BTreeSet::new(),
             batches: Batches::default(),
             recoveries: Recoveries::default(),
+            kept_replies: KeptReplies::default(),
             tools,
             probed_at: now,
             followed_view: 0,
@@ -140,6 +145,10 @@ impl Spanning {
     /// The start of this process, or the last time at which it was a replica.
     pub fn leads_since(&self) -> Monotonic {
         self.leads_since
+    }
+
+    pub fn kept_replies(&mut self) -> &mut KeptReplies {
+        &mut self.kept_replies
     }
 
     /// Takes the scripts of another node.
@@ -189,6 +198,7 @@ impl Spanning {
         if below.is_replica() {
             self.leads_since = now;
         }
+        self.kept_replies.tick(now, below.is_replica());
         self.recoveries.tick(below, &mut self.tools.links);
         self.tools.links.tick(below);
         self.tools.interpreters.tick();
@@ -353,6 +363,13 @@ fn shard_slots(view: Option<&ClusterView>) -> Vec<u16> {
         view.iter().flat_map(|view| &view.nodes).filter_map(|node| node.slots.iter().last()).collect();
     slots.sort_unstable();
     slots
+}
+
+/// Records that an order has found no data, or too few replicas.
+fn record_blocked(node: &mut dyn Surroundings, order: &Order) {
+    if let Some((forwarding, mut below)) = node.forwarding() {
+        forwarding.record_blocked(&mut below, order);
+    }
 }
 
 /// Gives an order its reply. `read_keys` are those that a client with a cache has read.

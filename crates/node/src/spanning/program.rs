@@ -6,7 +6,7 @@
 use super::guesses::{Guesses, Site};
 use super::libraries::Codes;
 use super::script::{Interpreters, Script, Turned};
-use super::{Surroundings, error_reply, find_command, owner_of, shard_slots};
+use super::{Surroundings, error_reply, find_command, owner_of, replica_wait, shard_slots};
 use crate::base::{Base, Below};
 use crate::cluster::{Order, OrderKind, all_keep_order, selected_by};
 use crate::dataset::{Conditions, run_privately};
@@ -21,6 +21,9 @@ use shoal_spanning::{Call, SlotCommand, Words};
 use shoal_state_machine::Now;
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
+
+/// From this size on, a value costs more to move than a further round trip. Tests lower it with `reply-slice-size`.
+const LARGE_OPERAND_BYTES: u64 = 16 * 1024;
 
 /// The next need of a program.
 pub(super) enum Want {
@@ -113,6 +116,8 @@ impl Program {
                 slots.add(&plan.slots());
                 results.keys.extend(plan.keys().filter(|_| order.is_tracking).map(<[u8]>::to_vec));
                 Item::Data(Box::new(plan.after_wait(order.has_waited)))
+            } else if matches!(command.id, CommandId::Wait | CommandId::Waitaof) {
+                Item::Done(replica_wait::in_transaction(command, &request))
             } else {
                 Item::Here(command, step)
             });
@@ -316,7 +321,8 @@ impl Program {
 
 pub(super) fn next_of(below: &mut Below<'_>, client: &Client, plan: &mut Plan) -> Next {
     let view = below.view().cloned();
-    let large_bytes = all_keep_order(below).then(|| below.config().reply_slice_size_bytes);
+    let large_bytes =
+        all_keep_order(below).then(|| below.config().reply_slice_size_bytes.min(LARGE_OPERAND_BYTES));
     let mut scratch = EmptyKeys { now: client.now, base: below.base, session: &client.session, keys: None };
     plan.next(&mut plans::Surroundings {
         shards: &|| shard_slots(view.as_deref()),

@@ -2,14 +2,14 @@
 //! lowest numbers are the reply.
 
 use super::links::{LinkId, Links, Owner};
-use super::{Surroundings, Tools, owner_of};
+use super::{Surroundings, Tools, error_reply, owner_of};
 use crate::base::Below;
 use crate::cluster::Order;
-use shoal_protocol::CommandId;
 use shoal_protocol::encoded::{array_reply, integer, integer_reply};
 use shoal_protocol::join::{Join, JoinKind, PartErrors};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::scanner::elements;
+use shoal_protocol::{Command, CommandId, Request, errors};
 use shoal_spanning::{Message, Peer, Verb};
 use shoal_state_machine::Monotonic;
 
@@ -96,10 +96,8 @@ impl ReplicaWait {
             );
             join.add_all(&Vec::from_iter(self.shards.iter().map(|shard| shard.replies[1].clone())))
                 .into_reply()
-        } else if is_aof {
-            array_reply(&[integer_reply(0), integer_reply(0)])
         } else {
-            integer_reply(0)
+            no_replicas(command)
         };
         let replicas = elements(&reply).and_then(|numbers| numbers.last().copied()).unwrap_or(&reply);
         let is_met = integer(replicas)
@@ -128,5 +126,19 @@ impl Shard {
             .and_then(|view| view.node_by_name(&self.peer.0))
             .is_none_or(|node| node.slots.is_empty());
         !is_replaced && self.replies.first().is_none_or(|reply| reply == b"+OK\r\n")
+    }
+}
+
+/// The reply inside of a transaction, which cannot wait. No replica has its writes yet.
+pub(super) fn in_transaction(command: &Command, request: &Request<'_>) -> Vec<u8> {
+    let numbers: Option<Vec<i64>> = request.iter().skip(1).map(parse_i64).collect();
+    numbers.map_or_else(|| error_reply(&errors::NOT_AN_INTEGER), |_| no_replicas(command))
+}
+
+fn no_replicas(command: &Command) -> Vec<u8> {
+    if command.id == CommandId::Waitaof {
+        array_reply(&[integer_reply(0), integer_reply(0)])
+    } else {
+        integer_reply(0)
     }
 }

@@ -115,9 +115,10 @@ impl Run {
         orders: &[Order],
     ) -> Option<Result<(), Failure>> {
         self.receive(&mut node.below(), tools);
-        self.wake_at = self.carrier.wake_at();
         loop {
-            match (self.carrier.proceed(&mut node.below(), &mut tools.links), &self.stage) {
+            let progress = self.carrier.proceed(&mut node.below(), &mut tools.links);
+            self.wake_at = self.carrier.wake_at();
+            match (progress, &self.stage) {
                 (Progress::Committed, _) => return Some(Ok(())),
                 (Progress::Failed(failure), _) => return Some(Err(failure)),
                 (Progress::Ready, Stage::Locking) => self.begin_programs(node, tools, orders, true),

@@ -5,9 +5,8 @@
 //! ```
 
 use super::gathered::{self, Place, measure, named_places, questions, store};
-use super::{Plan, PlanRun, Planned, Stop, check, integer};
+use super::{Plan, PlanRun, Planned, Stop, check, integer, narrowing};
 use crate::attempt::{Call, Peer};
-use crate::message::{SlotCommand, StepKind};
 use shoal_protocol::command::{Flags, KeyFlags};
 use shoal_protocol::keys;
 use shoal_protocol::slot::key_slot;
@@ -26,29 +25,26 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     }
     let operands = places_with(plan, |flags| !flags.contains(KeyFlags::OW));
     let mut shares: BTreeMap<Option<Peer>, (u64, u16)> = BTreeMap::new();
-    for (place, bytes) in sizes.filter(|(place, _)| operands.contains(place)) {
+    let operands = Vec::from_iter(sizes.filter(|(place, _)| operands.contains(place)));
+    for &(place, bytes) in &operands {
         shares.entry(owner(place)).or_insert((0, key_slot(&place.1))).0 += bytes;
         plan_run.moved_bytes += bytes;
     }
     let Some((site, (_, slot))) = shares.into_iter().max_by_key(|(_, share)| *share) else {
         return gathered::run(plan_run);
     };
-    let guests: Vec<&Place> = operands.iter().filter(|place| owner(place) != site).collect();
-    let mut fetched: &[Vec<u8>] = &[];
-    if !guests.is_empty() {
-        fetched = plan_run.ask(|| guests.iter().flat_map(|place| questions(plan, place)).collect())?;
-        check(fetched)?;
-    }
+    let guests =
+        Vec::from_iter(operands.iter().map(|(place, _)| *place).filter(|place| owner(place) != site));
+    let fetched =
+        if guests.is_empty() { Vec::new() } else { narrowing::fetch(plan_run, &guests, &operands)? };
     let writes = plan.command.flags.contains(Flags::WRITE);
     let results = places_with(plan, |flags| writes && !flags.contains(KeyFlags::RO));
     let replies = plan_run.ask(|| {
-        let arrivals = guests.iter().zip(fetched.as_chunks().0);
+        let arrivals = guests.iter().zip(&fetched);
         let arrivals = arrivals.map(|(place, [dump, expiry])| store(plan, place, dump, expiry).step);
         let departures = results.iter().flat_map(|place| questions(plan, place)).map(|call| call.step);
         let steps = arrivals.chain([plan.step.clone()]).chain(departures);
-        let call =
-            |step| Call { slot, may_write: false, step: SlotCommand { kind: StepKind::Scratch, ..step } };
-        steps.map(call).collect()
+        steps.map(|step| narrowing::on_scratch(slot, step)).collect()
     })?;
     check(replies)?;
     let Some((reply, values)) = replies.get(guests.len()..).and_then(<[_]>::split_first) else {

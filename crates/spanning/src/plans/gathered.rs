@@ -1,7 +1,7 @@
 //! Commands that need the whole values of small keys, or keys that they do not name. The coordinator fetches them, runs the usual handler on its
 //! [`super::Scratch`], and stores the keys that have changed.
 
-use super::{Plan, PlanRun, Planned, Scratch, Stop, check, integer};
+use super::{Plan, PlanRun, Planned, Scratch, Stop, check, integer, narrowing};
 use crate::attempt::Call;
 use crate::message::SlotCommand;
 use crate::words::parse;
@@ -16,10 +16,20 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
     let mut wanted = BTreeSet::from_iter(named_places(plan));
     let mut known = BTreeSet::new();
+    let is_sort = matches!(plan.command.id, CommandId::Sort | CommandId::SortRo);
+    let page = if is_sort { narrowing::page(plan_run)? } else { None };
     plan_run.surroundings.scratch.clear();
+    if let Some([filling, _]) = &page {
+        check([&plan_run.surroundings.scratch.run(filling).reply])?;
+        known.extend(wanted.take(&(plan.step.database, plan.word(1).to_vec())));
+    }
+    let step = page.as_ref().map_or(&plan.step, |[_, sort]| sort);
     // Only the patterns of SORT lead to a second round. Each round adds keys, and the patterns name a limited number.
     loop {
-        let fetched = plan_run.ask(|| wanted.iter().flat_map(|place| questions(plan, place)).collect())?;
+        let mut fetched: &[Vec<u8>] = &[];
+        if !wanted.is_empty() {
+            fetched = plan_run.ask(|| wanted.iter().flat_map(|place| questions(plan, place)).collect())?;
+        }
         let scratch = &mut *plan_run.surroundings.scratch;
         for (place, [dump, expiry]) in wanted.iter().zip(fetched.as_chunks().0) {
             check([dump, expiry])?;
@@ -27,7 +37,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
         }
         known.append(&mut wanted);
         let source = snapshot_of_source(plan, scratch);
-        let result = scratch.run(&plan.step);
+        let result = scratch.run(step);
         wanted = result.missed.into_iter().map(|key| (plan.step.database, key)).collect();
         wanted.retain(|place| !known.contains(place));
         if wanted.is_empty() {

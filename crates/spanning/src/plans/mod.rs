@@ -6,6 +6,7 @@
 mod computed;
 mod gathered;
 mod moves;
+mod narrowing;
 mod split;
 mod streams;
 mod transfers;

@@ -3,7 +3,7 @@
 use super::gathered::{self, measure, named_places, questions, store};
 use super::{PlanRun, Planned, Stop, check, integer};
 use crate::attempt::Call;
-use crate::message::SlotCommand;
+use crate::message::{PartOf, SlotCommand};
 use shoal_protocol::CommandId;
 use shoal_protocol::encoded::{integer_reply, is_null};
 
@@ -38,5 +38,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     }
     let mut calls = vec![store(plan, &target, dump, expiry)];
     calls.extend((id != CommandId::Copy).then(|| plan.write(&[b"UNLINK", &source.1])));
+    let part_of = if id == CommandId::Copy { PartOf::Copy } else { PartOf::Rename };
+    calls.iter_mut().for_each(|call| call.step.part_of = part_of);
     Err(Stop::Write(calls, if id == CommandId::Rename { b"+OK\r\n".to_vec() } else { integer_reply(1) }))
 }

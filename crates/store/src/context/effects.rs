@@ -101,6 +101,8 @@ pub struct Effects {
     pub changed_databases: Vec<usize>,
     /// Events, collected if `track_events` is set.
     pub events: Vec<KeyEvent>,
+    /// The events that get another name before they are published, each with that name.
+    pub event_names: &'static [(&'static str, &'static str)],
     /// A client watches keys.
     pub track_changed_keys: bool,
     /// Keyspace events have a receiver.

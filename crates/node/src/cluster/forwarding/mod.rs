@@ -18,6 +18,7 @@ mod pipelines;
 mod pubsub;
 mod questions;
 mod requests;
+mod sequence;
 mod spans;
 mod surveys;
 #[cfg(test)]

@@ -4,18 +4,23 @@
 //! coordinator then commits them together, which costs far fewer round trips. If that fails, nothing was applied, and they go
 //! to one shard after another.
 
-use shoal_protocol::Command;
 use shoal_protocol::command::Flags;
+use shoal_protocol::request::{ListedRequest, RequestList};
+use shoal_protocol::{Command, Request};
 use shoal_server_core::{ClientCore, Handle};
-use shoal_spanning::SlotCommand;
+use shoal_spanning::plans::may_write;
+use shoal_spanning::{Call, SlotCommand, StepKind, Words};
 use shoal_state_machine::Now;
 use shoal_upstream::{Expected, RelayContext, Upstream};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// The number of waits after which the requests of a client are collected.
 const WAITS_MAX: u8 = 2;
 /// Up to this number of changes of the shard, one round trip for each is cheaper than a commit.
 const CHANGES_MAX: usize = 2;
+/// A new pipeline has room for this number of short requests.
+const USUAL_REQUESTS: usize = 16;
 /// The limits of one pipeline. Further requests begin the next one.
 const REQUESTS_MAX: usize = 1024;
 const PIPELINE_MAX_BYTES: usize = 1024 * 1024;
@@ -26,7 +31,8 @@ pub(super) const REQUEST_MAX_BYTES: usize = 32 * 1024;
 #[derive(Debug)]
 pub(crate) struct Pipeline {
     client: Handle,
-    requests: VecDeque<KeptRequest>,
+    requests: VecDeque<(KeptRequest, ListedRequest)>,
+    words: Arc<RequestList>,
     size_bytes: usize,
     may_commit: bool,
 }
@@ -36,7 +42,8 @@ pub(crate) struct KeptRequest {
     pub expected: Expected,
     pub slot: u16,
     pub command: &'static Command,
-    pub step: SlotCommand,
+    pub database: usize,
+    pub is_resp3: bool,
 }
 
 /// The limit of open requests bounds the pipelines of each client.
@@ -49,7 +56,19 @@ pub(super) struct Pipelines {
 
 impl Pipeline {
     pub fn requests(&self) -> impl ExactSizeIterator<Item = &KeptRequest> + Clone {
-        self.requests.iter()
+        self.requests.iter().map(|(request, _)| request)
+    }
+
+    /// The requests, as their commit needs them.
+    pub fn calls(&self) -> impl Iterator<Item = Call> {
+        self.requests.iter().map(|&(KeptRequest { slot, command, database, is_resp3, .. }, listed)| {
+            let usual = SlotCommand::of(database, Words::listed(&self.words, listed));
+            Call {
+                slot,
+                may_write: may_write(command),
+                step: SlotCommand { is_resp3, kind: StepKind::Pipelined, ..usual },
+            }
+        })
     }
 
     pub fn size_bytes(&self) -> usize {
@@ -59,8 +78,7 @@ impl Pipeline {
     /// The numbers of requests that can leave together: those for one server, or reads.
     fn segments(&self, upstream: &mut Upstream) -> impl Iterator<Item = usize> {
         let mut rest = self
-            .requests
-            .iter()
+            .requests()
             .map(|request| (upstream.primary_at(request.slot.into()), request.may_write()))
             .peekable();
         std::iter::from_fn(move || {
@@ -76,7 +94,7 @@ impl Pipeline {
     }
 
     fn is_due(&self, core: &ClientCore, upstream: &Upstream) -> bool {
-        self.requests.front().is_none_or(|first| upstream.clients().is_next(core, &first.expected))
+        self.requests.front().is_none_or(|(first, _)| upstream.clients().is_next(core, &first.expected))
     }
 }
 
@@ -99,7 +117,7 @@ impl Pipelines {
         *waits = WAITS_MAX.min(*waits + 1);
     }
 
-    pub fn add(&mut self, client: Handle, request: KeptRequest) {
+    pub fn add(&mut self, client: Handle, kept: KeptRequest, request: Request<'_>) {
         let has_room = |last: &Pipeline| {
             last.client == client
                 && last.may_commit
@@ -109,14 +127,18 @@ impl Pipelines {
         if !self.waiting.last().is_some_and(has_room) {
             self.waiting.push(Pipeline {
                 client,
-                requests: VecDeque::with_capacity(16),
+                requests: VecDeque::with_capacity(USUAL_REQUESTS),
+                words: Arc::new(RequestList::with_capacity(
+                    3 * USUAL_REQUESTS,
+                    USUAL_REQUESTS * request.received_bytes().min(256),
+                )),
                 size_bytes: 0,
                 may_commit: true,
             });
         }
         if let Some(last) = self.waiting.last_mut() {
-            last.size_bytes += request.step.size_bytes();
-            last.requests.push_back(request);
+            last.size_bytes += request.received_bytes();
+            last.requests.push_back((kept, Arc::make_mut(&mut last.words).push(request)));
         }
     }
 
@@ -139,7 +161,8 @@ impl Pipelines {
         let due = self.waiting.extract_if(.., |pipeline| pipeline.is_due(context.core, context.upstream));
         let mut committed = Vec::new();
         for mut pipeline in due.collect::<Vec<_>>() {
-            if pipeline.requests.front().is_none_or(|first| !first.expected.has_recipient(context.core)) {
+            if pipeline.requests.front().is_none_or(|(first, _)| !first.expected.has_recipient(context.core))
+            {
                 continue;
             }
             if pipeline.may_commit {
@@ -151,8 +174,8 @@ impl Pipelines {
                 self.stop_collecting(pipeline.client);
             }
             let count = pipeline.segments(context.upstream).next().unwrap_or(0);
-            for KeptRequest { expected, slot, step, .. } in pipeline.requests.drain(..count) {
-                context.send_kept(now, expected, slot.into(), &step.words.request());
+            for (KeptRequest { expected, slot, .. }, listed) in pipeline.requests.drain(..count) {
+                context.send_kept(now, expected, slot.into(), &pipeline.words.get(listed));
             }
             self.waiting.extend((!pipeline.requests.is_empty()).then_some(pipeline));
         }

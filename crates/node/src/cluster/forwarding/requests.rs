@@ -1,9 +1,9 @@
 //! The way of a request on the forwarding port: its checks, and the choice between this node and the relay.
 
 use super::Forwarding;
-use super::pipelines::{KeptRequest, REQUEST_MAX_BYTES};
 use super::pubsub::is_pubsub;
-use super::spans::{all_keep_order, can_return, has_older_nodes};
+use super::sequence::can_return;
+use super::spans::{all_keep_order, has_older_nodes};
 use crate::base::{Base, Below};
 use crate::change_log::encoded;
 use crate::cluster::RequestKeys;
@@ -14,7 +14,6 @@ use shoal_protocol::command::{COMMANDS, Flags, Properties};
 use shoal_protocol::value::encode_request;
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, OwnedRequest, Request, SlotCursor};
 use shoal_server_core::{ClientCore, Close, Handle, RequestStatus, Session, check_subscriber};
-use shoal_spanning::{SlotCommand, StepKind};
 use shoal_state_machine::Now;
 use shoal_upstream::{Call, PauseCause, Route, Routes};
 
@@ -193,7 +192,8 @@ impl Forwarding {
         let is_read = command.flags.contains(Flags::READONLY);
         let call =
             Call { now, client, command: Some(command), is_read, route, request, restriction: &restriction };
-        if command.has(Properties::SCRIPT) && self.add_to_scripts(below.core(), &call, command) {
+        if self.joins_scripts(below.core(), &call, command) {
+            self.add_to_scripts(below.core(), &call, command);
             below.stats_mut().forwarded_requests += 1;
             return Place::Elsewhere(RequestStatus::Done);
         }
@@ -258,80 +258,6 @@ impl Forwarding {
             self.follow_script_command(below, command, &request);
         }
         Place::Elsewhere(status)
-    }
-
-    /// The reason why a request must wait for the effects of earlier ones at other nodes.
-    fn cause_to_wait(
-        &self,
-        base: &Base,
-        arrival: Arrival<'_>,
-        call: &Call<'_>,
-        is_own: bool,
-    ) -> Option<PauseCause> {
-        let leaves = !is_own
-            && !matches!(call.route, Route::Here | Route::Any)
-            && !base.config().cluster_forwarding_split;
-        let has_withheld = base.session(call.client).is_some_and(|session| session.output.has_withheld());
-        if leaves && (arrival.has_unconfirmed_write || has_withheld) {
-            return Some(PauseCause::Client);
-        }
-        // Such a script can publish, and an earlier message may be on its way.
-        let may_publish = || call.command.is_some_and(|command| can_return(base, command, &call.request));
-        (self.owes_replies(call.client) && may_publish()).then_some(PauseCause::Replies)
-    }
-
-    /// Collects a request for a commit, or lets it wait, if it could overtake an earlier one. `slot` is that of all its keys.
-    #[inline]
-    fn keep_order(
-        &mut self,
-        below: &mut Below<'_>,
-        call: &Call<'_>,
-        slot: Option<u16>,
-        is_own: bool,
-    ) -> Option<RequestStatus> {
-        let Call { client, is_read, .. } = *call;
-        let could_overtake = self.upstream.could_overtake(client, slot.map(usize::from), !is_read);
-        let begins_pipeline = || !is_read && !is_own && self.pipelines.collects(client);
-        if could_overtake || begins_pipeline() {
-            self.collect_or_wait(below, call, slot, could_overtake)
-        } else {
-            None
-        }
-    }
-
-    fn collect_or_wait(
-        &mut self,
-        below: &mut Below<'_>,
-        call: &Call<'_>,
-        slot: Option<u16>,
-        could_overtake: bool,
-    ) -> Option<RequestStatus> {
-        let Call { now, client, request, .. } = *call;
-        if below.config().cluster_forwarding_split && !self.upstream.clients().has_kept(client) {
-            return None;
-        }
-        let is_for_data = |command: &&Command| shoal_store::commands::handler(command.id).is_some();
-        let is_suitable =
-            request.received_bytes() <= REQUEST_MAX_BYTES && !self.upstream.clients().is_tracking(client);
-        match (call.command.filter(is_for_data), slot, below.session(client)) {
-            (Some(command), Some(slot), Some(session)) if is_suitable && self.pipelines.collects(client) => {
-                let step = SlotCommand {
-                    is_resp3: session.is_resp3,
-                    kind: StepKind::Pipelined,
-                    ..SlotCommand::of(session.database, request)
-                };
-                let expected = self.upstream.keep(below.core(), now, client, command, slot.into());
-                self.pipelines.add(client, KeptRequest { expected, slot, command, step });
-                Some(RequestStatus::Done)
-            }
-            _ if could_overtake => {
-                if !has_older_nodes(below) {
-                    self.pipelines.record_wait(client);
-                }
-                Some(self.context(below.core_mut()).pause(client, PauseCause::Replies))
-            }
-            _ => None,
-        }
     }
 
     /// The relay sends SCRIPT LOAD and SCRIPT FLUSH only to the owners of slots. But other nodes keep the scripts that they have

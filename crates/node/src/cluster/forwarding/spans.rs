@@ -3,11 +3,10 @@
 //! Each has its place in the replies of its client. It begins after all earlier requests, and later ones wait for it. Only
 //! further scripts on the same keys can join it.
 
-use super::pipelines::REQUEST_MAX_BYTES;
+use super::sequence::can_return;
 use super::{Forwarding, Pipeline, looks};
 use crate::base::{Base, Below};
 use crate::cluster::has_one_key;
-use crate::dataset::{ScriptFlags, names_all_keys, parse_digest};
 use shoal_protocol::command::Properties;
 use shoal_protocol::join::Targets;
 use shoal_protocol::request::Limits;
@@ -321,37 +320,23 @@ impl Forwarding {
         Some(RequestStatus::Done)
     }
 
-    /// Lets a script follow the waiting ones of its client, if they have a common slot. Returns false otherwise.
-    pub(super) fn add_to_scripts(
-        &mut self,
-        core: &ClientCore,
-        call: &Call<'_>,
-        command: &'static Command,
-    ) -> bool {
+    /// The slots that the first waiting script of a client declares, if a further one can join it.
+    pub(super) fn slots_of_last_scripts(&self, core: &ClientCore, client: Handle) -> Option<SlotRanges> {
+        let orders = self.spans.waiting.last().filter(|orders| orders.len() < SCRIPTS_MAX)?;
+        let first = &orders[0];
+        (first.client == client && first.client_id == client_id(core, client))
+            .then(|| first.slots_of_script())?
+    }
+
+    /// Lets a script run with those of [`Forwarding::slots_of_last_scripts`].
+    pub(super) fn add_to_scripts(&mut self, core: &ClientCore, call: &Call<'_>, command: &'static Command) {
         let Call { now, client, request, .. } = *call;
-        let has_room = |orders: &&Vec<Order>| {
-            orders[0].client == client
-                && orders[0].client_id == client_id(core, client)
-                && orders.len() < SCRIPTS_MAX
-        };
-        let first = self.spans.waiting.last().filter(has_room).and_then(|orders| orders[0].slots_of_script());
-        let fits = request.received_bytes() <= REQUEST_MAX_BYTES
-            && first.is_some_and(|first| {
-                let slots = slots_of(command, &request);
-                slots.len() > 1 && slots.intersects(&first)
-            });
-        if fits {
-            let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
-            let order =
-                self.new_order(core, client, OrderKind::Command, expected, vec![(command, request.into())]);
-            self.spans
-                .waiting
-                .last_mut()
-                .into_iter()
-                .zip([order])
-                .for_each(|(orders, order)| orders.push(order));
+        let expected = self.upstream.expect(core, now, client, Some(command), Shape::Whole);
+        let order =
+            self.new_order(core, client, OrderKind::Command, expected, vec![(command, request.into())]);
+        if let Some(orders) = self.spans.waiting.last_mut() {
+            orders.push(order);
         }
-        fits
     }
 
     pub(super) fn take_handover(&mut self, core: &mut ClientCore, handover: Handover) {
@@ -443,7 +428,7 @@ fn client_id(core: &ClientCore, client: Handle) -> u64 {
     core.clients.session(client).map_or(0, |session| session.id)
 }
 
-fn slots_of(command: &Command, request: &Request<'_>) -> SlotRanges {
+pub(super) fn slots_of(command: &Command, request: &Request<'_>) -> SlotRanges {
     let mut slots = SlotRanges::default();
     keys::for_each(command, request, |key| slots.insert(key_slot(key)));
     slots
@@ -468,18 +453,4 @@ pub(crate) fn all_keep_order(base: &Base) -> bool {
 
 pub(super) fn has_older_nodes(base: &Base) -> bool {
     base.view().is_some_and(|view| view.nodes.iter().any(|node| node.lacks_spans))
-}
-
-/// Whether a node can give a request back. Later requests of its client must not overtake it then.
-pub(super) fn can_return(base: &Base, command: &Command, request: &Request<'_>) -> bool {
-    let source = request.argument(1);
-    let is_simple = match command.id {
-        _ if !command.has(Properties::SCRIPT) => true,
-        CommandId::Eval | CommandId::EvalRo => names_all_keys(source),
-        CommandId::Evalsha | CommandId::EvalshaRo => parse_digest(source)
-            .and_then(|digest| base.dataset().scripts.flags(&digest))
-            .is_some_and(|flags| flags.contains(ScriptFlags::NAMES_ALL_KEYS)),
-        _ => false,
-    };
-    !is_simple
 }

@@ -416,3 +416,120 @@ fn each_script_of_a_pipeline_has_its_own_time() {
         |line: usize| BTreeSet::from_iter(replies.iter().map(|reply| reply.lines().nth(line))).len();
     assert_eq!([0, 1].map(different), [10, 10]);
 }
+
+#[test]
+fn planned_failovers_lose_no_reply_of_a_pipeline() {
+    let (nodes, keys) = (Nodes::start(6, ""), keys());
+    let mut writer = nodes.connect(0);
+    let write = |round: u64| {
+        let writes = Vec::from_iter(keys.iter().cycle().take(12).map(|key| words(&["INCR", key])));
+        let counts = (0..12).map(|index| (4 * round - 3 + index / 3).to_string());
+        assert_eq!(writer.pipeline(&writes), Vec::from_iter(counts));
+    };
+    beside(write, || {
+        for heir in [4, 5, 1, 2].into_iter().cycle().take(12) {
+            let (node, commits) = (&nodes.cluster.nodes[heir], total(&nodes, "cluster", "span_pipelines"));
+            wait_for("pipelines are committed", LATER, || {
+                total(&nodes, "cluster", "span_pipelines") > commits + 20
+            });
+            wait_for("the replica follows", LATER, || {
+                node.info("replication", "master_link_status").as_deref() == Some("up")
+            });
+            assert_eq!(node.call(&["CLUSTER", "FAILOVER"]), "OK");
+            wait_for("the replica leads", LATER, || node.call(&["ROLE"]).starts_with("master"));
+        }
+    });
+}
+
+#[test]
+fn a_primary_that_may_be_replaced_shows_a_forwarding_port_no_value() {
+    let (nodes, [a, ..]) = (Nodes::start(4, "cluster-manual-failover-timeout 1000"), keys());
+    let (primary, replica) = (&nodes.cluster.nodes[0], &nodes.cluster.nodes[3]);
+    // The replica cannot catch up, so the pause lasts until its timeout.
+    replica.call(&["CONFIG", "SET", "masterauth", "wrong"]);
+    primary.call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    primary.call(&["SET", &a, "1"]);
+    let is_paused = || primary.info("clients", "paused_reason").as_deref() == Some("failover_in_progress");
+    for index in [0, 1] {
+        assert_eq!(replica.call(&["CLUSTER", "FAILOVER"]), "OK");
+        wait_for("the primary pauses", LATER, is_paused);
+        assert_eq!((nodes.connect(index).text(&["GET", &a]).as_str(), is_paused()), ("1", false));
+    }
+}
+
+#[test]
+fn a_transaction_takes_commands_for_its_node() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let lines = [
+        "MULTI",
+        &format!("MSET {a} 1 {b} 1"),
+        "WAIT 1 0",
+        "ACL WHOAMI",
+        "SLOWLOG RESET",
+        "WAIT x 0",
+        "EXEC",
+    ];
+    let replies = nodes.connect(0).pipeline(&requests(&lines));
+    assert_eq!(replies[6].trim_end(), "OK\n0\ndefault\nOK\nERR value is not an integer or out of range");
+}
+
+#[test]
+fn rename_and_copy_have_their_own_events() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, "notify-keyspace-events Kg"), keys());
+    let (mut subscriber, mut client) = (nodes.connect(0), nodes.connect(1));
+    subscriber.call(&["PSUBSCRIBE", "__keyspace@0__:*"]);
+    wait_for("the events of all nodes arrive", LATER, || total(&nodes, "stats", "pubsub_patterns") >= 3);
+    let script = "redis.call('set',KEYS[2],1)redis.call('rename',KEYS[1],KEYS[2])";
+    check(
+        &mut client,
+        &[(&format!("SET {a} 1"), "OK"), (&format!("RENAME {a} {b}"), "OK"), (&format!("COPY {b} {c}"), "1")],
+    );
+    check(&mut client, &[(&format!("EVAL {script} 2 {c} {a}"), ""), (&format!("DEL {b}"), "1")]);
+    let mut next = |_| text_of(&subscriber.read()).rsplit("__:").next().unwrap().replace('\n', " ");
+    let names = [
+        (&a, "rename_from"),
+        (&b, "rename_to"),
+        (&c, "copy_to"),
+        (&c, "rename_from"),
+        (&a, "rename_to"),
+        (&b, "del"),
+    ];
+    assert_eq!(
+        BTreeSet::from_iter((0..6).map(&mut next)),
+        BTreeSet::from(names.map(|(key, name)| format!("{key} {name}")))
+    );
+}
+
+#[test]
+fn large_operands_send_only_the_part_that_a_command_needs() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(0);
+    for (key, factor) in [(&a, 1), (&b, 2)] {
+        let members = (1..=9000).map(|number| [(number * factor).to_string(), format!("m{number}")]);
+        let scored = words(&["ZADD", key]).into_iter().chain(members.clone().flatten());
+        let plain =
+            words(&["SADD", &format!("{{{key}}}set")]).into_iter().chain(members.map(|[_, member]| member));
+        assert_eq!(client.pipeline(&[scored.collect(), plain.collect()]), ["9000", "9000"]);
+    }
+    check(&mut client, &[(&format!("SADD {c} m7 other"), "2"), ("MSET name:m8999 x name:m8998 y", "OK")]);
+    let dump_bytes = client.call(&["DUMP", &format!("{{{a}}}set")]).as_bytes().unwrap().len() as u64;
+    let sent_bytes = total(&nodes, "stats", "total_net_output_bytes");
+    check(
+        &mut client,
+        &[
+            (&format!("SINTER {{{a}}}set {{{b}}}set {c}"), "m7"),
+            (&format!("SDIFF {c} {{{a}}}set {{{b}}}set"), "other"),
+            (&format!("ZINTER 3 {a} {b} {c} WEIGHTS 1 10 100 WITHSCORES"), "m7\n247"),
+            (&format!("ZINTERCARD 4 {{{a}}}set {{{b}}}set {a} {c}"), "1"),
+            (&format!("ZDIFFSTORE out 3 {c} {a} {b}"), "1"),
+            (&format!("SINTERCARD 3 {{{a}}}set {{{b}}}set none"), "0"),
+            (&format!("SORT {b} BY nosort LIMIT 1 2 DESC GET # GET name:*"), "m8999\nx\nm8998\ny"),
+            (&format!("SORT {b} BY nosort LIMIT 9000 2 GET name:* STORE out"), "0"),
+            ("EXISTS out", "0"),
+        ],
+    );
+    let moved_bytes = total(&nodes, "stats", "total_net_output_bytes") - sent_bytes;
+    assert!(moved_bytes < dump_bytes, "{moved_bytes}");
+    check(&mut client, &[(&format!("SINTER {a} {b} {c}"), "WRONGTYPE")]);
+    check(&mut client, &[(&format!("ZCARD {a}"), "9000"), (&format!("SCARD {{{b}}}set"), "9000")]);
+}

@@ -1,0 +1,126 @@
+//! Lets the node of a large operand send only the part that the command needs.
+
+use super::gathered::{Place, questions, store};
+use super::{Plan, PlanRun, Stop, check};
+use crate::attempt::Call;
+use crate::message::{SlotCommand, StepKind};
+use crate::words::Words;
+use shoal_protocol::CommandId;
+use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::slot::key_slot;
+
+/// An operand is narrowed if it is at least this many times as large as the filter.
+const GAIN_MIN: u64 = 4;
+
+/// Returns the replies to [`questions`] for each guest. A large operand of an intersection or a difference keeps only
+/// the members that a small one has too. `operands` has the sizes of all.
+pub(super) fn fetch<'a>(
+    plan_run: &mut PlanRun<'a, '_>,
+    guests: &[&Place],
+    operands: &[(&Place, u64)],
+) -> Result<Vec<[&'a [u8]; 2]>, Stop> {
+    let plan = plan_run.plan;
+    let size_of =
+        |place: &Place| operands.iter().find(|(other, _)| *other == place).map_or(0, |(_, bytes)| *bytes);
+    let large_bytes = plan_run.surroundings.large_bytes.unwrap_or(u64::MAX);
+    let filter = filter_of(plan, operands);
+    let is_narrowed = |guest: &Place| {
+        filter.is_some_and(|(other, bytes)| {
+            other != guest && size_of(guest) >= large_bytes.max(bytes.saturating_mul(GAIN_MIN))
+        })
+    };
+    let mut arrival = None;
+    if let Some((place, _)) = filter.filter(|_| guests.iter().any(|guest| is_narrowed(guest)))
+        && let [dump, expiry] = plan_run.ask(|| questions(plan, place).into())?
+    {
+        check([dump, expiry])?;
+        arrival = Some((&place.1, store(plan, place, dump, expiry).step));
+    }
+    let calls_of = |guest: &Place| match arrival.as_ref().filter(|_| is_narrowed(guest)) {
+        None => Vec::from(questions(plan, guest)),
+        Some((filter, arrival)) => {
+            let steps = [arrival.clone(), intersection(plan, &guest.1, filter)];
+            let steps = steps.into_iter().chain(questions(plan, guest).map(|call| call.step));
+            steps.map(|step| on_scratch(key_slot(&guest.1), step)).collect()
+        }
+    };
+    let mut replies = plan_run.ask(|| guests.iter().flat_map(|guest| calls_of(guest)).collect())?;
+    check(replies)?;
+    let value_of = |guest: &&Place| {
+        let count = if arrival.is_some() && is_narrowed(guest) { 4 } else { 2 };
+        let [dump, expiry] = replies.split_off(..count)?.last_chunk()?;
+        Some([dump.as_slice(), expiry])
+    };
+    Ok(guests.iter().filter_map(value_of).collect())
+}
+
+/// A step for the keys of one message, at the owner of this slot.
+pub(super) fn on_scratch(slot: u16, step: SlotCommand) -> Call {
+    Call { slot, may_write: false, step: SlotCommand { kind: StepKind::Scratch, ..step } }
+}
+
+/// Handles SORT with `LIMIT` that keeps the order of a list or a sorted set. Returns the command that puts the chosen
+/// elements into a list, and a SORT that takes all of that list.
+pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand; 2]>, Stop> {
+    let plan = plan_run.plan;
+    let (key, mut index) = (plan.word(1), 2);
+    let mut words = vec![b"SORT_RO".as_slice(), key];
+    let (mut keeps_order, mut has_limit) = (false, false);
+    while index < plan.step.words.count() {
+        let (count, is_for_source) = match plan.word(index).to_ascii_lowercase().as_slice() {
+            b"by" if plan.word(index + 1).contains(&b'*') => return Ok(None),
+            b"by" => (2, true),
+            b"limit" => (3, true),
+            b"get" | b"store" => (2, false),
+            _ => (1, true),
+        };
+        keeps_order |= count == 2 && is_for_source;
+        has_limit |= count == 3;
+        words.extend((index..index + count).filter(|_| is_for_source).map(|index| plan.word(index)));
+        index += count;
+    }
+    let replaces_source = plan.keys().skip(1).any(|target| target == key);
+    if !(keeps_order && has_limit) || replaces_source || plan_run.without_keys(&plan.step).starts_with(b"-") {
+        return Ok(None);
+    }
+    let [kind, chosen] = plan_run.ask(|| vec![plan.read(&[b"TYPE", key]), plan.read(&words)])? else {
+        return Ok(None);
+    };
+    // A set has no order, and SORT sorts it before STORE and in a script.
+    let Some(chosen) = elements(chosen).filter(|_| matches!(kind.as_slice(), b"+list\r\n" | b"+zset\r\n"))
+    else {
+        return Ok(None);
+    };
+    let name: &[u8] = if chosen.is_empty() { b"DEL" } else { b"RPUSH" };
+    let filling = [name, key].into_iter().chain(chosen.into_iter().filter_map(bulk));
+    let all = plan.step.words.iter().chain([b"LIMIT".as_slice(), b"0", b"-1", b"ASC"]);
+    Ok(Some([
+        SlotCommand::new(plan.step.database, filling),
+        SlotCommand { words: Words::new(all), ..plan.step },
+    ]))
+}
+
+/// The operand that has all members of the result, with its size.
+fn filter_of<'p>(plan: &Plan, operands: &[(&'p Place, u64)]) -> Option<(&'p Place, u64)> {
+    use CommandId as Id;
+    let first_index = match plan.command.id {
+        Id::Sinter | Id::Sinterstore | Id::Sintercard | Id::Zinter | Id::Zinterstore | Id::Zintercard => {
+            return operands.iter().min_by_key(|(_, bytes)| *bytes).copied();
+        }
+        Id::Sdiff => 1,
+        Id::Sdiffstore | Id::Zdiff => 2,
+        Id::Zdiffstore => 3,
+        _ => return None,
+    };
+    operands.iter().find(|(place, _)| place.1 == plan.word(first_index)).copied()
+}
+
+/// The command that removes from a key the members that the filter lacks. The scores stay.
+fn intersection(plan: &Plan, key: &[u8], filter: &[u8]) -> SlotCommand {
+    let words: &[&[u8]] = if plan.command.name.starts_with('s') {
+        &[b"SINTERSTORE", key, key, filter]
+    } else {
+        &[b"ZINTERSTORE", key, b"2", key, filter, b"WEIGHTS", b"1", b"0"]
+    };
+    SlotCommand::new(plan.step.database, words)
+}
