@@ -103,6 +103,13 @@ impl Operator {
         if source.view.owns(slot) || source.view.migrating.contains_key(&slot) {
             self.order(cluster, source.node, &line)?;
         }
+        // A source that restarts from an older snapshot imports the slot, and its successor inherits that mark.
+        if source.view.importing.contains_key(&slot) {
+            let keys = self.order(cluster, source.node, &format!("CLUSTER COUNTKEYSINSLOT {slot}"))?;
+            if keys == Value::Integer(0) {
+                self.order(cluster, source.node, &format!("CLUSTER SETSLOT {slot} STABLE"))?;
+            }
+        }
         Ok(())
     }
 
