@@ -133,7 +133,7 @@ pub enum Verb {
     Cover {
         age_ms: u64,
     },
-    /// Lets this node coordinate scripts, in their order. The reply has theirs.
+    /// Lets this node coordinate scripts, in their order. The reply has theirs, and then the slots that show the written shards.
     Coordinate(Vec<SlotCommand>),
 }
 

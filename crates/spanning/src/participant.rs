@@ -326,6 +326,11 @@ impl<W> Participant<W> {
         self.branches.get(&id).map(Branch::slots)
     }
 
+    /// Whether a span has a branch here that shares its locks.
+    pub fn only_reads(&self, id: SpanId) -> bool {
+        self.branches.get(&id).is_some_and(|branch| branch.is_shared)
+    }
+
     /// Must follow each message.
     pub fn heard(&mut self, now: Monotonic, connection: Connection, id: SpanId) {
         let branch = self.branches.get_mut(&id).filter(|branch| branch.connection == connection);

@@ -113,6 +113,12 @@ impl Pauses {
             .any(|reason| self.entries[*reason as usize].is_some())
     }
 
+    /// The pause of CLIENT PAUSE.
+    #[inline]
+    pub fn by_client(&self) -> Option<PauseKind> {
+        self.entries[PauseReason::ByClient as usize].map(|(kind, _)| kind)
+    }
+
     /// Whether a replica may have taken over already, although this node has not learned that yet.
     pub fn may_be_replaced(&self) -> bool {
         self.entries[PauseReason::Failover as usize].is_some()

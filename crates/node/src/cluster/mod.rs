@@ -15,7 +15,7 @@ mod targets;
 
 pub(crate) use forwarding::{
     Arrival, Forwarding, Majority, Order, OrderKind, Origin, Pipeline, Place, Question, SCRIPTS_MAX,
-    SpanInput, address_of, all_keep_order,
+    ShippedResults, SpanInput, address_of, all_keep_order,
 };
 pub(crate) use healing::{Healing, drop_old_libraries, heal};
 pub(crate) use routing::{Misroute, RequestKeys, client_network, endpoint, has_one_key, selected_by};

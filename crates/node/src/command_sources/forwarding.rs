@@ -1,5 +1,6 @@
 //! The requests on the forwarding port that the short paths have not served.
 
+use crate::base::is_paused;
 use crate::cluster::{Arrival, Knowledge, Majority, Place, Question, UNINFORMED, has_one_key};
 use crate::commands::needs_shared_settings;
 use crate::host::Host;
@@ -31,6 +32,7 @@ impl Node {
         let has_unconfirmed_write = self.replication.quorum.has_confirmed(session.last_write.offset)
             == Some(false)
             && !session.output.is_approved();
+        let has_pause = self.base.pauses().by_client().is_some();
         let core = self.base.core_mut();
         let known = self.requests.fast_path_command(&core.names, &request);
         let needs_no_checks = self.cluster.knowledge() == Knowledge::Informed
@@ -39,7 +41,8 @@ impl Node {
             && core.is_admitted(&session)
             && core.is_unrestricted(&session)
             && !session.output.has_gap()
-            && !has_unconfirmed_write;
+            && !has_unconfirmed_write
+            && !has_pause;
         let plain = known.filter(|command| needs_no_checks && has_one_key(command, &request));
         session.last_command = plain.or(session.last_command);
         core.clients.put_back(handle, session);
@@ -76,6 +79,10 @@ impl Node {
                 return RequestStatus::Deferred;
             }
         }
+        if self.is_paused_by_client(handle, &request) {
+            self.base.defer(handle, &mut None);
+            return RequestStatus::Deferred;
+        }
         let Some(forwarding) = &mut self.cluster.forwarding else { return RequestStatus::Done };
         let is_holding = self.replication.quorum.holding().is_some();
         let below = &mut self.base.below(now, host);
@@ -103,6 +110,17 @@ impl Node {
         }
         self.take_back_script(now, host, handle, command, &request);
         status
+    }
+
+    /// Whether CLIENT PAUSE defers a request here. At its primary, it would stop the reads behind it on a shared connection.
+    fn is_paused_by_client(&self, handle: Handle, request: &Request<'_>) -> bool {
+        let Some((kind, session)) = self.base.pauses().by_client().zip(self.base.session(handle)) else {
+            return false;
+        };
+        let command = self.base.core().names.find(request);
+        command.is_ok_and(|command| {
+            is_paused(kind, session, command, self.base.dataset().flags_of(command, request))
+        })
     }
 
     /// Gives the coordinator the script that has just ended, if it has not run.

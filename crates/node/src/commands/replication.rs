@@ -155,7 +155,10 @@ fn begin_wait(context: &mut NodeContext<'_>, count: usize, timeout_ms: u64, aof:
     let deadline = (timeout_ms > 0).then(|| context.now.monotonic.plus_ms(timeout_ms));
     // The effects of a transaction or a script reach the stream and the file only at its end.
     let has_open_writes = context.node.base.changes().has_collected();
-    let offset = if has_open_writes { NEVER_CONFIRMED } else { context.session.last_write.offset };
+    // This node does not know the other writes of a forwarded script's client.
+    let is_forwarded = context.node.base.trial().is_some_and(|trial| trial.is_forwarded);
+    let offset =
+        if has_open_writes || is_forwarded { NEVER_CONFIRMED } else { context.session.last_write.offset };
     let wait = Wait { handle: context.handle, offset, count, deadline, aof };
     let progress = wait.progress(&context.node.replication.primary, &context.node.persistence.aof);
     // A transaction cannot wait.

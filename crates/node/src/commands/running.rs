@@ -151,6 +151,9 @@ fn begin_script(
         ScriptName::Function(name) => base.dataset_mut().libraries.begin(name, invocation, limit),
     };
     let interpreter = begun.ok_or(errors::NO_SCRIPT)?;
+    if base.is_cluster() {
+        interpreter.scatter_random(|| base.rng().next_u64());
+    }
     let (began_us, threshold_ms) = (context.host.stopwatch_us(), base.config().busy_reply_threshold_ms);
     let must_end = threshold_ms == 0 || is_obeyed(session);
     let deadline_us =

@@ -2,7 +2,7 @@
 
 use crate::base::{Base, may_write};
 use crate::context::{Caller, NodeContext, Source};
-use crate::dataset::{Conditions, Use, run_privately};
+use crate::dataset::{Conditions, Use, record_use, run_privately};
 use crate::spanning::{error_reply, find_command};
 use shoal_cluster::ClusterView;
 use shoal_protocol::command::Flags;
@@ -195,7 +195,14 @@ fn run_on_scratch(
     branch.add_run(Vec::new())?;
     let work = branch.work().ok_or(Refusal::Lost)?;
     work.footprint.add(keys.hasher(), command, &request);
-    for key in own.into_iter().filter(|key| scratch.copied.insert(key.to_vec())) {
+    own.retain(|key| scratch.copied.insert(key.to_vec()));
+    record_use(
+        keys,
+        Conditions { now: work.began, options, rng, access: Access::default() },
+        step.database,
+        &own,
+    );
+    for key in own {
         scratch.keys.put_copy(step.database, key, work.copy_of(keys, command, step.database, key));
     }
     let conditions = Conditions { now: work.began, options, rng, access: Access::default() };

@@ -3,7 +3,7 @@
 use super::span_steps::{self, NOT_SERVED, is_open};
 use super::transaction::has_expired_watch;
 use crate::base::{Base, Hold};
-use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX};
+use crate::cluster::{Order, OrderKind, Origin, SCRIPTS_MAX, ShippedResults};
 use crate::context::NodeContext;
 use crate::dataset::{Use, Workspace};
 use crate::node::Node;
@@ -161,7 +161,10 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
 /// Lets this node run the scripts of another node's client. The connection waits for the replies.
 fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome {
     let base = &context.node.base;
-    let replies = Rc::new(RefCell::new(vec![Vec::new(); steps.len()]));
+    let results = Rc::new(RefCell::new(ShippedResults {
+        replies: vec![Vec::new(); steps.len()],
+        ..ShippedResults::default()
+    }));
     let order = |(place, step): (usize, SlotCommand)| {
         let command = find_command(base.core(), &step.words.request())
             .filter(|command| command.has(Properties::SCRIPT));
@@ -170,7 +173,7 @@ fn coordinate(context: &mut NodeContext<'_>, steps: Vec<SlotCommand>) -> Outcome
             database: step.database,
             is_resp3: step.is_resp3,
             place,
-            replies: replies.clone(),
+            results: results.clone(),
         };
         Some(Order::new(
             context.handle,

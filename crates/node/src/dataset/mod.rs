@@ -12,7 +12,7 @@ pub(crate) use scripts::{
     Digest, Function, Joining, Libraries, Library, ScriptCache, ScriptFlags, configured_limit, digest_of,
     digest_text, log_of_script, names_all_keys, parse_digest,
 };
-pub(crate) use workspace::{Conditions, Workspace, run_privately};
+pub(crate) use workspace::{Conditions, Workspace, record_use, run_privately};
 
 use crate::host::Host;
 use own_keys::OwnKeys;

@@ -11,8 +11,10 @@ use shoal_spanning::plans::integer;
 use shoal_spanning::{SlotCommand, Words};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::context::Propagation;
+use shoal_store::table::Item;
 use shoal_store::{Access, Effects, Entry, KeyContext, Keyspace, Layout, StoreOptions};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 #[derive(Debug)]
 pub(crate) struct Workspace {
@@ -33,6 +35,8 @@ struct Copies {
     names: Vec<BTreeSet<Vec<u8>>>,
     /// The databases that were emptied. Only their copies count.
     is_flushed: Vec<bool>,
+    /// From the first SCAN of a database on: the names of its copies, in the order of their slots.
+    by_slot: BTreeMap<usize, BTreeSet<(u16, Vec<u8>)>>,
     patches: Patches,
 }
 
@@ -79,7 +83,14 @@ impl Workspace {
             });
         }
         let mut effects = Effects::default();
-        let reply = copies.run(source, conditions, &mut effects, command, &step);
+        let Conditions { now, options, rng, access } = conditions;
+        let reply =
+            copies.run(source, Conditions { now, options, rng, access }, &mut effects, command, &step);
+        if effects.dirty == 0 {
+            let mut used = Vec::new();
+            keys::for_each(command, &request, |key| used.push(key));
+            record_use(source, Conditions { now, options, rng, access }, step.database, &used);
+        }
         let deletions = std::mem::take(&mut effects.expired_deletions).into_iter();
         let mut steps: Vec<SlotCommand> =
             deletions.map(|(database, request)| SlotCommand::of(database, request)).collect();
@@ -201,8 +212,9 @@ impl Copies {
         let options = step.words.iter().skip(2).chain([b"COUNT", count.as_bytes()]);
         let words = Words::new([step.words.get(0), b"0"].into_iter().chain(options));
         let whole = SlotCommand { words, ..*step };
+        let concerned = &mut self.copies_for_page(step.database, &elements(keys)?, slots.clone());
         let own =
-            run_privately(&mut self.keys, conditions, &mut Effects::default(), CommandId::Scan.row(), &whole);
+            run_privately(concerned, conditions, &mut Effects::default(), CommandId::Scan.row(), &whole);
         let own: BTreeSet<&[u8]> = elements(elements(&own)?.get(1)?)?.into_iter().collect();
         let is_copied = |key: &[u8]| {
             self.is_flushed[step.database]
@@ -214,22 +226,50 @@ impl Copies {
         Some(array_reply(&[cursor, &array_reply(&Vec::from_iter(page))]))
     }
 
+    /// The copies of the keys of a page, and of these slots.
+    fn copies_for_page(&mut self, database: usize, page: &[&[u8]], slots: Range<u16>) -> Keyspace {
+        let names = self.by_slot.entry(database).or_insert_with(|| {
+            let mut names = BTreeSet::new();
+            self.keys
+                .database(database)
+                .for_each(|entry| _ = names.insert((key_slot(entry.key()), entry.key().to_vec())));
+            names
+        });
+        let of_slots = names.range((slots.start, Vec::new())..).take_while(|(slot, _)| *slot < slots.end);
+        let mut concerned = Keyspace::new(database + 1, Layout::Single, self.keys.hasher());
+        for key in of_slots.map(|(_, key)| &key[..]).chain(page.iter().filter_map(|key| bulk(key))) {
+            concerned.put_copy(database, key, self.keys.copy_of(database, key));
+        }
+        concerned
+    }
+
     fn new(source: &Keyspace) -> Self {
         let count = source.database_count();
         Self {
             keys: Keyspace::new(count, Layout::Single, source.hasher()),
             names: vec![BTreeSet::new(); count],
             is_flushed: vec![false; count],
+            by_slot: BTreeMap::new(),
             patches: Patches::default(),
         }
     }
 
     fn take(&mut self, source: &Keyspace, database: usize, key: &[u8]) {
+        if let Some(names) = self.by_slot.get_mut(&database) {
+            names.insert((key_slot(key), key.to_vec()));
+        }
         if !self.is_flushed[database] && !self.names[database].contains(key) {
             self.names[database].insert(key.to_vec());
             self.keys.put_copy(database, key, source.copy_of(database, key));
         }
     }
+}
+
+/// Lets keys count as used for their eviction, after a command has read only their copies.
+pub(crate) fn record_use(source: &mut Keyspace, conditions: Conditions<'_>, database: usize, used: &[&[u8]]) {
+    let step = SlotCommand::new(database, [b"TOUCH".as_slice()].iter().chain(used));
+    let conditions = Conditions { access: Access { keeps_expired: true, ..conditions.access }, ..conditions };
+    run_privately(source, conditions, &mut Effects::default(), CommandId::Touch.row(), &step);
 }
 
 /// Runs a data command on keys that no client sees. Returns its reply.

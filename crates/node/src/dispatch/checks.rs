@@ -84,15 +84,18 @@ impl Node {
             checked => checked?,
         }
         let pauses = self.base.pauses();
-        // A forwarding port must not show an old value after another one has confirmed a write at the new primary.
+        // No client may get an old value after the new primary has confirmed a write.
         let could_be_stale = || {
             pauses.may_be_replaced()
-                && session.takes_trials()
+                && self.base.is_cluster()
                 && needed_access(session, command, flags).is_some()
         };
         let must_wait = pauses.kind().is_some_and(|kind| {
             !matches!(session.kind, ClientKind::Replica | ClientKind::Member)
                 && (is_paused(kind, session, command, flags) || could_be_stale())
+                && (kind == PauseKind::All
+                    || pauses.awaits_replica()
+                    || !locks::is_for_reader(&self.base, keys))
         }) || self.base.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);

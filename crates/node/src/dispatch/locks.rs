@@ -8,7 +8,7 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Command, CommandId, Request, SlotRanges, keys};
 use shoal_server_core::{Handle, Session};
-use shoal_spanning::{Message, Need};
+use shoal_spanning::{Message, Need, Verb};
 use shoal_state_machine::Now;
 
 /// Returns true if the client must wait. [`Base::resume_unlocked`] then resumes it.
@@ -51,6 +51,17 @@ pub(super) fn must_wait(
         }
     };
     base.dataset_mut().spans.must_wait(handle.0, need, slots)
+}
+
+/// Whether a request is a message of a span that only reads.
+pub(super) fn is_for_reader(base: &Base, keys: &RequestKeys<'_>) -> bool {
+    let message = (keys.command.id == CommandId::Span).then(|| Message::parse(&keys.request)).flatten();
+    message.is_some_and(|Message { id, verb }| match verb {
+        Verb::Lock(claim) => claim.need == Need::Share,
+        // Such a message of an earlier span would stop the readers behind it.
+        Verb::Alive | Verb::Leave => true,
+        _ => base.dataset().spans.only_reads(id),
+    })
 }
 
 /// Whether a command may find a key in a locked slot. The transaction has an earlier time, so the key must stay.

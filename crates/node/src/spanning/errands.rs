@@ -8,6 +8,8 @@ use super::shipment::{Arrived, Shipment};
 use super::{Surroundings, Tools, UNKNOWN, error_reply, record_blocked};
 use crate::base::Below;
 use crate::cluster::{Order, OrderKind};
+use shoal_protocol::SlotRanges;
+use shoal_protocol::scanner::bulk;
 use shoal_spanning::{ALIVE_MS, Message, Peer};
 use shoal_state_machine::Monotonic;
 
@@ -171,13 +173,17 @@ fn await_shipment(
 ) -> Option<Ending> {
     let below = &mut node.below();
     let is_abandoned = orders[0].session(below).is_none();
-    let replies = match shipment.advance(below, &mut tools.links, owner, is_abandoned)? {
+    let (replies, written) = match shipment.advance(below, &mut tools.links, owner, is_abandoned)? {
         Arrived::Refusal => return Some(Ending::Ready),
-        Arrived::Replies(replies) if replies.len() == orders.len() => replies,
-        _ => vec![error_reply(&UNKNOWN); orders.len()],
+        Arrived::Replies(mut replies) if replies.len() >= orders.len() => {
+            let written = replies.get(orders.len()).and_then(|slots| SlotRanges::parse(bulk(slots)?));
+            replies.truncate(orders.len());
+            (replies, written.map(|slots| Vec::from_iter(slots.iter())))
+        }
+        _ => (vec![error_reply(&UNKNOWN); orders.len()], None),
     };
     if let Some((forwarding, below)) = node.forwarding() {
-        forwarding.record_writes(&below, &orders[0], None);
+        forwarding.record_writes(&below, &orders[0], written.as_deref());
     }
     Some(Ending::Answered(replies))
 }

@@ -39,8 +39,6 @@ const CONFLICTS_MAX: u32 = 5;
 const YIELDS_MAX: u32 = 2;
 /// The maximum size of orders whose messages share their connections. Larger ones would delay the others.
 const SHARING_MAX_BYTES: usize = 1024 * 1024;
-/// The time after which a blocking command looks again, if time alone can let it succeed.
-const TIMED_WAIT_MS: u64 = 1000;
 /// The time after which KEYS and DBSIZE do without their one moment, because slots keep moving.
 const WHOLE_READ_MS: u64 = 1000;
 pub(super) const NEVER: Monotonic = Monotonic(u64::MAX);
@@ -344,15 +342,15 @@ impl Job {
         let now = below.now.monotonic;
         run.feed(&mut below);
         self.lessons.failing_since = None;
-        if let Some(wait) = run.wait.as_ref().filter(|_| run.programs[0].only_reply().is_some_and(is_null)) {
-            let look_at = if wait.is_timed { now.plus_ms(TIMED_WAIT_MS) } else { NEVER };
+        if run.wait.is_some() && run.programs[0].only_reply().is_some_and(is_null) {
+            let retry = std::mem::take(&mut run.programs[0].results.retry);
+            let look_at =
+                retry.after_ms.map_or(NEVER, |after_ms| now.plus_ms(after_ms.min(u64::from(u32::MAX))));
             self.end_attempt(&mut below, tools, &mut run);
             if self.ends_at.is_some_and(|at| at <= now) {
                 return self.end_with_null(node);
             }
-            if let (Some(words), [request]) =
-                (run.programs[0].results.retry.take(), self.orders[0].requests.as_mut_slice())
-            {
+            if let (Some(words), [request]) = (retry.words, self.orders[0].requests.as_mut_slice()) {
                 request.1 = words;
             }
             self.orders[0].has_waited = true;
@@ -400,8 +398,11 @@ impl Job {
         let shards = run.carrier.attempt.participants().count();
         for ((order, program), reply) in self.orders.iter().zip(&run.programs).zip(replies) {
             slow_log::record_if_slow(&mut node.below(), order, since, shards);
-            if let Some((forwarding, below)) = node.forwarding() {
-                forwarding.record_writes(&below, order, Some(&run.carrier.attempt.written_slots()));
+            let written = run.carrier.attempt.written_slots();
+            if let Origin::Node { results, .. } = &order.origin {
+                results.borrow_mut().written.extend(written);
+            } else if let Some((forwarding, below)) = node.forwarding() {
+                forwarding.record_writes(&below, order, Some(&written));
             }
             answer(node, order, reply, &program.results.keys);
         }

@@ -30,7 +30,7 @@ mod slow_log;
 mod watches;
 
 use crate::base::{Base, Below};
-use crate::cluster::{Forwarding, Order, Origin, SpanInput};
+use crate::cluster::{Forwarding, Order, Origin, ShippedResults, SpanInput};
 use crate::host::Action;
 use crate::scripts::killed_error;
 use batches::Batches;
@@ -374,19 +374,21 @@ fn record_blocked(node: &mut dyn Surroundings, order: &Order) {
 
 /// Gives an order its reply. `read_keys` are those that a client with a cache has read.
 fn answer(node: &mut dyn Surroundings, order: &Order, reply: &[u8], read_keys: &[Vec<u8>]) {
-    let Origin::Node { place, replies, .. } = &order.origin else {
+    let Origin::Node { place, results, .. } = &order.origin else {
         return node
             .forwarding()
             .into_iter()
             .for_each(|(forwarding, mut below)| forwarding.end_order(&mut below, order, reply, read_keys));
     };
-    let mut replies = replies.borrow_mut();
+    let ShippedResults { replies, written } = &mut *results.borrow_mut();
     replies[*place] = reply.to_vec();
     let mut below = node.below();
     let session = below.session_mut(order.client).filter(|session| session.id == order.client_id);
     if let Some(session) = session.filter(|_| !replies.iter().any(Vec::is_empty)) {
         session.is_blocked = false;
-        Answer::Replies(std::mem::take(&mut replies)).write(&mut session.reply());
+        let slots = written.with_commas();
+        replies.push(format!("${}\r\n{slots}\r\n", slots.len()).into_bytes());
+        Answer::Replies(std::mem::take(replies)).write(&mut session.reply());
         below.core_mut().clients.mark_pending(order.client);
         below.ask(Action::Resume(order.client));
     }

@@ -16,8 +16,8 @@ use shoal_protocol::encoded::array_reply;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, SlotRanges, keys};
 use shoal_server_core::Session;
-use shoal_spanning::plans::{self, Next, Plan, Scratch, Scratched, Wait};
-use shoal_spanning::{Call, SlotCommand, Words};
+use shoal_spanning::plans::{self, Next, Plan, Retry, Scratch, Scratched, Wait};
+use shoal_spanning::{Call, SlotCommand};
 use shoal_state_machine::Now;
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
@@ -83,8 +83,7 @@ pub(super) struct Results {
     pub messages: Vec<(usize, SlotCommand)>,
     /// The keys, if the client caches them.
     pub keys: Vec<Vec<u8>>,
-    /// The words for the next attempt of a blocking command.
-    pub retry: Option<Words>,
+    pub retry: Retry,
 }
 
 impl Program {

@@ -103,9 +103,10 @@ impl ReplicaWait {
         let is_met = integer(replicas)
             .zip(parse_i64(words.get(words.count() - 2)))
             .is_some_and(|(has, wanted)| has >= wanted.max(1));
-        if let Some((forwarding, _)) = node.forwarding().filter(|_| !is_gone && (is_met || self.is_in_doubt))
+        if let Some((forwarding, mut below)) =
+            node.forwarding().filter(|_| !is_gone && (is_met || self.is_in_doubt))
         {
-            forwarding.record_wait(order.client);
+            forwarding.record_wait(&mut below, order.client);
         }
         Some(reply)
     }
@@ -129,7 +130,7 @@ impl Shard {
     }
 }
 
-/// The reply inside of a transaction, which cannot wait. No replica has its writes yet.
+/// The reply inside of a transaction or script, which cannot wait. No replica has its writes yet.
 pub(super) fn in_transaction(command: &Command, request: &Request<'_>) -> Vec<u8> {
     let numbers: Option<Vec<i64>> = request.iter().skip(1).map(parse_i64).collect();
     numbers.map_or_else(|| error_reply(&errors::NOT_AN_INTEGER), |_| no_replicas(command))

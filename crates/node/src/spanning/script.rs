@@ -112,6 +112,7 @@ impl Script {
         interpreters.running += 1;
         match compiler.begin(below, command, step, client) {
             Ok((interpreter, name, flags)) => {
+                interpreter.scatter_random(|| below.rng().next_u64());
                 let is_declared = !flags.contains(ScriptFlags::UNDECLARED);
                 let state = State {
                     place,
@@ -354,6 +355,9 @@ impl Serving<'_> {
         if command.id == CommandId::Publish {
             self.results.messages.push((self.state.place, step));
             return Ok(Some(integer_reply(base.core().count_receivers(request.argument(1), false) as i64)));
+        }
+        if matches!(command.id, CommandId::Wait | CommandId::Waitaof) {
+            return Ok(Some(super::replica_wait::in_transaction(command, &request)));
         }
         let site = Site::new(self.name, command.id, &request);
         if has_one_key(command, &request) && shoal_store::commands::handler(command.id).is_some() {

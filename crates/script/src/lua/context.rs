@@ -149,6 +149,13 @@ impl Context {
         self.random.set((u64::from(seed as u32) << 16) | 0x330E);
     }
 
+    /// See [`super::interpreter::Interpreter::scatter_random`].
+    pub fn scatter_random(&self, random: impl FnOnce() -> u64) {
+        if self.random.get() == RANDOM_START {
+            self.random.set(random() >> 16);
+        }
+    }
+
     /// Returns the next random number, from 0 to 2^31 - 1, as `lrand48` does.
     pub fn next_random(&self) -> u32 {
         const MULTIPLIER: u64 = 0x5_DEEC_E66D;

@@ -135,6 +135,12 @@ impl Interpreter {
         Ok(interpreter)
     }
 
+    /// Gives `math.random` a sequence of its own, unless a script has used it. Otherwise all interpreters of a cluster would
+    /// give the same numbers.
+    pub fn scatter_random(&self, random: impl FnOnce() -> u64) {
+        self.context.scatter_random(random);
+    }
+
     /// Compiles a chunk. Error messages contain `name`, which begins with `@`.
     ///
     /// # Errors

@@ -64,8 +64,15 @@ pub struct Wait {
     /// 0 means no timeout.
     pub timeout_ms: u64,
     pub wanted: Wanted,
-    /// The command can also succeed because time passes, as XREADGROUP with CLAIM does.
-    pub is_timed: bool,
+}
+
+/// The next attempt of a blocking command that has found no data.
+#[derive(Debug, Default)]
+pub struct Retry {
+    /// Its words, if they differ from the present ones.
+    pub words: Option<Words>,
+    /// The time after which it can succeed without a change, as XREADGROUP with CLAIM can.
+    pub after_ms: Option<u64>,
 }
 
 /// A data command that is being carried out.
@@ -78,8 +85,7 @@ pub struct Plan {
     rounds: Vec<Vec<Vec<u8>>>,
     /// The reply, if the last calls do not change it. It holds after they have run.
     reply: Option<Vec<u8>>,
-    /// The words for the next attempt of a blocking command, if they differ.
-    retry: Option<Words>,
+    retry: Retry,
     has_waited: bool,
     moved_bytes: u64,
 }
@@ -89,7 +95,7 @@ struct PlanRun<'a, 's> {
     plan: &'a Plan,
     rounds: std::slice::Iter<'a, Vec<Vec<u8>>>,
     surroundings: &'a mut Surroundings<'s>,
-    retry: Option<Words>,
+    retry: Retry,
     moved_bytes: u64,
 }
 
@@ -132,7 +138,7 @@ impl Plan {
             keys,
             rounds: Vec::new(),
             reply: None,
-            retry: None,
+            retry: Retry::default(),
             has_waited: false,
             moved_bytes: 0,
         })
@@ -168,8 +174,13 @@ impl Plan {
         if let Some(reply) = self.reply.take() {
             return Next::Reply(reply);
         }
-        let mut plan_run =
-            PlanRun { plan: self, rounds: self.rounds.iter(), surroundings, retry: None, moved_bytes: 0 };
+        let mut plan_run = PlanRun {
+            plan: self,
+            rounds: self.rounds.iter(),
+            surroundings,
+            retry: Retry::default(),
+            moved_bytes: 0,
+        };
         let planned = plan_run.follow();
         let moved_bytes = plan_run.moved_bytes;
         self.retry = plan_run.retry;
@@ -199,9 +210,8 @@ impl Plan {
         self.moved_bytes
     }
 
-    /// The words for the next attempt of a blocking command, if they differ from the present ones.
-    pub fn take_retry(&mut self) -> Option<Words> {
-        self.retry.take()
+    pub fn take_retry(&mut self) -> Retry {
+        std::mem::take(&mut self.retry)
     }
 
     /// The way in which the command waits outside of a transaction, if it does.
@@ -224,7 +234,6 @@ impl Plan {
                 Id::Bzmpop | Id::Bzpopmin | Id::Bzpopmax => Wanted::SortedSet,
                 _ => Wanted::List,
             },
-            is_timed: self.command.id == Id::Xreadgroup && streams::option_index(self, b"claim").is_some(),
         })
     }
 

@@ -39,15 +39,15 @@ pub(super) fn fetch<'a>(
     let calls_of = |guest: &Place| match arrival.as_ref().filter(|_| is_narrowed(guest)) {
         None => Vec::from(questions(plan, guest)),
         Some((filter, arrival)) => {
-            let steps = [arrival.clone(), intersection(plan, &guest.1, filter)];
-            let steps = steps.into_iter().chain(questions(plan, guest).map(|call| call.step));
+            let steps = [arrival.clone()].into_iter().chain(intersection(plan, &guest.1, filter));
+            let steps = steps.chain(questions(plan, guest).map(|call| call.step));
             steps.map(|step| on_scratch(key_slot(&guest.1), step)).collect()
         }
     };
     let mut replies = plan_run.ask(|| guests.iter().flat_map(|guest| calls_of(guest)).collect())?;
     check(replies)?;
     let value_of = |guest: &&Place| {
-        let count = if arrival.is_some() && is_narrowed(guest) { 4 } else { 2 };
+        let count = if arrival.is_some() && is_narrowed(guest) { 5 } else { 2 };
         let [dump, expiry] = replies.split_off(..count)?.last_chunk()?;
         Some([dump.as_slice(), expiry])
     };
@@ -115,12 +115,13 @@ fn filter_of<'p>(plan: &Plan, operands: &[(&'p Place, u64)]) -> Option<(&'p Plac
     operands.iter().find(|(place, _)| place.1 == plan.word(first_index)).copied()
 }
 
-/// The command that removes from a key the members that the filter lacks. The scores stay.
-fn intersection(plan: &Plan, key: &[u8], filter: &[u8]) -> SlotCommand {
-    let words: &[&[u8]] = if plan.command.name.starts_with('s') {
-        &[b"SINTERSTORE", key, key, filter]
+/// The commands that remove from a key the members that the filter lacks. The scores stay.
+fn intersection(plan: &Plan, key: &[u8], filter: &[u8]) -> [SlotCommand; 2] {
+    let commands: [&[&[u8]]; 2] = if plan.command.name.starts_with('s') {
+        [&[b"SCARD", filter], &[b"SINTERSTORE", key, key, filter]]
     } else {
-        &[b"ZINTERSTORE", key, b"2", key, filter, b"WEIGHTS", b"1", b"0"]
+        // In a sum, a weight of 0 for an infinite score would make the whole sum 0.
+        [&[b"ZUNIONSTORE", filter, b"1", filter, b"WEIGHTS", b"0"], &[b"ZINTERSTORE", key, b"2", key, filter]]
     };
-    SlotCommand::new(plan.step.database, words)
+    commands.map(|words| SlotCommand::new(plan.step.database, words))
 }

@@ -1,13 +1,18 @@
 //! XREAD and XREADGROUP. Each stream gets the command for itself.
 
-use super::{Plan, PlanRun, Planned, check};
+use super::{Plan, PlanRun, Planned, check, integer};
 use crate::attempt::Call;
 use crate::message::SlotCommand;
-use crate::words::Words;
+use crate::words::{Words, parse};
 use shoal_protocol::CommandId;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
+
+/// The time between two looks for idle entries, if none is known to become idle. XCLAIM can make one idle at any time.
+const LOOK_MS: u64 = 1000;
+/// The longest time without a look while entries are pending. A later entry can have an earlier delivery.
+const LOOK_MAX_MS: u64 = 10_000;
 
 pub(super) fn read(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let plan = plan_run.plan;
@@ -73,7 +78,7 @@ fn fix_ends(plan_run: &mut PlanRun<'_, '_>) -> Result<(), super::Stop> {
         let id = elements(end).and_then(|entries| bulk(elements(entries.first()?)?.first()?));
         words[index + plan.keys.len()] = id.unwrap_or(b"0-0");
     }
-    plan_run.retry = Some(Words::new(words));
+    plan_run.retry.words = Some(Words::new(words));
     Ok(())
 }
 
@@ -81,8 +86,11 @@ fn fix_ends(plan_run: &mut PlanRun<'_, '_>) -> Result<(), super::Stop> {
 fn find_wrong_stream(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<usize>, super::Stop> {
     let plan = plan_run.plan;
     let group = group(plan);
-    let question = |key| plan.read(&[b"XPENDING", key, group, b"-", b"+", b"1"]);
+    let min_idle_ms = option_index(plan, b"claim").and_then(|index| parse(plan.word(index)));
+    let count: &[u8] = if min_idle_ms.is_some() { b"16" } else { b"1" };
+    let question = |key| plan.read(&[b"XPENDING", key, group, b"-", b"+", count]);
     let groups = plan_run.ask(|| plan.keys().map(question).collect())?;
+    plan_run.retry.after_ms = min_idle_ms.map(|min_idle_ms| time_until_idle_ms(groups, min_idle_ms));
     let mut is_wrong_id = |id: &[u8]| match id {
         b">" => false,
         b"$" | b"+" => true,
@@ -94,4 +102,17 @@ fn find_wrong_stream(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<usize>, su
     let wrong = streams
         .find(|(index, group)| group.starts_with(b"-") || is_wrong_id(plan.word(*index + plan.keys.len())));
     Ok(wrong.map(|(index, _)| *index))
+}
+
+/// `groups` has the first pending entries of each stream. An entry that is delivered later needs the whole time.
+fn time_until_idle_ms(groups: &[Vec<u8>], min_idle_ms: u64) -> u64 {
+    let entries = groups.iter().filter_map(|reply| elements(reply)).flatten();
+    let idle_ms = entries.filter_map(|entry| Some(integer(elements(entry)?.get(2)?).unsigned_abs())).max();
+    idle_ms.map_or(min_idle_ms.max(LOOK_MS), |idle_ms| {
+        // An idle entry that the command has not taken is deleted.
+        min_idle_ms
+            .checked_sub(idle_ms)
+            .filter(|left_ms| *left_ms > 0)
+            .map_or(LOOK_MS, |left_ms| left_ms.min(LOOK_MAX_MS))
+    })
 }

@@ -28,7 +28,7 @@ pub(crate) use peers::address_of;
 pub(crate) use pipelines::Pipeline;
 pub(crate) use questions::Question;
 pub(crate) use requests::{Arrival, Place};
-pub(crate) use spans::{Order, OrderKind, Origin, SCRIPTS_MAX, SpanInput, all_keep_order};
+pub(crate) use spans::{Order, OrderKind, Origin, SCRIPTS_MAX, ShippedResults, SpanInput, all_keep_order};
 
 use crate::base::{Base, Below};
 use crate::host::Action;

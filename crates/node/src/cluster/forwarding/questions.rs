@@ -39,6 +39,7 @@ impl Question {
             Targets::Nodes(kind) => kind,
             // EVALSHA finds a script at any node.
             _ if command.id == CommandId::ScriptExists => JoinKind::Highest,
+            _ if matches!(command.id, CommandId::ClientPause | CommandId::ClientUnpause) => JoinKind::Status,
             _ => return None,
         };
         let words = Vec::from_iter(request.iter());
@@ -110,9 +111,9 @@ impl Question {
     /// The error for a command that changes each node, such as CONFIG SET without shared settings.
     fn unconfirmed(&self, member: &ClusterPeer, refusal: Option<&[u8]>) -> Vec<u8> {
         let reason = refusal.map_or("no answer".into(), |reply| String::from_utf8_lossy(&reply[1..]));
+        let advice = if self.name.starts_with("config") { ", or use cluster-shared-settings" } else { "" };
         error(&format!(
-            "{} has changed only some nodes. {} has not confirmed it ({}). Repeat the command, or use \
-             cluster-shared-settings",
+            "{} has changed only some nodes. {} has not confirmed it ({}). Repeat the command{advice}",
             self.name.replace('|', " ").to_uppercase(),
             member.address,
             reason.replace(['\r', '\n'], "")

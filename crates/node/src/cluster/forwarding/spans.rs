@@ -44,7 +44,15 @@ pub(crate) enum Origin {
     /// A client of the forwarding port.
     Client(Expected),
     /// Another node has sent scripts of its client, and waits on its connection for all their replies.
-    Node { database: usize, is_resp3: bool, place: usize, replies: Rc<RefCell<Vec<Vec<u8>>>> },
+    Node { database: usize, is_resp3: bool, place: usize, results: Rc<RefCell<ShippedResults>> },
+}
+
+/// The answer to COORDINATE. Its last element lists the slots.
+#[derive(Debug, Default)]
+pub(crate) struct ShippedResults {
+    pub replies: Vec<Vec<u8>>,
+    /// One slot of each shard to which the scripts may have written.
+    pub written: SlotRanges,
 }
 
 #[derive(Debug)]
@@ -228,7 +236,10 @@ impl Forwarding {
     }
 
     /// Records that a client knows that replicas have its writes, or that these are in doubt.
-    pub fn record_wait(&mut self, client: Handle) {
+    pub fn record_wait(&mut self, base: &mut Base, client: Handle) {
+        if let Some(session) = base.session_mut(client) {
+            session.last_write.offset = 0;
+        }
         self.upstream.record_wait(client);
     }
 

@@ -295,6 +295,13 @@ fn wait_counts_the_replicas_of_the_shards_that_a_client_has_written() {
     let mut client = nodes.connect(0);
     check(&mut client, &[(&format!("MSET {a} 2 {b} 2"), "OK"), ("WAIT 1 0", "1")]);
     check(&mut client, &[(&format!("SET {c} 2"), "OK"), (&format!("SET {a} 3"), "OK"), ("WAIT 1 50", "0")]);
+    for (keys, key) in [("0", &c), ("2", &b)] {
+        let script = "redis.call('set',ARGV[#ARGV],1)return(redis.call('wait',1,0))";
+        check(&mut client, &[(&format!("EVAL {script} {keys} {a} {c} {key}"), "0")]);
+    }
+    // Another node coordinates this script, and the client's shard has lost its replica.
+    let shipped = format!("EVAL redis.call('mset',KEYS[1],1,KEYS[2],1) 2 {a} {b}");
+    check(&mut nodes.connect(2), &[(&shipped, ""), ("WAIT 1 0", "1")]);
     nodes.cluster.nodes[5].signal("CONT");
     check(&mut client, &[("WAIT 1 0", "1"), ("WAIT 1 x", "ERR timeout is not an integer")]);
 }
@@ -442,7 +449,7 @@ fn planned_failovers_lose_no_reply_of_a_pipeline() {
 }
 
 #[test]
-fn a_primary_that_may_be_replaced_shows_a_forwarding_port_no_value() {
+fn a_primary_that_may_be_replaced_shows_no_value() {
     let (nodes, [a, ..]) = (Nodes::start(4, "cluster-manual-failover-timeout 1000"), keys());
     let (primary, replica) = (&nodes.cluster.nodes[0], &nodes.cluster.nodes[3]);
     // The replica cannot catch up, so the pause lasts until its timeout.
@@ -450,10 +457,10 @@ fn a_primary_that_may_be_replaced_shows_a_forwarding_port_no_value() {
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]);
     primary.call(&["SET", &a, "1"]);
     let is_paused = || primary.info("clients", "paused_reason").as_deref() == Some("failover_in_progress");
-    for index in [0, 1] {
+    for mut client in [nodes.connect(0), nodes.connect(1), primary.connect()] {
         assert_eq!(replica.call(&["CLUSTER", "FAILOVER"]), "OK");
         wait_for("the primary pauses", LATER, is_paused);
-        assert_eq!((nodes.connect(index).text(&["GET", &a]).as_str(), is_paused()), ("1", false));
+        assert_eq!((client.text(&["GET", &a]).as_str(), is_paused()), ("1", false));
     }
 }
 
@@ -530,6 +537,92 @@ fn large_operands_send_only_the_part_that_a_command_needs() {
     );
     let moved_bytes = total(&nodes, "stats", "total_net_output_bytes") - sent_bytes;
     assert!(moved_bytes < dump_bytes, "{moved_bytes}");
-    check(&mut client, &[(&format!("SINTER {a} {b} {c}"), "WRONGTYPE")]);
+    check(
+        &mut client,
+        &[
+            (&format!("SINTER {a} {b} {c}"), "WRONGTYPE"),
+            (&format!("ZADD {{{c}}}few inf m7 -inf m8"), "2"),
+            (
+                &format!("ZINTER 3 {a} {b} {{{c}}}few WEIGHTS 1 1 0 WITHSCORES AGGREGATE MAX"),
+                "m7\n14\nm8\n16",
+            ),
+            (
+                &format!("ZINTER 3 {a} {b} {{{c}}}few WEIGHTS 3 1 0 WITHSCORES AGGREGATE MAX"),
+                "m7\n21\nm8\n24",
+            ),
+        ],
+    );
     check(&mut client, &[(&format!("ZCARD {a}"), "9000"), (&format!("SCARD {{{b}}}set"), "9000")]);
+}
+
+#[test]
+fn wait_has_no_doubt_about_writes_that_it_has_confirmed_before_a_failover() {
+    let (nodes, [a, b, _]) = (Nodes::start(6, ""), keys());
+    let mut client = nodes.connect(0);
+    check(&mut client, &[(&format!("SET {a} 1"), "OK"), ("WAIT 1 0", "1")]);
+    nodes.cluster.nodes[3].call(&["CLUSTER", "FAILOVER"]);
+    wait_for("the old primary follows", LATER, || {
+        nodes.cluster.nodes[0].info("replication", "master_link_status").as_deref() == Some("up")
+    });
+    check(&mut client, &[(&format!("SET {b} 1"), "OK"), ("WAIT 1 0", "1")]);
+}
+
+#[test]
+fn scripts_of_different_nodes_get_different_random_numbers() {
+    let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
+    let declared = [vec!["1", &a], vec!["1", &b], vec!["1", &c], vec!["2", &a, &b], vec!["2", &c, &b]];
+    let calls = declared
+        .map(|keys| words(&[&["EVAL", "return math.random(1e9) .. math.random(1e9)"], &keys[..]].concat()));
+    assert_eq!(BTreeSet::from_iter(nodes.connect(0).pipeline(&calls)).len(), calls.len());
+}
+
+#[test]
+fn a_pause_stops_the_writes_of_all_nodes_but_no_read() {
+    let (nodes, keys) = (Nodes::start(3, ""), keys());
+    let (mut operator, mut writers) = (nodes.connect(0), [1, 2, 0].map(|index| nodes.connect(index)));
+    check(&mut operator, &[("CLIENT PAUSE 100000 WRITE", "OK")]);
+    writers.iter_mut().zip(&keys).for_each(|(writer, key)| writer.send(&["SET", key, "1"]));
+    wait_for("the writers wait", LATER, || total(&nodes, "clients", "blocked_clients") == 3);
+    for index in 0..3 {
+        check(
+            &mut nodes.connect(index),
+            &[(&format!("EXISTS {}", keys.join(" ")), "0"), (&format!("GET {}", keys[0]), "")],
+        );
+    }
+    check(&mut operator, &[("CLIENT UNPAUSE", "OK")]);
+    assert_eq!(writers.map(|mut writer| text_of(&writer.read())), ["OK"; 3]);
+}
+
+#[test]
+fn a_key_counts_as_used_if_a_command_reads_its_copy() {
+    let (nodes, [a, b, _]) =
+        (Nodes::start(3, "maxmemory-policy allkeys-lfu\nlfu-log-factor 0\nreply-slice-size 1"), keys());
+    let mut client = nodes.connect(0);
+    check(&mut client, &[(&format!("SADD {a} one two three"), "3"), (&format!("SADD {b} one"), "1")]);
+    for line in
+        [format!("SINTER {a} {b}"), format!("EVAL return(redis.call('sadd',KEYS[1],'one')) 2 {a} {b}")]
+    {
+        let frequency = |client: &mut Connection| client.text(&["OBJECT", "FREQ", &a]).parse::<u8>().unwrap();
+        let before = frequency(&mut client);
+        client.pipeline(&requests(&[line.as_str(); 5]));
+        assert!(frequency(&mut client) > before, "{line}");
+    }
+}
+
+#[test]
+fn a_reader_that_claims_looks_again_only_when_an_entry_is_due() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let read = |name: &str, idle_ms: &str| {
+        format!("XREADGROUP GROUP g {name} BLOCK 0 CLAIM {idle_ms} STREAMS {a} {b} > >")
+    };
+    let mut client = nodes.connect(0);
+    for key in [&a, &b] {
+        check(&mut client, &[(&format!("XGROUP CREATE {key} g $ MKSTREAM"), "OK")]);
+    }
+    check(&mut client, &[(&format!("XADD {a} 1-1 f v"), "1-1"), (&read("dead", "100000"), &a)]);
+    let _idle = block(&nodes, 1, &Vec::from_iter(read("idle", "100000").split(' ')));
+    let looks = calls(&nodes, "xpending");
+    check(&mut client, &[(&read("heir", "2500"), &a)]);
+    // The heir looks at both streams twice, or three times if its timer is early.
+    assert!(calls(&nodes, "xpending") - looks <= 6);
 }
