@@ -1,4 +1,4 @@
-//! The CPU time of a large reply, of a new connection, and of a script with much garbage.
+//! The CPU time of a large reply or request, of a new connection, and of a script with much garbage.
 //!
 //! Rounds alternate between the servers. The ratio is the median of the ratios of single rounds.
 
@@ -13,9 +13,12 @@ use std::time::Duration;
 const RATIO: f64 = 0.9;
 const LARGE_BYTES: u64 = 500_000;
 const LARGE_KEYS: u64 = 10;
-/// The name of a row, and the last arguments of the load generator.
-const REQUESTS: [(&str, &[&str]); 2] =
-    [("GET of 500 KB", &["GET", "key:__rand_int__"]), ("PING on a new connection", &["-k", "0", "PING"])];
+/// The name of a row, the last arguments of the load generator, and the limit.
+const REQUESTS: [(&str, &[&str], f64); 3] = [
+    ("GET of 500 KB", &["GET", "key:__rand_int__"], RATIO),
+    ("SET of 500 KB", &["SET", "key:__rand_int__", "__data__"], 1.0),
+    ("PING on a new connection", &["-k", "0", "PING"], RATIO),
+];
 /// Scripts of Shoal may use as much memory as the data, so the garbage does not fit.
 const MAXMEMORY: &str = "64mb";
 /// The script takes seconds.
@@ -31,10 +34,10 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         fill(binary, server, LARGE_KEYS, LARGE_BYTES)?;
     }
     let (mut rows, count) = (Vec::new(), size.requests / 100);
-    for (name, words) in REQUESTS {
+    for (name, words, ratio) in REQUESTS {
         for clients in ["1", "50"] {
             let send = |server: &Server| {
-                let mut command = generator(binary, server, LARGE_KEYS, 1);
+                let mut command = generator(binary, server, LARGE_KEYS, LARGE_BYTES);
                 // The generator warns about `-k 0`, so its output is shown only after a failure.
                 let finished = process::caught(
                     command.args(["-c", clients, "-n", &count.to_string()]).args(words),
@@ -43,7 +46,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
                 if finished.success { Ok(()) } else { Err(finished.output) }
             };
             let samples = samples(&servers, size.rounds, send, |cpu| cpu.as_secs_f64() * 1e6 / count as f64)?;
-            rows.push(Row::of_rounds(format!("{name}, -c {clients}: CPU per request"), "µs", samples, RATIO));
+            rows.push(Row::of_rounds(format!("{name}, -c {clients}: CPU per request"), "µs", samples, ratio));
         }
     }
     let script = |server: &Server| Ok(connect(server.port)?.run(&["EVAL", SCRIPT, "0"]).map(drop)?);

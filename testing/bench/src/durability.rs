@@ -15,6 +15,7 @@ use super::{Size, median};
 use shoal_client::{Client, ClientError, wait_for};
 use shoal_harness::{Kind, Outcome, field, process};
 use shoal_protocol::value::Value;
+use std::io::Write;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,11 @@ const ROUND: Duration = Duration::from_secs(1);
 /// relative to `async`.
 const CASES: [(&str, &[&str], u64, f64); 3] =
     [("SET", SET, 1, 0.7), ("SET, -P 16", SET, 16, 0.7), ("GET", GET, 1, 0.95)];
-/// The lowest throughput of `replicated` relative to Redis with WAIT.
+/// The lowest throughput of `disk` relative to `async`.
+const DISK_RATIO: f64 = 0.6;
+/// The size of one SET in the append-only file.
+const SET_BYTES: u64 = 107;
+/// The lowest throughput relative to Redis with WAIT or WAITAOF.
 const OF_REDIS: f64 = 2.0;
 const FAILOVER_LIMIT_MS: f64 = 1000.0;
 /// Each failover needs new nodes, which take some seconds to start.
@@ -34,7 +39,7 @@ const FAILOVERS_MAX: usize = 5;
 /// A primary and its replicas, in this order.
 struct Group(Vec<Server>);
 
-/// The use of `WAIT 1` after each write.
+/// The use of WAIT or WAITAOF after each write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
     Never,
@@ -47,7 +52,9 @@ enum Wait {
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     Core::Any.enter();
     let mut rows = against_async(binary, size.rounds)?;
-    rows.extend(against_redis(binary, size.rounds)?);
+    for level in ["replicated", "disk"] {
+        rows.extend(against_redis(binary, size.rounds, level)?);
+    }
     let count = size.failovers.min(FAILOVERS_MAX);
     rows.extend(failover_rows("in a cluster", count, || cluster_failover_ms(binary))?);
     rows.extend(failover_rows("under Sentinels", count, || sentinel_failover_ms(binary))?);
@@ -55,8 +62,8 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
 }
 
 fn against_async(binary: &str, rounds: usize) -> Outcome<Vec<Row>> {
-    let start = |level| Group::start(Kind::Shoal, binary, level);
-    let groups = [start(None)?, start(Some("replicated"))?, start(Some("disk"))?];
+    let start = |level| Group::start(Kind::Shoal, binary, &["--durability", level]);
+    let groups = [start("async")?, start("replicated")?, start("disk")?];
     let mut rows = Vec::new();
     for (name, words, pipeline, limit) in CASES {
         let rates = alternate(rounds, groups.each_ref(), |group| group.rate(binary, words, pipeline))?;
@@ -64,26 +71,59 @@ fn against_async(binary: &str, rounds: usize) -> Outcome<Vec<Row>> {
             let name = format!("{name}, durability {level}: throughput");
             rows.push(Row::shown(name, RATE, median(rates.clone()), Theirs(Vec::new())));
         }
-        let name = format!("{name}, durability replicated: relative throughput");
-        rows.push(
-            Row::shown(name, "× async", ratio(&rates[1], &rates[0]), Theirs(Vec::new())).at_least(limit),
-        );
+        for (level, own, limit) in [("replicated", &rates[1], limit), ("disk", &rates[2], DISK_RATIO)] {
+            let name = format!("{name}, durability {level}: relative throughput");
+            rows.push(Row::shown(name, "× async", ratio(own, &rates[0]), Theirs(Vec::new())).at_least(limit));
+        }
+        if words == SET {
+            let writes = CLIENTS as u64 * pipeline;
+            let rates = (0..rounds).map(|_| Ok(syncs_per_second(writes * SET_BYTES)? * writes as f64));
+            let name = format!("{name}: the throughput that the syncs of the disk allow");
+            rows.push(Row::shown(name, RATE, median(rates.collect::<Outcome<_>>()?), Theirs(Vec::new())));
+        }
     }
     Ok(rows)
 }
 
-fn against_redis(binary: &str, rounds: usize) -> Outcome<Vec<Row>> {
-    let shoal = Group::start(Kind::Shoal, binary, Some("replicated"))?;
-    let redis = Group::start(Kind::Redis8, binary, None)?;
+/// How often each of [`MEMBERS`] threads can append this many bytes to its own file and sync them, while the others do too.
+fn syncs_per_second(bytes: u64) -> Outcome<f64> {
+    let block = vec![b'x'; bytes as usize];
+    let sync = || -> std::io::Result<f64> {
+        let (mut file, began, mut count) = (tempfile::tempfile()?, Instant::now(), 0);
+        while began.elapsed() < ROUND / 2 {
+            file.write_all(&block)?;
+            file.sync_data()?;
+            count += 1;
+        }
+        Ok(f64::from(count) / began.elapsed().as_secs_f64())
+    };
+    let rates =
+        std::thread::scope(|scope| [(); MEMBERS].map(|()| scope.spawn(sync)).map(|thread| thread.join()));
+    let rates = rates
+        .into_iter()
+        .map(|rate| rate.map_err(|_| "a thread has failed")?.map_err(|error| error.to_string()));
+    Ok(median(rates.collect::<Outcome<_>>()?))
+}
+
+fn against_redis(binary: &str, rounds: usize, level: &str) -> Outcome<Vec<Row>> {
+    let (options, wait): (&[&str], &[&str]) = if level == "disk" {
+        (&["--appendonly", "yes", "--appendfsync", "always"], &["WAITAOF", "1", "1", "0"])
+    } else {
+        (&[], &["WAIT", "1", "0"])
+    };
+    let shoal = Group::start(Kind::Shoal, binary, &["--durability", level])?;
+    let redis = Group::start(Kind::Redis8, binary, options)?;
     let variants = [(&shoal, Wait::Never), (&redis, Wait::AfterReply), (&redis, Wait::Pipelined)];
-    let [ours, after_reply, pipelined] = alternate(rounds, variants, |(group, wait)| group.write_rate(wait))?;
-    let row = |how: &str, theirs: Vec<f64>| {
-        let (name, paired) = (format!("SET, durability replicated, against {how}"), ratio(&ours, &theirs));
+    let [ours, after_reply, pipelined] =
+        alternate(rounds, variants, |(group, when)| group.write_rate(when, wait))?;
+    let row = |how: String, theirs: Vec<f64>| {
+        let (name, paired) = (format!("SET, durability {level}, against {how}"), ratio(&ours, &theirs));
         Row::shown(name, RATE, median(ours.clone()), median(theirs)).paired(paired)
     };
+    let wait = wait[..wait.len() - 1].join(" ");
     Ok(vec![
-        row("WAIT 1 after each write", after_reply).at_least_times(OF_REDIS),
-        row("SET and WAIT 1 in one pipeline", pipelined),
+        row(format!("{wait} after each write"), after_reply).at_least_times(OF_REDIS),
+        row(format!("SET and {wait} in one pipeline"), pipelined),
     ])
 }
 
@@ -108,16 +148,16 @@ fn ratio(ours: &[f64], theirs: &[f64]) -> f64 {
 }
 
 impl Group {
-    /// Starts and fills a group. Without a level, the servers keep their default.
-    fn start(kind: Kind, binary: &str, level: Option<&str>) -> Outcome<Self> {
-        let options: Vec<&str> = level.into_iter().flat_map(|level| ["--durability", level]).collect();
-        let mut servers = vec![Server::start_with(kind, binary, Core::Any, &options)?];
+    /// Starts and fills a group.
+    fn start(kind: Kind, binary: &str, options: &[&str]) -> Outcome<Self> {
+        let is_durable = matches!(options, ["--durability", level] if *level != "async");
+        let mut servers = vec![Server::start_with(kind, binary, Core::Any, options)?];
         let port = servers[0].port.to_string();
-        let options = [&options[..], &["--replicaof", "127.0.0.1", &port]].concat();
+        let options = [options, &["--replicaof", "127.0.0.1", &port]].concat();
         for _ in 1..MEMBERS {
             servers.push(Server::start_with(kind, binary, Core::Any, &options)?);
         }
-        if level.is_some() {
+        if is_durable {
             wait_until_durable(servers[0].port)?;
         }
         fill(binary, &servers[0], KEYS, VALUE_BYTES)?;
@@ -148,8 +188,7 @@ impl Group {
     }
 
     /// Writes for one round. One thread serves the connections in turn. Returns the confirmed writes per second.
-    fn write_rate(&self, wait: Wait) -> Outcome<f64> {
-        const WAIT: [&str; 3] = ["WAIT", "1", "0"];
+    fn write_rate(&self, wait: Wait, request: &[&str]) -> Outcome<f64> {
         let receive = |client: &mut Client| match client.receive()? {
             Value::Error(text) => Err(ClientError::Refused(String::from_utf8_lossy(&text).into_owned())),
             _ => Ok(()),
@@ -165,7 +204,7 @@ impl Group {
                 if !is_over {
                     client.queue(&set(sent % KEYS));
                     if wait == Wait::Pipelined {
-                        client.queue(&WAIT);
+                        client.queue(request);
                     }
                     client.flush()?;
                     sent += 1;
@@ -177,7 +216,7 @@ impl Group {
             for client in clients.iter_mut().filter(|_| wait != Wait::Never) {
                 receive(client)?;
                 if wait == Wait::AfterReply {
-                    client.send(&WAIT)?;
+                    client.send(request)?;
                 }
             }
         }

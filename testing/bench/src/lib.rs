@@ -51,6 +51,7 @@ mod sweep;
 mod tails;
 mod threads;
 mod types;
+mod workloads;
 
 use report::Row;
 use server::{Core, Server, Settings};
@@ -176,7 +177,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 36] = [
+const PARTS: [(&str, Measure, Peers); 37] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -205,6 +206,7 @@ const PARTS: [(&str, Measure, Peers); 36] = [
     ("queues", Measure::Compared(queues::measure), NONE),
     ("threads", Measure::One(threads::measure), NEWEST),
     ("settings", Measure::One(settings::measure), NEWEST),
+    ("workloads", Measure::One(workloads::measure), NEWEST),
     ("commands", Measure::One(sweep::measure), NEWEST),
     ("sizes", Measure::One(sizes::measure), NEWEST),
     ("defrag", Measure::One(fragments::measure_deletions), NEWEST),
@@ -226,7 +228,7 @@ pub struct Options {
     /// Run only these parts, and renew only their rows. The parts `churn` and `profiles` run only if they are named here.
     #[arg(long, value_name = "PART,PART", value_delimiter = ',', value_parser = PARTS.map(|(name, ..)| name))]
     only: Vec<String>,
-    /// Measure only these commands in the parts `commands` and `stalls`. Does not change the documents.
+    /// Measure only these commands in the parts `commands`, `stalls` and `workloads`. Does not change the documents.
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     commands: Vec<String>,
     /// The sizes of the datasets in the part `snapshots` [default: 1]. The machine needs twice as much memory.

@@ -1,18 +1,23 @@
-//! The start from a snapshot, and the full synchronisation of a replica, with the keys of `persistence`.
+//! SAVE, the start from its file, `shoal restore` of that file, and the full synchronisation of a replica, with the keys of `persistence`.
 //!
 //! Times are as a client sees them. Loading ends with the first reply after the start. All servers can use all cores.
 
 use super::loader::connect;
 use super::persistence::{describe, fill, seconds, wait_for_info};
 use super::report::Row;
-use super::server::{Core, Server};
+use super::server::{Core, Server, cpu_of_ended_children};
 use super::{Size, median};
-use shoal_harness::Outcome;
+use shoal_harness::{Kind, Outcome, process};
+use std::process::Command;
+use std::time::Duration;
 
 /// The number of measurements of each kind. The servers alternate.
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
+/// The limit for a restore, relative to loading the same file.
+const RESTORE_RATIO: f64 = 2.0;
 /// The name, the unit, and the limit relative to the best peer.
-const FIGURES: [(&str, &str, f64); 4] = [
+const FIGURES: [(&str, &str, f64); 5] = [
+    ("SAVE", "s", 0.5),
     ("loading a snapshot", "s", 0.45),
     ("full synchronisation", "s", 0.45),
     ("memory at the peak of loading", "MB", 1.0),
@@ -22,16 +27,19 @@ const FIGURES: [(&str, &str, f64); 4] = [
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let mut servers = Server::start_newest(binary, Core::Any, &[])?;
     fill(&servers, size.persisted)?;
-    for server in &servers {
-        connect(server.port)?.run(&["SAVE"])?;
-    }
-    let mut samples = <[Vec<[f64; 4]>; 3]>::default();
-    for _ in 0..ROUNDS {
+    let mut samples = <[Vec<[f64; 5]>; 3]>::default();
+    let mut restores = Vec::new();
+    for _ in 0..ROUNDS.min(size.rounds) {
         for (server, rounds) in servers.iter_mut().zip(&mut samples) {
+            let save_s = seconds(|| Ok(connect(server.port)?.run(&["SAVE"]).map(drop)?))?;
             let load_s = server.restart()?.as_secs_f64();
+            let load_cpu = server.cpu_with_ended_threads();
             let [peak_mb, loaded_mb] =
                 [server.peak_bytes(), server.resident_bytes()].map(|bytes| bytes as f64 / 1e6);
-            rounds.push([load_s, full_sync_s(server, binary)?, peak_mb, loaded_mb]);
+            rounds.push([save_s, load_s, full_sync_s(server, binary)?, peak_mb, loaded_mb]);
+            if server.kind == Kind::Shoal {
+                restores.push(restore_cpu(server, binary)?.div_duration_f64(load_cpu));
+            }
         }
     }
     let rows = FIGURES.into_iter().enumerate().map(|(index, (name, unit, ratio))| {
@@ -39,7 +47,18 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
             samples.each_ref().map(|rounds| median(rounds.iter().map(|round| round[index]).collect()));
         Row::against(format!("{name}, {}", describe(size)), unit, ours, theirs, ratio)
     });
-    Ok(rows.collect())
+    let name = format!("`shoal restore`, {}: CPU of the tool and the server", describe(size));
+    Ok(rows.chain([Row::alone(name, "× loading", median(restores), RESTORE_RATIO)]).collect())
+}
+
+/// The CPU time that the tool and a new server need for the snapshot of this one.
+fn restore_cpu(source: &Server, binary: &str) -> Outcome<Duration> {
+    let target = Server::start_on(Kind::Shoal, binary, Core::Any)?;
+    let mut command = Command::new(binary);
+    command.arg("restore").arg(source.file("dump.rdb")).arg(format!("127.0.0.1:{}", target.port));
+    let before = cpu_of_ended_children();
+    process::output(&mut command)?;
+    Ok(cpu_of_ended_children().saturating_sub(before) + target.cpu_with_ended_threads())
 }
 
 /// The time that a new replica of the same kind needs for a full synchronisation.

@@ -5,6 +5,7 @@ use shoal_client::{Address, ClientError};
 use shoal_harness::process::{caught, succeeds};
 use shoal_harness::{Certificates, Daemon, Kind, LATER, Outcome, Port, SOON};
 use std::ffi::OsStr;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -15,6 +16,8 @@ pub const KINDS: [Kind; 3] = [Kind::Shoal, Kind::Valkey, Kind::Redis8];
 const LOADING_LIMIT: Duration = Duration::from_secs(300);
 /// The pause between two looks at the threads of a busy server.
 const REST_INTERVAL: Duration = Duration::from_micros(100);
+/// The index of `utime` among the fields of `/proc/PID/stat` that follow the name.
+const OWN_TICKS: usize = 11;
 
 /// Directives with their values.
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
@@ -194,14 +197,23 @@ impl Server {
         self.named(text.parse().map_err(|_| format!("INFO has no number {field}")))
     }
 
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
     /// The size of one of its files, in bytes.
     pub fn file_bytes(&self, name: &str) -> f64 {
-        std::fs::metadata(self.directory.path().join(name)).map_or(f64::NAN, |metadata| metadata.len() as f64)
+        std::fs::metadata(self.file(name)).map_or(f64::NAN, |metadata| metadata.len() as f64)
     }
 
     /// CPU time of all its threads so far.
     pub fn cpu(&self) -> Duration {
         cpu_of(self.process.id())
+    }
+
+    /// Like [`Self::cpu`], but with the threads that have ended, and only in steps of 10 ms.
+    pub fn cpu_with_ended_threads(&self) -> Duration {
+        ticks_of(self.process.id(), OWN_TICKS)
     }
 
     /// Waits until no thread runs, and returns [`Self::cpu`]. The kernel's figure for a running thread is up to a tick old.
@@ -278,6 +290,18 @@ pub fn cpu_of(process: u32) -> Duration {
     let threads = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     let numbers = threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok());
     numbers.map(|thread| cpu_of_thread(process, thread)).sum()
+}
+
+/// The CPU time of the children that this process has waited for, in steps of 10 ms.
+pub fn cpu_of_ended_children() -> Duration {
+    ticks_of(std::process::id(), OWN_TICKS + 2)
+}
+
+/// Adds the times in user mode and in the kernel that begin at this field after the name of a process.
+fn ticks_of(process: u32, field: usize) -> Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ').skip(field).take(2);
+    Duration::from_millis(10 * fields.filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>())
 }
 
 /// Reads a file of each thread of a process.
