@@ -16,6 +16,7 @@ mod latency;
 mod limits;
 mod monitor;
 mod names;
+mod pattern_index;
 mod places;
 mod publish;
 mod requests;

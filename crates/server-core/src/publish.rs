@@ -68,7 +68,9 @@ impl ClientCore {
         if !self.config.cluster_enabled {
             return self.subscribers.listener_count(kind, name);
         }
-        self.audience(News::Message, self.subscribers.listeners(kind, name), None).len()
+        let sessions = self.subscribers.each_listener(kind, name).map(|client| self.clients.session(client));
+        // Only the client of the running command is missing in the table.
+        sessions.filter(|session| session.is_none_or(|session| News::Message.reaches(session))).count()
     }
 
     pub fn has_subscribers(&self) -> bool {
@@ -80,18 +82,9 @@ impl ClientCore {
         if is_sharded {
             return self.client_count(Channel::Shard, channel);
         }
-        let count = |(_, clients)| self.audience(News::Message, clients, None).len();
-        let by_pattern: usize = self.subscribers.matching(channel).into_iter().map(count).sum();
+        let patterns = self.subscribers.matching(channel).into_iter();
+        let by_pattern: usize = patterns.map(|pattern| self.client_count(Channel::Pattern, pattern)).sum();
         self.client_count(Channel::Plain, channel) + by_pattern
-    }
-
-    fn audience(&self, news: News, mut clients: Vec<Handle>, own: Option<&Session>) -> Vec<Handle> {
-        if self.config.cluster_enabled {
-            // Only the client of the running command is missing in the table.
-            let session = |client| self.clients.session(client).or(own);
-            clients.retain(|&client| session(client).is_none_or(|session| news.reaches(session)));
-        }
-        clients
     }
 
     fn spread(
@@ -104,47 +97,46 @@ impl ClientCore {
         if self.subscribers.is_empty() {
             return 0;
         }
+        // Writing to a client changes no subscription.
+        let subscribers = std::mem::take(&mut self.subscribers);
         let is_sharded = news == News::ShardMessage;
-        let kind = if is_sharded { Channel::Shard } else { Channel::Plain };
-        let listeners = self.subscribers.listeners(kind, channel);
-        let listeners = self.audience(news, listeners, own.as_ref().map(|(_, session)| &**session));
-        let mut count = listeners.len();
-        let word: &[u8] = if is_sharded { b"smessage" } else { b"message" };
-        self.push_to_all(listeners, &mut own, &[word, channel, message]);
-        if is_sharded {
-            return count;
+        let (kind, word) =
+            if is_sharded { (Channel::Shard, "smessage") } else { (Channel::Plain, "message") };
+        let listeners = subscribers.each_listener(kind, channel);
+        let mut count = self.push_to_all(news, listeners, &mut own, &[word.as_bytes(), channel, message]);
+        for pattern in if is_sharded { Vec::new() } else { subscribers.matching(channel) } {
+            let listeners = subscribers.each_listener(Channel::Pattern, pattern);
+            count += self.push_to_all(news, listeners, &mut own, &[b"pmessage", pattern, channel, message]);
         }
-        let matching: Vec<(Vec<u8>, Vec<Handle>)> = self
-            .subscribers
-            .matching(channel)
-            .into_iter()
-            .map(|(pattern, clients)| (pattern.to_vec(), clients))
-            .collect();
-        for (pattern, clients) in matching {
-            let clients = self.audience(news, clients, own.as_ref().map(|(_, session)| &**session));
-            count += clients.len();
-            self.push_to_all(clients, &mut own, &[b"pmessage", &pattern, channel, message]);
-        }
+        self.subscribers = subscribers;
         count
     }
 
-    /// Writes a message to several clients. It is encoded once for each version of the protocol.
+    /// Writes a message to those of these clients that it reaches, and returns their number. It is encoded once for each
+    /// version of the protocol.
     fn push_to_all(
         &mut self,
-        clients: Vec<Handle>,
+        news: News,
+        clients: impl ExactSizeIterator<Item = Handle>,
         own: &mut Option<(Handle, &mut Session)>,
         words: &[&[u8]],
-    ) {
+    ) -> usize {
         let encode = |reply: &mut Reply<'_>| {
             reply.push(words.len());
             words.iter().for_each(|word| reply.bulk(word));
         };
-        if let [only] = clients[..] {
-            return self.push_to(only, own.as_mut(), encode);
-        }
+        let (is_alone, is_cluster, mut count) = (clients.len() == 1, self.config.cluster_enabled, 0);
         let mut encoded: [Option<SharedBytes>; 2] = [None, None];
         for handle in clients {
+            let session = || self.clients.session(handle).or(own.as_ref().map(|(_, session)| &**session));
+            if is_cluster && session().is_some_and(|session| !news.reaches(session)) {
+                continue;
+            }
+            count += 1;
             self.push_to(handle, own.as_mut(), |reply| {
+                if is_alone {
+                    return encode(reply);
+                }
                 let bytes = encoded[usize::from(reply.is_resp3())].get_or_insert_with(|| {
                     let mut buffer = OutputBuffer::new();
                     encode(&mut Reply::new(&mut buffer, reply.is_resp3()));
@@ -157,9 +149,11 @@ impl ClientCore {
                 }
             });
         }
+        count
     }
 
     /// Writes a message to the output of a client, outside of its replies.
+    #[inline]
     pub fn push_to(
         &mut self,
         handle: Handle,

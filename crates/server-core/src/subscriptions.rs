@@ -1,6 +1,6 @@
 //! The subscriptions of clients: to channels, patterns and shard channels.
 
-use shoal_protocol::glob::{self, Case};
+use crate::pattern_index::PatternIndex;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of subscriptions.
@@ -75,11 +75,17 @@ pub struct Subscribers<Client> {
     channels: BTreeMap<Vec<u8>, BTreeSet<Client>>,
     patterns: BTreeMap<Vec<u8>, BTreeSet<Client>>,
     shard_channels: BTreeMap<Vec<u8>, BTreeSet<Client>>,
+    index: PatternIndex,
 }
 
 impl<Client> Default for Subscribers<Client> {
     fn default() -> Self {
-        Self { channels: BTreeMap::new(), patterns: BTreeMap::new(), shard_channels: BTreeMap::new() }
+        Self {
+            channels: BTreeMap::new(),
+            patterns: BTreeMap::new(),
+            shard_channels: BTreeMap::new(),
+            index: PatternIndex::default(),
+        }
     }
 }
 
@@ -104,6 +110,9 @@ impl<Client: Ord + Copy> Subscribers<Client> {
     pub fn subscribe(&mut self, kind: Channel, name: &[u8], client: Client, own: &mut Subscriptions) -> bool {
         let is_new = own.set(kind, name, true);
         if is_new {
+            if kind == Channel::Pattern {
+                self.index.insert(name);
+            }
             self.of_mut(kind).entry(name.to_vec()).or_default().insert(client);
         }
         is_new
@@ -124,6 +133,9 @@ impl<Client: Ord + Copy> Subscribers<Client> {
                 clients.remove(&client);
                 if clients.is_empty() {
                     names.remove(name);
+                    if kind == Channel::Pattern {
+                        self.index.remove(name);
+                    }
                 }
             }
         }
@@ -140,13 +152,17 @@ impl<Client: Ord + Copy> Subscribers<Client> {
 
     /// The clients with a subscription to exactly this name.
     pub fn listeners(&self, kind: Channel, name: &[u8]) -> Vec<Client> {
-        self.of(kind).get(name).map(|clients| clients.iter().copied().collect()).unwrap_or_default()
+        self.each_listener(kind, name).collect()
     }
 
-    pub fn matching(&self, channel: &[u8]) -> Vec<(&[u8], Vec<Client>)> {
-        let matching =
-            self.patterns.iter().filter(|(pattern, _)| glob::matches(pattern, channel, Case::Sensitive));
-        matching.map(|(pattern, clients)| (pattern.as_slice(), clients.iter().copied().collect())).collect()
+    /// Like [`Subscribers::listeners`], without a copy.
+    pub fn each_listener(&self, kind: Channel, name: &[u8]) -> impl ExactSizeIterator<Item = Client> {
+        self.of(kind).get(name).map(BTreeSet::iter).unwrap_or_default().copied()
+    }
+
+    /// The patterns that match a channel.
+    pub fn matching(&self, channel: &[u8]) -> Vec<&[u8]> {
+        self.index.matching(channel)
     }
 
     pub fn names(&self, kind: Channel) -> impl Iterator<Item = &[u8]> {
@@ -180,7 +196,7 @@ mod tests {
         assert!(all.subscribe(Channel::Pattern, b"n*", 2, &mut second));
         assert!(all.subscribe(Channel::Shard, b"news", 2, &mut second));
         assert_eq!(all.listeners(Channel::Plain, b"news"), [1]);
-        assert_eq!(all.matching(b"news"), [(b"n*".as_slice(), vec![2])]);
+        assert_eq!(all.matching(b"news"), [b"n*"]);
         assert_eq!(all.listeners(Channel::Shard, b"news"), [2]);
         assert_eq!((second.count(Channel::Plain), second.count(Channel::Shard)), (1, 1));
         assert!(second.size_bytes() > first.size_bytes());

@@ -135,7 +135,7 @@ impl Base {
     /// Updates the state that is derived from the configuration.
     pub fn configure(&mut self) {
         self.dataset.configure(&self.core.config);
-        self.effects.track_events = self.core.config.notify_keyspace_events.0 != 0;
+        self.expect_subscribers();
         self.core.client_limit_changed();
     }
 

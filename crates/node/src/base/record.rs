@@ -187,6 +187,11 @@ impl Base {
         self.spare_effects.push(inner);
     }
 
+    /// Must follow each new subscription. Commands record no events from the first one without a subscriber on.
+    pub fn expect_subscribers(&mut self) {
+        self.effects.track_events = self.core.config.notify_keyspace_events.0 != 0;
+    }
+
     fn pass_on_events(&mut self, mut own: Own<'_>) {
         let is_replica = self.is_replica();
         for &(own, other) in self.effects.event_names {
@@ -198,6 +203,7 @@ impl Base {
         }
         match &mut self.trial {
             Some(trial) => trial.withheld.push(Withheld::Events(std::mem::take(&mut self.effects.events))),
+            None if !self.core.has_subscribers() => self.effects.track_events = false,
             None => publish_events(&mut self.core, &mut own, &self.effects.events, is_replica),
         }
         self.effects.events.clear();

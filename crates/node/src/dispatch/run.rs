@@ -175,6 +175,9 @@ impl Node {
         } else {
             call_handler(&mut context, arguments(command, request))
         };
+        if command.flags.contains(Flags::PUBSUB) {
+            self.base.expect_subscribers();
+        }
         let is_good = outcome.is_ok();
         if !is_good {
             self.record_failure(host, session, command, &request, outcome);

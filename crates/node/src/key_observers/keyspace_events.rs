@@ -2,8 +2,11 @@
 
 use crate::clients::{Own, reborrow};
 use shoal_config::KeyspaceEvents;
-use shoal_server_core::{Channel, ClientCore};
+use shoal_server_core::ClientCore;
 use shoal_store::context::{EventClass, KeyEvent};
+
+/// The room for the channel of a usual key.
+const CHANNEL_BYTES: usize = 128;
 
 /// Publishes the events that `notify-keyspace-events` chooses.
 pub(crate) fn publish_events(
@@ -12,21 +15,22 @@ pub(crate) fn publish_events(
     events: &[KeyEvent],
     is_replica: bool,
 ) {
-    if [Channel::Plain, Channel::Pattern].into_iter().all(|kind| core.subscribers.name_count(kind) == 0) {
-        return;
-    }
     let (wanted, mut digits) = (core.config.notify_keyspace_events, itoa::Buffer::new());
     let mut publish = |channel: &[u8], message: &[u8]| {
         core.deliver_key_event(channel, message, is_replica, reborrow(own));
     };
+    let mut channel = Vec::with_capacity(CHANNEL_BYTES);
     for event in events.iter().filter(|event| wanted.contains(class_bit(event.class))) {
         let KeyEvent { database, key, name, .. } = event;
         let (database, name) = (digits.format(*database).as_bytes(), name.as_bytes());
-        if wanted.contains(KeyspaceEvents::KEYSPACE) {
-            publish(&[b"__keyspace@", database, b"__:", key].concat(), name);
-        }
-        if wanted.contains(KeyspaceEvents::KEYEVENT) {
-            publish(&[b"__keyevent@", database, b"__:", name].concat(), key);
+        let kinds = [
+            (KeyspaceEvents::KEYSPACE, b"__keyspace@", &key[..], name),
+            (KeyspaceEvents::KEYEVENT, b"__keyevent@", name, key),
+        ];
+        for (_, start, subject, message) in kinds.into_iter().filter(|(bit, ..)| wanted.contains(*bit)) {
+            channel.clear();
+            [start, database, b"__:", subject].into_iter().for_each(|part| channel.extend_from_slice(part));
+            publish(&channel, message);
         }
         if !event.fields.is_empty() {
             publish_fields(wanted, database, event, &mut publish);
