@@ -307,6 +307,8 @@ pub struct Connection<L> {
     pub is_greedy: bool,
     /// The socket accepts no more bytes until an event reports that it is writable.
     pub is_write_blocked: bool,
+    /// Output is left from an earlier turn.
+    pub is_behind: bool,
     /// The peer has closed its side.
     pub is_ended: bool,
     /// The output that an I/O thread sends.
@@ -338,6 +340,7 @@ impl<L> Connection<L> {
             is_queued: false,
             is_greedy: false,
             is_write_blocked: false,
+            is_behind: false,
             is_ended: false,
             output: OutputBuffer::new(),
             watched_by: None,
@@ -348,21 +351,20 @@ impl<L> Connection<L> {
 
     /// Reads once, at most `max_bytes`. The reader has the received bytes, and `arrived_bytes` counts them too.
     pub fn read(&mut self, max_bytes: usize) {
-        let [space, after] = self.reader.spaces();
-        let first = space.len().min(max_bytes);
-        let (offered, result) = match &mut self.stream {
-            Stream::Tcp(stream) if first == space.len() && !after.is_empty() => {
-                (first + after.len(), stream.read_vectored(&mut [space, after].map(IoSliceMut::new)))
-            }
-            stream => (first, stream.read(&mut space[..first])),
+        let direct = match &self.stream {
+            Stream::Tcp(stream) => self.reader.read_directly(|block, room| {
+                let offered = room.min(max_bytes);
+                (offered, shoal_system::read_to_end_of(stream, block, offered))
+            }),
+            _ => None,
         };
+        let (offered, result) = direct.unwrap_or_else(|| self.read_into_spaces(max_bytes));
         match result {
             Ok(0) => {
                 self.is_ended = true;
                 self.may_have_input = false;
             }
             Ok(count) => {
-                self.reader.advance(count);
                 self.arrived_bytes += count;
                 // A read that does not fill the buffer has emptied the socket.
                 self.may_have_input = count == offered || self.is_read_closed || self.stream.may_have_more();
@@ -374,6 +376,20 @@ impl<L> Connection<L> {
                 self.may_have_input = false;
             }
         }
+    }
+
+    /// Returns the size of the spaces, and the result.
+    #[inline]
+    fn read_into_spaces(&mut self, max_bytes: usize) -> (usize, io::Result<usize>) {
+        let [space, after] = self.reader.spaces();
+        let first = space.len().min(max_bytes);
+        let (offered, result) = match &mut self.stream {
+            Stream::Tcp(stream) if first == space.len() && !after.is_empty() => {
+                (first + after.len(), stream.read_vectored(&mut [space, after].map(IoSliceMut::new)))
+            }
+            stream => (first, stream.read(&mut space[..first])),
+        };
+        (offered, result.inspect(|&count| self.reader.advance(count)))
     }
 
     /// Whether this is a client without remaining work from earlier turns.

@@ -10,6 +10,8 @@ const WRITTEN_PER_TURN_BYTES: usize = 1024 * 1024;
 /// After this time in one turn, only connections with little output are served. The others follow in the next turn.
 const SENDING_US: u64 = 500;
 const LITTLE_BYTES: usize = 16 * 1024;
+/// New output begins to leave in its turn also after that time. So its client can work on the first replies.
+const FIRST_BYTES: usize = 80 * 1024;
 
 impl<L: Copy + Send + 'static> Sockets<L> {
     /// Sends the new output of all connections. Then closes those that have ended, and accepts new ones.
@@ -32,17 +34,17 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         for &handle in &pending {
             let clients = &mut service.core_mut().clients;
             let has_much = clients.session(handle).is_some_and(|session| session.output.len() > LITTLE_BYTES);
-            if has_much && host.stopwatch_us() >= until_us {
+            let is_late = has_much && host.stopwatch_us() >= until_us;
+            if is_late && self.connection_mut(handle).is_some_and(|connection| connection.is_behind) {
                 clients.mark_pending(handle);
-                continue;
-            }
-            if self.write(service, handle) {
+            } else if self.write(service, handle, if is_late { FIRST_BYTES } else { WRITTEN_PER_TURN_BYTES })
+            {
                 closing.push(handle);
             }
         }
         self.pending = pending;
         for handle in std::mem::take(&mut self.ended) {
-            self.write(service, handle);
+            self.write(service, handle, WRITTEN_PER_TURN_BYTES);
             closing.push(handle);
         }
         for handle in closing {
@@ -59,8 +61,13 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
     }
 
-    /// Sends output of a connection, within the limit of one turn. Returns true if the connection must be closed.
-    fn write<S: ClientService<Link = L>>(&mut self, service: &mut S, handle: Handle) -> bool {
+    /// Sends at most `max_bytes` of the output of a connection. Returns true if the connection must be closed.
+    fn write<S: ClientService<Link = L>>(
+        &mut self,
+        service: &mut S,
+        handle: Handle,
+        max_bytes: usize,
+    ) -> bool {
         let Some(connection) = self.connections.get_mut(handle.0 as usize).and_then(Option::as_deref_mut)
         else {
             // The connection is at an I/O thread.
@@ -76,9 +83,9 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             return false;
         }
         let mut written = 0;
-        while !connection.is_write_blocked && written < WRITTEN_PER_TURN_BYTES {
+        while !connection.is_write_blocked && written < max_bytes {
             let slices = service.output_slices(handle, SLICES_PER_WRITE);
-            let room = WRITTEN_PER_TURN_BYTES - written;
+            let room = max_bytes - written;
             let result = match slices.as_slice() {
                 [] => break,
                 [slice] => connection.stream.write(&slice[..slice.len().min(room)]),
@@ -114,7 +121,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             }
         }
         let has_output = service.has_output(handle);
-        if has_output && !connection.is_write_blocked && written >= WRITTEN_PER_TURN_BYTES {
+        connection.is_behind = has_output;
+        if has_output && !connection.is_write_blocked && written >= max_bytes {
             // The rest follows in the next turn, after the output of other clients. The service reports held output again itself.
             service.core_mut().clients.mark_pending(handle);
         }

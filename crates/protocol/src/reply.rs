@@ -330,10 +330,11 @@ impl<'a> Reply<'a> {
     }
 
     fn finish(&mut self, deferred: &Deferred, kind: u8, length: usize) {
-        let mut header = vec![kind];
-        header.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
-        header.extend_from_slice(b"\r\n");
-        self.output.insert(deferred.0, &header);
+        let (mut header, mut number) = ([kind; 24], itoa::Buffer::new());
+        let digits = number.format(length).as_bytes();
+        header[1..][..digits.len()].copy_from_slice(digits);
+        header[1 + digits.len()..][..2].copy_from_slice(b"\r\n");
+        self.output.insert(deferred.0, &header[..digits.len() + 3]);
     }
 
     fn header(&mut self, kind: u8, value: i64) {

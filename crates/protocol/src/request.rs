@@ -15,9 +15,9 @@ mod error;
 mod line;
 mod list;
 mod owned;
+mod words;
 
 use crate::quoting;
-use crate::reply::{OutputBuffer, Reply};
 use crate::{block_bytes, size_class};
 use ahead::{Ahead, whole_request};
 pub use error::ProtocolError;
@@ -26,6 +26,8 @@ pub use list::{ListedRequest, RequestList};
 use memchr::memchr;
 pub use owned::OwnedRequest;
 use std::sync::Arc;
+pub use words::Request;
+use words::{Place, RANGES_MAX_BYTES, Words};
 
 /// Bytes with several owners, for example a large argument, a value or a reply.
 pub type SharedBytes = Arc<Vec<u8>>;
@@ -44,6 +46,8 @@ const DOUBLING_MAX_BYTES: usize = 128 * 1024;
 const LARGE_ARGUMENT_STEP_BYTES: usize = 1024 * 1024;
 /// The first step. A client must send as much as it gets for a longer step.
 const LARGE_ARGUMENT_FIRST_BYTES: usize = 64 * 1024;
+/// Less of a large argument is read together with the bytes after it.
+const DIRECT_MIN_BYTES: usize = 64 * 1024;
 /// The bytes that are read together with the end of a large argument.
 const AFTER_LARGE_BYTES: usize = 1024;
 /// The maximum number of arguments before authentication.
@@ -79,159 +83,6 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self { max_bulk_bytes: 512 * 1024 * 1024, max_buffer_bytes: 1024 * 1024 * 1024, authenticated: true }
-    }
-}
-
-/// The maximum end of a word, relative to the start of its request. A word that would end later gets a block of its own,
-/// even if it is short. Tests use a lower limit that they can reach.
-const RANGES_MAX_BYTES: usize = if cfg!(test) { 128 * 1024 } else { u32::MAX as usize };
-
-/// The location of a word. Normally it is a range of the buffer, relative to the start of the request. If `end` is before
-/// `start`, the word has a block of its own, and `end` is the index of that block.
-#[derive(Clone, Copy, Debug)]
-struct Place {
-    start: u32,
-    end: u32,
-}
-
-impl Place {
-    fn of_block(number: usize) -> Self {
-        Self { start: u32::MAX, end: number as u32 }
-    }
-}
-
-/// The locations of the words of a request. Nearly all are ranges, which are cheap to write, read and discard.
-#[derive(Clone, Debug, Default)]
-struct Words {
-    places: Vec<Place>,
-    blocks: Vec<SharedBytes>,
-}
-
-impl Words {
-    const fn new() -> Self {
-        Self { places: Vec::new(), blocks: Vec::new() }
-    }
-
-    #[inline]
-    fn request<'a>(&'a self, buffer: &'a [u8]) -> Request<'a> {
-        Request { buffer, places: &self.places, blocks: &self.blocks }
-    }
-
-    #[inline]
-    fn push_range(&mut self, buffer: &[u8], start: usize, end: usize) {
-        if end < RANGES_MAX_BYTES {
-            self.places.push(Place { start: start as u32, end: end as u32 });
-        } else {
-            self.push_block(Arc::new(buffer[start..end].to_vec()));
-        }
-    }
-
-    fn push_block(&mut self, block: SharedBytes) {
-        self.places.push(Place::of_block(self.blocks.len()));
-        self.blocks.push(block);
-    }
-
-    #[inline]
-    fn clear(&mut self) {
-        self.places.clear();
-        if !self.blocks.is_empty() {
-            self.blocks.clear();
-        }
-    }
-
-    fn capacity_bytes(&self) -> usize {
-        self.places.capacity() * size_of::<Place>() + self.blocks.capacity() * size_of::<SharedBytes>()
-    }
-
-    /// The memory for more places than usual requests need.
-    fn extra_bytes(&self) -> usize {
-        self.places.capacity().saturating_sub(RESERVED_ARGUMENTS) * size_of::<Place>()
-    }
-}
-
-/// A request whose arguments are slices of the reader's buffer.
-#[derive(Clone, Copy, Debug)]
-pub struct Request<'a> {
-    buffer: &'a [u8],
-    places: &'a [Place],
-    blocks: &'a Vec<SharedBytes>,
-}
-
-impl<'a> Request<'a> {
-    /// The number of words, the command's name included. Never zero.
-    #[allow(clippy::len_without_is_empty, reason = "a request always has a name")]
-    pub fn len(&self) -> usize {
-        self.places.len()
-    }
-
-    /// The word at `index`, or an empty slice if there is none.
-    #[inline]
-    pub fn argument(&self, index: usize) -> &'a [u8] {
-        let Some(&Place { start, end }) = self.places.get(index) else { return &[] };
-        match self.buffer.get(start as usize..end as usize) {
-            Some(bytes) => bytes,
-            None => self.shared(index).map_or(&[], |block| block),
-        }
-    }
-
-    /// The shared block of the word at `index`, if it has one. Callers can keep the block without a copy.
-    #[inline]
-    pub fn shared(&self, index: usize) -> Option<&'a SharedBytes> {
-        let place = self.places.get(index).filter(|place| place.end < place.start)?;
-        self.blocks.get(place.end as usize)
-    }
-
-    /// Appends the request in the form in which clients send it. Large words are not copied.
-    #[inline]
-    pub fn write_to(&self, output: &mut OutputBuffer) {
-        if self.is_encoded() {
-            return output.extend(self.buffer);
-        }
-        Reply::new(output, false).array(self.len());
-        self.write_words_to(output);
-    }
-
-    /// Appends all words with their lengths, but not their number.
-    pub fn write_words_to(&self, output: &mut OutputBuffer) {
-        match self.is_encoded().then(|| self.buffer.iter().position(|&byte| byte == b'$')).flatten() {
-            Some(start) => output.extend(&self.buffer[start..]),
-            None => (0..self.len()).for_each(|index| self.write_word_to(index, output)),
-        }
-    }
-
-    /// Appends one word with its length. A large word is not copied.
-    pub fn write_word_to(&self, index: usize, output: &mut OutputBuffer) {
-        // Words have the form of strings in replies.
-        let mut reply = Reply::new(output, false);
-        match self.shared(index) {
-            Some(block) => reply.bulk_shared(block),
-            None => reply.bulk(self.argument(index)),
-        }
-    }
-
-    /// The size in bytes as an array of bulk strings.
-    pub fn encoded_bytes(&self) -> usize {
-        let line_bytes = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 4;
-        line_bytes(self.len())
-            + self.iter().map(|word| line_bytes(word.len()) + word.len() + 2).sum::<usize>()
-    }
-
-    /// About [`Request::encoded_bytes`], without a look at the words of a small request.
-    #[inline]
-    pub fn received_bytes(&self) -> usize {
-        if self.is_encoded() { self.buffer.len() } else { self.encoded_bytes() }
-    }
-
-    /// All words in order.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
-        let request = *self;
-        (0..request.len()).map(move |index| request.argument(index))
-    }
-
-    /// Whether the buffer has exactly the request as an array. Its words then begin after its first lines, and others at 0.
-    #[inline]
-    fn is_encoded(&self) -> bool {
-        self.places.first().is_some_and(|place| place.start > 0) && self.blocks.is_empty()
     }
 }
 
@@ -338,6 +189,20 @@ impl RequestReader {
         let end = if self.large.len() == length { self.filled + AFTER_LARGE_BYTES } else { self.filled };
         let end = end.min(self.buffer.len());
         [&mut self.large[self.position..], &mut self.buffer[self.filled..end]]
+    }
+
+    /// Lets `read` append at most the given number of bytes to the block of a large argument. That saves filling the space
+    /// with zeros first. Returns `None` if the block has less room than [`DIRECT_MIN_BYTES`].
+    pub fn read_directly<R>(&mut self, read: impl FnOnce(&mut Vec<u8>, usize) -> R) -> Option<R> {
+        let State::LargeBody { length, .. } = self.state else { return None };
+        let room = length.min(self.large.capacity()).saturating_sub(self.position);
+        if room < DIRECT_MIN_BYTES {
+            return None;
+        }
+        self.large.truncate(self.position);
+        let result = read(&mut self.large, room);
+        self.position = self.large.len();
+        Some(result)
     }
 
     /// Adds the `count` bytes that the caller has written to the spaces.

@@ -225,6 +225,22 @@ pub(crate) fn usage(who: i32) -> libc::rusage {
     }
 }
 
+/// Reads once, and appends at most `max_bytes` to the free capacity of `bytes`. Returns their number.
+///
+/// # Errors
+/// Returns the system's error.
+pub fn read_to_end_of(
+    source: impl std::os::fd::AsFd,
+    bytes: &mut Vec<u8>,
+    max_bytes: usize,
+) -> io::Result<usize> {
+    let room = max_bytes.min(bytes.capacity() - bytes.len());
+    let count = rustix::io::read(source, &mut bytes.spare_capacity_mut()[..room])?.0.len();
+    // SAFETY: the system has written these bytes, which directly follow the earlier ones.
+    unsafe { bytes.set_len(bytes.len() + count) };
+    Ok(count)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -39,6 +39,20 @@ pub fn give_way() {
     }
 }
 
+/// See [`crate::disk::DiskFile::write_back`].
+pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
+    const FLAGS: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE;
+    // SAFETY: the call takes only numbers, and the descriptor is open.
+    match unsafe { libc::sync_file_range(std::os::fd::AsRawFd::as_raw_fd(file), 0, 0, FLAGS) } {
+        0 => Ok(()),
+        _ => match io::Error::last_os_error() {
+            // Some sandboxes lack the call.
+            error if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => file.sync_data(),
+            error => Err(error),
+        },
+    }
+}
+
 /// Closes all open files in the programs that this process will start, except the standard files. Files that it has opened
 /// itself are closed anyway, but not those that it got from the program that started it.
 pub fn keep_files_from_children() {

@@ -28,6 +28,10 @@ static IS_ANNOUNCED: AtomicBool = AtomicBool::new(false);
 /// Does nothing, because a lower priority would apply to all threads.
 pub fn give_way() {}
 
+pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
+    file.sync_data()
+}
+
 pub fn keep_files_from_children() {
     for descriptor in crate::calls::descriptors() {
         // SAFETY: the call only sets a flag. A descriptor that is not open causes an error.

@@ -30,6 +30,12 @@ impl OwnedRequest {
 
     /// Copies a request. Large arguments are shared.
     pub fn copy(request: &Request<'_>) -> Self {
+        if request.is_encoded() {
+            return Self {
+                buffer: request.buffer.to_vec(),
+                words: Words { places: request.places.to_vec(), blocks: Vec::new() },
+            };
+        }
         let places = Vec::with_capacity(request.len());
         let mut owned = Self { buffer: Vec::new(), words: Words { places, blocks: Vec::new() } };
         (0..request.len()).for_each(|index| owned.push_from(*request, index));

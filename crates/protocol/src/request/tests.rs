@@ -1,6 +1,7 @@
 //! Tests of the request reader.
 
 use super::*;
+use crate::OutputBuffer;
 use proptest::prelude::*;
 
 type Outcome = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
