@@ -9,6 +9,7 @@ pub mod intset;
 pub mod listpack;
 pub mod lzf;
 pub mod mark;
+mod prospects;
 pub mod rdb;
 mod replication_place;
 pub mod stream_id;

@@ -11,6 +11,7 @@
 //! The format is that of LibLZF 3 (Marc Lehmann), as Redis uses it.
 
 use crate::Malformed;
+use crate::prospects::Prospects;
 
 /// The maximum number of literal bytes in a piece.
 const LITERAL_MAX: usize = 32;
@@ -47,12 +48,13 @@ pub struct Compressor {
     places: Vec<u16>,
     /// A buffer for compressed text. It is kept for the next text.
     pub(crate) scratch: Vec<u8>,
+    pub(crate) prospects: Prospects,
 }
 
 impl Compressor {
     /// Creates a compressor. Its table is allocated with the first text.
     pub const fn new() -> Self {
-        Self { places: Vec::new(), scratch: Vec::new() }
+        Self { places: Vec::new(), scratch: Vec::new(), prospects: Prospects::new() }
     }
 
     /// Appends the compressed form of `input` to `output` if it takes at most `max_bytes`. Otherwise `output` stays unchanged

@@ -122,6 +122,15 @@ pub trait DiskFile: Debug + Send + Sync {
     /// successful sync does not change this, because the system has discarded the pages.
     fn sync(&self) -> io::Result<()>;
 
+    /// Waits for the bytes of the last call, and lets the disk begin with the newer ones. So a large file has few dirty pages, and
+    /// its writer works while the disk does. Only [`DiskFile::sync`] makes bytes safe.
+    ///
+    /// # Errors
+    /// Returns the system's error, with the meaning that it has for a sync.
+    fn write_back(&self) -> io::Result<()> {
+        self.sync()
+    }
+
     /// The size of the file in bytes.
     ///
     /// # Errors
@@ -266,6 +275,10 @@ impl DiskFile for File {
 
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
+    }
+
+    fn write_back(&self) -> io::Result<()> {
+        crate::own::write_back(self)
     }
 
     fn size(&self) -> io::Result<u64> {

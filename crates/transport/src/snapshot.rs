@@ -35,8 +35,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// The buffer between snapshot and file.
 const WRITE_BUFFER_BYTES: usize = 256 * 1024;
-/// The number of bytes after which the file is synced. Regular syncs keep the number of dirty pages in the system's cache
-/// small.
+/// The number of bytes after which the disk gets the file. That keeps the number of dirty pages in the system's cache small.
 const SYNC_EVERY_BYTES: usize = 4 * 1024 * 1024;
 /// The maximum length of an error text from a child.
 const REASON_MAX_BYTES: usize = 4096;
@@ -466,7 +465,7 @@ impl Job<'_> {
                 unsynced += count;
                 if sync_often && unsynced >= SYNC_EVERY_BYTES {
                     unsynced = 0;
-                    file.sync()?;
+                    file.write_back()?;
                 }
                 Ok(())
             })?;

@@ -61,20 +61,23 @@ pub(super) fn write_in_pieces(
 ) {
     match text {
         RdbString::Bytes(bytes) if bytes.len() > PIECE_BYTES => {
-            write_long(bytes, compressor.is_some(), output, &mut drain);
+            let prospects = compressor.map(|compressor| &mut compressor.prospects);
+            let mut prospects = prospects.and_then(|all| all.is_worth_a_try(bytes.len()).then_some(all));
+            let is_compressed = write_long(bytes, prospects.is_some(), output, &mut drain);
+            prospects.iter_mut().for_each(|all| all.record(bytes.len(), is_compressed));
         }
         _ => write_string(text, compressor, output),
     }
 }
 
 /// Compressed pieces in a row are one compressed text. Its length comes first, so a long text is compressed
-/// twice. Two new compressors give the same bytes.
+/// twice. Two new compressors give the same bytes. Returns whether the text is compressed.
 fn write_long(
     bytes: &[u8],
     compresses: bool,
     output: &mut Vec<u8>,
     drain: &mut dyn FnMut(&mut Vec<u8>) -> bool,
-) {
+) -> bool {
     // LZF adds at most one byte to 32.
     const ROOM_BYTES: usize = PIECE_BYTES + PIECE_BYTES / 16;
     let mut compressor = Compressor::new();
@@ -95,12 +98,13 @@ fn write_long(
     }
     write_length(bytes.len() as u64, output);
     if is_compressed && dropped_bytes == 0 {
-        return output.extend_from_slice(&compressed);
+        output.extend_from_slice(&compressed);
+        return true;
     }
     compressor = Compressor::new();
     for piece in bytes.chunks(PIECE_BYTES) {
         if output.len() >= PIECE_BYTES && !drain(output) {
-            return;
+            break;
         }
         if is_compressed {
             assert!(compressor.compress(piece, ROOM_BYTES, output));
@@ -108,6 +112,7 @@ fn write_long(
             output.extend_from_slice(piece);
         }
     }
+    is_compressed
 }
 
 fn write_plain(bytes: &[u8], output: &mut Vec<u8>) {
@@ -134,7 +139,7 @@ fn write_integer(integer: i64, output: &mut Vec<u8>) -> bool {
 
 /// Appends the compressed form, if it is shorter.
 fn write_compressed(bytes: &[u8], compressor: &mut Compressor, output: &mut Vec<u8>) -> bool {
-    if bytes.len() < COMPRESS_FROM_BYTES {
+    if bytes.len() < COMPRESS_FROM_BYTES || !compressor.prospects.is_worth_a_try(bytes.len()) {
         return false;
     }
     let mut compressed = std::mem::take(&mut compressor.scratch);
@@ -147,6 +152,7 @@ fn write_compressed(bytes: &[u8], compressor: &mut Compressor, output: &mut Vec<
         output.extend_from_slice(&compressed);
     }
     compressor.scratch = compressed;
+    compressor.prospects.record(bytes.len(), is_shorter);
     is_shorter
 }
 

@@ -455,7 +455,7 @@ impl<'a> Entries<'a> {
                 }
                 None => {
                     let (base, node) = self.nodes.next()?;
-                    self.walk.insert(Walk::forward(node, base))
+                    self.walk.insert(Walk::forward_near(node, base, self.start))
                 }
             };
             let entry = if backwards { walk.previous_entry() } else { walk.next_entry() };

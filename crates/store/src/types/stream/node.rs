@@ -319,6 +319,30 @@ impl<'a> Walk<'a> {
         Self { node, base, master, at }
     }
 
+    /// Starts at or before the first entry from `start` on. A consumer that follows a stream wants one of the last entries, so the
+    /// search begins at the nearer end.
+    pub(super) fn forward_near(node: &'a Node, base: StreamId, start: StreamId) -> Self {
+        let forward = Self::forward(node, base);
+        let mut backward = Self { at: node.0.last(), ..forward };
+        let distance = |from: StreamId, to: StreamId| {
+            to.ms.checked_sub(from.ms).map(|ms| (ms, to.sequence.wrapping_sub(from.sequence)))
+        };
+        let mut behind = None;
+        while start > base
+            && let Some(entry) = backward.previous_entry()
+        {
+            // Only the ids of live entries ascend.
+            if entry.id < start && !entry.is_deleted {
+                return Self { at: behind, ..forward };
+            }
+            if behind.is_none() && distance(base, start) < distance(start, entry.id) {
+                break;
+            }
+            behind = Some(entry.flags);
+        }
+        forward
+    }
+
     /// Starts at the last entry.
     pub(super) fn backward(node: &'a Node, base: StreamId) -> Self {
         Self { node, base, master: node.master(), at: node.0.last() }
