@@ -12,6 +12,10 @@ pub fn integer(reply: &[u8]) -> Option<i64> {
     parse_i64(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?)
 }
 
+pub fn bulk_reply(bytes: &[u8]) -> Vec<u8> {
+    [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
+}
+
 pub fn integer_reply(value: i64) -> Vec<u8> {
     format!(":{value}\r\n").into_bytes()
 }

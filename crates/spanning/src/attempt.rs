@@ -224,7 +224,7 @@ impl Attempt {
             self.branches[index].slots.add(&slots);
             if !matches!(self.phase, Phase::Ended(_)) {
                 self.branches[index].stage = Stage::Locked;
-                self.send(index, Verb::Lock(Claim { need: Need::Lock, slots, waits: false }), Awaited::Lock);
+                self.send(index, Verb::Lock(Claim { need: self.need, slots, waits: false }), Awaited::Lock);
             }
         }
     }
@@ -239,8 +239,7 @@ impl Attempt {
         self.waits = waits;
     }
 
-    /// Lets the first locks be shared, because no call will write or need another slot. It must precede
-    /// [`Attempt::proceed`].
+    /// Lets all locks be shared, because no call will write. It must precede the first call.
     pub fn only_read(&mut self) {
         self.need = Need::Share;
     }

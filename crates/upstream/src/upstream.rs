@@ -338,8 +338,8 @@ impl Upstream {
     }
 
     /// Records that a client knows that replicas have its writes, or that these are in doubt.
-    pub fn record_wait(&mut self, client: Handle) {
-        self.client_mut(client).written().record_report();
+    pub fn record_wait(&mut self, client: Handle, is_in_doubt: bool) {
+        self.client_mut(client).written().record_report(is_in_doubt);
     }
 
     /// Whether the owner can run a request for this home itself. It would overtake no open request, and no server

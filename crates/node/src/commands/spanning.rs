@@ -14,7 +14,7 @@ use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, SlotRanges, errors};
 use shoal_server_core::ClientKind;
-use shoal_spanning::{Answer, Commit, Message, Record, Refusal, SlotCommand, SpanId, Verb, Wanted};
+use shoal_spanning::{Answer, Commit, Message, Need, Record, Refusal, SlotCommand, SpanId, Verb, Wanted};
 use shoal_state_machine::{Monotonic, Now};
 use std::cell::RefCell;
 use std::ops::Range;
@@ -94,6 +94,9 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
     let now = context.now;
     let base = &mut context.node.base;
     match verb {
+        Verb::Lock(claim) if claim.need == Need::Lock && base.pauses().kind().is_some() => {
+            return Err(Refusal::Locked.into());
+        }
         Verb::Lock(claim) => {
             check_new_slots(context.node, now, &claim.slots)?;
             let was_full = context.node.scripts.is_out_of_memory();

@@ -2,7 +2,7 @@
 
 use super::footprint::Footprint;
 use super::patches::{Patches, Twins};
-use shoal_protocol::encoded::{array_reply, error, integer_reply};
+use shoal_protocol::encoded::{array_reply, bulk_reply, error, integer_reply};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -12,7 +12,7 @@ use shoal_spanning::{SlotCommand, Words};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::context::Propagation;
 use shoal_store::table::Item;
-use shoal_store::{Access, Effects, Entry, KeyContext, Keyspace, Layout, StoreOptions};
+use shoal_store::{Access, Database, Effects, Entry, KeyContext, Keyspace, Layout, StoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -144,6 +144,8 @@ impl Workspace {
         if command.id == CommandId::Clusterscan {
             return copies.correct_page(conditions, step, &reply).unwrap_or(reply);
         }
+        let Conditions { now, options, rng, access } = conditions;
+        let conditions = Conditions { now, options, rng, access };
         let own = run_privately(&mut copies.keys, conditions, &mut Effects::default(), command, step);
         let (names, is_flushed) = (&copies.names[step.database], copies.is_flushed[step.database]);
         let is_hidden = |key: &[u8]| is_flushed || bulk(key).is_none_or(|key| names.contains(key));
@@ -157,12 +159,31 @@ impl Workspace {
                 let kept = elements(&reply).into_iter().flatten().filter(|key| !is_hidden(key));
                 array_reply(&kept.chain(elements(&own).into_iter().flatten()).collect::<Vec<_>>())
             }
-            CommandId::Randomkey if is_hidden(&reply) => own,
+            CommandId::Randomkey if is_hidden(&reply) && (is_flushed || bulk(&own).is_some()) => own,
+            CommandId::Randomkey if is_hidden(&reply) => {
+                let is_visible = |entry: &Entry| {
+                    !names.contains(entry.key()) && entry.expiry_ms().is_none_or(|at| at >= now.unix_ms())
+                };
+                random_key(source.database(step.database), rng, is_visible)
+                    .map_or(own, |key| bulk_reply(&key))
+            }
             CommandId::Randomkey => reply,
             // Any other reply would miss the changes, or count a key twice.
             _ => error(&format!("'{}' cannot follow a write in a transaction across shards", command.name)),
         }
     }
+}
+
+/// Draws keys for as long as a look at all of them would take, and then looks at all.
+fn random_key(database: &Database, rng: &mut Rng, is_visible: impl Fn(&Entry) -> bool) -> Option<Vec<u8>> {
+    let mut drawn = std::iter::from_fn(|| database.random(rng, false)).take(database.len());
+    let mut found = drawn.find(|entry| is_visible(entry)).map(|entry| entry.key().to_vec());
+    if found.is_none() {
+        database.for_each_visible(|entry| {
+            found = found.take().or_else(|| is_visible(entry).then(|| entry.key().to_vec()));
+        });
+    }
+    found
 }
 
 impl Copies {

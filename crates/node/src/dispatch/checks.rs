@@ -95,7 +95,7 @@ impl Node {
                 && (is_paused(kind, session, command, flags) || could_be_stale())
                 && (kind == PauseKind::All
                     || pauses.awaits_replica()
-                    || !locks::is_for_reader(&self.base, keys))
+                    || !locks::passes_pause(&self.base, keys))
         }) || self.base.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags);

@@ -29,6 +29,11 @@ pub(super) fn must_wait(
         }
         // Queued commands are checked at EXEC.
         _ if session.transaction.is_some() && command.id != CommandId::Exec => return false,
+        // A paused transaction would keep its keys from the readers.
+        CommandId::ClientPause if request.argument(3).eq_ignore_ascii_case(b"write") => {
+            slots = SlotRanges::all();
+            Need::Read
+        }
         CommandId::ClusterSetslot => {
             slots.extend(slot_of_setslot(request));
             Need::Move
@@ -53,14 +58,15 @@ pub(super) fn must_wait(
     base.dataset_mut().spans.must_wait(handle.0, need, slots)
 }
 
-/// Whether a request is a message of a span that only reads.
-pub(super) fn is_for_reader(base: &Base, keys: &RequestKeys<'_>) -> bool {
+/// Whether a request is a message of a span that can run while writes are paused. Readers share their connections with other
+/// spans, so each message passes that changes no key and does not wait anyway. TRY is refused then.
+pub(super) fn passes_pause(base: &Base, keys: &RequestKeys<'_>) -> bool {
     let message = (keys.command.id == CommandId::Span).then(|| Message::parse(&keys.request)).flatten();
+    let spans = &base.dataset().spans;
     message.is_some_and(|Message { id, verb }| match verb {
-        Verb::Lock(claim) => claim.need == Need::Share,
-        // Such a message of an earlier span would stop the readers behind it.
-        Verb::Alive | Verb::Leave => true,
-        _ => base.dataset().spans.only_reads(id),
+        Verb::Lock(claim) => claim.need == Need::Share || !claim.waits,
+        Verb::Alive | Verb::Leave | Verb::Forget | Verb::Coordinate(_) => true,
+        _ => spans.only_reads(id) || spans.slots_of(id).is_none() && spans.ledger().find(id).is_none(),
     })
 }
 

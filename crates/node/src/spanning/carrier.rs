@@ -79,6 +79,11 @@ impl Carrier {
         }
     }
 
+    /// Lets this node be silent for so long, because a script will not let it send. It must precede the first message.
+    pub fn allow_silence(&mut self, silence_ms: u64) {
+        self.extension_ms = silence_ms;
+    }
+
     pub fn extension_ms(&self) -> u64 {
         self.extension_ms
     }

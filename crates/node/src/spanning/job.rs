@@ -21,7 +21,7 @@ use super::{
     REPLIES_LOST, Surroundings, Tools, UNKNOWN, answer, error_reply, record_blocked, shard_slots, slow_log,
 };
 use crate::base::Below;
-use crate::cluster::{Order, Origin, SCRIPTS_MAX};
+use crate::cluster::{Order, Origin, SCRIPTS_MAX, all_keep_order};
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_server_core::{Handle, Session};
@@ -65,6 +65,8 @@ struct Lessons {
     conflicts: u32,
     yields: u32,
     failing_since: Option<Monotonic>,
+    /// The silence that the participants must allow. See [`Run::stall_ms`].
+    silence_ms: u64,
     /// The clients whose scripts have met a node without memory.
     full: Vec<Handle>,
     wrong_guesses: Vec<Site>,
@@ -270,11 +272,15 @@ impl Job {
             // Its locks do not wait anyway, so they can travel with its commands.
             slots = SlotRanges::default();
         }
-        let is_whole_read = !order.is_transaction() && first.only_reads() && slots == SlotRanges::all();
+        let is_whole_read = !order.is_transaction()
+            && first.only_reads()
+            && !first.has_scripts()
+            && slots == SlotRanges::all();
         if is_whole_read && failing_since.is_some_and(|since| now.ms_since(since) > WHOLE_READ_MS) {
             slots = shard_slots(below.view().map(AsRef::as_ref)).into_iter().collect();
         }
         let mut carrier = Carrier::new(&below, tools, self.owner(), &slots, shares_links);
+        carrier.allow_silence(self.lessons.silence_ms);
         carrier.links = self.observers.lend_links(&mut tools.links);
         let mut run = Box::new(Run::new(now, self.owner(), carrier, programs, slots));
         run.begin(node, tools, &self.orders, waits);
@@ -441,6 +447,10 @@ impl Job {
                 let verb = Verb::Yield(slots.map(|(_, slots)| slots.clone()).unwrap_or_default());
                 let message = Message { id: run.carrier.attempt.id(), verb };
                 State::Away(Errand::give_way(below, tools, owner, peer, &message))
+            }
+            Failure::Temporary(_) if run.stall_ms > lessons.silence_ms && all_keep_order(below) => {
+                (lessons.silence_ms, lessons.failing_since) = (2 * run.stall_ms, Some(now));
+                self.due_at(now)
             }
             Failure::Temporary(text) => {
                 // Its turn would keep elements from the other clients.

@@ -43,6 +43,7 @@ use program::Program;
 use recoveries::Recoveries;
 use script::Interpreters;
 use shoal_cluster::ClusterView;
+use shoal_protocol::encoded::bulk_reply;
 use shoal_protocol::{Command, ErrorReply, Request, SlotRanges};
 use shoal_server_core::info::Lines;
 use shoal_server_core::{ClientCore, Handle, Identity};
@@ -387,7 +388,7 @@ fn answer(node: &mut dyn Surroundings, order: &Order, reply: &[u8], read_keys: &
     if let Some(session) = session.filter(|_| !replies.iter().any(Vec::is_empty)) {
         session.is_blocked = false;
         let slots = written.with_commas();
-        replies.push(format!("${}\r\n{slots}\r\n", slots.len()).into_bytes());
+        replies.push(bulk_reply(slots.as_bytes()));
         Answer::Replies(std::mem::take(replies)).write(&mut session.reply());
         below.core_mut().clients.mark_pending(order.client);
         below.ask(Action::Resume(order.client));

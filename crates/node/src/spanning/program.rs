@@ -11,7 +11,7 @@ use crate::base::{Base, Below};
 use crate::cluster::{Order, OrderKind, all_keep_order, selected_by};
 use crate::dataset::{Conditions, run_privately};
 use crate::scripts::ScriptName;
-use shoal_protocol::command::Properties;
+use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::array_reply;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, SlotRanges, keys};
@@ -58,6 +58,8 @@ pub(super) struct Program {
     kind: OrderKind,
     moved_bytes: u64,
     is_misled: bool,
+    /// Each of its scripts is refused if it writes.
+    has_only_reading_scripts: bool,
     pub results: Results,
 }
 
@@ -99,7 +101,7 @@ impl Program {
         let session = &mut client.session;
         let mut slots = SlotRanges::default();
         let mut results = Results::default();
-        let mut items = Vec::new();
+        let (mut items, mut has_only_reading_scripts) = (Vec::new(), true);
         for (command, words) in &order.requests {
             let request = words.request();
             below.base.core_mut().check_rights(below.now, session, command, &request)?;
@@ -110,6 +112,12 @@ impl Program {
             session.database = selected_by(below.keys(), command, &request).unwrap_or(session.database);
             items.push(if command.has(Properties::SCRIPT) {
                 keys::for_each(command, &request, |key| slots.insert(key_slot(key)));
+                // Fetched libraries can have other flags than those of this node.
+                let flags = match client.libraries {
+                    Some(_) => command.flags,
+                    None => below.dataset().flags_of(command, &request),
+                };
+                has_only_reading_scripts &= flags.contains(Flags::READONLY);
                 Item::Script(command, step)
             } else if let Some(plan) = Plan::new(command, step.clone()) {
                 slots.add(&plan.slots());
@@ -131,6 +139,7 @@ impl Program {
             kind,
             moved_bytes: 0,
             is_misled: false,
+            has_only_reading_scripts,
             results,
         };
         Ok((program, slots))
@@ -144,9 +153,19 @@ impl Program {
         }
     }
 
-    /// Whether it only reads, and names all its slots. It must precede [`Program::advance`].
+    /// It must precede [`Program::advance`].
     pub fn only_reads(&self) -> bool {
-        self.items.iter().all(|item| matches!(item, Item::Data(plan) if plan.only_reads()))
+        self.items.iter().all(|item| match item {
+            Item::Data(plan) => plan.only_reads(),
+            Item::Script(..) => self.has_only_reading_scripts,
+            Item::Here(..) | Item::Done(_) => false,
+        })
+    }
+
+    /// Whether a script runs, or has not begun.
+    pub fn has_scripts(&self) -> bool {
+        self.script.is_some()
+            || self.items.iter().skip(self.next).any(|item| matches!(item, Item::Script(..)))
     }
 
     /// Whether a client could notice that its shards have different times. It must precede [`Program::advance`].

@@ -20,6 +20,8 @@ pub(super) struct ReplicaWait {
     shards: Vec<Shard>,
     ends_at: Option<Monotonic>,
     is_in_doubt: bool,
+    /// The client has writes that no WAIT has confirmed.
+    has_writes: bool,
 }
 
 struct Shard {
@@ -39,6 +41,7 @@ impl ReplicaWait {
         let words = Vec::from_iter(order.requests.iter().flat_map(|(_, words)| words.iter()));
         let timeout_ms = words.last().and_then(|word| parse_i64(word)).and_then(|ms| u32::try_from(ms).ok());
         let ends_at = timeout_ms.filter(|ms| *ms > 0).map(|ms| now.plus_ms(u64::from(ms) + SLACK_MS));
+        let has_writes = unconfirmed.as_ref().is_none_or(|(_, since)| since.is_some());
         let (slots, since) = unconfirmed.unwrap_or_default();
         let cover = Message {
             id: tools.new_id(),
@@ -52,7 +55,7 @@ impl ReplicaWait {
             tools.links.send_words(below, link, Some(owner), &words);
             shards.push(Shard { peer, link, replies: Vec::new() });
         }
-        Self { is_in_doubt: slots.is_empty() || shards.len() < slots.len(), shards, ends_at }
+        Self { is_in_doubt: slots.is_empty() || shards.len() < slots.len(), has_writes, shards, ends_at }
     }
 
     /// Whether each primary has taken the command, so that only replicas can delay it.
@@ -106,7 +109,7 @@ impl ReplicaWait {
         if let Some((forwarding, mut below)) =
             node.forwarding().filter(|_| !is_gone && (is_met || self.is_in_doubt))
         {
-            forwarding.record_wait(&mut below, order.client);
+            forwarding.record_wait(&mut below, order.client, self.is_in_doubt && self.has_writes);
         }
         Some(reply)
     }

@@ -11,7 +11,7 @@ use shoal_protocol::encoded::is_null;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{OutputBuffer, SlotRanges};
 use shoal_spanning::plans::Wait;
-use shoal_spanning::{Failure, Message, Peer, Progress, Verb, Wanted};
+use shoal_spanning::{ALIVE_MS, Failure, Message, Peer, Progress, Verb, Wanted};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::WatchCheck;
 
@@ -54,6 +54,8 @@ pub(super) struct Run {
     pub began_at: Monotonic,
     /// The time of the next look, unless a reply arrives.
     pub wake_at: Monotonic,
+    /// The longest time for which a script has kept this node from sending, in one function of Lua's library.
+    pub stall_ms: u64,
     /// The index of the running program.
     current: usize,
     owner: Owner,
@@ -79,6 +81,7 @@ impl Run {
             prefix: CommonPrefix::default(),
             began_at: now,
             wake_at: now,
+            stall_ms: 0,
             current: 0,
             owner,
             stage: Stage::Locking,
@@ -197,6 +200,7 @@ impl Run {
         loop {
             let has_next = self.current + 1 < self.programs.len();
             let program = &mut self.programs[self.current];
+            let began_us = program.has_scripts().then(|| node.below().host.stopwatch_us());
             let want = program.advance(
                 node,
                 &mut tools.interpreters,
@@ -204,6 +208,11 @@ impl Run {
                 is_locked.then_some(&self.slots),
             );
             let mut below = node.below();
+            let stall_ms = began_us.map_or(0, |us| below.host.stopwatch_us().saturating_sub(us) / 1000);
+            if stall_ms > ALIVE_MS {
+                self.stall_ms = self.stall_ms.max(stall_ms);
+                self.carrier.reset_silence(below.now.monotonic.plus_ms(stall_ms));
+            }
             match want {
                 // Only scripts run together, and these end without open calls.
                 Want::Calls { is_last: true, .. } if has_next => {
@@ -226,7 +235,7 @@ impl Run {
                 }
                 Want::Repetition => self.carrier.attempt.abort(Failure::Conflict),
                 Want::Pause => {
-                    self.carrier.reset_silence(below.now.monotonic);
+                    self.carrier.reset_silence(below.now.monotonic.plus_ms(stall_ms));
                     self.stage = Stage::Paused;
                 }
             }

@@ -219,11 +219,11 @@ impl Compiler {
         let (name, flags) = self.compile(below, command, arguments.take()?, client.libraries.as_ref())?;
         let key_count = take_key_count(&name, &mut arguments)?;
         let writes = !flags.contains(ScriptFlags::UNDECLARED) && !flags.contains(ScriptFlags::NO_WRITES);
-        if writes && command.flags.contains(Flags::READONLY) {
-            return Err(WRITES_IN_READ_ONLY);
-        }
         if client.is_full && memory_of(flags) == Some(Memory::Needed) {
             return Err(NEEDS_MEMORY);
+        }
+        if writes && command.flags.contains(Flags::READONLY) {
+            return Err(WRITES_IN_READ_ONLY);
         }
         let words = arguments.rest();
         let invocation = Invocation {

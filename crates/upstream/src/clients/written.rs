@@ -10,6 +10,8 @@ pub(crate) struct Written {
     /// The servers with writes that no WAIT has reported on, and the time of the first such write.
     new: u64,
     since: Monotonic,
+    /// A WAIT has found a write in doubt, and the client has not written since then.
+    is_in_doubt: bool,
 }
 
 /// The work of a WAIT.
@@ -25,7 +27,7 @@ impl Written {
     #[inline]
     pub fn record(&mut self, now: Monotonic, server: usize) {
         if self.new == 0 {
-            self.since = now;
+            (self.since, self.is_in_doubt) = (now, false);
         }
         self.new |= server_bit(server);
     }
@@ -33,7 +35,7 @@ impl Written {
     /// A client without writes asks all primaries.
     pub fn unconfirmed(&self, mut primaries: Vec<usize>) -> Unconfirmed {
         let present = primaries.iter().fold(0, |bits, &server| bits | server_bit(server));
-        if self.new & !present != 0 {
+        if self.is_in_doubt || self.new & !present != 0 {
             return Unconfirmed::InDoubt;
         }
         let used = (self.asked | self.new) & present;
@@ -41,9 +43,10 @@ impl Written {
         Unconfirmed::At { servers: primaries, since: (self.new != 0).then_some(self.since) }
     }
 
-    /// The client knows that replicas have its writes, or that these are in doubt.
-    pub fn record_report(&mut self) {
+    /// The client knows that replicas have its writes, or that these are in doubt. A repeated WAIT must not confirm those.
+    pub fn record_report(&mut self, is_in_doubt: bool) {
         self.asked |= std::mem::take(&mut self.new);
+        self.is_in_doubt |= is_in_doubt;
     }
 }
 
@@ -66,7 +69,18 @@ mod tests {
         let expected = Unconfirmed::At { servers: vec![1, 2], since: Some(Monotonic(5)) };
         assert_eq!(written.unconfirmed(vec![0, 1, 2]), expected);
         assert_eq!(written.unconfirmed(vec![0, 1, 3]), Unconfirmed::InDoubt);
-        written.record_report();
+        written.record_report(false);
         assert_eq!(written.unconfirmed(vec![0, 1, 3]), Unconfirmed::At { servers: vec![1], since: None });
+    }
+
+    #[test]
+    fn a_doubt_lasts_until_the_next_write() {
+        let mut written = Written::default();
+        written.record(Monotonic(5), 2);
+        written.record_report(true);
+        assert_eq!(written.unconfirmed(vec![0, 1]), Unconfirmed::InDoubt);
+        written.record(Monotonic(6), 1);
+        let expected = Unconfirmed::At { servers: vec![1], since: Some(Monotonic(6)) };
+        assert_eq!(written.unconfirmed(vec![0, 1]), expected);
     }
 }

@@ -213,14 +213,14 @@ impl Forwarding {
         let has_written_here = below.session(client).is_some_and(|session| session.last_write.offset > 0);
         let own = below.view().and_then(|view| view.my_facts()?.slots.iter().next());
         match own {
+            _ if !has_written_here && self.upstream.unconfirmed(client) == Unconfirmed::InDoubt => {
+                return None;
+            }
             Some(slot) if has_written_here || !below.changes().has_consumers() => {
                 let server = self.upstream.primary_at(slot.into());
                 self.upstream.record_writes(below.now, client, server);
             }
-            None if has_written_here && below.is_replica() => {
-                below.session_mut(client)?.last_write.offset = 0;
-                return None;
-            }
+            None if has_written_here && below.is_replica() => return None,
             _ => {}
         }
         let Unconfirmed::At { servers, since } = self.upstream.unconfirmed(client) else { return None };
@@ -236,11 +236,11 @@ impl Forwarding {
     }
 
     /// Records that a client knows that replicas have its writes, or that these are in doubt.
-    pub fn record_wait(&mut self, base: &mut Base, client: Handle) {
+    pub fn record_wait(&mut self, base: &mut Base, client: Handle, is_in_doubt: bool) {
         if let Some(session) = base.session_mut(client) {
             session.last_write.offset = 0;
         }
-        self.upstream.record_wait(client);
+        self.upstream.record_wait(client, is_in_doubt);
     }
 
     /// Asks the node of [`Order::watched_slot`] whether the keys are unchanged.

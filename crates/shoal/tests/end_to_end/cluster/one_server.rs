@@ -583,14 +583,75 @@ fn a_pause_stops_the_writes_of_all_nodes_but_no_read() {
     check(&mut operator, &[("CLIENT PAUSE 100000 WRITE", "OK")]);
     writers.iter_mut().zip(&keys).for_each(|(writer, key)| writer.send(&["SET", key, "1"]));
     wait_for("the writers wait", LATER, || total(&nodes, "clients", "blocked_clients") == 3);
+    let mut spanning_writer = nodes.connect(0);
+    spanning_writer.send(&["MSET", &keys[0], "2", &keys[1], "2"]);
+    wait_for("MSET waits", LATER, || total(&nodes, "clients", "blocked_clients") > 3);
+    let script = format!("EVAL_RO return(redis.call('exists',unpack(ARGV))) 0 {}", keys.join(" "));
     for index in 0..3 {
         check(
             &mut nodes.connect(index),
-            &[(&format!("EXISTS {}", keys.join(" ")), "0"), (&format!("GET {}", keys[0]), "")],
+            &[
+                (&format!("EXISTS {}", keys.join(" ")), "0"),
+                (&format!("GET {}", keys[0]), ""),
+                (&script, "0"),
+            ],
         );
     }
     check(&mut operator, &[("CLIENT UNPAUSE", "OK")]);
     assert_eq!(writers.map(|mut writer| text_of(&writer.read())), ["OK"; 3]);
+    assert_eq!(text_of(&spanning_writer.read()), "OK");
+}
+
+#[test]
+fn a_pause_of_writes_begins_after_a_running_script() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let script =
+        "redis.call('set', KEYS[1], 1); redis.call('set', KEYS[2], 1); redis.call('exists', KEYS[1], KEYS[2])
+        local began = os.clock(); while os.clock() - began < 0.5 do end; return 'done'";
+    let (mut writer, mut operator) = (nodes.connect(0), nodes.connect(1));
+    writer.send(&["EVAL", script, "2", &a, &b]);
+    wait_for("the script has its locks", LATER, || calls(&nodes, "span") >= 4);
+    check(&mut operator, &[("CLIENT PAUSE 100000 WRITE", "OK")]);
+    // The script has either ended, or begins again after the pause.
+    let found = operator.text(&["EXISTS", &a, &b]);
+    assert!(found == "2" || found == "0", "{found}");
+    check(&mut operator, &[("CLIENT UNPAUSE", "OK")]);
+    assert_eq!(text_of(&writer.read()), "done");
+}
+
+#[test]
+fn a_repeated_wait_does_not_confirm_a_write_that_is_in_doubt() {
+    let (nodes, [_, b, _]) = (Nodes::start(6, ""), keys());
+    let mut client = nodes.connect(0);
+    check(&mut client, &[(&format!("SET {b} 1"), "OK")]);
+    nodes.cluster.nodes[4].call(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    wait_for("the old primary follows", LATER, || {
+        nodes.cluster.nodes[1].info("replication", "master_link_status").as_deref() == Some("up")
+    });
+    check(&mut client, &[("WAIT 1 0", "0"), ("WAIT 1 0", "0"), (&format!("SET {b} 2"), "OK")]);
+    wait_for("a new write is confirmed", LATER, || {
+        client.pipeline(&requests(&[&format!("SET {b} 2"), "WAIT 1 0"])) == ["OK", "1"]
+    });
+}
+
+#[test]
+fn a_script_finds_a_random_key_until_it_has_deleted_all() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let mut client = nodes.connect(0);
+    client.pipeline(&Vec::from_iter((0..100).map(|number| words(&["SET", &number.to_string(), "1"]))));
+    let script = "for count = 0, 200 do
+        local key = redis.call('randomkey'); if not key then return count end; redis.call('del', key) end";
+    assert_eq!(client.text(&["EVAL", script, "2", &a, &b]), "100");
+}
+
+#[test]
+fn a_script_survives_a_long_function_of_the_library() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    // No slice of the script can end inside of `table.sort`.
+    let script = "redis.call('exists', KEYS[1], KEYS[2])
+        table.sort({1, 2}, function() local began = os.clock(); while os.clock() - began < 2 do end end)
+        return redis.call('mset', KEYS[1], 1, KEYS[2], 1)";
+    assert_eq!(nodes.connect(0).text(&["EVAL", script, "2", &a, &b]), "OK");
 }
 
 #[test]
