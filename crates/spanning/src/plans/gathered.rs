@@ -24,18 +24,13 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
         known.extend(wanted.take(&(plan.step.database, plan.word(1).to_vec())));
     }
     let step = page.as_ref().map_or(&plan.step, |[_, sort]| sort);
+    fetch_values(plan_run, &wanted)?;
+    known.append(&mut wanted);
     // Only the patterns of SORT lead to a second round. Each round adds keys, and the patterns name a limited number.
     loop {
-        let mut fetched: &[Vec<u8>] = &[];
-        if !wanted.is_empty() {
-            fetched = plan_run.ask(|| wanted.iter().flat_map(|place| questions(plan, place)).collect())?;
-        }
-        let scratch = &mut *plan_run.surroundings.scratch;
-        for (place, [dump, expiry]) in wanted.iter().zip(fetched.as_chunks().0) {
-            check([dump, expiry])?;
-            check([&scratch.run(&store(plan, place, dump, expiry).step).reply])?;
-        }
+        fetch_for_patterns(plan_run, &wanted)?;
         known.append(&mut wanted);
+        let scratch = &mut *plan_run.surroundings.scratch;
         let source = snapshot_of_source(plan, scratch);
         let result = scratch.run(step);
         wanted = result.missed.into_iter().map(|key| (plan.step.database, key)).collect();
@@ -47,6 +42,53 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
         }
         source.iter().for_each(|call| drop(scratch.run(&call.step)));
     }
+}
+
+/// Copies whole keys to the scratch.
+fn fetch_values(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Place>) -> Result<(), Stop> {
+    if places.is_empty() {
+        return Ok(());
+    }
+    let plan = plan_run.plan;
+    let fetched = plan_run.ask(|| places.iter().flat_map(|place| questions(plan, place)).collect())?;
+    for (place, [dump, expiry]) in places.iter().zip(fetched.as_chunks().0) {
+        check([dump, expiry])?;
+        check([&plan_run.surroundings.scratch.run(&store(plan, place, dump, expiry).step).reply])?;
+    }
+    Ok(())
+}
+
+/// Copies only what a pattern of SORT can read: a string, or the named fields of a hash.
+fn fetch_for_patterns(plan_run: &mut PlanRun<'_, '_>, places: &BTreeSet<Place>) -> Result<(), Stop> {
+    if places.is_empty() {
+        return Ok(());
+    }
+    let plan = plan_run.plan;
+    let patterns = plan.step.words.iter().skip(2).filter(|word| word.contains(&b'*'));
+    let fields = BTreeSet::from_iter(patterns.map(field_of_pattern));
+    let parts =
+        || places.iter().flat_map(|(_, key)| fields.iter().map(move |field| (key.as_slice(), *field)));
+    let question = |(key, field)| match field {
+        Some(field) => plan.read(&[b"HGET", key, field]),
+        None => plan.read(&[b"GET", key]),
+    };
+    let replies = plan_run.ask(|| parts().map(question).collect())?;
+    check(replies.iter().filter(|reply| !reply.starts_with(b"-WRONGTYPE ")))?;
+    for ((key, field), value) in parts().zip(replies).filter_map(|(part, reply)| Some((part, bulk(reply)?))) {
+        let call = match field {
+            Some(field) => plan.write(&[b"HSET", key, field, value]),
+            None => plan.write(&[b"SET", key, value]),
+        };
+        check([&plan_run.surroundings.scratch.run(&call.step).reply])?;
+    }
+    Ok(())
+}
+
+/// `None` if the pattern names strings.
+fn field_of_pattern(pattern: &[u8]) -> Option<&[u8]> {
+    let after = &pattern[pattern.iter().position(|byte| *byte == b'*')? + 1..];
+    let arrow = after.windows(2).position(|pair| pair == b"->")?;
+    Some(&after[arrow + 2..]).filter(|field| !field.is_empty())
 }
 
 /// The keys that the command names, in their order.

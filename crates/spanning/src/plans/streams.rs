@@ -63,10 +63,10 @@ fn of_stream(plan: &Plan, index: usize) -> Call {
     plan.part(key_slot(plan.word(index)), indexes)
 }
 
-/// Replaces `$` and `+` for the next attempt, so that it finds the entries of the meantime.
+/// Replaces `$` for the next attempt, so that it finds the entries of the meantime.
 fn fix_ends(plan_run: &mut PlanRun<'_, '_>) -> Result<(), super::Stop> {
     let plan = plan_run.plan;
-    let is_open = |index: &usize| matches!(plan.word(index + plan.keys.len()), b"$" | b"+");
+    let is_open = |index: &usize| plan.word(index + plan.keys.len()) == b"$";
     let open: Vec<usize> = plan.keys.iter().copied().filter(is_open).collect();
     if open.is_empty() || block_index(plan).is_none() {
         return Ok(());

@@ -519,6 +519,8 @@ fn large_operands_send_only_the_part_that_a_command_needs() {
         assert_eq!(client.pipeline(&[scored.collect(), plain.collect()]), ["9000", "9000"]);
     }
     check(&mut client, &[(&format!("SADD {c} m7 other"), "2"), ("MSET name:m8999 x name:m8998 y", "OK")]);
+    let fields = (1..=9000).flat_map(|number| [format!("f{number}"), (number * 7919).to_string()]);
+    assert_eq!(client.pipeline(&[words(&["HSET", "hash:m1"]).into_iter().chain(fields).collect()]), ["9000"]);
     let dump_bytes = client.call(&["DUMP", &format!("{{{a}}}set")]).as_bytes().unwrap().len() as u64;
     let sent_bytes = total(&nodes, "stats", "total_net_output_bytes");
     check(
@@ -533,6 +535,10 @@ fn large_operands_send_only_the_part_that_a_command_needs() {
             (&format!("SORT {b} BY nosort LIMIT 1 2 DESC GET # GET name:*"), "m8999\nx\nm8998\ny"),
             (&format!("SORT {b} BY nosort LIMIT 9000 2 GET name:* STORE out"), "0"),
             ("EXISTS out", "0"),
+            (
+                &format!("SORT {b} BY nosort LIMIT 0 1 GET hash:*->f1 GET hash:* GET hash:*->f2"),
+                "7919\n\n15838",
+            ),
         ],
     );
     let moved_bytes = total(&nodes, "stats", "total_net_output_bytes") - sent_bytes;
@@ -600,6 +606,15 @@ fn a_pause_stops_the_writes_of_all_nodes_but_no_read() {
     check(&mut operator, &[("CLIENT UNPAUSE", "OK")]);
     assert_eq!(writers.map(|mut writer| text_of(&writer.read())), ["OK"; 3]);
     assert_eq!(text_of(&spanning_writer.read()), "OK");
+}
+
+#[test]
+fn a_reader_of_the_last_entry_gets_only_that_one_after_its_wait() {
+    let (nodes, [a, b, _]) = (Nodes::start(3, ""), keys());
+    let mut reader = block(&nodes, 1, &["XREAD", "BLOCK", "0", "STREAMS", &a, &b, "+", "+"]);
+    let lines = ["MULTI", &format!("XADD {a} 1-1 f v"), &format!("XADD {a} 2-1 f v"), "EXEC"];
+    nodes.connect(0).pipeline(&requests(&lines));
+    assert_eq!(text_of(&reader.read()), format!("{a}\n2-1\nf\nv"));
 }
 
 #[test]
