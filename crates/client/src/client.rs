@@ -100,6 +100,11 @@ impl Client {
         encode_request(words, &mut self.pending);
     }
 
+    /// Like [`Client::queue`], for a request that is encoded already.
+    pub fn queue_encoded(&mut self, request: &[u8]) {
+        self.pending.extend_from_slice(request);
+    }
+
     /// Drops the requests that are queued and not sent.
     pub fn forget_queued(&mut self) {
         self.pending.clear();

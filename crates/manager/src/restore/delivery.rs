@@ -7,8 +7,9 @@ use crate::timeouts::Deadline;
 use shoal_client::{Address, SlotMap, redirection_in};
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::value::Value;
+use shoal_protocol::value::{Value, encode_request};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -31,7 +32,9 @@ pub(super) type Locate = Box<dyn FnMut() -> Option<Address>>;
 /// A command whose second word is its key.
 pub(super) struct Request {
     pub database: u64,
-    pub words: Vec<Vec<u8>>,
+    /// Its encoded words, and the place of the key among them.
+    bytes: Vec<u8>,
+    key: Range<usize>,
     /// An earlier attempt has lost its reply, so it may have run.
     pub is_doubtful: bool,
     /// The size of the key that a plan asks about, with its value.
@@ -54,6 +57,8 @@ pub(super) struct Link {
     /// The size of the largest word that it accepts.
     pub bytes_max: usize,
     pub clock_ms: Option<u64>,
+    /// It has no key in any database.
+    pub is_empty: bool,
     /// It has started with the keys of a snapshot, which can be older than a deletion.
     has_loaded_snapshot: bool,
     run_id: String,
@@ -77,13 +82,24 @@ pub(super) struct Delivery<'a> {
 }
 
 impl Request {
-    pub fn new(database: u64, words: Vec<Vec<u8>>) -> Self {
-        Self { database, words, is_doubtful: false, subject_bytes: 0, asked: None }
+    pub fn new(database: u64, words: &[impl AsRef<[u8]>]) -> Self {
+        let size_of = |word: &[u8]| line_bytes(word.len()) + word.len() + 2;
+        let sizes = words.iter().map(|word| size_of(word.as_ref()));
+        let mut bytes = Vec::with_capacity(line_bytes(words.len()) + sizes.clone().sum::<usize>());
+        encode_request(words, &mut bytes);
+        let key_end = line_bytes(words.len()) + sizes.take(2).sum::<usize>() - 2;
+        let key = key_end - words.get(1).map_or(0, |key| key.as_ref().len())..key_end;
+        Self { database, bytes, key, is_doubtful: false, subject_bytes: 0, asked: None }
     }
 
     pub fn key(&self) -> &[u8] {
-        self.words.get(1).map_or(&[], Vec::as_slice)
+        &self.bytes[self.key.clone()]
     }
+}
+
+/// The size of the line that states a length.
+fn line_bytes(length: usize) -> usize {
+    length.checked_ilog10().unwrap_or(0) as usize + 4
 }
 
 impl<'a> Delivery<'a> {
@@ -228,8 +244,8 @@ impl<'a> Delivery<'a> {
             return Ok(());
         }
         request.asked.into_iter().for_each(|_| connection.queue(&["ASKING"]));
-        connection.queue(&request.words);
-        link.in_flight_bytes += request.words.iter().map(Vec::len).sum::<usize>();
+        connection.queue_encoded(&request.bytes);
+        link.in_flight_bytes += request.bytes.len();
         link.in_flight.push(request);
         if link.in_flight_bytes > IN_FLIGHT_BYTES_MAX || link.in_flight.len() >= IN_FLIGHT_MAX {
             self.settle(at);
@@ -329,6 +345,7 @@ impl<'a> Delivery<'a> {
                 address: member.node.address().into(),
                 is_valkey: info.contains("server_name:valkey"),
                 clock_ms: Some(info_count(&info, "server_time_usec") / 1000).filter(|clock_ms| *clock_ms > 0),
+                is_empty: info.split_once("# Keyspace").is_some_and(|(_, rest)| !rest.contains(":keys=")),
                 has_loaded_snapshot: info_count(&info, "aof_enabled") == 0
                     && info_count(&info, "rdb_last_load_keys_loaded") > 0,
                 run_id: info_field(&info, "run_id").filter(|_| is_primary).unwrap_or_default().to_owned(),

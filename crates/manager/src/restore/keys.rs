@@ -1,10 +1,11 @@
 //! Sends the keys of snapshots to the primaries that own their slots, with RESTORE.
 
-use super::delivery::{Answer, Delivery, Request};
+use super::delivery::{Answer, Delivery, Request, has_slots};
 use super::files::read_all;
 use super::parts::{LargeKey, Sent, name_beside};
 use super::room::Evictions;
-use super::{Existing, Restored};
+use super::{Existing, Restored, require_database};
+use crate::client::{CallError, LinkedNode};
 use crate::error::{Outcome, fail};
 use crate::timeouts::now_ms;
 use shoal_formats::dump_payload::PayloadWriter;
@@ -22,6 +23,10 @@ const KEY_EXISTS: &[u8] = b"BUSYKEY";
 const KEY_EXISTS_ADVICE: &str = "\n*** --cluster-replace puts the backup's value there; --cluster-if-needed leaves such keys as they are.";
 /// The clocks of the primaries may differ by this time. Otherwise no key may expire between them.
 const CLOCKS_APART_MAX_MS: u64 = 10_000;
+/// The number of words in the longest RESTORE.
+const WORDS_MAX: usize = 8;
+/// No pattern of a user with limited rights matches this key.
+const UNUSUAL_KEY: &[u8] = b"\x01\xff";
 /// The first encoding that Redis 7.0 does not know.
 const FIRST_NEWER_LAYOUT: u8 = 20;
 
@@ -51,6 +56,8 @@ pub(super) struct Restoration<'a, 'b> {
     is_partial: bool,
     /// A check has found none of the keys. So one that exists after a lost reply is from this pass.
     pub is_checked: bool,
+    /// The destination is empty and allows every key, so a check need not ask for them.
+    are_all_new: bool,
     pub evictions: Option<&'a mut Evictions>,
     /// The keys for the address of each primary, if nothing is restored.
     pub seen: BTreeMap<Rc<str>, Arrival>,
@@ -74,6 +81,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
             pass,
             is_partial,
             is_checked: false,
+            are_all_new: false,
             evictions: None,
             seen,
             tried,
@@ -82,6 +90,17 @@ impl<'a, 'b> Restoration<'a, 'b> {
             libraries,
             now_ms,
         }
+    }
+
+    /// Notices if no key can exist or be forbidden. It must precede the first snapshot.
+    pub fn look_for_keys(&mut self) {
+        let allows_all = |member: &mut LinkedNode| match member.call(&[b"EXISTS", UNUSUAL_KEY]) {
+            Err(CallError::Refused(text)) => text.starts_with("MOVED"),
+            reply => reply.is_ok(),
+        };
+        self.are_all_new = !self.is_partial
+            && self.delivery.primaries().all(|link| link.is_empty)
+            && self.delivery.cluster.members.iter_mut().filter(|member| has_slots(member)).all(allows_all);
     }
 
     /// Returns after all replies.
@@ -134,7 +153,14 @@ impl<'a, 'b> Restoration<'a, 'b> {
                 self.libraries.insert(code.to_vec());
             }
             RdbEvent::ModuleEntry { key, .. } => refuse_module(key)?,
-            RdbEvent::SelectDatabase(index) => self.database = index,
+            RdbEvent::SelectDatabase(index) => {
+                if self.pass == Pass::Check && index > 0 {
+                    self.delivery.finish()?;
+                    self.delivery.wake()?;
+                    require_database(self.delivery, index)?;
+                }
+                self.database = index;
+            }
             _ => {}
         }
         Ok(())
@@ -184,7 +210,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
                 }
             }
             (Pass::Restore(existing), None) => {
-                self.delivery.send(Request::new(database, restore_words(key, notes, payload, existing)))?;
+                self.delivery.send(restore_request(database, key, notes, &payload, existing))?;
             }
             (pass, large) => {
                 match large.filter(|_| pass == Pass::Check) {
@@ -198,10 +224,16 @@ impl<'a, 'b> Restoration<'a, 'b> {
                     }
                     None => {}
                 }
-                self.seen.entry(address).or_default().bytes += payload.len() as u64;
-                let mut question = Request::new(database, vec![b"EXISTS".into(), key.into()]);
-                question.subject_bytes = bytes as u64;
-                self.delivery.send(question)?;
+                let seen = self.seen.entry(address).or_default();
+                seen.bytes += payload.len() as u64;
+                if self.are_all_new {
+                    seen.keys += 1;
+                    seen.new_bytes += bytes as u64;
+                } else {
+                    let mut question = Request::new(database, &[b"EXISTS", key]);
+                    question.subject_bytes = bytes as u64;
+                    self.delivery.send(question)?;
+                }
             }
         }
         self.evictions.iter_mut().try_for_each(|evictions| evictions.see(self.delivery, bytes))?;
@@ -249,7 +281,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
     fn try_value(&mut self, key: &[u8], payload: &[u8]) -> Outcome {
         // A server looks at the payload only if the name is free. But the user may have a right only to the key itself.
         for (name, is_last) in [(name_beside(key), false), (key.to_vec(), true)] {
-            let words = vec![b"RESTORE".into(), name, b"1".into(), payload.into(), b"ABSTTL".into()];
+            let words = &[b"RESTORE", name.as_slice(), b"1", payload, b"ABSTTL"];
             let Answer { address, reply, .. } = self.delivery.call(Request::new(self.database, words))?;
             let Value::Error(text) = reply else { break };
             match String::from_utf8_lossy(&text) {
@@ -269,16 +301,24 @@ impl<'a, 'b> Restoration<'a, 'b> {
     }
 }
 
-fn restore_words(key: &[u8], notes: EntryNotes, payload: Vec<u8>, existing: Existing) -> Vec<Vec<u8>> {
-    let expiry = notes.expiry_ms.unwrap_or(0).to_string();
-    let mut words = vec![b"RESTORE".into(), key.into(), expiry.into(), payload, b"ABSTTL".into()];
-    words.extend((existing == Existing::Replace).then(|| b"REPLACE".into()));
-    match (notes.idle_s, notes.frequency) {
-        (Some(idle_s), _) => words.extend([b"IDLETIME".into(), idle_s.to_string().into()]),
-        (None, Some(frequency)) => words.extend([b"FREQ".into(), frequency.to_string().into()]),
-        (None, None) => {}
-    }
-    words
+fn restore_request(
+    database: u64,
+    key: &[u8],
+    notes: EntryNotes,
+    payload: &[u8],
+    existing: Existing,
+) -> Request {
+    let expiry = notes.expiry_ms.map(|expiry_ms| expiry_ms.to_string());
+    let access = match (notes.idle_s, notes.frequency) {
+        (Some(idle_s), _) => Some(("IDLETIME", idle_s.to_string())),
+        (None, frequency) => frequency.map(|frequency| ("FREQ", frequency.to_string())),
+    };
+    let mut words: Vec<&[u8]> = Vec::with_capacity(WORDS_MAX);
+    words.extend([b"RESTORE", key, expiry.as_deref().unwrap_or("0").as_bytes(), payload]);
+    words.extend(expiry.is_some().then_some(b"ABSTTL".as_slice()));
+    words.extend((existing == Existing::Replace).then_some(b"REPLACE".as_slice()));
+    words.extend(access.iter().flat_map(|(name, number)| [name.as_bytes(), number.as_bytes()]));
+    Request::new(database, &words)
 }
 
 fn refuse(address: &str, key: &[u8], text: &str) -> Outcome {

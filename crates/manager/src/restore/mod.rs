@@ -126,13 +126,12 @@ impl Destination {
     /// # Errors
     /// The snapshots cannot be restored whole.
     pub fn look(&mut self, snapshots: &[PathBuf]) -> Outcome<Look> {
-        let databases = databases_in(snapshots, &self.context)?;
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
             refuse_pause(member, &self.context)?;
         }
-        require_databases(delivery, &databases)?;
         let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
+        look.look_for_keys();
         snapshots.iter().try_for_each(|path| look.read_snapshot(path))?;
         let Restoration { seen, libraries, restored: Restored { expired, unserved, .. }, .. } = look;
         delivery.wake()?;
@@ -205,7 +204,8 @@ pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outco
     let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
     let databases = databases_in(snapshots, context)?;
-    require_databases(&mut Delivery::new(&mut cluster, context, None)?, &databases)?;
+    let delivery = &mut Delivery::new(&mut cluster, context, None)?;
+    databases.into_iter().try_for_each(|index| require_database(delivery, index))?;
     let existing = (
         Existing::of(command.rules),
         if command.rules.replace { Existing::Replace } else { Existing::Refuse },
@@ -284,17 +284,11 @@ fn databases_in(snapshots: &[PathBuf], context: &Context) -> Outcome<BTreeSet<u6
     Ok(databases)
 }
 
-fn require_databases(delivery: &mut Delivery<'_>, indexes: &BTreeSet<u64>) -> Outcome {
-    for &index in indexes {
-        if let Some(node) = databases::owner_without(delivery.cluster, index)? {
-            let directive =
-                if delivery.cluster.node(0).has_flag("myself") { "cluster-databases" } else { "databases" };
-            fail!(
-                "[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its {directive}."
-            );
-        }
-    }
-    Ok(())
+fn require_database(delivery: &mut Delivery<'_>, index: u64) -> Outcome {
+    let Some(node) = databases::owner_without(delivery.cluster, index)? else { return Ok(()) };
+    let directive =
+        if delivery.cluster.node(0).has_flag("myself") { "cluster-databases" } else { "databases" };
+    fail!("[ERR] The snapshot has keys in database {index}, which {node} lacks. Raise its {directive}.")
 }
 
 /// Operators stop the writers with a long pause before a restore. It would hold the restored keys too.

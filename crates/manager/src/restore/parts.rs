@@ -44,14 +44,14 @@ impl LargeKey<'_> {
     pub fn send(&self, delivery: &mut Delivery<'_>, replaces: bool) -> Outcome<Sent> {
         let (name, mut processes) = (name_beside(self.key), delivery.processes());
         let call = |commands: Pipeline| {
-            let requests = commands.into_iter().map(|words| Request::new(self.database, words));
+            let requests = commands.into_iter().map(|words| Request::new(self.database, &words));
             let (mut last, mut is_doubtful) = (Value::Integer(0), false);
             for Answer { request, address, reply } in delivery.call_all(requests)? {
                 let error = reply.as_error();
                 if let Some(text) = error.filter(|text| !AFTEREFFECTS.iter().any(|part| text.contains(part)))
                 {
                     // The parts must not keep their memory.
-                    _ = delivery.call(Request::new(self.database, vec![b"UNLINK".into(), name.clone()]));
+                    _ = delivery.call(Request::new(self.database, &[b"UNLINK", name.as_slice()]));
                     fail!(Node: "[ERR] Node {address} refused the key {}: {text}", self.key.escape_ascii());
                 }
                 is_doubtful |= request.is_doubtful;
