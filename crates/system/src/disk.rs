@@ -123,7 +123,8 @@ pub trait DiskFile: Debug + Send + Sync {
     fn sync(&self) -> io::Result<()>;
 
     /// Waits for the bytes of the last call, and lets the disk begin with the newer ones. So a large file has few dirty pages, and
-    /// its writer works while the disk does. Only [`DiskFile::sync`] makes bytes safe.
+    /// its writer works while the disk does. It also leaves little in the system's cache. Only [`DiskFile::sync`] makes bytes
+    /// safe.
     ///
     /// # Errors
     /// Returns the system's error, with the meaning that it has for a sync.

@@ -24,6 +24,10 @@ const NICENESS_MAX: i32 = 19;
 /// up, and not at the next clock tick. The server's main thread is such a thread when a request arrives.
 const TURN: Duration = Duration::from_millis(10);
 
+/// The part of a written snapshot that stays in the system's cache. If the cache fills the memory, the next page that the
+/// server needs must first be taken from there, and all clients wait for that.
+const CACHED_MAX_BYTES: u64 = 512 * 1024 * 1024;
+
 /// Lowers the priority of this thread. If this fails, the work still gets done.
 pub fn give_way() {
     let size = size_of::<libc::sched_attr>();
@@ -44,7 +48,11 @@ pub(crate) fn write_back(file: &std::fs::File) -> io::Result<()> {
     const FLAGS: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE;
     // SAFETY: the call takes only numbers, and the descriptor is open.
     match unsafe { libc::sync_file_range(std::os::fd::AsRawFd::as_raw_fd(file), 0, 0, FLAGS) } {
-        0 => Ok(()),
+        0 => {
+            // This drops only the pages that are on the disk. If it fails, the system drops them later.
+            let _ = rustix::fs::fadvise(file, CACHED_MAX_BYTES, None, rustix::fs::Advice::DontNeed);
+            Ok(())
+        }
         _ => match io::Error::last_os_error() {
             // Some sandboxes lack the call.
             error if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => file.sync_data(),

@@ -45,6 +45,10 @@ fn visit_group(group: &mut Vec<ItemRef<'_, Entry>>, visit: &mut impl FnMut(&Entr
         if let Some(next) = group.get(index + VISITED_AHEAD) {
             prefetch_item(next.address());
         }
+        // The entry shows where its value is.
+        if let Some(next) = group.get(index + VISITED_AHEAD / 2) {
+            next.value().prefetch();
+        }
         visit(entry);
     }
     group.clear();
