@@ -3,7 +3,7 @@
 
 use crate::base::Base;
 use shoal_protocol::RequestReader;
-use shoal_protocol::command::Properties;
+use shoal_protocol::command::{Command, Properties};
 use shoal_protocol::request::UpcomingWords;
 use shoal_server_core::{Handle, Session};
 use shoal_store::prefetch::{REQUESTS_MAX as PREFETCHED_REQUESTS, has_many_keys, is_idle_after, is_worth_it};
@@ -22,8 +22,8 @@ pub(crate) fn prefetch_next_keys(base: &mut Base, handle: Handle, reader: &mut R
         reader.look_ahead(PREFETCHED_REQUESTS);
         let mut requests = [UpcomingWords::default(); PREFETCHED_REQUESTS];
         let requests = look_ahead(session, reader, &mut requests);
-        let database = session.database;
-        prefetch_and_count(base, database, requests);
+        let (database, last) = (session.database, session.last_command);
+        prefetch_and_count(base, database, last, requests);
     }
 }
 
@@ -47,12 +47,17 @@ pub(crate) fn prefetch_first_keys<'a>(
     }
     let count = PREFETCHED_REQUESTS - places.len();
     if let Some(database) = database {
-        prefetch_and_count(base, database, &requests[..count]);
+        prefetch_and_count(base, database, None, &requests[..count]);
     }
 }
 
-fn prefetch_and_count(base: &mut Base, database: usize, requests: &[UpcomingWords<'_>]) {
-    if base.dataset_mut().prefetch(database, requests) {
+fn prefetch_and_count(
+    base: &mut Base,
+    database: usize,
+    last: Option<&Command>,
+    requests: &[UpcomingWords<'_>],
+) {
+    if base.dataset_mut().prefetch(database, last, requests) {
         base.stats_mut().prefetched_batches += 1;
         base.stats_mut().prefetched_requests += requests.len() as u64;
     }

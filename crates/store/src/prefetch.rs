@@ -9,7 +9,8 @@ use crate::database::Database;
 use crate::entry::Value;
 use crate::known_keys::KNOWN_MAX;
 use crate::table::PREFETCH_MIN_ITEMS;
-use crate::types::Collection;
+use crate::types::hash::Fields;
+use crate::types::{Collection, Hash};
 use shoal_protocol::command::{Categories, Command};
 use shoal_protocol::request::UpcomingWords;
 
@@ -36,12 +37,15 @@ pub fn is_worth_it(database: &Database, [first, second]: [&UpcomingWords<'_>; 2]
 }
 
 /// Prefetches the memory that these requests will probably use, for at most [`REQUESTS_MAX`] requests. The first word of
-/// each request is its key. Returns false if there was nothing to gain.
-pub fn prefetch(database: &mut Database, requests: &[UpcomingWords<'_>]) -> bool {
+/// each request is its key, and `last` is the command before them. Returns false if there was nothing to gain.
+pub fn prefetch(database: &mut Database, last: Option<&Command>, requests: &[UpcomingWords<'_>]) -> bool {
     let [first, second, ..] = requests else { return false };
     let (for_keys, for_elements) = (has_many_keys(database), are_for_elements(first, second));
     if for_keys {
         database.prefetch(requests.iter().map(|words| words[0]));
+        if last.is_some_and(is_for_collections) {
+            prefetch_values(database, requests);
+        }
     }
     if for_elements {
         prefetch_elements(database, first[0], requests);
@@ -73,6 +77,33 @@ impl<'k, K: ExactSizeIterator<Item = &'k [u8]> + Clone> KeysAhead<K> {
 /// Whether the requests use elements of a collection. Two requests in a row then have the same key.
 fn are_for_elements(first: &UpcomingWords<'_>, second: &UpcomingWords<'_>) -> bool {
     first[0] == second[0] && !first[1].is_empty()
+}
+
+fn is_for_collections(command: &Command) -> bool {
+    let categories =
+        [Categories::HASH, Categories::LIST, Categories::SET, Categories::SORTEDSET, Categories::TRANSACTION];
+    !command.categories.contains(Categories::STRING)
+        && categories.iter().any(|&category| command.categories.contains(category))
+}
+
+/// Prefetches the blocks behind the entries. A hash with a few long values has three levels of them.
+#[inline(never)]
+fn prefetch_values(database: &Database, requests: &[UpcomingWords<'_>]) {
+    let (mut entries, mut last_key) = ([None; REQUESTS_MAX], &[][..]);
+    let keys = requests.iter().map(|words| words[0]).filter(|key| !key.is_empty());
+    let keys = keys.filter(|key| std::mem::replace(&mut last_key, key) != *key);
+    let mut count = 0;
+    for (place, found) in entries.iter_mut().zip(keys.filter_map(|key| database.find(key))) {
+        database.entry(found).value().prefetch();
+        (*place, count) = (Some(found), count + 1);
+    }
+    for step in [Fields::prefetch_few_buckets, Fields::prefetch_few_fields] {
+        for &found in entries[..count].iter().flatten() {
+            if let Value::Hash(Hash::Table(fields)) = database.entry(found).value() {
+                step(fields);
+            }
+        }
+    }
 }
 
 fn has_many_elements(database: &Database, key: &[u8]) -> bool {

@@ -116,7 +116,7 @@ fn prefetch(base: &mut Base, steps: &[SlotCommand]) {
         .map(|step| step.words.request())
         .map(|request| [1, 2, 3].map(|index| request.argument(index)));
     if first.database < base.keys().database_count() {
-        base.dataset_mut().prefetch(first.database, &Vec::from_iter(words));
+        base.dataset_mut().prefetch(first.database, None, &Vec::from_iter(words));
     }
 }
 

@@ -142,8 +142,13 @@ impl Dataset {
 
     /// See [`prefetch::prefetch`].
     #[inline]
-    pub fn prefetch(&mut self, database: usize, requests: &[UpcomingWords<'_>]) -> bool {
-        prefetch::prefetch(self.keyspace.database_mut(database), requests)
+    pub fn prefetch(
+        &mut self,
+        database: usize,
+        last: Option<&Command>,
+        requests: &[UpcomingWords<'_>],
+    ) -> bool {
+        prefetch::prefetch(self.keyspace.database_mut(database), last, requests)
     }
 
     /// Whether a command on a key must wait for a transaction across shards, or for a blocked client of another node.

@@ -16,7 +16,7 @@ use crate::mover::{Mover, Next};
 use crate::sample;
 use shoal_formats::listpack::{At, Element, Listpack};
 use shoal_state_machine::Rng;
-use table::Fields;
+pub(crate) use table::Fields;
 use timed::Timed;
 
 /// The bytes that a digest includes for a field with an expiry.

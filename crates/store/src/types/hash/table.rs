@@ -8,6 +8,9 @@ use crate::types::block::Field;
 use crate::types::scaled;
 use shoal_state_machine::Rng;
 
+/// A request probably uses most fields of a table with this number.
+const FEW_FIELDS: usize = 8;
+
 /// A table of fields. Each field has its own block, which includes the value.
 #[derive(Clone, Debug)]
 pub struct Fields {
@@ -18,6 +21,19 @@ pub struct Fields {
 impl Fields {
     pub(super) fn with_capacity(count: usize, hasher: Hasher) -> Self {
         Self { table: Table::with_capacity(count), hasher }
+    }
+
+    /// The first step for a small table. [`Fields::prefetch_few_fields`] should follow a moment later.
+    pub(crate) fn prefetch_few_buckets(&self) {
+        if self.len() <= FEW_FIELDS {
+            self.table.prefetch_bucket(0);
+        }
+    }
+
+    pub(crate) fn prefetch_few_fields(&self) {
+        if self.len() <= FEW_FIELDS {
+            self.table.prefetch_segment(0);
+        }
     }
 
     pub(super) fn len(&self) -> usize {
