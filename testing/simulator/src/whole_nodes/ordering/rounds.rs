@@ -189,7 +189,14 @@ impl Rounds {
         let Visitors { scene, writers, .. } = &mut desk.cluster.clients.visitors;
         let (names, strings) = (Writers::lists(scene), Writers::strings(scene));
         let mut effects = std::mem::take(&mut writers.effects);
-        let keeps_order = !may_lose_writes && !desk.cluster.settings.splits();
+        let splits = desk.cluster.settings.splits();
+        let keeps_order = !may_lose_writes && !splits;
+        // The error of a split command is that of one part.
+        let is_partial =
+            |request: &Request| request.fate == Fate::Refused && request.text.starts_with("MSET ");
+        for request in effects.requests.iter_mut().filter(|request| splits && is_partial(request)) {
+            request.fate = Fate::Unknown;
+        }
         let mut lists = desk.read_lists(&names)?;
         if keeps_order && self.calm.covers(begin_us, desk.cluster.network.now_us()) {
             if effects.check_abandoned(&lists).is_err() {
