@@ -99,6 +99,10 @@ impl Watch<'_> {
                 if runs || Instant::now() < start.at {
                     continue;
                 }
+                if self.has_worked {
+                    // The other nodes may have got new credentials since the last report.
+                    let _ = credentials::review(self.directory, self.options.password_file.as_deref());
+                }
                 start.at = Instant::now();
                 let command = command(self.directory, self.options, &self.program, port);
                 let Err(error) = command.and_then(|command| self.supervisor.start(port, command)) else {

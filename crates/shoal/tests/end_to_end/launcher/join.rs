@@ -376,8 +376,6 @@ fn a_restarted_node_gets_the_present_secret_and_password() {
         let change = "config set cluster-secret another-secret-of-this-test requirepass new";
         assert_eq!(place.cli(node, &format!("--no-auth-warning -a old {change}")), "OK");
     }
-    let saved = || fs::read_to_string(place.directory.path().join("shoal-data/shoal.conf")).unwrap();
-    wait_for("the saved secret", LATER, || saved().contains("another-secret"));
     signal(killed, "KILL");
     wait_for("a new process", LATER, || {
         place.status()["nodes"][1]["pid"].as_u64().is_some_and(|pid| pid != u64::from(killed))
