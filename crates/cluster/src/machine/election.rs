@@ -266,6 +266,11 @@ impl Election {
         self.replacement = Replacement::default();
     }
 
+    /// The primary that this node has replaced, while it does not follow yet.
+    pub fn replaced(&self) -> Option<NodeKey> {
+        self.replaced
+    }
+
     /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node has their
     /// keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
     pub fn inherit_late(&mut self, state: &mut State, has_keys: bool) {

@@ -29,6 +29,8 @@ const PAUSE_TIMEOUTS: u64 = 2;
 pub(super) struct HandOver {
     /// The replica that is asked to take over, and the time limit for it.
     asked: Option<(NodeKey, Monotonic)>,
+    /// Until this time, the first node that becomes a replica is asked.
+    awaits_replica_until: Option<Monotonic>,
     pause: Option<Pause>,
     /// The ticket of the last pause.
     ticket: u64,
@@ -49,17 +51,25 @@ impl HandOver {
     /// Asks the fit replica with the most data to take over. The replica starts a manual failover, as with CLUSTER FAILOVER. Returns
     /// `None` if no replica is suitable.
     pub fn ask_best(&mut self, state: &mut State) -> Option<Effect> {
-        let can_follow = |node: &Node| node.is_shoal() && node.may_take_over() && !node.is_suspected();
         let replicas = || state.nodes().replicas_of(state.myself());
         // A replica without `durability` would end the promise to the other members.
         let has_members =
             state.config().is_durable && replicas().any(|(_, node)| node.is_durable == Some(true));
         let (replica, node) = replicas()
             .filter(|(_, node)| !has_members || node.is_durable != Some(false))
-            .filter(|(_, node)| state.me().votes() && can_follow(node) && node.is_link_open)
+            .filter(|(_, node)| state.me().votes() && can_take_over(node))
             .max_by_key(|(_, node)| (!node.is_unfit, node.replication_offset, std::cmp::Reverse(node.id)))?;
         state.log(LogLevel::Notice, format!("Asking replica {} to take over.", node.id));
         Some(self.ask(state, replica))
+    }
+
+    /// Begins to wait for the primary that this node has just replaced, to ask it as soon as it is a replica. It lacks the
+    /// writes since the election. Returns false if that node cannot take over.
+    pub fn await_replaced(&mut self, state: &State, replaced: Option<NodeKey>) -> bool {
+        let is_coming = replaced.and_then(|key| state.node(key)).is_some_and(can_take_over);
+        self.awaits_replica_until =
+            is_coming.then(|| state.now().plus_ms(state.config().manual_failover_timeout_ms));
+        is_coming
     }
 
     /// Asks a replica to take over, because it has data that this node has lost.
@@ -125,8 +135,14 @@ impl HandOver {
         self.pause.is_some_and(|pause| pause.offset.is_some()) && !state.slots().has_grants()
     }
 
-    /// Gives up a manual failover after its timeout. Until then, the primary regularly sends the offset.
+    /// Asks an awaited replica, and gives up a manual failover after its timeout. Until then, the primary regularly sends the
+    /// offset.
     pub fn cron(&mut self, state: &mut State) -> Option<Effect> {
+        if self.awaits_replica_until.is_some_and(|until| state.now() < until)
+            && let Some(ping) = self.ask_best(state)
+        {
+            return Some(ping);
+        }
         if self.pause?.until < state.now() {
             state.log(LogLevel::Warning, TIMED_OUT);
             self.end_pause(state);
@@ -148,9 +164,14 @@ impl HandOver {
     }
 
     fn ask(&mut self, state: &State, replica: NodeKey) -> Effect {
+        self.awaits_replica_until = None;
         self.asked = Some((replica, state.now().plus_ms(state.config().manual_failover_timeout_ms)));
         Effect::Ping(replica)
     }
+}
+
+fn can_take_over(node: &Node) -> bool {
+    node.is_shoal() && node.may_take_over() && !node.is_suspected() && node.is_link_open
 }
 
 #[cfg(test)]

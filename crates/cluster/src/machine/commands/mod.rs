@@ -81,8 +81,11 @@ impl ClusterMachine {
             ClusterCommand::Reset { kind, database_is_empty } => self.reset(kind, database_is_empty)?,
             ClusterCommand::Failover { kind } => self.failover(kind)?,
             ClusterCommand::HandOver => {
-                let ping = self.hand_over.ask_best(&mut self.state).ok_or("ERR No replica can take over")?;
-                self.carry_out_one(ping);
+                let ping = self.hand_over.ask_best(&mut self.state);
+                if ping.is_none() && !self.hand_over.await_replaced(&self.state, self.election.replaced()) {
+                    return Err("ERR No replica can take over".into());
+                }
+                self.carry_out(ping);
             }
             ClusterCommand::SetConfigEpoch { epoch } => self.set_config_epoch(epoch)?,
             ClusterCommand::TakeSlots { slots, from, epoch, epoch_max } => {

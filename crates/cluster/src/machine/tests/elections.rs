@@ -280,3 +280,21 @@ fn the_reason_for_a_missing_failover_is_logged_once() {
         assert!(found.len() == 1 && found[0].starts_with(expected), "{found:?}");
     }
 }
+
+#[test]
+fn a_new_primary_hands_over_to_its_predecessor_as_soon_as_that_follows() {
+    for has_failed in [false, true] {
+        let mut bench = Bench::new(3);
+        bench.pong(header(0));
+        if has_failed {
+            bench.fail(0);
+        }
+        bench.failover(FailoverKind::Takeover);
+        let outputs = bench.command(ClusterCommand::HandOver);
+        assert_eq!(pick!(outputs.all, Output::CommandReply { result, .. } => result.is_ok()), [!has_failed]);
+        let is_asked = |outputs: Outputs| outputs.gossip().any(|(_, ping)| ping.extensions.take_over);
+        assert!(!is_asked(bench.after(100)));
+        bench.pong(Header { sender: id(0), primary: Some(id(3)), ..header(3) });
+        assert_eq!(is_asked(bench.after(100)), !has_failed);
+    }
+}
