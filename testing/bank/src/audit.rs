@@ -13,6 +13,9 @@ struct Contents {
     jobs: Vec<i64>,
     /// The accounts that have a receipt of each request, in their order.
     receipts: BTreeMap<i64, Vec<usize>>,
+    /// For each request, the steps that put its receipts at their places. The length of each list counts as a further cell.
+    /// So the search for an order need not guess when a transfer without a reply has run.
+    turns: BTreeMap<i64, Vec<Step>>,
 }
 
 impl Bank {
@@ -61,13 +64,20 @@ impl Bank {
         let (jobs, rest) = rest.split_at_checked(self.keys.places().len())?;
         let accounts: Vec<usize> = self.keys.accounts().collect();
         let mut receipts: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
-        for (list, &account) in rest.chunks(1).zip(accounts.iter().cycle()) {
-            numbers_in_lists(list)?
-                .into_iter()
-                .for_each(|number| receipts.entry(number).or_default().push(account));
-        }
+        let mut turns: BTreeMap<i64, Vec<Step>> = BTreeMap::new();
         let cells = numbers_in_lists(cells).filter(|cells| cells.len() == self.keys.cells().len())?;
-        Some(Contents { cells, tokens: numbers_in_lists(tokens)?, jobs: numbers_in_lists(jobs)?, receipts })
+        for ((list, &account), length_cell) in rest.chunks(1).zip(accounts.iter().cycle()).zip(cells.len()..)
+        {
+            for (place, number) in (0..).zip(numbers_in_lists(list)?) {
+                receipts.entry(number).or_default().push(account);
+                turns
+                    .entry(number)
+                    .or_default()
+                    .extend([Step::Read(length_cell, place), Step::Add(length_cell, 1)]);
+            }
+        }
+        let (tokens, jobs) = (numbers_in_lists(tokens)?, numbers_in_lists(jobs)?);
+        Some(Contents { cells, tokens, jobs, receipts, turns })
     }
 
     fn check_receipts(&self, receipts: &BTreeMap<i64, Vec<usize>>) -> Result<(), String> {
@@ -139,7 +149,12 @@ impl Bank {
     fn history(&self, contents: &Contents, begin: u64) -> Vec<Transaction> {
         let audit = contents.cells.iter().enumerate().map(|(cell, &value)| Step::Read(cell, value)).collect();
         let mut history = vec![Transaction { begin, end: Some(begin), steps: audit }];
-        history.extend(self.entries.iter().filter(|entry| entry.end().is_some()).map(Entry::transaction));
+        let in_turn = |(number, entry): (i64, &Entry)| {
+            let mut transaction = entry.transaction();
+            transaction.steps.extend(contents.turns.get(&number).into_iter().flatten());
+            transaction
+        };
+        history.extend(self.numbered().filter(|(_, entry)| entry.end().is_some()).map(in_turn));
         let is_seen = |step: &Step| match *step {
             Step::Read(cell, value) => Some((cell, value)),
             Step::Write(..) | Step::Add(..) => None,
@@ -149,9 +164,7 @@ impl Bank {
             .numbered()
             .filter(|(_, entry)| entry.outcome == Outcome::Unknown)
             .partition(|(_, entry)| entry.accounts.is_some());
-        history.extend(
-            transfers.iter().filter(|(number, _)| has_receipt(number)).map(|(_, entry)| entry.transaction()),
-        );
+        history.extend(transfers.into_iter().filter(|(number, _)| has_receipt(number)).map(in_turn));
         let seen: BTreeSet<(usize, i64)> =
             history.iter().flat_map(|transaction| &transaction.steps).filter_map(is_seen).collect();
         let was_read =
