@@ -17,7 +17,7 @@
 //! 4. The node deletes the old files.
 //!
 //! After a failure, the old base and all files of commands stay valid. From the third failure in a row on, automatic rewrites
-//! wait 1, 2, 4 … 60 minutes.
+//! wait 1, 2, 4 … 60 minutes. Without a base, they wait that many seconds.
 
 #[cfg(test)]
 mod damage_tests;
@@ -385,7 +385,7 @@ impl Aof {
                 below.warn(&reason);
                 below.host.aof_files().discard_base(rewrite.start.process_id);
                 if !rewrite.is_cancelled {
-                    self.rewrites.record_failure(below.now);
+                    self.rewrites.record_failure(below, self.state == AofState::Starting);
                 }
             }
         }
@@ -558,7 +558,7 @@ impl Aof {
         });
         begun.inspect_err(|reason| {
             below.warn(&format!("Can't rewrite append only file in background: {reason}"));
-            self.rewrites.record_failure(below.now);
+            self.rewrites.record_failure(below, self.state == AofState::Starting);
         })
     }
 

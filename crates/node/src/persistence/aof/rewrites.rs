@@ -5,12 +5,13 @@ use crate::host::{SnapshotContext, SnapshotStart, SnapshotTarget};
 use crate::persistence::{seconds, status};
 use shoal_formats::aof::BaseForm;
 use shoal_server_core::info::Lines;
-use shoal_state_machine::{Monotonic, Now};
+use shoal_state_machine::Monotonic;
 
 /// The number of consecutive failures after which the next attempt is delayed.
 const FAILURES_BEFORE_DELAY: u32 = 3;
 
-const DELAY_MAX_MINUTES: u64 = 60;
+/// The longest delay, in minutes. While the files lack a base, each write is at risk, and the unit is the second.
+const DELAY_MAX_UNITS: u64 = 60;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rewrite {
@@ -33,6 +34,8 @@ pub(super) struct Rewrites {
     failures: u32,
     /// The earliest time of the next automatic rewrite, after repeated failures.
     retry_at: Option<Monotonic>,
+    /// The delay ends with a promotion, because this replica has no base. Its files then become the ones that count.
+    awaits_promotion: bool,
     /// The current delay is already logged.
     is_limit_logged: bool,
     last_duration_s: Option<u64>,
@@ -91,27 +94,34 @@ impl Rewrites {
         self.forget_failures();
     }
 
-    pub fn record_failure(&mut self, now: Now) {
+    pub fn record_failure(&mut self, below: &Below<'_>, lacks_base: bool) {
         self.has_last_failed = true;
         self.failures = self.failures.saturating_add(1);
         let doublings = self.failures.checked_sub(FAILURES_BEFORE_DELAY);
         self.is_limit_logged = false;
+        self.awaits_promotion = lacks_base && below.is_replica();
         self.retry_at = doublings.map(|doublings| {
-            let minutes = 1_u64.checked_shl(doublings).unwrap_or(u64::MAX).min(DELAY_MAX_MINUTES);
-            now.monotonic.plus_ms(minutes * 60_000)
+            let units = 1_u64.checked_shl(doublings).unwrap_or(u64::MAX).min(DELAY_MAX_UNITS);
+            below.now.monotonic.plus_ms(units * if lacks_base { 1000 } else { 60_000 })
         });
     }
 
     /// Whether a rewrite must start now. Repeated failures delay it, and each delay is logged once.
     pub fn is_due(&mut self, below: &mut Below<'_>, has_grown: bool) -> bool {
+        if self.awaits_promotion && !below.is_replica() {
+            self.retry_at = None;
+        }
         if !has_grown && !self.is_scheduled {
             return false;
         }
         let Some(at) = self.retry_at.filter(|at| below.now.monotonic < *at) else { return true };
         if !std::mem::replace(&mut self.is_limit_logged, true) {
-            let minutes = at.ms_since(below.now.monotonic).div_ceil(60_000);
+            let delay = match at.ms_since(below.now.monotonic).div_ceil(1000) {
+                seconds @ ..=32 => format!("{seconds} seconds"),
+                seconds => format!("{} minutes", seconds.div_ceil(60)),
+            };
             let text = format!(
-                "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {minutes} minutes"
+                "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {delay}"
             );
             below.warn(&text);
         }

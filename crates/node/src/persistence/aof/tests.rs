@@ -460,6 +460,26 @@ fn repeated_failures_delay_automatic_rewrites() {
 }
 
 #[test]
+fn the_first_base_is_tried_again_within_seconds_and_at_a_promotion() {
+    for is_promoted in [false, true] {
+        let mut fixture = Fixture::with_configuration(&[]);
+        fixture.run("REPLICAOF 127.0.0.1 1");
+        fixture.check("CONFIG SET appendonly yes", "+OK");
+        for delay_ms in [100, 100, 1100, 0] {
+            fixture.end_snapshot(Err("no space".to_owned()));
+            fixture.advance_ms(delay_ms);
+        }
+        fixture.advance_ms(1000);
+        assert_eq!(fixture.host.snapshots.len(), 4);
+        if is_promoted {
+            fixture.check("REPLICAOF NO ONE", "+OK");
+        }
+        fixture.advance_ms(if is_promoted { 100 } else { 1100 });
+        assert_eq!(fixture.host.snapshots.len(), 5);
+    }
+}
+
+#[test]
 fn an_old_file_becomes_the_base() {
     let mut fixture = Fixture::with_configuration(&[("appendonly", "yes")]);
     let old = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n".to_vec();
