@@ -44,6 +44,28 @@ pub trait Target {
 
     /// Whether the place is after this element.
     fn is_behind(&self, link: &Link) -> bool;
+
+    /// The number of these elements that are before the place. They are in order.
+    #[inline]
+    fn count_among(&self, links: &[Link]) -> usize {
+        search(self, links)
+    }
+}
+
+/// A binary search that loads the elements for several of its steps at once. Each of them is in another place in memory.
+#[inline]
+fn search(target: &(impl Target + ?Sized), links: &[Link]) -> usize {
+    const FAN_OUT: usize = 8;
+    let (mut start, mut end) = (0, links.len());
+    if end > FAN_OUT {
+        let step = end.div_ceil(FAN_OUT);
+        let lasts: ArrayVec<Link, FAN_OUT> = links.chunks_exact(step).map(|run| run[step - 1]).collect();
+        lasts.iter().for_each(|link| link.prefetch());
+        start = step * lasts.partition_point(|link| target.is_behind(link));
+        end = end.min(start + step - 1);
+    }
+    links[start..end].iter().for_each(|link| link.prefetch());
+    start + links[start..end].partition_point(|link| target.is_behind(link))
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +74,15 @@ pub struct ElementTarget<'a> {
     pub member: &'a [u8],
     /// True for the place after the element, false for the place before it.
     pub behind: bool,
+    /// The link of the element, if it is in the tree. A leaf then finds it without a look at other members.
+    pub link: Option<Link>,
+}
+
+impl<'a> ElementTarget<'a> {
+    /// The place before an element that need not be in the tree.
+    pub fn before(score: f64, member: &'a [u8]) -> Self {
+        Self { score, member, behind: false, link: None }
+    }
 }
 
 impl Target for ElementTarget<'_> {
@@ -71,6 +102,12 @@ impl Target for ElementTarget<'_> {
             Ordering::Equal => self.behind,
             Ordering::Greater => false,
         }
+    }
+
+    #[inline]
+    fn count_among(&self, links: &[Link]) -> usize {
+        let found = self.link.and_then(|own| links.iter().position(|link| *link == own));
+        found.map_or_else(|| search(self, links), |index| index + usize::from(self.behind))
     }
 }
 
@@ -102,9 +139,8 @@ impl Node {
     /// # Panics
     /// The elements are out of order. A removal would not find their links, which would then outlive the elements.
     pub fn from_sorted(links: &[Link]) -> Self {
-        let ascend = |left: &Link, right: &Link| {
-            ElementTarget { score: right.score(), member: right.member(), behind: false }.is_behind(left)
-        };
+        let ascend =
+            |left: &Link, right: &Link| ElementTarget::before(right.score(), right.member()).is_behind(left);
         assert!(links.is_sorted_by(ascend), "the elements of a sorted set are out of order");
         let leaf = |links: &[Link]| {
             let mut leaf = Leaf::default();
@@ -342,8 +378,7 @@ impl Node {
                     assert_eq!(prefix_of(link.score()), *prefix);
                 }
                 for pair in leaf.links.windows(2) {
-                    let target =
-                        ElementTarget { score: pair[1].score(), member: pair[1].member(), behind: false };
+                    let target = ElementTarget::before(pair[1].score(), pair[1].member());
                     assert!(target.is_behind(&pair[0]));
                 }
             }
@@ -355,7 +390,7 @@ impl Node {
                     assert!(child.first().1 == inner.firsts[index]);
                     assert_eq!(child.first().0, inner.scores[index]);
                     let member = inner.firsts[index].member();
-                    let target = ElementTarget { score: inner.scores[index], member, behind: false };
+                    let target = ElementTarget::before(inner.scores[index], member);
                     let before = inner.counts[..index].iter().sum::<usize>();
                     assert_eq!(self.count_before(&target), before);
                 }
@@ -396,7 +431,7 @@ impl Leaf {
             }
             None => (0, self.links.len()),
         };
-        low + self.links[low..high].partition_point(|link| target.is_behind(link))
+        low + target.count_among(&self.links[low..high])
     }
 
     /// Inserts an element into a leaf that is not full. Returns true if the element is now the first.
@@ -462,7 +497,7 @@ impl Inner {
             }
             None => (0, self.firsts.len()),
         };
-        let begun = low + self.firsts[low..high].partition_point(|link| target.is_behind(link));
+        let begun = low + target.count_among(&self.firsts[low..high]);
         begun.saturating_sub(1)
     }
 

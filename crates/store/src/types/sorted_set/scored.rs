@@ -9,6 +9,7 @@
 
 #![allow(unsafe_code, reason = "one heap block per member, and pointers to it")]
 
+use super::nodes::ElementTarget;
 use crate::sharing::record_left;
 use crate::table::{Item, prefetch};
 use crate::types::lead::Lead;
@@ -99,6 +100,12 @@ impl Scored {
     /// Bytes taken from the allocator.
     pub fn size_bytes(&self) -> usize {
         layout_for(self.member().len()).size()
+    }
+
+    /// The place before or behind this element. Its link is only compared with others.
+    #[inline]
+    pub fn place(&self, behind: bool) -> ElementTarget<'_> {
+        ElementTarget { score: self.score(), member: self.member(), behind, link: Some(Link(self.block)) }
     }
 
     /// A pointer to the block.

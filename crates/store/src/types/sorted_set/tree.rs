@@ -82,7 +82,7 @@ impl Tree {
                 if let Some(score) = decide(Some(before)).filter(|score| score.to_bits() != before.to_bits())
                 {
                     self.unshare(hash, &mut []);
-                    self.change(position, member, before, score);
+                    self.change(position, member, score);
                 }
                 Some(before)
             }
@@ -93,22 +93,22 @@ impl Tree {
                     // SAFETY: the element goes into the table. Its link is removed before the element leaves the table.
                     let link = unsafe { scored.link() };
                     self.table.insert(&self.hasher, hash, scored);
-                    self.root.insert_at_root(&ElementTarget { score, member, behind: false }, link);
+                    self.root.insert_at_root(&ElementTarget::before(score, member), link);
                 }
                 None
             }
         }
     }
 
-    fn change(&mut self, position: Position, member: &[u8], before: f64, score: f64) {
-        let unlinked = self.root.remove_at_root(&ElementTarget { score: before, member, behind: true });
+    fn change(&mut self, position: Position, member: &[u8], score: f64) {
+        let unlinked = self.root.remove_at_root(&self.table.item(position).place(true));
         debug_assert!(unlinked.is_some(), "every element of the table is linked");
         let mut scored = self.table.item_mut(position);
         scored.set_score(score);
         // SAFETY: the same as in `update`. The score does not change after this line.
         let link = unsafe { scored.link() };
         drop(scored);
-        self.root.insert_at_root(&ElementTarget { score, member, behind: false }, link);
+        self.root.insert_at_root(&ElementTarget::before(score, member), link);
     }
 
     /// Removes a member and returns its score. With `keep_size`, the table does not shrink.
@@ -117,7 +117,7 @@ impl Tree {
         let position = self.table.find(hash, member)?;
         let score = self.table.item(position).score();
         self.unshare(hash, &mut []);
-        self.root.remove_at_root(&ElementTarget { score, member, behind: true })?;
+        self.root.remove_at_root(&self.table.item(position).place(true))?;
         drop(self.table.remove(&self.hasher, position, hash, keep_size));
         Some(score)
     }
@@ -170,16 +170,15 @@ impl Tree {
         self.table.unshare(hash, |old, copy| {
             // SAFETY: the copy replaces the old element in the table, and its link replaces the old link.
             let (before, after) = unsafe { (old.link(), copy.link()) };
-            self.root
-                .relink(&ElementTarget { score: old.score(), member: old.member(), behind: true }, after);
+            self.root.relink(&old.place(true), after);
             unlinked.iter_mut().filter(|link| **link == before).for_each(|link| *link = after);
         });
     }
 
     /// The index and score of a member.
     pub fn rank(&self, member: &[u8]) -> Option<(usize, f64)> {
-        let score = self.score(member)?;
-        Some((self.root.count_before(&ElementTarget { score, member, behind: false }), score))
+        let scored = self.table.item(self.table.find(self.hasher.hash(member), member)?);
+        Some((self.root.count_before(&scored.place(false)), scored.score()))
     }
 
     /// The number of elements before a place.
@@ -259,7 +258,7 @@ impl Tree {
                 let copy = Scored::new(score, member);
                 // SAFETY: the link stays in the nodes only if the copy goes into the table. The old link leaves them then.
                 let link = unsafe { copy.link() };
-                if self.root.relink(&ElementTarget { score, member, behind: true }, link).is_some() {
+                if self.root.relink(&scored.place(true), link).is_some() {
                     *scored = copy;
                 }
             }
