@@ -100,6 +100,9 @@ impl Node {
 
     /// Keeps the memory beside `maxmemory` within its budget.
     pub(crate) fn keep_budget(&mut self, now: Now, host: &mut dyn Host) {
+        if self.base.below(now, host).can_budget_rest() {
+            return;
+        }
         let housekeeping = self.housekeeping();
         let (primary, migrations) = (&mut self.replication.primary, &mut self.cluster.migrations);
         let below = &mut self.base.below(now, host);

@@ -24,10 +24,9 @@ impl ClientCore {
         handle: Handle,
         request: &Request<'_>,
     ) -> bool {
-        let name = request.argument(0);
         // `rename-command` can give a command such a name.
-        let is_http = (name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:"))
-            && self.names.lookup(name).is_none();
+        let is_http = (request.has_name(b"post") || request.has_name(b"host:"))
+            && self.names.lookup(request.argument(0)).is_none();
         if is_http {
             self.close_web_client(now, host, handle);
         }

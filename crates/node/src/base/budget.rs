@@ -50,6 +50,10 @@ const CLIENTS_SHARE: u64 = 16;
 /// That time while the budget is exceeded.
 const CLIENTS_EXCEEDED_MS: u64 = 20;
 
+/// A budget that is mostly free is reviewed after this time, or when the process has grown by this size.
+const REST_MS: u64 = 10;
+const REST_BYTES: u64 = 128 << 10;
+
 /// The memory of the backlogs that belong to the subsystems above the base.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Backlogs {
@@ -81,6 +85,8 @@ pub(crate) struct Budget {
     excess: Option<Excess>,
     /// The bytes of the running snapshot that wait in a file.
     spooled_bytes: u64,
+    /// The time and the memory of the process up to which no review is needed.
+    rest_until: (Monotonic, u64),
 }
 
 /// The backlogs whose growth costs time.
@@ -157,6 +163,16 @@ impl Base {
 }
 
 impl Below<'_> {
+    /// Whether this turn can do without [`Self::keep_budget`]. Backlogs are watched in every turn.
+    #[inline]
+    pub fn can_budget_rest(&mut self) -> bool {
+        let (until, process_bytes) = self.budget.rest_until;
+        self.now.monotonic < until
+            && !self.changes.has_consumers()
+            && self.snapshots().running().is_none()
+            && self.host.used_memory_bytes() < process_bytes
+    }
+
     /// Compares the memory with the budget, and takes the steps of the base. Returns a holder that the caller must give up.
     pub fn keep_budget(&mut self, housekeeping: &Housekeeping, backlogs: Backlogs) -> Option<Holder> {
         let (now, process_bytes) = (self.now.monotonic, self.host.used_memory_bytes());
@@ -178,6 +194,10 @@ impl Below<'_> {
         self.pace_snapshot_for_disk(data_bytes, snapshot_bytes, stalled_ms);
         self.spool_snapshot(stalled_ms.is_some());
         self.resume_writers();
+        let is_calm = used_bytes < limit_bytes / CLIENTS_SHARE && self.budget.pace.wake_at().is_none();
+        let may_rest = is_calm && !self.budget.pace.is_slowing();
+        self.budget.rest_until =
+            (now.plus_ms(if may_rest { REST_MS } else { 0 }), process_bytes + REST_BYTES);
 
         let (is_growing, is_lasting) = self.budget.watch_excess(now, limit_bytes);
         if !is_growing && !is_lasting {

@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::requests::Path;
 use crate::scripts::{Conditions, Rest, Rules, Run, ScriptName, Suspended, take_key_count};
 use shoal_config::LogLevel;
+use shoal_protocol::reply::OutputPosition;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_script::{Interpreter, Invocation, MemoryLimit, Progress, Server, Turn};
 use shoal_server_core::Session;
@@ -88,10 +89,9 @@ pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Sus
         &request.as_request(),
         duration_us,
     );
-    let Some(mut rest) = rest else { return true };
+    let Some(rest) = rest else { return true };
     let exec = rest.command;
-    rest.replies = context.session.output.split_off(mark);
-    run_transaction(context, rest);
+    run_transaction(context, rest, mark);
     context.session.is_blocked = context.node.base.is_script_running();
     if !context.session.is_blocked {
         context.node.base.core_mut().account(exec, duration_us);
@@ -99,11 +99,9 @@ pub(crate) fn continue_script(context: &mut NodeContext<'_>, mut script: Box<Sus
     !context.session.is_blocked
 }
 
-/// Runs the commands of a transaction, or the rest of them.
-pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest) {
+/// Runs the commands of a transaction, or the rest of them. Its reply begins at `mark`.
+pub(super) fn run_transaction(context: &mut NodeContext<'_>, mut rest: Rest, mark: OutputPosition) {
     let NodeContext { node, session, handle, host, dispatch, .. } = context;
-    let mark = session.output.mark();
-    session.output.extend(&std::mem::take(&mut rest.replies));
     let outer = node.base.begin_nested();
     (session.is_in_exec, session.restriction) = (true, rest.restriction.clone());
     while !node.base.is_script_running()

@@ -63,12 +63,12 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let rest = Rest {
         queue: transaction.queue.into_iter(),
         now: context.now,
-        replies: context.session.output.split_off(mark),
+        replies: Vec::new(),
         command: context.command,
         restriction: transaction.restriction,
         closes_transaction: context.node.base.changes_mut().open_transaction(),
     };
-    run_transaction(context, rest);
+    run_transaction(context, rest, mark);
     Ok(())
 }
 

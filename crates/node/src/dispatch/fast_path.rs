@@ -32,7 +32,8 @@ impl Node {
             return;
         }
         let core = self.base.core();
-        let Some(session) = core.clients.session(handle) else {
+        let Some(session) = core.clients.session(handle).filter(|session| session.transaction.is_none())
+        else {
             return self.requests.set_path(core, Path::Full);
         };
         let is_forwarded = session.identity.is_forwarding && self.is_forwarded(handle);

@@ -104,7 +104,7 @@ pub(crate) struct Rest {
     pub queue: std::vec::IntoIter<(&'static Command, OwnedRequest)>,
     /// The time at which EXEC arrived.
     pub now: Now,
-    /// The replies so far.
+    /// The replies so far, while a script is suspended.
     pub replies: Vec<u8>,
     /// EXEC itself, for the statistics.
     pub command: &'static Command,

@@ -96,6 +96,13 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Whether the first word is this short name, in any case. A name of another length costs one comparison.
+    #[inline]
+    pub fn has_name(&self, name: &[u8]) -> bool {
+        let has_length = |place: &Place| place.end.wrapping_sub(place.start) as usize == name.len();
+        self.places.first().is_some_and(has_length) && self.argument(0).eq_ignore_ascii_case(name)
+    }
+
     /// The shared block of the word at `index`, if it has one. Callers can keep the block without a copy.
     #[inline]
     pub fn shared(&self, index: usize) -> Option<&'a SharedBytes> {
