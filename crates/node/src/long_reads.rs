@@ -77,10 +77,9 @@ impl Running {
     }
 
     fn step(&mut self, below: &mut Below<'_>, output: &mut OutputBuffer) -> Progress {
-        let handler = shoal_store::commands::handler(self.command.id).expect("only data commands read long");
         let (began_us, before_bytes) = (below.host.stopwatch_us(), output.len());
         let (mut reply, slice_bytes) = (Reply::new(output, self.is_resp3), slice_bytes(below));
-        let progress = self.read.step(below.keys(), (handler, &self.request), &mut reply, slice_bytes);
+        let progress = self.read.step(below.keys(), (self.command, &self.request), &mut reply, slice_bytes);
         if let (_, Some(code)) = reply.errors() {
             below.core_mut().stats.count_error(code);
             below.core_mut().stats.command(self.command.id).failed_calls += 1;

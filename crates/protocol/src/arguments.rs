@@ -1,5 +1,6 @@
 //! A typed reader for the arguments of a command.
 
+use crate::command::Command;
 use crate::errors;
 use crate::number;
 use crate::reply::ErrorReply;
@@ -16,6 +17,12 @@ impl<'a> Arguments<'a> {
     /// Creates a cursor at word `first`.
     pub fn new(request: Request<'a>, first: usize) -> Self {
         Self { request, next: first }
+    }
+
+    /// Creates a cursor behind the name of this command, which may be a subcommand.
+    #[inline]
+    pub fn of(command: &Command, request: Request<'a>) -> Self {
+        Self::new(request, if command.parent.is_some() { 2 } else { 1 })
     }
 
     /// Words that are left.

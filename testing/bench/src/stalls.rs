@@ -39,7 +39,13 @@ enum Effect {
     Stores,
     /// Removes nearly all elements. Such a command is the last one of its data.
     Removes,
+    /// Makes all entries pending in a new group.
+    Delivers,
+    /// Changes or reads the entries that [`Effect::Delivers`] has made pending.
+    UsesPending,
 }
+
+const DELIVERY: &str = "XREADGROUP GROUP group first STREAMS stream >";
 
 const CASES: [(Data, &[(&str, Effect)]); 6] = [
     (
@@ -63,7 +69,15 @@ const CASES: [(Data, &[(&str, Effect)]); 6] = [
         data::SORTED_SET,
         &[("ZRANGE scores 0 -1", Effect::Reads), ("ZREMRANGEBYSCORE scores 10 +inf", Effect::Removes)],
     ),
-    (data::STREAM, &[("XRANGE stream - +", Effect::Reads)]),
+    (
+        data::STREAM,
+        &[
+            ("XRANGE stream - +", Effect::Reads),
+            (DELIVERY, Effect::Delivers),
+            ("XAUTOCLAIM stream group second 0 0 COUNT 100000000", Effect::UsesPending),
+            ("XINFO STREAM stream FULL COUNT 0", Effect::UsesPending),
+        ],
+    ),
     (data::KEYS, &[("KEYS *", Effect::Reads)]),
 ];
 
@@ -116,6 +130,9 @@ fn compare(
             if effect == Effect::Removes && number > 0 {
                 refill(server)?;
             }
+            if matches!(effect, Effect::Delivers | Effect::UsesPending) {
+                renew_group(server, effect == Effect::UsesPending)?;
+            }
             rounds.push(server.named(round(server, command))?);
             connect(server.port)?.run(&["UNLINK", "target"])?;
             wait_until_quiet(server);
@@ -130,8 +147,23 @@ fn compare(
     Ok([
         row("the longest wait of another client", |round| round.wait_ms)
             .at_most_times_or(RATIO, SHORT_WAIT_MS),
-        if effect == Effect::Reads { duration } else { duration.at_most_times_or(1.0, SHORT_WAIT_MS) },
+        if matches!(effect, Effect::Stores | Effect::Removes) {
+            duration.at_most_times_or(1.0, SHORT_WAIT_MS)
+        } else {
+            duration
+        },
     ])
+}
+
+fn renew_group(server: &Server, is_delivered: bool) -> Outcome<()> {
+    let mut client = connect(server.port)?;
+    client.run(&["XGROUP", "DESTROY", "stream", "group"])?;
+    client.run(&["XGROUP", "CREATE", "stream", "group", "0"])?;
+    if is_delivered {
+        data::run_unparsed(&mut client, DELIVERY)?;
+    }
+    wait_until_quiet(server);
+    Ok(())
 }
 
 fn round(server: &Server, command: &str) -> Outcome<Round> {

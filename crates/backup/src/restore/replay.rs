@@ -226,7 +226,7 @@ impl Replay {
             options: &self.options,
             rng: &mut self.rng,
         };
-        handler(&mut context, Arguments::new(request, if command.parent.is_some() { 2 } else { 1 }))
+        handler(&mut context, Arguments::of(command, request))
             .map_err(|error| refusal(&error.to_string()))?;
         if self.keys.has_garbage() {
             drop(self.keys.take_garbage());

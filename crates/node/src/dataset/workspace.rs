@@ -317,7 +317,7 @@ pub(crate) fn run_privately(
             options: conditions.options,
             rng: conditions.rng,
         };
-        handler(&mut context, Arguments::new(request, if command.parent.is_some() { 2 } else { 1 }))
+        handler(&mut context, Arguments::of(command, request))
     });
     if let Err(error) = outcome {
         reply.error(&error);

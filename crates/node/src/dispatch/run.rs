@@ -107,7 +107,7 @@ impl Node {
     ) -> bool {
         let (database, mut reply) = (session.database, session.reply());
         let outcome = self.base.with_keys(now, database, &mut reply, access, |context| {
-            handler(context, arguments(command, request))
+            handler(context, Arguments::of(command, request))
         });
         let (error_count, code) = reply.errors();
         if outcome.is_ok() && error_count == 0 {
@@ -171,9 +171,9 @@ impl Node {
         let mut context =
             NodeContext { node: self, session, handle, host, now, command, dispatch: Self::dispatch };
         let outcome = if commands::changes_shared(command.id) {
-            commands::run_and_share(&mut context, arguments(command, request), call_handler)
+            commands::run_and_share(&mut context, Arguments::of(command, request), call_handler)
         } else {
-            call_handler(&mut context, arguments(command, request))
+            call_handler(&mut context, Arguments::of(command, request))
         };
         if command.flags.contains(Flags::PUBSUB) {
             self.base.expect_subscribers();
@@ -270,10 +270,4 @@ fn call_handler(context: &mut NodeContext<'_>, arguments: Arguments<'_>) -> Outc
     } else {
         Err(errors::unknown_command(context.command.name.as_bytes(), &[]))
     }
-}
-
-/// The arguments after the name of the command or subcommand.
-#[inline]
-fn arguments<'a>(command: &Command, request: Request<'a>) -> Arguments<'a> {
-    Arguments::new(request, if command.parent.is_some() { 2 } else { 1 })
 }

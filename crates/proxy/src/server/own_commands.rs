@@ -52,7 +52,7 @@ impl ProxyServer {
         self.core.account(command, 0);
         let Some(mut session) = self.core.clients.take(handle) else { return };
         let mut waiting = std::mem::take(&mut session.output);
-        let arguments = Arguments::new(request, if command.parent.is_some() { 2 } else { 1 });
+        let arguments = Arguments::of(command, request);
         let outcome = match (command.id, commands::handler(command.id)) {
             (CommandId::Select, _) => self.select(handle, request.argument(1)).map(|()| session.reply().ok()),
             (_, Some(handler)) => {

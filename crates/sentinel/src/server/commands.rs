@@ -72,7 +72,7 @@ impl SentinelServer {
         request: &Request<'_>,
     ) -> Outcome {
         let Caller { handle, session, command } = caller;
-        let mut arguments = Arguments::new(*request, if command.parent.is_some() { 2 } else { 1 });
+        let mut arguments = Arguments::of(command, *request);
         match command.id {
             CommandId::Info => {
                 let sections: Vec<&[u8]> = arguments.rest().collect();

@@ -2,14 +2,14 @@
 
 use super::Progress;
 use crate::account::{Account, Claim};
-use crate::commands::Handler;
+use crate::commands::handler;
 use crate::context::{Access, Effects, KeyContext, StoreOptions};
 use crate::database::Layout;
 use crate::entry::Entry;
 use crate::hasher::Hasher;
 use crate::keyspace::Keyspace;
 use crate::table::Item;
-use shoal_protocol::{Arguments, ErrorReply, OutputBuffer, OwnedRequest, Reply};
+use shoal_protocol::{Arguments, Command, ErrorReply, OutputBuffer, OwnedRequest, Reply};
 use shoal_state_machine::{Now, Rng};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -43,7 +43,7 @@ pub(super) struct Aside {
 #[derive(Debug)]
 pub struct Job {
     moment: Moment,
-    handler: Handler,
+    command: &'static Command,
     request: OwnedRequest,
     is_resp3: bool,
     answer: Weak<Mutex<Option<Answer>>>,
@@ -63,14 +63,14 @@ impl Aside {
     pub fn step(
         &mut self,
         keys: &Keyspace,
-        (handler, request): (Handler, &OwnedRequest),
+        (command, request): (&'static Command, &OwnedRequest),
         reply: &mut Reply<'_>,
     ) -> Progress {
         if let Some(moment) = self.moment.take() {
             return Progress::Needs(Box::new(Job {
                 account: keys.view_memory().clone(),
                 moment,
-                handler,
+                command,
                 request: OwnedRequest::copy(&request.as_request()),
                 is_resp3: reply.is_resp3(),
                 answer: Arc::downgrade(&self.answer),
@@ -99,6 +99,7 @@ impl Job {
             }
         }
         let (mut output, mut effects) = (OutputBuffer::new(), Effects::default());
+        effects.skip_propagation = true;
         let mut context = KeyContext {
             now,
             keyspace: (&mut keys).into(),
@@ -116,7 +117,8 @@ impl Job {
             options: &options,
             rng: &mut Rng::new(seed),
         };
-        let error = (self.handler)(&mut context, Arguments::new(self.request.as_request(), 1)).err();
+        let handler = handler(self.command.id).expect("only data commands read long");
+        let error = handler(&mut context, Arguments::of(self.command, self.request.as_request())).err();
         drop(keys);
         let duration_us = stopwatch_us().saturating_sub(began_us);
         if let Some(answer) = self.answer.upgrade() {

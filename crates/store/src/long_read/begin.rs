@@ -85,7 +85,10 @@ pub(crate) fn lists_in_steps(
 }
 
 /// Leaves the whole command to another thread, if it must visit many elements. Returns whether it does. The command has looked up
-/// all its `keys`, has written no reply, and will change nothing.
+/// all its `keys`, and has written no reply.
+///
+/// The thread works on copies. So a command that changes its keys also continues here, and leaves only its reply to the thread.
+/// Both runs must have the same result.
 #[inline]
 pub(crate) fn sets_aside<'q>(
     context: &mut KeyContext<'_, '_>,

@@ -15,12 +15,11 @@ pub use aside::Job;
 pub(crate) use begin::{lists_in_steps, many_elements, read_in_steps, read_value_in_steps, sets_aside};
 
 use crate::account::Kept;
-use crate::commands::Handler;
 use crate::database::{Garbage, Listing};
 use crate::entry::Value;
 use crate::keyspace::Keyspace;
 use aside::Aside;
-use shoal_protocol::{OwnedRequest, Reply};
+use shoal_protocol::{Command, OwnedRequest, Reply};
 use std::fmt;
 use std::sync::Arc;
 
@@ -90,7 +89,7 @@ impl LongRead {
     pub fn step(
         &mut self,
         keys: &Keyspace,
-        call: (Handler, &OwnedRequest),
+        call: (&'static Command, &OwnedRequest),
         reply: &mut Reply<'_>,
         slice_bytes: usize,
     ) -> Progress {

@@ -6,6 +6,7 @@ mod dual_channel;
 mod failover;
 mod formats;
 mod garbage;
+mod groups;
 mod identity;
 mod loading;
 mod net;

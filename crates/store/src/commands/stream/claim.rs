@@ -1,8 +1,11 @@
 //! XCLAIM and XAUTOCLAIM, which give pending entries to another consumer.
 
+use super::group_change::without_reply_if_long;
 use super::{GroupTarget, Parts, ids, no_key_or_group, now_ms};
 use crate::context::KeyContext;
-use crate::types::stream::{ConsumerId, Pending, Stream, StreamId};
+use crate::long_read::{many_elements, sets_aside};
+use crate::types::stream::{ConsumerId, Pending, Seeker, Stream, StreamId};
+use arrayvec::ArrayVec;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors, number};
 
 const INVALID_IDLE_OF_XCLAIM: ErrorReply = ErrorReply::new("ERR Invalid min-idle-time argument for XCLAIM");
@@ -12,6 +15,11 @@ const INVALID_IDLE_OPTION: ErrorReply = ErrorReply::new("ERR Invalid IDLE option
 const INVALID_TIME_OPTION: ErrorReply = ErrorReply::new("ERR Invalid TIME option argument for XCLAIM");
 const INVALID_RETRYCOUNT: ErrorReply = ErrorReply::new("ERR Invalid RETRYCOUNT option argument for XCLAIM");
 const COUNT_TOO_SMALL: ErrorReply = ErrorReply::new("ERR COUNT must be > 0");
+
+/// The number of entries that XAUTOCLAIM visits for each entry that it may claim.
+const ATTEMPTS: usize = 10;
+/// XAUTOCLAIM takes this many pending entries from their list at once.
+const VISITED_TOGETHER: usize = 64;
 
 #[derive(Default)]
 struct Claim {
@@ -152,21 +160,21 @@ fn claim_wanted(
     consumer: ConsumerId,
     now_ms: i64,
 ) -> usize {
-    let mut claimed = 0;
+    let (mut claimed, mut seeker) = (0, Seeker::new(parts.log));
     for &(id, id_text) in wanted {
         let before = parts.group.pending(id);
-        if !parts.log.contains(id) {
+        let Some(entry) = seeker.find(id) else {
             if let Some(pending) = before {
                 parts.forget(id, id_text, pending);
             }
             continue;
-        }
+        };
         let pending = match before {
             Some(pending) if pending.is_idle_for(claim.min_idle_ms, now_ms) => pending,
             None if claim.force => Pending { consumer: None, delivered_ms: now_ms, deliveries: 1 },
             _ => continue,
         };
-        parts.reply_claimed(id, claim.just_id);
+        parts.answer_with_entry(&entry, claim.just_id);
         parts.claim(id, id_text, claim.applied(pending, consumer, now_ms), now_ms);
         claimed += 1;
     }
@@ -175,7 +183,7 @@ fn claim_wanted(
 
 #[derive(Default)]
 struct SearchOutcome {
-    claimed: Vec<StreamId>,
+    claimed: usize,
     /// Pending entries that were deleted from the stream.
     gone: Vec<StreamId>,
     /// The id at which the next call continues, or 0-0 at the end.
@@ -202,23 +210,44 @@ pub(crate) fn xautoclaim(context: &mut KeyContext<'_, '_>, mut arguments: Argume
         }
     }
     let target = find_group(context, key, name)?;
+    let (claim, count) = (Claim { min_idle_ms, just_id, ..Claim::default() }, count as usize);
+    let idle = count_idle_if_many(context, &target, min_idle_ms, (start, count));
+    sets_aside(context, idle, [key]);
     context.effects.propagate_effects_only();
     let Some(consumer) = target.consumer(context, consumer) else { return Ok(()) };
     let now_ms = now_ms(context);
-    let claim = Claim { min_idle_ms, just_id, ..Claim::default() };
-    target.with(context, |parts| {
-        let outcome = claim_idle(parts, &claim, (start, count as usize), consumer, now_ms);
-        parts.reply.array(3);
-        parts.reply.bulk(&outcome.next.text());
-        parts.reply.array(outcome.claimed.len());
-        outcome.claimed.iter().for_each(|id| parts.reply_claimed(*id, just_id));
-        parts.reply.array(outcome.gone.len());
-        outcome.gone.iter().for_each(|id| parts.reply.bulk(&id.text()));
+    without_reply_if_long(context, |context| {
+        target.with(context, |parts| {
+            let mark = parts.reply.output().mark();
+            let outcome = claim_idle(parts, &claim, (start, count), consumer, now_ms);
+            let entries = parts.reply.output().split_off(mark);
+            parts.reply.array(3);
+            parts.reply.bulk(&outcome.next.text());
+            parts.reply.array(outcome.claimed);
+            parts.reply.output().extend(&entries);
+            parts.reply.array(outcome.gone.len());
+            outcome.gone.iter().for_each(|id| parts.answer(|reply| reply.bulk(&id.text())));
+        });
     });
     Ok(())
 }
 
-/// Claims idle entries from `start` on. `count` is the maximum number of claimed and deleted entries.
+/// The number of entries that XAUTOCLAIM will take, up to [`many_elements`]. It is 0 at once if they cannot be that many.
+fn count_idle_if_many(
+    context: &KeyContext<'_, '_>,
+    target: &GroupTarget<'_>,
+    min_idle_ms: i64,
+    (start, count): (StreamId, usize),
+) -> usize {
+    let (many, now_ms) = (many_elements(context), now_ms(context));
+    let stream = context.keyspace.collection::<Stream>(context.database_index, target.found);
+    stream.group(target.name).filter(|_| count >= many).map_or(0, |group| {
+        let visited = group.pending_from(start).take(count.saturating_mul(ATTEMPTS));
+        visited.filter(|(_, pending)| pending.is_idle_for(min_idle_ms, now_ms)).take(many).count()
+    })
+}
+
+/// Claims idle entries from `start` on, and replies with them. `count` is the maximum number of claimed and deleted entries.
 fn claim_idle(
     parts: &mut Parts<'_, '_, '_>,
     claim: &Claim,
@@ -226,26 +255,27 @@ fn claim_idle(
     consumer: ConsumerId,
     now_ms: i64,
 ) -> SearchOutcome {
-    /// The number of visited entries for each entry that may be claimed.
-    const ATTEMPTS: usize = 10;
-    let mut outcome = SearchOutcome::default();
-    let mut attempts = count.saturating_mul(ATTEMPTS);
-    let mut start = Some(start);
-    loop {
-        let next = start.and_then(|start| parts.group.pending_from(start).next());
-        let Some((id, pending)) = next else { return outcome };
-        if attempts == 0 || outcome.claimed.len() + outcome.gone.len() == count {
-            outcome.next = id;
-            return outcome;
-        }
-        attempts -= 1;
-        start = id.next();
-        if !parts.log.contains(id) {
-            parts.forget(id, &id.text(), pending);
-            outcome.gone.push(id);
-        } else if pending.is_idle_for(claim.min_idle_ms, now_ms) {
-            parts.claim(id, &id.text(), claim.applied(pending, consumer, now_ms), now_ms);
-            outcome.claimed.push(id);
+    let (mut outcome, mut seeker) = (SearchOutcome::default(), Seeker::new(parts.log));
+    let (mut attempts, mut next) = (count.saturating_mul(ATTEMPTS), Some(start));
+    while let Some(start) = next.take() {
+        let visited: ArrayVec<_, VISITED_TOGETHER> =
+            parts.group.pending_from(start).take(VISITED_TOGETHER.min(count + 1)).collect();
+        for (id, pending) in visited {
+            if attempts == 0 || outcome.claimed + outcome.gone.len() == count {
+                return SearchOutcome { next: id, ..outcome };
+            }
+            (attempts, next) = (attempts - 1, id.next());
+            let Some(entry) = seeker.find(id) else {
+                parts.forget(id, &id.text(), pending);
+                outcome.gone.push(id);
+                continue;
+            };
+            if pending.is_idle_for(claim.min_idle_ms, now_ms) {
+                parts.claim(id, &id.text(), claim.applied(pending, consumer, now_ms), now_ms);
+                parts.answer_with_entry(&entry, claim.just_id);
+                outcome.claimed += 1;
+            }
         }
     }
+    outcome
 }

@@ -3,6 +3,7 @@
 use super::{at_most, no_group, now_ms, reply_entries, reply_entry, subcommand_syntax};
 use crate::Found;
 use crate::context::KeyContext;
+use crate::long_read::sets_aside;
 use crate::types::Collection;
 use crate::types::stream::{Consumer, Group, Idempotence, Log, Stream, StreamId, Window};
 use shoal_protocol::{Arguments, ErrorReply, Library, Outcome, Reply, errors};
@@ -12,8 +13,13 @@ fn find_stream(context: &mut KeyContext<'_, '_>, key: &[u8]) -> Result<Found, Er
 }
 
 pub(crate) fn stream(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let found = find_stream(context, arguments.take()?)?;
+    let key = arguments.take()?;
+    let found = find_stream(context, key)?;
     let full = take_full(arguments)?;
+    if full.is_some_and(|count| sets_aside(context, elements_in_full(context, found, at_most(count)), [key]))
+    {
+        return Ok(());
+    }
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
     let reply = &mut *context.reply;
     let is_newest = match context.access.library {
@@ -43,6 +49,16 @@ pub(crate) fn stream(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<
         }
     }
     Ok(())
+}
+
+/// About the number of elements in the reply to FULL.
+fn elements_in_full(context: &KeyContext<'_, '_>, found: Found, count: usize) -> usize {
+    let stream = context.keyspace.collection::<Stream>(context.database_index, found);
+    let of_group = |group: &Group| {
+        let consumers = group.consumer_count();
+        1 + consumers + group.pending_len().min(count.saturating_mul(1 + consumers))
+    };
+    count.min(stream.len()) + stream.groups().map(|(_, group)| of_group(group)).sum::<usize>()
 }
 
 /// Reads the option FULL. Returns the maximum number of entries of each kind (0 for all), or `None` for a summary.

@@ -2,6 +2,7 @@
 
 use super::{ids, no_key_or_group, now_ms, reply_each};
 use crate::context::{Change, KeyContext};
+use crate::long_read::sets_aside;
 use crate::types::stream::{Group, Pending, Stream, StreamId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
 
@@ -61,6 +62,12 @@ pub(crate) fn xpending(context: &mut KeyContext<'_, '_>, mut arguments: Argument
     let selection = Selection::parse(arguments)?;
     let found = context.find_collection::<Stream>(key)?.ok_or_else(|| no_key_or_group(key, name))?;
     let now_ms = now_ms(context);
+    let stream = context.keyspace.collection::<Stream>(context.database_index, found);
+    let group = stream.group(name).ok_or_else(|| no_key_or_group(key, name))?;
+    let elements = selection.as_ref().map_or(0, |selection| selection.count.min(group.pending_len() as u64));
+    if sets_aside(context, elements as usize, [key]) {
+        return Ok(());
+    }
     let stream = context.keyspace.collection::<Stream>(context.database_index, found);
     let group = stream.group(name).ok_or_else(|| no_key_or_group(key, name))?;
     match selection {

@@ -1,12 +1,13 @@
 //! XREAD and XREADGROUP.
 
+use super::group_change::without_reply_if_long;
 use super::{GroupTarget, Parts, at_most, ids, now_ms, reply_entries, reply_entry, reply_id_and_fields};
 use crate::Found;
 use crate::commands::timeout::timeout_given_in_ms;
 use crate::context::{Block, KeyContext, TimeoutReply};
 use crate::long_read::{many_elements, sets_aside};
 use crate::types::Type;
-use crate::types::stream::{ConsumerId, Pending, Stream, StreamEntry, StreamId};
+use crate::types::stream::{ConsumerId, Group, Pending, Seeker, Stream, StreamEntry, StreamId};
 use shoal_protocol::reply::Deferred;
 use shoal_protocol::request::Request;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, Reply, errors, number};
@@ -256,37 +257,57 @@ pub(crate) fn xreadgroup(context: &mut KeyContext<'_, '_>, arguments: Arguments<
     let request = arguments.request();
     let options = Options::parse(context, request, true)?;
     let reader = options.reader.ok_or(NO_GROUP_OPTION)?;
-    let mut after = Vec::new();
+    let (mut after, mut entries) = (Vec::new(), 0);
     for index in 0..options.stream_count {
         let key = options.key(request, index);
         let found = context.find_collection::<Stream>(key)?;
-        if !found.is_some_and(|found| has_group(context, found, reader.group)) {
+        let stream = found.map(|found| context.keyspace.collection::<Stream>(context.database_index, found));
+        let Some((found, group)) = found.zip(stream.as_ref().and_then(|stream| stream.group(reader.group)))
+        else {
             return Err(no_group_to_read(key, reader.group));
-        }
-        after.push(match request.argument(options.id_position(index)) {
+        };
+        let position = match request.argument(options.id_position(index)) {
             word @ (b"$" | b"+") => return Err(ErrorReply::with_words(LAST_ID_OF_XREADGROUP, &[word, word])),
             b">" => After::New,
             // The highest id also selects new entries, because no pending entry can follow it.
             word => Some(ids::strict(word)?).filter(|id| *id != StreamId::MAX).map_or(After::New, After::Id),
+        };
+        entries = entries.max(match position {
+            After::New => count_if_many(context, found, group.last_id, options.count),
+            After::Id(id) => count_history_if_many(context, group, reader.consumer, (id, options.count)),
         });
+        after.push(position);
     }
+    sets_aside(context, entries, (0..options.stream_count).map(|index| options.key(request, index)));
     context.effects.propagate_effects_only();
-    let (mut replies, mut retry_after_ms) = (Replies::default(), CLAIM_RETRY_MAX_MS);
-    for (index, after) in after.into_iter().enumerate() {
-        let key = options.key(request, index);
-        let Some(found) = context.find_for_read(key) else { continue };
-        let target = GroupTarget { key, name: reader.group, found };
-        let idle_in_ms = read_in_group(context, &target, after, &options, reader.consumer, &mut replies);
-        retry_after_ms = retry_after_ms.min(idle_in_ms.unwrap_or(u64::MAX));
-    }
-    if !replies.finish(context) {
-        wait(context, &options, request, None, options.min_idle_ms.map(|_| retry_after_ms));
-    }
+    without_reply_if_long(context, |context| {
+        let (mut replies, mut retry_after_ms) = (Replies::default(), CLAIM_RETRY_MAX_MS);
+        for (index, after) in after.into_iter().enumerate() {
+            let key = options.key(request, index);
+            let Some(found) = context.find_for_read(key) else { continue };
+            let target = GroupTarget { key, name: reader.group, found };
+            let idle_in_ms = read_in_group(context, &target, after, &options, reader.consumer, &mut replies);
+            retry_after_ms = retry_after_ms.min(idle_in_ms.unwrap_or(u64::MAX));
+        }
+        if !replies.finish(context) {
+            wait(context, &options, request, None, options.min_idle_ms.map(|_| retry_after_ms));
+        }
+    });
     Ok(())
 }
 
-fn has_group(context: &KeyContext<'_, '_>, found: Found, name: &[u8]) -> bool {
-    context.keyspace.collection::<Stream>(context.database_index, found).group(name).is_some()
+/// Like [`count_if_many`], for the pending entries of a consumer.
+fn count_history_if_many(
+    context: &KeyContext<'_, '_>,
+    group: &Group,
+    consumer: &[u8],
+    (after, count): (StreamId, u64),
+) -> usize {
+    let many = many_elements(context);
+    let consumer = group.find_consumer(consumer).filter(|_| at_most(count).min(group.pending_len()) >= many);
+    consumer
+        .zip(after.next())
+        .map_or(0, |(id, start)| group.consumer(id).pending_from(start).take(many).count())
 }
 
 fn no_group_to_read(key: &[u8], group: &[u8]) -> ErrorReply {
@@ -341,11 +362,12 @@ fn find_idle<'a>(
 ) -> (Vec<(StreamEntry<'a>, Pending)>, Option<u64>) {
     let mut idle = Vec::new();
     let Some(min_idle_ms) = options.min_idle_ms else { return (idle, None) };
+    let mut seeker = Seeker::new(parts.log);
     for (id, pending) in parts.group.oldest_first() {
         if !pending.is_idle_for(min_idle_ms, now_ms) {
             return (idle, Some(min_idle_ms.abs_diff(now_ms.wrapping_sub(pending.delivered_ms))));
         }
-        idle.extend(parts.log.entries(id, id).next().map(|entry| (entry, pending)));
+        idle.extend(seeker.find(id).map(|entry| (entry, pending)));
         if idle.len() == at_most(options.count) {
             break;
         }
@@ -361,7 +383,8 @@ fn take_over(
     consumer: ConsumerId,
     now_ms: i64,
 ) {
-    reply_with_past(parts.reply, entry, now_ms.wrapping_sub(before.delivered_ms).max(0), before.deliveries);
+    let idle_ms = now_ms.wrapping_sub(before.delivered_ms).max(0);
+    parts.answer(|reply| reply_with_past(reply, entry, idle_ms, before.deliveries));
     let pending =
         Pending { consumer: Some(consumer), delivered_ms: now_ms, deliveries: before.next_deliveries() };
     parts.claim(entry.id, &entry.id.text(), pending, now_ms);
@@ -387,10 +410,10 @@ fn deliver(
     let mut count = 0;
     for entry in parts.log.entries(start, StreamId::MAX).take(room) {
         parts.group.advance(entry.id, parts.log);
-        match options.min_idle_ms {
-            Some(_) => reply_with_past(parts.reply, &entry, 0, 0),
-            None => reply_entry(parts.reply, &entry),
-        }
+        parts.answer(|reply| match options.min_idle_ms {
+            Some(_) => reply_with_past(reply, &entry, 0, 0),
+            None => reply_entry(reply, &entry),
+        });
         count += 1;
         if !options.no_ack {
             let pending = Pending { consumer: Some(consumer), delivered_ms: now_ms, deliveries: 1 };
@@ -416,14 +439,15 @@ fn reply_with_history(
     let pending = parts.group.consumer(consumer).pending_from(start);
     let pending: Vec<StreamId> = pending.take(at_most(count)).collect();
     parts.reply.array(pending.len());
+    let mut seeker = Seeker::new(parts.log);
     for id in pending {
-        let Some(entry) = parts.log.entries(id, id).next() else {
+        let Some(entry) = seeker.find(id) else {
             parts.reply.array(2);
             parts.reply.bulk(&id.text());
             parts.reply.null_array();
             continue;
         };
-        reply_entry(parts.reply, &entry);
+        parts.answer_with_entry(&entry, false);
         if let Some(mut pending) = parts.group.pending(id) {
             pending.delivered_ms = now_ms;
             pending.deliveries = pending.next_deliveries();

@@ -52,6 +52,9 @@ impl<V: Clone> IdMap<V> {
 
     /// The run where an id belongs, or `None` if the id is below all runs.
     fn run_of(&self, id: StreamId) -> Option<usize> {
+        if self.runs.back()?.bound <= id {
+            return Some(self.runs.len() - 1);
+        }
         self.runs.partition_point(|run| run.bound <= id).checked_sub(1)
     }
 

@@ -16,6 +16,7 @@ mod name_map;
 mod node;
 mod packing;
 mod references;
+mod seeker;
 mod tree;
 
 pub use group::{Consumer, ConsumerId, Group, Pending};
@@ -23,6 +24,7 @@ pub use idempotence::{Idempotence, ROUND_INTERVAL_MS, Window};
 pub use log::{AppendError, Entries, Log, Trim, TrimTo};
 pub use node::StreamEntry;
 pub use references::{Deletion, References};
+pub use seeker::Seeker;
 pub use shoal_formats::stream_id::{IdText, StreamId};
 
 use super::{Collection, collection_of, scaled};
