@@ -368,6 +368,12 @@ impl Decoder {
     }
 }
 
+/// The number of bytes that [`encode_request`] writes for these words.
+pub fn request_bytes<'a>(words: impl ExactSizeIterator<Item = &'a [u8]>) -> usize {
+    let line_bytes = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 4;
+    line_bytes(words.len()) + words.map(|word| line_bytes(word.len()) + word.len() + 2).sum::<usize>()
+}
+
 /// Appends `arguments` to `out` as a RESP array of strings. All servers support this form.
 pub fn encode_request(arguments: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     let mut digits = itoa::Buffer::new();

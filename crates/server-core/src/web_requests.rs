@@ -16,7 +16,7 @@ const LOG_INTERVAL_MS: u64 = 60_000;
 impl ClientCore {
     /// Closes a connection without further output if the request is a line of HTTP. Returns true in this case. The caller must
     /// then run no request of this client.
-    #[inline]
+    #[inline(always)]
     pub fn refuse_web_request(
         &mut self,
         now: Now,
@@ -24,9 +24,21 @@ impl ClientCore {
         handle: Handle,
         request: &Request<'_>,
     ) -> bool {
+        request.has_name_of(b"post".len()..=b"host:".len())
+            && self.refuse_by_name(now, host, handle, request.argument(0))
+    }
+
+    #[inline(never)]
+    fn refuse_by_name(
+        &mut self,
+        now: Now,
+        host: &mut (impl CoreHost + ?Sized),
+        handle: Handle,
+        name: &[u8],
+    ) -> bool {
         // `rename-command` can give a command such a name.
-        let is_http = (request.has_name(b"post") || request.has_name(b"host:"))
-            && self.names.lookup(request.argument(0)).is_none();
+        let is_http = (name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:"))
+            && self.names.lookup(name).is_none();
         if is_http {
             self.close_web_client(now, host, handle);
         }

@@ -7,7 +7,7 @@ use crate::timeouts::Deadline;
 use shoal_client::{Address, SlotMap, redirection_in};
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::value::{Value, encode_request};
+use shoal_protocol::value::{Value, encode_request, request_bytes};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
@@ -83,11 +83,11 @@ pub(super) struct Delivery<'a> {
 
 impl Request {
     pub fn new(database: u64, words: &[impl AsRef<[u8]>]) -> Self {
-        let size_of = |word: &[u8]| line_bytes(word.len()) + word.len() + 2;
-        let sizes = words.iter().map(|word| size_of(word.as_ref()));
-        let mut bytes = Vec::with_capacity(line_bytes(words.len()) + sizes.clone().sum::<usize>());
+        let slices = || words.iter().map(AsRef::as_ref);
+        let mut bytes = Vec::with_capacity(request_bytes(slices()));
         encode_request(words, &mut bytes);
-        let key_end = line_bytes(words.len()) + sizes.take(2).sum::<usize>() - 2;
+        let head_bytes = bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let key_end = head_bytes + request_bytes(slices().take(2)) - b"*2\r\n".len() - b"\r\n".len();
         let key = key_end - words.get(1).map_or(0, |key| key.as_ref().len())..key_end;
         Self { database, bytes, key, is_doubtful: false, subject_bytes: 0, asked: None }
     }
@@ -95,11 +95,6 @@ impl Request {
     pub fn key(&self) -> &[u8] {
         &self.bytes[self.key.clone()]
     }
-}
-
-/// The size of the line that states a length.
-fn line_bytes(length: usize) -> usize {
-    length.checked_ilog10().unwrap_or(0) as usize + 4
 }
 
 impl<'a> Delivery<'a> {

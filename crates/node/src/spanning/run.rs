@@ -211,6 +211,8 @@ impl Run {
             let stall_ms = began_us.map_or(0, |us| below.host.stopwatch_us().saturating_sub(us) / 1000);
             if stall_ms > ALIVE_MS {
                 self.stall_ms = self.stall_ms.max(stall_ms);
+            }
+            if stall_ms > ALIVE_MS || matches!(want, Want::Pause) {
                 self.carrier.reset_silence(below.now.monotonic.plus_ms(stall_ms));
             }
             match want {
@@ -234,10 +236,7 @@ impl Run {
                     self.carrier.attempt.abort(Failure::Conflict);
                 }
                 Want::Repetition => self.carrier.attempt.abort(Failure::Conflict),
-                Want::Pause => {
-                    self.carrier.reset_silence(below.now.monotonic.plus_ms(stall_ms));
-                    self.stage = Stage::Paused;
-                }
+                Want::Pause => self.stage = Stage::Paused,
             }
             return;
         }

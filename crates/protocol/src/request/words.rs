@@ -96,11 +96,12 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Whether the first word is this short name, in any case. A name of another length costs one comparison.
-    #[inline]
-    pub fn has_name(&self, name: &[u8]) -> bool {
-        let has_length = |place: &Place| place.end.wrapping_sub(place.start) as usize == name.len();
-        self.places.first().is_some_and(has_length) && self.argument(0).eq_ignore_ascii_case(name)
+    /// Whether the first word has one of these short lengths. This is cheaper than a look at the word.
+    #[inline(always)]
+    pub fn has_name_of(&self, lengths: std::ops::RangeInclusive<usize>) -> bool {
+        self.places
+            .first()
+            .is_some_and(|place| lengths.contains(&(place.end.wrapping_sub(place.start) as usize)))
     }
 
     /// The shared block of the word at `index`, if it has one. Callers can keep the block without a copy.
@@ -140,9 +141,7 @@ impl<'a> Request<'a> {
 
     /// The size in bytes as an array of bulk strings.
     pub fn encoded_bytes(&self) -> usize {
-        let line_bytes = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 4;
-        line_bytes(self.len())
-            + self.iter().map(|word| line_bytes(word.len()) + word.len() + 2).sum::<usize>()
+        crate::value::request_bytes(self.iter())
     }
 
     /// About [`Request::encoded_bytes`], without a look at the words of a small request.

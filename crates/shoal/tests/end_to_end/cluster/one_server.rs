@@ -625,12 +625,12 @@ fn a_pause_of_writes_begins_after_a_running_script() {
         local began = os.clock(); while os.clock() - began < 0.5 do end; return 'done'";
     let (mut writer, mut operator) = (nodes.connect(0), nodes.connect(1));
     writer.send(&["EVAL", script, "2", &a, &b]);
-    wait_for("the script has its locks", LATER, || calls(&nodes, "span") >= 4);
-    check(&mut operator, &[("CLIENT PAUSE 100000 WRITE", "OK")]);
-    // The script has either ended, or begins again after the pause.
-    let found = operator.text(&["EXISTS", &a, &b]);
-    assert!(found == "2" || found == "0", "{found}");
-    check(&mut operator, &[("CLIENT UNPAUSE", "OK")]);
+    let is_locked =
+        |node: usize| nodes.cluster.nodes[node].info("cluster", "span_locked_slots").as_deref() != Some("0");
+    wait_for("the script has its locks, or has ended", LATER, || {
+        is_locked(0) && is_locked(1) || operator.text(&["EXISTS", &a]) == "1"
+    });
+    check(&mut operator, &[("CLIENT PAUSE 100000 WRITE", "OK"), (&format!("EXISTS {a} {b}"), "2")]);
     assert_eq!(text_of(&writer.read()), "done");
 }
 
