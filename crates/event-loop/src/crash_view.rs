@@ -27,7 +27,7 @@ static RUNNING: AtomicPtr<Running<'static>> = AtomicPtr::new(null_mut());
 /// A running command and its connection.
 struct Running<'a> {
     stream: &'a Stream,
-    request: Request<'a>,
+    request: &'a Request<'a>,
 }
 
 /// A program that a crash report can describe.
@@ -66,7 +66,7 @@ impl Drop for CrashView {
 
 /// Runs a command of a client, so that a crash report can show the command and the client.
 #[inline]
-pub(crate) fn watched<R>(stream: &Stream, request: Request<'_>, run: impl FnOnce() -> R) -> R {
+pub(crate) fn watched<R>(stream: &Stream, request: &Request<'_>, run: impl FnOnce() -> R) -> R {
     let running = Running { stream, request };
     RUNNING.store((&raw const running).cast_mut().cast(), Ordering::Release);
     let result = run();

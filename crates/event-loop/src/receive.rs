@@ -318,17 +318,17 @@ fn run_requests<S: ClientService>(
         if number % S::PREFETCHED_REQUESTS == 1 && !connection.reader.is_idle() {
             service.prefetch(handle, &mut connection.reader);
         }
-        let status = match connection.reader.next(&limits) {
-            Ok(Some(request)) if service.core_mut().refuse_web_request(now, host, handle, &request) => break,
+        let status = match &connection.reader.next(&limits) {
+            Ok(Some(request)) if service.core_mut().refuse_web_request(now, host, handle, request) => break,
             Ok(Some(request)) => {
                 count = number + 1;
-                watched(&connection.stream, request, || service.execute(now, host, handle, request))
+                watched(&connection.stream, request, || service.execute(now, host, handle, *request))
             }
             Ok(None) => {
                 connection.may_have_requests = false;
                 break;
             }
-            Err(error) => {
+            &Err(error) => {
                 if error == ProtocolError::BufferLimit {
                     service.core().log_input_limit(now, host, handle);
                 }

@@ -7,7 +7,6 @@ use crate::queues::{LIBRARIES, SETUPS};
 use crate::report::is_higher_better;
 use crate::results::{self, Record};
 use shoal_harness::{Outcome, workspace};
-use std::collections::BTreeSet;
 
 const PAGE: &str = "docs/benchmarks.md";
 /// Gets the passage `headline` if it has the two lines.
@@ -88,10 +87,9 @@ fn files(records: &[Record<'_>]) -> Outcome<Vec<(String, String)>> {
             images.push(format!("![{title}](benchmarks/{file})\n"));
         }
     }
-    let headline = headline(records);
     let mut page = workspace::text(PAGE)?.unwrap_or_default();
     for (name, passage) in [
-        ("headline", &headline),
+        ("headline", &headline(records)),
         ("charts", &images.join("\n")),
         ("behind", &behind(records)),
         ("hostile", &table(&of_part(records, "hostile").collect::<Vec<_>>())),
@@ -101,7 +99,10 @@ fn files(records: &[Record<'_>]) -> Outcome<Vec<(String, String)>> {
     }
     files.push((PAGE.to_owned(), page));
     let readme = workspace::text(README)?.unwrap_or_default();
-    files.extend(fill(&readme, "headline", &headline).map(|text| (README.to_owned(), text)));
+    // Without a pipeline, the system's work decides, and the servers differ by less than the noise.
+    let is_telling = |record: &Record<'_>| record.figure.contains("-P") || record.figure.ends_with("memory");
+    let telling = Vec::from_iter(records.iter().copied().filter(is_telling));
+    files.extend(fill(&readme, "headline", &headline(&telling)).map(|text| (README.to_owned(), text)));
     let mut text = workspace::text(FORWARDING)?.unwrap_or_default();
     let pipelines = table(&of_part(records, "pipelines").collect::<Vec<_>>());
     for (name, passage) in [("queues", queues(records)), ("pipelines", pipelines)] {
@@ -165,22 +166,16 @@ fn queues(records: &[Record<'_>]) -> String {
 }
 
 fn behind(records: &[Record<'_>]) -> String {
-    let mut text = format!(
-        "These figures are more than {NOISE_PERCENT} % worse than the best peer's, or {TAIL_NOISE_PERCENT} % for \
-         percentiles and maxima.\nSmaller differences count as noise.\n\n\
-         | figure | Shoal | best peer |\n|---|---:|---|\n"
-    );
-    for record in records.iter().filter(|record| is_behind(record)) {
-        let Some((peer, theirs)) = record.best_peer() else { continue };
-        let Record { figure, unit, ours, .. } = record;
-        text.push_str(&format!("| {figure} | {} {unit} | {} ({peer}) |\n", grouped(ours), grouped(theirs)));
-    }
-    let limited = records.iter().filter(|record| !record.verdict.is_empty()).count();
-    let missed: Vec<_> = records.iter().filter(|record| !["", "kept"].contains(&record.verdict)).collect();
-    let parts: BTreeSet<String> = missed.iter().map(|record| format!("`{}`", record.part)).collect();
-    let parts =
-        if parts.is_empty() { String::new() } else { format!(", in {}", Vec::from_iter(parts).join(", ")) };
-    format!("{text}\nShoal misses {} of the project's {limited} limits{parts}.\n", missed.len())
+    let count =
+        |is_counted: fn(&Record<'_>) -> bool| records.iter().filter(|record| is_counted(record)).count();
+    let (compared, behind) = (count(|record| record.best_peer().is_some()), count(is_behind));
+    let limited = count(|record| !record.verdict.is_empty());
+    let missed = count(|record| !["", "kept"].contains(&record.verdict));
+    format!(
+        "Of {compared} figures with a peer, {behind} are worse than the best peer's by more than the noise. That is \
+         {NOISE_PERCENT} %, or {TAIL_NOISE_PERCENT} % for\npercentiles and maxima. Shoal misses {missed} of the \
+         project's {limited} limits.\n"
+    )
 }
 
 /// Judges the figures that the table shows. The column `ratio` can differ from them, because it may compare single rounds.
