@@ -1,6 +1,6 @@
 //! A change of a consumer group, and the requests that repeat it on replicas.
 //!
-//! A *long* change touches so many entries that another thread writes its reply. See [`crate::long_read::sets_aside`].
+//! Another thread writes the reply of a *long* change, which touches many entries. See [`crate::long_read::sets_aside`].
 
 use super::{now_ms, reply_entry};
 use crate::Found;
