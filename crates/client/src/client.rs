@@ -34,9 +34,21 @@ impl Client {
     /// # Errors
     /// No address accepts the connection within its time limit.
     pub fn connect(address: &Address, timeouts: Timeouts) -> io::Result<Self> {
+        Self::connect_with(address, timeouts, None)
+    }
+
+    /// Like [`Client::connect`]. `encryption` replaces the TLS of the program, for one that uses several sets of servers.
+    ///
+    /// # Errors
+    /// No address accepts the connection within its time limit.
+    pub fn connect_with(
+        address: &Address,
+        timeouts: Timeouts,
+        encryption: Option<&crate::Encryption>,
+    ) -> io::Result<Self> {
         let tls_failure = Failure::default();
         Ok(Self {
-            stream: stream::connect(address, timeouts, &tls_failure)?,
+            stream: stream::connect(address, timeouts, encryption, &tls_failure)?,
             decoder: Decoder::new(),
             pending: Vec::new(),
             chunk: vec![0; READ_LENGTH],

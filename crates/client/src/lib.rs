@@ -14,5 +14,5 @@ pub use client::Client;
 pub use error::{ClientError, io_error_text};
 pub use slot_map::{SlotMap, redirection_in};
 pub use stream::{Preferences, begin_connecting, prefer, sort_addresses};
-pub use tls::{secure, use_tls, uses_tls};
+pub use tls::{Encryption, secure, use_tls, uses_tls};
 pub use wait::{Probe, TimedOut, wait_for};

@@ -1,7 +1,7 @@
 //! A blocking TCP or Unix socket.
 
 use crate::address::{Address, Timeouts};
-use crate::tls::{Failure, relay, secure};
+use crate::tls::{Encryption, Failure, relay, secure_with};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -48,13 +48,18 @@ pub fn sort_addresses(addresses: &mut [SocketAddr]) {
 }
 
 /// Connects. Tries all addresses of a host name, IPv4 first. With TLS, the socket leads to the thread that encrypts.
-pub fn connect(address: &Address, timeouts: Timeouts, failure: &Failure) -> io::Result<Socket> {
+pub fn connect(
+    address: &Address,
+    timeouts: Timeouts,
+    encryption: Option<&Encryption>,
+    failure: &Failure,
+) -> io::Result<Socket> {
     let socket = match address {
         Address::Unix(path) => UnixStream::connect(path)?.into(),
         Address::Tcp { host, port } => {
             let stream = connect_tcp(host, *port, timeouts.connect)?;
             stream.set_read_timeout(timeouts.connect.or(timeouts.reply))?;
-            match secure(stream, host)? {
+            match secure_with(stream, host, encryption)? {
                 Err(stream) => stream.into(),
                 Ok(stream) => relay(stream, failure.clone())?.into(),
             }

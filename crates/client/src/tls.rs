@@ -14,22 +14,23 @@ use std::sync::{Arc, OnceLock};
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The certificates of all connections.
-static TLS: OnceLock<ProgramTls> = OnceLock::new();
+static TLS: OnceLock<Encryption> = OnceLock::new();
 
 /// The reason why TLS has ended a connection. The relay sets it before it closes the local socket.
 pub(crate) type Failure = Arc<OnceLock<String>>;
 
-#[derive(Debug)]
-struct ProgramTls {
-    tls: Arc<Tls>,
+/// The certificates for connections to some servers.
+#[derive(Clone, Debug)]
+pub struct Encryption {
+    pub tls: Arc<Tls>,
     /// The name that the certificate must have, instead of the host's.
-    name: Option<String>,
+    pub name: Option<String>,
 }
 
 /// Encrypts all TCP connections that this program opens from now on. `name` replaces the host name in the check of the server's
 /// certificate. Only the first call counts.
 pub fn use_tls(tls: Arc<Tls>, name: Option<String>) {
-    let _ = TLS.set(ProgramTls { tls, name });
+    let _ = TLS.set(Encryption { tls, name });
 }
 
 /// Whether [`use_tls`] was called.
@@ -42,9 +43,18 @@ pub fn uses_tls() -> bool {
 /// # Errors
 /// Returns the error of TLS.
 pub fn secure<S: Read + Write>(socket: S, host: &str) -> io::Result<Result<TlsStream<S>, S>> {
-    match TLS.get() {
+    secure_with(socket, host, None)
+}
+
+/// Like [`secure`]. `own` replaces the certificates of the program.
+pub(crate) fn secure_with<S: Read + Write>(
+    socket: S,
+    host: &str,
+    own: Option<&Encryption>,
+) -> io::Result<Result<TlsStream<S>, S>> {
+    match own.or(TLS.get()) {
         None => Ok(Err(socket)),
-        Some(ProgramTls { tls, name }) => tls.connect(socket, name.as_deref().unwrap_or(host)).map(Ok),
+        Some(Encryption { tls, name }) => tls.connect(socket, name.as_deref().unwrap_or(host)).map(Ok),
     }
 }
 

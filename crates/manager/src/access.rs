@@ -1,7 +1,7 @@
 //! The logins and time limits for connections to servers.
 
 use crate::timeouts::TimeLimits;
-use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_client::{Address, Client, ClientError, Encryption, Timeouts};
 
 /// The user, the password and the time limits for all servers. It has no `Debug`, which would print the
 /// password.
@@ -11,6 +11,8 @@ pub struct Access {
     /// The login of Sentinels that have another one than the servers.
     pub sentinel_login: Option<Login>,
     pub limits: TimeLimits,
+    /// The TLS of these servers, in a program that also uses others.
+    pub encryption: Option<Encryption>,
 }
 
 #[derive(Clone, Default)]
@@ -41,12 +43,16 @@ impl Access {
         Self { login, ..Self::default() }
     }
 
+    pub fn uses_tls(&self) -> bool {
+        self.encryption.is_some() || shoal_client::uses_tls()
+    }
+
     /// Connects and logs in. A Sentinel may refuse the password of the servers.
     ///
     /// # Errors
     /// The connection failed, or the server refused the password.
     pub fn connect(&self, address: &Address, timeouts: Timeouts) -> Result<Client, ClientError> {
-        let mut client = Client::connect(address, timeouts)?;
+        let mut client = Client::connect_with(address, timeouts, self.encryption.as_ref())?;
         let outcome = match self.login.words() {
             Some(words) => client.run(&words),
             None if self.sentinel_login.is_some() => client.run(&["INFO", "server"]),

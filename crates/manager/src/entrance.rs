@@ -1,7 +1,7 @@
 //! Finds the servers behind a forwarding port or a proxy. Both look like one server, and hide the faults of the others.
 
 use crate::access::Access;
-use shoal_client::{Address, Client, ClientError, Timeouts, uses_tls};
+use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::{Facts, Form};
 use shoal_protocol::cluster_nodes::{Node, parse_address};
 use shoal_protocol::info::{info_field, info_fields, info_number, numbered_fields, property};
@@ -106,7 +106,7 @@ impl Access {
             return Ok(None);
         }
         let mut listeners = numbered_fields(info, "listener").map(|(_, list)| list);
-        let secure = listeners.find(|list| uses_tls() && property(list, ',', "name") == Some("tls"));
+        let secure = listeners.find(|list| self.uses_tls() && property(list, ',', "name") == Some("tls"));
         let port = secure.and_then(|list| property(list, ',', "port")?.parse().ok());
         let port = port.unwrap_or_else(|| info_number(info, "tcp_port"));
         // Behind a load balancer, only the node knows its host.

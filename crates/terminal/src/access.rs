@@ -13,14 +13,15 @@ use std::ffi::OsString;
 /// The options besides those for TLS.
 const FLAGS: [&[u8]; 4] = [b"--askpass", b"--no-auth-warning", b"-4", b"-6"];
 const WITH_VALUE: [&[u8]; 5] = [b"-a", b"--pass", b"--user", SENTINEL_USER, SENTINEL_PASSWORD];
+const PASSWORD: [&[u8]; 3] = [b"-a", b"--pass", b"--askpass"];
 
 /// The options for Sentinels with their own login. The client lacks them, because it uses only one server.
 const SENTINEL_USER: &[u8] = b"--sentinel-user";
 const SENTINEL_PASSWORD: &[u8] = b"--sentinel-pass";
 const SENTINEL_PASSWORD_VARIABLE: &str = "SHOAL_SENTINEL_AUTH";
 
-/// The connection options of the programs other than the client.
-pub struct AccessOptions(Vec<Vec<u8>>);
+/// The connection options of the programs other than the client. Each is its name, with its value if it has one.
+pub struct AccessOptions(Vec<Vec<Vec<u8>>>);
 
 impl AccessOptions {
     /// The lines of `--help` about the connection options.
@@ -38,21 +39,55 @@ If the Sentinels have another login than the servers:
 
     /// Separates the connection options from the other arguments.
     pub fn split(arguments: Vec<OsString>) -> (Self, Vec<String>) {
+        let (common, [], others) = Self::split_by_sides(arguments, []);
+        (common, others)
+    }
+
+    /// Like [`Self::split`], for a program with several sets of servers. `--SIDE-NAME` is the option `--NAME` of one side.
+    pub fn split_by_sides<const N: usize>(
+        arguments: Vec<OsString>,
+        sides: [&str; N],
+    ) -> (Self, [Self; N], Vec<String>) {
         let words: Vec<Vec<u8>> = arguments.into_iter().map(OsString::into_encoded_bytes).collect();
-        let (mut taken, mut others, mut rest) = (Vec::new(), Vec::new(), words.as_slice());
+        let (mut common, mut own, mut others) =
+            (Self(Vec::new()), sides.map(|_| Self(Vec::new())), Vec::new());
+        let mut rest = words.as_slice();
         while let [word, ..] = rest {
-            let count = TlsOptions::default()
-                .take(&rest[..rest.len().min(2)], &mut Given::default())
-                .or_else(|| FLAGS.contains(&word.as_slice()).then_some(1))
-                .or_else(|| WITH_VALUE.contains(&word.as_slice()).then_some(2));
-            let (option, tail) = rest.split_at(count.unwrap_or(1).min(rest.len()));
+            let of_side = sides.iter().zip(&mut own).find_map(|(side, own)| {
+                Some(([b"--", word.strip_prefix(format!("--{side}-").as_bytes())?].concat(), own))
+            });
+            let (name, options) = of_side.unwrap_or((word.clone(), &mut common));
+            let mut option = Vec::from_iter([name].into_iter().chain(rest.get(1).cloned()));
+            let count = word_count(&option);
+            option.truncate(count.unwrap_or(1));
+            rest = &rest[option.len()..];
             match count {
-                Some(_) => taken.extend_from_slice(option),
+                Some(_) => options.0.push(option),
                 None => others.push(String::from_utf8_lossy(word).into_owned()),
             }
-            rest = tail;
         }
-        (Self(taken), others)
+        (common, own, others)
+    }
+
+    /// The access to one side, whose options these are. They replace those for all sides. So does a password in the URL or in the
+    /// environment's `variable`. The TLS of the program stays as it is.
+    ///
+    /// # Errors
+    /// An option is wrong. The message has been printed.
+    pub fn for_side(&self, common: &Self, url: Option<&str>, variable: &str) -> Outcome<(Access, Address)> {
+        let has = |name: &[u8]| self.0.iter().any(|option| option[0] == name);
+        let of_url = uri::parse(url.unwrap_or("redis://").as_bytes()).or_else(|error| fail!("{error}"))?;
+        let has_password = PASSWORD.iter().any(|name| has(name)) || of_url.password.is_some();
+        let of_variable = std::env::var_os(variable).filter(|password| !password.is_empty() && !has_password);
+        let is_replaced = |name: &[u8]| {
+            has(name)
+                || PASSWORD.contains(&name) && (has_password || of_variable.is_some())
+                || name == b"--user" && of_url.user.as_ref().is_some_and(|user| !user.is_empty())
+        };
+        let kept = common.0.iter().filter(|option| !is_replaced(&option[0]));
+        let options = Self(kept.chain(&self.0).cloned().collect());
+        let (access, address, tls) = options.read(url, of_variable.map(OsString::into_encoded_bytes))?;
+        Ok((Access { encryption: tls.load()?, ..access }, address))
     }
 
     /// Applies the options to this program. `url` is a `redis://` or `rediss://` address. Also returns its host and port.
@@ -60,12 +95,20 @@ If the Sentinels have another login than the servers:
     /// # Errors
     /// An option is wrong. The message has been printed.
     pub fn apply(self, url: Option<&str>) -> Outcome<(Access, Address)> {
+        let (access, address, tls) = self.read(url, None)?;
+        tls.apply()?;
+        Ok((access, address))
+    }
+
+    /// `password` counts if the options and the URL have none.
+    fn read(&self, url: Option<&str>, password: Option<Vec<u8>>) -> Outcome<(Access, Address, TlsOptions)> {
         let url = uri::parse(url.unwrap_or("redis://").as_bytes()).or_else(|error| fail!("{error}"))?;
         let mut tls = TlsOptions { is_on: url.tls, ..TlsOptions::default() };
         let mut login = Login { user: url.user, password: url.password };
         let mut sentinel = Login::default();
         let mut flags = Vec::new();
-        let (mut given, mut rest) = (Given::default(), self.0.as_slice());
+        let words = self.0.concat();
+        let (mut given, mut rest) = (Given::default(), words.as_slice());
         while let [name, tail @ ..] = rest {
             if let Some(count) = tls.take(rest, &mut given) {
                 rest = &rest[count..];
@@ -90,13 +133,14 @@ If the Sentinels have another login than the servers:
             rest = tail;
         }
         let has = |flag: &str| flags.contains(&flag.as_bytes());
-        complete(&mut login, has("--no-auth-warning"));
+        let is_quiet = has("--no-auth-warning") || login.password.is_none();
+        login.password = login.password.or(password);
+        complete(&mut login, is_quiet);
         let family = flags.iter().rfind(|flag| matches!(**flag, b"-4" | b"-6"));
         shoal_client::prefer(Preferences {
             ipv6: family.is_some_and(|flag| *flag == b"-6"),
             multipath: false,
         });
-        tls.apply()?;
         if has("--askpass") {
             ask(&mut login)?;
         }
@@ -110,8 +154,17 @@ If the Sentinels have another login than the servers:
             host: url.host.unwrap_or_else(|| "127.0.0.1".to_owned()),
             port: url.port.unwrap_or(6379),
         };
-        Ok((Access { sentinel_login, ..Access::new(login) }, address))
+        Ok((Access { sentinel_login, ..Access::new(login) }, address, tls))
     }
+}
+
+/// The number of words of the connection option at the beginning of these. `None` for another argument.
+fn word_count(words: &[Vec<u8>]) -> Option<usize> {
+    let name = words.first()?.as_slice();
+    TlsOptions::default()
+        .take(words, &mut Given::default())
+        .or_else(|| FLAGS.contains(&name).then_some(1))
+        .or_else(|| WITH_VALUE.contains(&name).then_some(2))
 }
 
 /// Warns of a password on the command line, or takes one from the environment.
@@ -164,8 +217,22 @@ mod tests {
     fn connection_options_are_separated() {
         let line = "h:1 -a --port --port 7 --tls --cacert file --askpass --json --user";
         let (taken, others) = split(line);
-        assert_eq!(taken.0.join(&b' '), b"-a --port --tls --cacert file --askpass --user");
+        assert_eq!(taken.0.concat().join(&b' '), b"-a --port --tls --cacert file --askpass --user");
         assert_eq!(others, ["h:1", "--port", "7", "--json"]);
+    }
+
+    #[test]
+    fn the_options_of_a_side_replace_those_of_all() {
+        let line = "x --no-auth-warning -a all --user ann --left-pass own --right-user bob --left-group g";
+        let (common, own, others) =
+            AccessOptions::split_by_sides(line.split(' ').map(OsString::from).collect(), ["left", "right"]);
+        assert_eq!(others, ["x", "--left-group", "g"]);
+        let login = |side: usize, url| {
+            let (access, _) = own[side].for_side(&common, url, "SHOAL_UNSET_AUTH").unwrap();
+            String::from_utf8(access.login.words().unwrap().join(&b' ')).unwrap()
+        };
+        let logins = [login(0, None), login(1, None), login(1, Some("redis://:url@h"))];
+        assert_eq!(logins, ["AUTH ann own", "AUTH bob all", "AUTH bob url"]);
     }
 
     #[test]

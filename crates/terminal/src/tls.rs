@@ -2,6 +2,7 @@
 
 use crate::exit::{Outcome, fail};
 use crate::repeated::Given;
+use shoal_client::Encryption;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 use std::sync::Arc;
 
@@ -55,8 +56,14 @@ impl TlsOptions {
 
     /// Encrypts all connections of this program, if TLS is wanted.
     pub fn apply(&self) -> Outcome {
+        self.load()?.into_iter().for_each(|Encryption { tls, name }| shoal_client::use_tls(tls, name));
+        Ok(())
+    }
+
+    /// Reads the certificates, if TLS is wanted.
+    pub fn load(&self) -> Outcome<Option<Encryption>> {
         if !self.is_on {
-            return Ok(());
+            return Ok(None);
         }
         if self.certificate_file.is_empty() != self.key_file.is_empty() {
             fail!("Invalid SSL configuration: --cert and --key belong together.");
@@ -85,7 +92,6 @@ impl TlsOptions {
         for warning in &tls.warnings {
             crate::output::err!("WARNING: {warning}");
         }
-        shoal_client::use_tls(Arc::new(tls), self.name.clone());
-        Ok(())
+        Ok(Some(Encryption { tls: Arc::new(tls), name: self.name.clone() }))
     }
 }
