@@ -53,7 +53,8 @@ impl ErrorKind {
 
 impl Error {
     /// Keeps the kind, and changes the text.
-    pub(crate) fn reworded(self, reword: impl FnOnce(&str) -> String) -> Self {
+    #[must_use]
+    pub fn reworded(self, reword: impl FnOnce(&str) -> String) -> Self {
         Self { text: reword(&self.text), ..self }
     }
 
@@ -75,7 +76,7 @@ impl Error {
     }
 
     /// The error reply of a server.
-    pub(crate) fn of_reply(text: &str) -> Self {
+    pub fn of_reply(text: &str) -> Self {
         let begins = |starts: &[&str]| starts.iter().any(|start| text.starts_with(start));
         if begins(&["NOPERM", "NOAUTH", "WRONGPASS", "ERR AUTH", "ERR invalid password"]) {
             ErrorKind::Access.error(text)

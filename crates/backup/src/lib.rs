@@ -32,7 +32,7 @@ mod periods;
 pub mod restore;
 pub mod save;
 mod scratch;
-mod servers;
+pub mod servers;
 mod slots;
 mod source;
 mod target;
@@ -48,7 +48,7 @@ pub fn fuzz(bytes: &[u8]) {
 }
 
 /// Such as `1 key` or `2 keys`.
-fn count_text(count: u64, noun: &str) -> String {
+pub fn count_text(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

@@ -33,7 +33,7 @@ pub struct Servers {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Primary {
+pub struct Primary {
     pub address: Address,
     /// `None` outside a cluster.
     pub slots: Option<SlotRanges>,
@@ -41,19 +41,19 @@ pub(crate) struct Primary {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SourceView {
+pub struct SourceView {
     pub primaries: Vec<Primary>,
     /// The slots without an owner.
     pub unserved: SlotRanges,
     /// The addresses of failed primaries with slots.
     pub failed: Vec<String>,
-    pub settings: Option<Settings>,
+    pub(crate) settings: Option<Settings>,
     pub is_proxy: bool,
     /// The server of the user is a replica outside a cluster.
     pub is_replica: bool,
     /// It also lacks the link to its primary.
     pub is_cut_off: bool,
-    pub fingerprint: Fingerprint,
+    pub(crate) fingerprint: Fingerprint,
     /// The node that has answered, if it belongs to a cluster.
     pub node: Option<Address>,
     epoch: u64,
@@ -67,7 +67,7 @@ struct View {
 }
 
 /// Asks one server after another, because each can fail or be cut off.
-pub(crate) struct Surveyor {
+pub struct Surveyor {
     servers: Servers,
     /// The servers that can answer, the next one first.
     known: Vec<Address>,
@@ -117,6 +117,9 @@ impl Surveyor {
     }
 
     /// As [`Surveyor::survey`]. A server that loads its data or runs a long command gets this much time.
+    ///
+    /// # Errors
+    /// See [`Surveyor::survey`].
     pub fn first_survey(&mut self, limit: Duration) -> Outcome<SourceView> {
         let ask = || {
             Some(self.survey())

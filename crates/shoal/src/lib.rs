@@ -1,6 +1,8 @@
 //! The names and command lines that start the programs of the `shoal` binary, and the server process.
 
+mod arguments;
 mod backup;
+mod compare;
 pub mod links;
 mod sentinel;
 pub mod server;

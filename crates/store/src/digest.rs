@@ -75,8 +75,21 @@ pub fn value_digest(database: &Database, found: Option<Found>) -> Digest {
     digest
 }
 
+/// The digest of a value, without its key and its expiry.
+pub fn content_digest(value: Value<'_>) -> Digest {
+    let mut digest = Digest::default();
+    mix_content(&mut digest, value);
+    digest
+}
+
 fn mix_value(digest: &mut Digest, entry: &Entry) {
-    let value = entry.value();
+    mix_content(digest, entry.value());
+    if entry.expiry_ms().is_some() {
+        digest.xor(EXPIRES);
+    }
+}
+
+fn mix_content(digest: &mut Digest, value: Value<'_>) {
     digest.mix(&type_number(value.kind()).to_be_bytes());
     match value {
         Value::String(text) => text.with_bytes(|bytes| digest.mix(bytes)),
@@ -86,8 +99,5 @@ fn mix_value(digest: &mut Digest, entry: &Entry) {
         Value::SortedSet(set) => set.mix_into(digest),
         Value::Array(array) => array.mix_into(digest),
         Value::Stream(stream) => stream.mix_into(digest),
-    }
-    if entry.expiry_ms().is_some() {
-        digest.xor(EXPIRES);
     }
 }

@@ -18,6 +18,8 @@ mod backup;
 mod clients;
 mod cluster;
 #[cfg(feature = "long-tests")]
+mod compare;
+#[cfg(feature = "long-tests")]
 mod console;
 #[cfg(feature = "long-tests")]
 mod durability;

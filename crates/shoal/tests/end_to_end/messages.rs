@@ -25,6 +25,7 @@ fn every_program_and_command_has_its_own_help() {
         ("up", "--replicas"),
         ("down", "shoal down"),
         ("status", "shoal status"),
+        ("compare", "--source-NAME"),
         ("install-links", "shoal install-links"),
         ("cli --cluster add-node", "--cluster add-node: Adds an empty node"),
         ("trib add-node", "...>\n\n  add-node "),

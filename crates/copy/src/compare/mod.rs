@@ -1,0 +1,304 @@
+//! `shoal compare`. It changes nothing, and both sides can take writes meanwhile.
+//!
+//! ```text
+//!  SCAN of the source ──────▶ versions of both sides ──┐ differ
+//!  SCAN of the destination ─▶ existence in the source ─┴───────▶ suspects ── read again in rounds ──▶ findings
+//! ```
+//!
+//! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to another one, does not count.
+
+mod libraries;
+mod scan;
+mod suspect;
+mod version;
+
+use crate::side::Side;
+use crate::topology::Topology;
+use scan::{Page, Scan};
+use shoal_backup::{ErrorKind, Outcome};
+use shoal_manager::operator::Unit;
+use shoal_manager::{Operator, Progress};
+use shoal_protocol::glob::{self, Case};
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::{Duration, Instant};
+use suspect::{Suspect, Verdict};
+use version::{Existence, Version, Versions, difference};
+
+/// With this many suspects, or this many bytes in their names, the scan waits for their verdicts.
+const SUSPECTS_MAX: usize = 100_000;
+const SUSPECT_BYTES_MAX: usize = 32 << 20;
+/// The number of findings that are remembered, so that a key that SCAN repeats is not named twice.
+const REMEMBERED_MAX: usize = 1_000_000;
+/// The number of suspects that are read together.
+const READ_TOGETHER: usize = 256;
+/// The pause between two rounds doubles between these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug)]
+pub struct CompareOptions {
+    /// Only keys that match one of these count. None means all.
+    pub patterns: Vec<String>,
+    /// None means all.
+    pub databases: Vec<u64>,
+    /// The time in which one side may catch up with the other.
+    pub wait: Duration,
+    /// The difference between two expiry times that still counts as equal.
+    pub expiry_tolerance: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Difference {
+    OnlyInSource,
+    OnlyInDestination,
+    Type,
+    Value,
+    Expiry,
+    ExpiryOfFields,
+    /// The last ID of a stream, its groups, their consumers or their pending entries.
+    Groups,
+    /// The code of a library, on at least one primary.
+    Code,
+}
+
+/// Something that is not known to be equal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// `None` for a library.
+    pub database: Option<u64>,
+    pub name: Vec<u8>,
+    /// `None` if both sides kept changing.
+    pub difference: Option<Difference>,
+}
+
+/// The numbers at the end. Under writes, a key can count twice among the compared ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    pub keys: u64,
+    pub libraries: u64,
+    pub different: u64,
+    pub unsettled: u64,
+}
+
+/// The database and the name.
+type Key = (u64, Vec<u8>);
+
+struct Comparison<'a> {
+    /// The source and the destination.
+    sides: [Side; 2],
+    options: &'a CompareOptions,
+    versions: Versions,
+    suspects: BTreeSet<Key>,
+    suspect_bytes: usize,
+    /// The hashes of the keys with a finding.
+    named: (RandomState, BTreeSet<u64>),
+    summary: Summary,
+    report: &'a mut dyn FnMut(Finding),
+}
+
+/// Compares the source with the destination, in both directions. `report` gets each finding at once.
+///
+/// # Errors
+/// A side cannot be read, or both have a server in common.
+pub fn run(
+    [source, destination]: [Topology; 2],
+    options: &CompareOptions,
+    operator: &Operator,
+    report: &mut dyn FnMut(Finding),
+) -> Outcome<Summary> {
+    let mut sides = [Side::open(source)?, Side::open(destination)?];
+    refuse_same_data(&mut sides)?;
+    let (suspects, suspect_bytes, named, summary) = Default::default();
+    let mut comparison = Comparison {
+        sides,
+        options,
+        versions: Versions::new(),
+        suspects,
+        suspect_bytes,
+        named,
+        summary,
+        report,
+    };
+    let progress = Progress::alone("Comparing", Unit::Keys, None, operator);
+    for (side, check) in [Comparison::check_versions, Comparison::check_existence].into_iter().enumerate() {
+        let mut scan = Scan::new(&comparison.sides[side], &options.databases);
+        while let Some(Page { database, keys }) = scan.next(&mut comparison.sides[side])? {
+            let chosen = keys.iter().map(Vec::as_slice).filter(|key| options.chooses(key));
+            check(&mut comparison, database, &Vec::from_iter(chosen))?;
+            progress.advance(keys.len() as u64);
+            if comparison.suspects.len() >= SUSPECTS_MAX || comparison.suspect_bytes >= SUSPECT_BYTES_MAX {
+                comparison.judge_suspects()?;
+            }
+        }
+    }
+    drop(progress);
+    comparison.judge_suspects()?;
+    if options.patterns.is_empty() && options.databases.is_empty() {
+        comparison.check_libraries()?;
+    }
+    Ok(comparison.summary)
+}
+
+/// A comparison of data with themselves would always succeed.
+fn refuse_same_data(sides: &mut [Side; 2]) -> Outcome {
+    let mut processes = Vec::new();
+    for side in sides.iter_mut() {
+        let shards = side.shards().to_vec();
+        let run_ids = shards.iter().map(|shard| side.at(shard, |link| Ok(link.run_id.clone())));
+        processes.push(run_ids.collect::<Outcome<BTreeSet<_>>>()?);
+    }
+    let [source, destination] = sides.each_ref().map(|side| &side.topology);
+    let has_same_databases = source.databases.at_servers(0) == destination.databases.at_servers(0);
+    if has_same_databases && processes[0] == processes[1] && !processes[0].contains("") {
+        let text = format!("{} and {} lead to the same servers.", source.name, destination.name);
+        return Err(ErrorKind::Refused.error(text));
+    }
+    Ok(())
+}
+
+impl CompareOptions {
+    fn chooses(&self, key: &[u8]) -> bool {
+        let matches = |pattern: &String| glob::matches(pattern.as_bytes(), key, Case::Sensitive);
+        self.patterns.is_empty() || self.patterns.iter().any(matches)
+    }
+
+    fn tolerance_ms(&self) -> u64 {
+        u64::try_from(self.expiry_tolerance.as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl Comparison<'_> {
+    fn check_versions(&mut self, database: u64, keys: &[&[u8]]) -> Outcome {
+        for (key, versions) in keys.iter().zip(self.read(database, keys)?) {
+            self.summary.keys += u64::from(versions[0].is_some());
+            if difference(versions, self.options.tolerance_ms()).is_some() {
+                self.suspect(database, key);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_existence(&mut self, database: u64, keys: &[&[u8]]) -> Outcome {
+        let exists = self.sides[0].ask(&mut Existence, database, keys)?;
+        keys.iter()
+            .zip(exists)
+            .filter(|(_, exists)| !exists)
+            .for_each(|(key, _)| self.suspect(database, key));
+        Ok(())
+    }
+
+    fn read(&mut self, database: u64, keys: &[&[u8]]) -> Outcome<Vec<[Option<Version>; 2]>> {
+        let source = self.sides[0].ask(&mut self.versions, database, keys)?;
+        let destination = self.sides[1].ask(&mut self.versions, database, keys)?;
+        Ok(source.into_iter().zip(destination).map(<[_; 2]>::from).collect())
+    }
+
+    fn suspect(&mut self, database: u64, key: &[u8]) {
+        if !self.named.1.contains(&self.named.0.hash_one((database, key))) {
+            self.suspect_bytes += key.len();
+            self.suspects.insert((database, key.to_vec()));
+        }
+    }
+
+    /// A key that has changed on both sides gets a second wait. It may have come to rest with a difference.
+    fn judge_suspects(&mut self) -> Outcome {
+        let mut keys = Vec::from_iter(std::mem::take(&mut self.suspects));
+        self.suspect_bytes = 0;
+        for is_last in [false, true] {
+            for ((database, name), suspect) in self.watch(std::mem::take(&mut keys))? {
+                let difference = match suspect.verdict(self.options.tolerance_ms()) {
+                    Verdict::Different(difference) => Some(difference),
+                    Verdict::Following | Verdict::Unsettled if !is_last => {
+                        keys.push((database, name));
+                        continue;
+                    }
+                    Verdict::Following => continue,
+                    Verdict::Unsettled => None,
+                };
+                if self.named.1.len() < REMEMBERED_MAX {
+                    self.named.1.insert(self.named.0.hash_one((database, name.as_slice())));
+                }
+                self.find(Finding { database: Some(database), name, difference });
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads keys again and again, for one wait. Returns those that were never equal. The keys of a database are together.
+    fn watch(&mut self, keys: Vec<Key>) -> Outcome<Vec<(Key, Suspect)>> {
+        let mut suspects = Vec::from_iter(keys.into_iter().map(|key| (key, Suspect::default())));
+        let (mut rounds, tolerance_ms) = (Rounds::new(self.options.wait), self.options.tolerance_ms());
+        while !suspects.is_empty() && rounds.begin_next() {
+            let mut are_equal = Vec::new();
+            let of_one_database = suspects.chunk_by_mut(|one, other| one.0.0 == other.0.0);
+            for together in of_one_database.flat_map(|suspects| suspects.chunks_mut(READ_TOGETHER)) {
+                let names = Vec::from_iter(together.iter().map(|((_, name), _)| name.as_slice()));
+                let versions = self.read(together[0].0.0, &names)?;
+                let seen = together.iter_mut().zip(versions);
+                are_equal.extend(seen.map(|((_, suspect), versions)| suspect.see(versions, tolerance_ms)));
+            }
+            let mut are_equal = are_equal.into_iter();
+            suspects.retain(|_| are_equal.next() == Some(false));
+        }
+        Ok(suspects)
+    }
+
+    fn check_libraries(&mut self) -> Outcome {
+        let (mut rounds, mut differing) = (Rounds::new(self.options.wait), Vec::new());
+        while rounds.begin_next() {
+            let count;
+            (count, differing) = libraries::compare(&mut self.sides)?;
+            self.summary.libraries = count as u64;
+            if differing.is_empty() {
+                break;
+            }
+        }
+        differing.into_iter().for_each(|finding| self.find(finding));
+        Ok(())
+    }
+
+    fn find(&mut self, finding: Finding) {
+        *if finding.difference.is_some() {
+            &mut self.summary.different
+        } else {
+            &mut self.summary.unsettled
+        } += 1;
+        (self.report)(finding);
+    }
+}
+
+/// The times at which something is read again. The last round begins a whole wait after the end of the first.
+struct Rounds {
+    wait: Duration,
+    /// The end of the wait, after the first round.
+    until: Option<Instant>,
+    /// The pause before the next round, which is `None` before the first.
+    pause: Option<Duration>,
+    is_over: bool,
+}
+
+impl Rounds {
+    fn new(wait: Duration) -> Self {
+        Self { wait, until: None, pause: None, is_over: false }
+    }
+
+    /// Waits for the next round. Returns false after the last one.
+    fn begin_next(&mut self) -> bool {
+        let Some(pause) =
+            self.pause.replace(self.pause.map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX)))
+        else {
+            return true;
+        };
+        if self.is_over || self.wait.is_zero() {
+            return false;
+        }
+        let left = self
+            .until
+            .get_or_insert_with(|| Instant::now() + self.wait)
+            .saturating_duration_since(Instant::now());
+        self.is_over = left <= pause;
+        std::thread::sleep(left.min(pause));
+        true
+    }
+}

@@ -1,0 +1,134 @@
+//! Lists all keys of a side with SCAN. A cursor belongs to one process, and slots can move to a shard that is done.
+
+use crate::links::Link;
+use crate::side::{Shard, Side};
+use shoal_backup::{ErrorKind, Outcome};
+use shoal_protocol::SlotRanges;
+use shoal_protocol::info::database_sizes;
+use shoal_protocol::value::Value;
+use std::collections::VecDeque;
+
+/// The number of keys that one SCAN asks for.
+const COUNT: &str = "256";
+/// The number of times that the shards are read, if slots keep moving.
+const PASSES_MAX: usize = 3;
+
+/// Some keys of one database, with the number that clients use for it.
+pub(super) struct Page {
+    pub database: u64,
+    pub keys: Vec<Vec<u8>>,
+}
+
+pub(super) struct Scan {
+    /// The chosen databases, or none for all.
+    wanted: Vec<u64>,
+    /// The slots of each part whose keys were listed.
+    done: Vec<SlotRanges>,
+    /// The shards that this pass has begun.
+    begun: Vec<Shard>,
+    passes: usize,
+    place: Option<Place>,
+}
+
+/// The position in one shard.
+struct Place {
+    shard: Shard,
+    run_id: String,
+    databases: VecDeque<u64>,
+    cursor: String,
+}
+
+impl Scan {
+    pub fn new(side: &Side, wanted: &[u64]) -> Self {
+        let done = vec![SlotRanges::default(); side.topology.parts.len()];
+        Self { wanted: wanted.to_vec(), done, begun: Vec::new(), passes: 1, place: None }
+    }
+
+    /// A key that exists all the time is in at least one page.
+    pub fn next(&mut self, side: &mut Side) -> Outcome<Option<Page>> {
+        side.persist(|side| {
+            loop {
+                let Some(mut place) = self.place.take() else {
+                    let Some(shard) = self.choose(side)? else { return Ok(None) };
+                    self.place = Some(self.begin(side, shard)?);
+                    continue;
+                };
+                let Some(&database) = place.databases.front() else {
+                    self.finish(side, place.shard)?;
+                    continue;
+                };
+                let keys = side.at(&place.shard.clone(), |link| place.read(link, database))?;
+                self.place = Some(place);
+                let database = side.topology.databases.at_clients(database).unwrap_or(database);
+                return Ok(Some(Page { database, keys }));
+            }
+        })
+    }
+
+    /// The next shard with slots that are not done.
+    fn choose(&mut self, side: &Side) -> Outcome<Option<Shard>> {
+        let is_open =
+            |shard: &&Shard| slots_of(shard).iter().any(|slot| !self.done[shard.part].contains(slot));
+        let open = Vec::from_iter(side.shards().iter().filter(is_open));
+        let is_new = |shard: &&&Shard| self.begun.iter().all(|begun| begun.address != shard.address);
+        if let Some(shard) = open.iter().find(is_new) {
+            return Ok(Some((*shard).clone()));
+        }
+        (self.passes, self.begun) = (self.passes + 1, Vec::new());
+        if self.passes > PASSES_MAX && !open.is_empty() {
+            let name = &side.topology.name;
+            return Err(
+                ErrorKind::Refused.error(format!("The slots of {name} keep moving. Compare when they rest."))
+            );
+        }
+        Ok(open.first().copied().cloned())
+    }
+
+    fn begin(&self, side: &mut Side, shard: Shard) -> Outcome<Place> {
+        let visible = side.topology.databases;
+        let is_wanted = |number: &u64| {
+            visible
+                .at_clients(*number)
+                .is_some_and(|number| self.wanted.is_empty() || self.wanted.contains(&number))
+        };
+        let (run_id, info) =
+            side.at(&shard, |link| Ok((link.run_id.clone(), link.client.text(&["INFO", "keyspace"])?)))?;
+        let databases = database_sizes(&info).map(|(number, _)| number).filter(is_wanted).collect();
+        Ok(Place { shard, run_id, databases, cursor: "0".to_owned() })
+    }
+
+    /// Only the slots that the shard has had before and after its scan are done.
+    fn finish(&mut self, side: &mut Side, shard: Shard) -> Outcome {
+        side.survey()?;
+        if let Some(present) = side.shards().iter().find(|present| present.address == shard.address) {
+            let present = slots_of(present);
+            self.done[shard.part]
+                .add(&slots_of(&shard).iter().filter(|&slot| present.contains(slot)).collect());
+        }
+        self.begun.push(shard);
+        Ok(())
+    }
+}
+
+impl Place {
+    fn read(&mut self, link: &mut Link, database: u64) -> Outcome<Vec<Vec<u8>>> {
+        if link.run_id != self.run_id || !link.select(database)? {
+            return Err(ErrorKind::Server.error("it has restarted"));
+        }
+        let reply = link.client.run(&["SCAN", &self.cursor, "COUNT", COUNT])?;
+        let parts = match reply.as_elements() {
+            Some([cursor, keys]) => cursor.as_text().zip(keys.as_elements()),
+            _ => None,
+        };
+        let (cursor, keys) = parts.ok_or_else(|| ErrorKind::Refused.error("its reply to SCAN is invalid"))?;
+        self.cursor = cursor.into_owned();
+        if self.cursor == "0" {
+            self.databases.pop_front();
+        }
+        Ok(keys.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect())
+    }
+}
+
+fn slots_of(shard: &Shard) -> SlotRanges {
+    shard.slots.clone().unwrap_or_else(SlotRanges::all)
+}

@@ -1,0 +1,160 @@
+//! What a key holds at one moment, in a form that is the same for all servers and encodings.
+
+use super::Difference;
+use crate::links::Link;
+use crate::side::Question;
+use shoal_backup::Outcome;
+use shoal_formats::dump_payload;
+use shoal_protocol::value::Value as Reply;
+use shoal_store::digest::{Digest, content_digest};
+use shoal_store::snapshot::{BuildOptions, read_value};
+use shoal_store::types::stream::{Stream, StreamId};
+use shoal_store::{Entry, Hasher, StoreOptions, Type, Value};
+use std::hash::{BuildHasher as _, RandomState};
+
+/// The version and the checksum at the end of each payload. They depend on the server.
+const FOOTER_BYTES: usize = 10;
+/// The error of an expiry that is computed from PTTL.
+const RELATIVE_DOUBT_MS: u64 = 1000;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Version {
+    /// `None` for a value of a module, or in an unknown encoding. Its bytes are compared.
+    pub kind: Option<Type>,
+    pub value: Digest,
+    /// The expiries of a hash's fields, or the last ID and the groups of a stream.
+    pub details: Digest,
+    /// The time in milliseconds since 1970, and its greatest error.
+    pub expiry: Option<(u64, u64)>,
+}
+
+/// Asks for the version of keys. The answer for a missing key is `None`.
+pub(super) struct Versions {
+    build: BuildOptions,
+    /// The clock of the present server, if it tells only the remaining time of a key.
+    clock_ms: Option<u64>,
+}
+
+/// Asks whether keys exist.
+pub(super) struct Existence;
+
+/// The first way in which two versions differ. Expiries may be `tolerance_ms` apart.
+pub(super) fn difference(
+    [source, destination]: [Option<Version>; 2],
+    tolerance_ms: u64,
+) -> Option<Difference> {
+    let (one, other) = match (source, destination) {
+        (None, None) => return None,
+        (Some(_), None) => return Some(Difference::OnlyInSource),
+        (None, Some(_)) => return Some(Difference::OnlyInDestination),
+        (Some(one), Some(other)) => (one, other),
+    };
+    let has_same_expiry = match (one.expiry, other.expiry) {
+        (Some(one), Some(other)) => one.0.abs_diff(other.0) <= tolerance_ms.max(one.1).max(other.1),
+        (one, other) => one.is_none() && other.is_none(),
+    };
+    let details =
+        if one.kind == Some(Type::Stream) { Difference::Groups } else { Difference::ExpiryOfFields };
+    let checks = [
+        (one.kind == other.kind, Difference::Type),
+        (one.value == other.value, Difference::Value),
+        (one.details == other.details, details),
+        (has_same_expiry, Difference::Expiry),
+    ];
+    checks.into_iter().find(|(is_equal, _)| !is_equal).map(|(_, difference)| difference)
+}
+
+impl Versions {
+    pub fn new() -> Self {
+        let random = |number: u8| RandomState::new().hash_one(number);
+        let options = StoreOptions { max_string_bytes: u32::MAX as usize, ..StoreOptions::default() };
+        Self { build: BuildOptions::new(&options, Hasher::new(random(0), random(1))), clock_ms: None }
+    }
+
+    fn of_payload(&self, payload: &[u8]) -> Version {
+        let entry = dump_payload::read(payload, false)
+            .ok()
+            .and_then(|reader| read_value(reader, &self.build, |value| Entry::new(b"", value, None)).ok());
+        let Some(entry) = entry else {
+            let mut value = Digest::default();
+            value.mix(&payload[..payload.len().saturating_sub(FOOTER_BYTES)]);
+            return Version { value, ..Version::default() };
+        };
+        let value = entry.value();
+        Version {
+            kind: Some(value.kind()),
+            value: content_digest(value),
+            details: details_of(value),
+            expiry: None,
+        }
+    }
+}
+
+impl Question for Versions {
+    type Answer = Option<Version>;
+
+    fn begin(&mut self, link: &mut Link) -> Outcome {
+        self.clock_ms = (!link.has_expiry_times).then(|| link.clock_ms()).transpose()?;
+        Ok(())
+    }
+
+    fn commands(&self) -> &'static [&'static str] {
+        if self.clock_ms.is_some() { &["PTTL", "DUMP"] } else { &["PEXPIRETIME", "DUMP"] }
+    }
+
+    fn answer(&mut self, replies: &[Reply]) -> Option<Version> {
+        let [time, payload] = replies else { return None };
+        let time_ms = time.as_integer().and_then(|time_ms| u64::try_from(time_ms).ok());
+        let expiry = time_ms.map(|time_ms| match self.clock_ms {
+            Some(clock_ms) => (clock_ms.saturating_add(time_ms), RELATIVE_DOUBT_MS),
+            None => (time_ms, 0),
+        });
+        Some(Version { expiry, ..self.of_payload(payload.as_bytes()?) })
+    }
+}
+
+impl Question for Existence {
+    type Answer = bool;
+
+    fn begin(&mut self, _: &mut Link) -> Outcome {
+        Ok(())
+    }
+
+    fn commands(&self) -> &'static [&'static str] {
+        &["EXISTS"]
+    }
+
+    fn answer(&mut self, replies: &[Reply]) -> bool {
+        replies.first().and_then(Reply::as_integer) == Some(1)
+    }
+}
+
+fn details_of(value: Value<'_>) -> Digest {
+    let mut digest = Digest::default();
+    match value {
+        Value::Hash(hash) if hash.expiring_len() > 0 => {
+            for (name, _) in hash.iter() {
+                name.with_text(|name| {
+                    let expiry_ms = hash.expiry_ms(name).unwrap_or(0);
+                    digest.xor(&[&expiry_ms.to_le_bytes(), name].concat());
+                });
+            }
+        }
+        Value::Stream(stream) => mix_groups(&mut digest, stream),
+        _ => {}
+    }
+    digest
+}
+
+/// Leaves out what Redis does not replicate exactly: the times of consumers, and the times and numbers of deliveries.
+fn mix_groups(digest: &mut Digest, stream: &Stream) {
+    digest.mix(&stream.log().last_id().text());
+    for (name, group) in stream.groups() {
+        digest.mix(name);
+        digest.mix(&group.last_id.text());
+        group.consumers().for_each(|consumer| digest.mix(consumer.name()));
+        for (id, pending) in group.pending_from(StreamId::MIN) {
+            digest.mix(&[&id.text(), b" ".as_slice(), group.owner_name(pending)].concat());
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Work on two sets of servers at once. Each of them is a *side*: one server, a Sentinel group, a cluster, or the pool of a proxy.
+//!
+//! | modules | concern |
+//! |---|---|
+//! | `compare` | `shoal compare` |
+//! | `topology`, `pool` | the parts of a side, and the part that has a key; the file of a proxy as such parts |
+//! | `side`, `links` | the present primaries of a side, and requests that follow its failovers and moving slots |
+//!
+//! The errors and the search for primaries are those of `shoal-backup`.
+
+pub mod compare;
+mod links;
+mod pool;
+mod side;
+mod topology;
+
+pub use topology::Topology;

@@ -1,0 +1,78 @@
+//! One connection to each server of a side, with its selected database.
+
+use shoal_backup::{Error, Outcome};
+use shoal_client::{Address, Client, Timeouts};
+use shoal_manager::Access;
+use shoal_protocol::info::{info_count, info_field};
+use shoal_protocol::value::Value;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::time::Duration;
+
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// DUMP of a huge key takes seconds.
+const REPLY_LIMIT: Duration = Duration::from_secs(120);
+
+pub(crate) struct Link {
+    pub client: Client,
+    pub run_id: String,
+    /// Whether the server has PEXPIRETIME, which came with Redis 7.
+    pub has_expiry_times: bool,
+    database: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Links(BTreeMap<String, Link>);
+
+impl Links {
+    /// Connects if necessary.
+    pub fn to(&mut self, address: &Address, access: &Access) -> Outcome<&mut Link> {
+        match self.0.entry(address.to_string()) {
+            Entry::Occupied(link) => Ok(link.into_mut()),
+            Entry::Vacant(place) => Ok(place.insert(Link::open(address, access)?)),
+        }
+    }
+
+    /// Ends a connection that has failed, or whose replies were not all read.
+    pub fn close(&mut self, address: &Address) {
+        self.0.remove(&address.to_string());
+    }
+}
+
+impl Link {
+    fn open(address: &Address, access: &Access) -> Outcome<Self> {
+        let mut client =
+            access.connect(address, Timeouts { connect: Some(CONNECT_LIMIT), reply: Some(REPLY_LIMIT) })?;
+        // Older servers refuse this. Reads then count as uses of their keys.
+        client.call(&["CLIENT", "NO-TOUCH", "ON"])?;
+        let info = client.text(&["INFO", "server"])?;
+        let major =
+            info_field(&info, "redis_version").and_then(|version| version.split('.').next()?.parse().ok());
+        let run_id = info_field(&info, "run_id").unwrap_or_default().trim().to_owned();
+        Ok(Self { client, run_id, has_expiry_times: major >= Some(7_u32), database: 0 })
+    }
+
+    /// Returns false if the server has no such database.
+    pub fn select(&mut self, database: u64) -> Outcome<bool> {
+        if database != self.database {
+            match self.client.call(&["SELECT", &database.to_string()])?.as_error() {
+                None => self.database = database,
+                Some(text) if text.starts_with("ERR") => return Ok(false),
+                Some(text) => return Err(Error::of_reply(&text)),
+            }
+        }
+        Ok(true)
+    }
+
+    /// The server's clock, in milliseconds since 1970.
+    pub fn clock_ms(&mut self) -> Outcome<u64> {
+        let parts = self.client.run(&["TIME"])?;
+        let number = |part: &Value| part.as_text().and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+        Ok(match parts.as_elements() {
+            Some([seconds, micros]) => {
+                number(seconds).saturating_mul(1000).saturating_add(number(micros) / 1000)
+            }
+            _ => info_count(&self.client.text(&["INFO", "server"])?, "server_time_usec") / 1000,
+        })
+    }
+}

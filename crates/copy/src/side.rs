@@ -1,0 +1,225 @@
+//! The present primaries of a side, and requests that reach them through failovers and moving slots.
+
+use crate::links::{Link, Links};
+use crate::topology::Topology;
+use shoal_backup::servers::Surveyor;
+use shoal_backup::{Error, ErrorKind, Outcome};
+use shoal_client::{Address, redirection_in};
+use shoal_protocol::SlotRanges;
+use shoal_protocol::slot::key_slot;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// The time for which requests are repeated. A failover takes less.
+const RETRY_TIME: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The errors that pass by themselves.
+const PASSING: [&str; 7] =
+    ["MOVED", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "NOREPLICAS", "BUSY"];
+
+/// The primary of a part, or of some slots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Shard {
+    pub part: usize,
+    pub address: Address,
+    /// `None` outside a cluster.
+    pub slots: Option<SlotRanges>,
+}
+
+/// A question about each of several keys.
+pub(crate) trait Question {
+    type Answer: Default;
+
+    /// Prepares the requests for one server.
+    fn begin(&mut self, link: &mut Link) -> Outcome;
+
+    /// The commands for a key, which is their only argument.
+    fn commands(&self) -> &'static [&'static str];
+
+    /// Takes the replies to these commands. None of them is an error.
+    fn answer(&mut self, replies: &[shoal_protocol::value::Value]) -> Self::Answer;
+}
+
+pub(crate) struct Side {
+    pub topology: Topology,
+    surveyors: Vec<Surveyor>,
+    shards: Vec<Shard>,
+    links: Links,
+}
+
+/// A key that is still to be asked for.
+struct Open {
+    index: usize,
+    /// The node that an ASK has named.
+    asked: Option<Address>,
+}
+
+impl Side {
+    /// # Errors
+    /// A server cannot be reached, or is a proxy.
+    pub fn open(topology: Topology) -> Outcome<Self> {
+        let surveyors = topology.parts.iter().cloned().map(Surveyor::new).collect();
+        let mut side = Self { topology, surveyors, shards: Vec::new(), links: Links::default() };
+        side.survey()?;
+        Ok(side)
+    }
+
+    pub fn shards(&self) -> &[Shard] {
+        &self.shards
+    }
+
+    /// Asks for the present primaries.
+    pub fn survey(&mut self) -> Outcome {
+        let mut shards = Vec::new();
+        for (part, (surveyor, servers)) in self.surveyors.iter_mut().zip(&self.topology.parts).enumerate() {
+            let view = surveyor.first_survey(RETRY_TIME)?;
+            if view.is_proxy {
+                let text = format!("{} is a proxy. Name its configuration file instead.", servers.address);
+                return Err(ErrorKind::Refused.error(text));
+            }
+            if let Some(address) = view.failed.first() {
+                return Err(ErrorKind::Server.error(format!("The primary {address} has failed.")));
+            }
+            // The user means the data of this replica, and not those of its primary.
+            let own = view.is_replica.then(|| servers.address.clone());
+            shards.extend(view.primaries.into_iter().map(|primary| Shard {
+                part,
+                address: own.clone().unwrap_or(primary.address),
+                slots: primary.slots,
+            }));
+        }
+        self.shards = shards;
+        Ok(())
+    }
+
+    /// Does work on the connection to a shard. A failure ends that connection.
+    pub fn at<T>(&mut self, shard: &Shard, work: impl FnOnce(&mut Link) -> Outcome<T>) -> Outcome<T> {
+        let access = &self.topology.parts[shard.part].access;
+        self.links.to(&shard.address, access).and_then(work).map_err(|error| {
+            self.links.close(&shard.address);
+            error.reworded(|text| format!("{}: {text}", shard.address))
+        })
+    }
+
+    /// Repeats work while it fails for a reason that can pass. Each repetition knows the present primaries.
+    pub fn persist<T>(&mut self, mut work: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
+        let (mut failed_at, mut surveyed) = (None, Ok(()));
+        loop {
+            let error = match surveyed.and_then(|()| work(self)) {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            let can_pass = matches!(error.kind, ErrorKind::Server | ErrorKind::Busy);
+            if !can_pass || failed_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME {
+                return Err(error);
+            }
+            std::thread::sleep(RETRY_PAUSE);
+            surveyed = self.survey();
+        }
+    }
+
+    /// Returns the answers in the order of the keys. A database that the side lacks gives the default answer.
+    pub fn ask<Q: Question>(
+        &mut self,
+        question: &mut Q,
+        database: u64,
+        keys: &[&[u8]],
+    ) -> Outcome<Vec<Q::Answer>> {
+        let mut answers = Vec::from_iter(keys.iter().map(|_| None));
+        if let Some(database) = self.topology.databases.at_servers(database) {
+            self.persist(|side| side.ask_open(question, database, keys, &mut answers))?;
+        }
+        Ok(answers.into_iter().map(Option::unwrap_or_default).collect())
+    }
+
+    /// Asks for the keys without an answer at their owners, and then at the nodes that these name with ASK.
+    fn ask_open<Q: Question>(
+        &mut self,
+        question: &mut Q,
+        database: u64,
+        keys: &[&[u8]],
+        answers: &mut [Option<Q::Answer>],
+    ) -> Outcome {
+        let unanswered = (0..keys.len()).filter(|&index| answers[index].is_none());
+        let mut open = Vec::from_iter(unanswered.map(|index| Open { index, asked: None }));
+        while !open.is_empty() {
+            let mut by_server = BTreeMap::<String, (Shard, Vec<Open>)>::new();
+            for key in std::mem::take(&mut open) {
+                let owner = self.owner_of(keys[key.index])?;
+                let (part, address) =
+                    (owner.part, key.asked.clone().unwrap_or_else(|| owner.address.clone()));
+                let server = by_server.entry(address.to_string());
+                server.or_insert_with(|| (Shard { part, address, slots: None }, Vec::new())).1.push(key);
+            }
+            for (shard, own) in by_server.into_values() {
+                open.extend(self.at(&shard, |link| {
+                    if link.select(database)? {
+                        return exchange(link, &shard.address, question, (keys, &own), answers);
+                    }
+                    own.iter().for_each(|key| answers[key.index] = Some(Q::Answer::default()));
+                    Ok(Vec::new())
+                })?);
+            }
+        }
+        Ok(())
+    }
+
+    fn owner_of(&self, key: &[u8]) -> Outcome<&Shard> {
+        let (part, slot) = (self.topology.part_of(key), key_slot(key));
+        let owns = |shard: &&Shard| {
+            shard.part == part && shard.slots.as_ref().is_none_or(|slots| slots.contains(slot))
+        };
+        let missing =
+            || ErrorKind::Server.error(format!("{} has no primary for the slot {slot}.", self.topology.name));
+        self.shards.iter().find(owns).ok_or_else(missing)
+    }
+}
+
+/// Sends the requests for some keys to one server, and takes their answers. Returns the keys that its ASK has sent further.
+fn exchange<Q: Question>(
+    link: &mut Link,
+    address: &Address,
+    question: &mut Q,
+    (keys, open): (&[&[u8]], &[Open]),
+    answers: &mut [Option<Q::Answer>],
+) -> Outcome<Vec<Open>> {
+    question.begin(link)?;
+    for (key, command) in
+        open.iter().flat_map(|key| question.commands().iter().map(move |command| (key, command)))
+    {
+        key.asked.iter().for_each(|_| link.client.queue(&["ASKING"]));
+        link.client.queue(&[command.as_bytes(), keys[key.index]]);
+    }
+    let host = if let Address::Tcp { host, .. } = address { host.as_str() } else { "" };
+    let (mut further, mut passing) = (Vec::new(), None);
+    for key in open {
+        let mut replies = Vec::new();
+        for _ in question.commands() {
+            key.asked.iter().try_for_each(|_| link.client.receive().map(drop))?;
+            replies.push(link.client.receive()?);
+        }
+        let Some(text) = replies.iter().find_map(|reply| reply.as_error()) else {
+            answers[key.index] = Some(question.answer(&replies));
+            continue;
+        };
+        match redirection_in(text.as_bytes(), host).filter(|redirection| redirection.is_ask) {
+            Some(ask) if key.asked.is_none() => {
+                let asked = Some(Address::Tcp { host: ask.host, port: ask.port.into() });
+                further.push(Open { index: key.index, asked });
+            }
+            Some(_) => passing = Some(text.into_owned()),
+            None if PASSING.iter().any(|code| text.starts_with(code)) => passing = Some(text.into_owned()),
+            None => {
+                let kind = if Error::of_reply(&text).kind == ErrorKind::Access {
+                    ErrorKind::Access
+                } else {
+                    ErrorKind::Refused
+                };
+                let commands = question.commands().join(" and ");
+                return Err(kind
+                    .error(format!("it refuses {commands} for {}: {text}", keys[key.index].escape_ascii())));
+            }
+        }
+    }
+    passing.map_or(Ok(further), |text| Err(ErrorKind::Server.error(text)))
+}

@@ -1,0 +1,76 @@
+//! The parts of a side. A part finds its own primaries. Only a pool has several parts, which do not know each other.
+
+use shoal_backup::servers::Servers;
+use shoal_proxy::config::Spread;
+use shoal_upstream::placement::{HashTag, KeyHash, Ring, hash_part};
+
+/// The servers of a side, as the user names them.
+pub struct Topology {
+    /// The address or the file, for messages.
+    pub(crate) name: String,
+    pub(crate) parts: Vec<Servers>,
+    pub(crate) placement: Placement,
+    pub(crate) databases: Databases,
+}
+
+/// The rule that gives each key its part.
+pub(crate) enum Placement {
+    /// There is only one part.
+    Whole,
+    Ring {
+        ring: Ring,
+        hash: KeyHash,
+        tag: Option<HashTag>,
+    },
+    Groups(Spread),
+}
+
+/// The databases that clients can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Databases {
+    All,
+    /// Those below this number.
+    Below(u64),
+    /// Clients see this database of the servers as their database 0, and no other one.
+    Only(u64),
+}
+
+impl Topology {
+    /// A server, a Sentinel group or a cluster.
+    pub fn of_servers(servers: Servers) -> Self {
+        let name = servers.address.to_string();
+        Self { name, parts: vec![servers], placement: Placement::Whole, databases: Databases::All }
+    }
+
+    /// The index of the part in which clients find a key.
+    pub(crate) fn part_of(&self, key: &[u8]) -> usize {
+        match &self.placement {
+            Placement::Whole => 0,
+            Placement::Ring { ring, hash, tag } => {
+                ring.server(hash.hash(hash_part(key, *tag)), || 0).unwrap_or(0)
+            }
+            Placement::Groups(spread) => {
+                (spread.hash.hash(hash_part(key, spread.tag)) % self.parts.len() as u64) as usize
+            }
+        }
+    }
+}
+
+impl Databases {
+    /// The number that the servers have for a database of the clients.
+    pub fn at_servers(self, database: u64) -> Option<u64> {
+        match self {
+            Self::All => Some(database),
+            Self::Below(count) => (database < count).then_some(database),
+            Self::Only(number) => (database == 0).then_some(number),
+        }
+    }
+
+    /// The reverse of [`Self::at_servers`].
+    pub fn at_clients(self, database: u64) -> Option<u64> {
+        match self {
+            Self::Only(number) => (database == number).then_some(0),
+            Self::All | Self::Below(_) => self.at_servers(database),
+        }
+    }
+}
