@@ -95,6 +95,8 @@ pub struct Decoder {
     /// The value of many parts that is not complete yet, with the notes of its key. `None` while a value is skipped.
     building: Option<(Builder, EntryNotes)>,
     building_key: Vec<u8>,
+    /// A database that this server lacks. The rest of the file is only read, because its checksum may show that the number is damaged.
+    missing_database: Option<u64>,
     /// The number of steps in the last piece.
     last_steps: usize,
 }
@@ -102,7 +104,15 @@ pub struct Decoder {
 impl Decoder {
     pub(super) fn new(options: LoadOptions) -> Self {
         let reader = RdbReader::new(options.check_checksum);
-        Self { reader, options, database: 0, building: None, building_key: Vec::new(), last_steps: 0 }
+        Self {
+            reader,
+            options,
+            database: 0,
+            building: None,
+            building_key: Vec::new(),
+            missing_database: None,
+            last_steps: 0,
+        }
     }
 
     /// Decodes all records that are complete with this piece. The results after an error have no meaning.
@@ -123,12 +133,18 @@ impl Decoder {
         bytes: &[u8],
         mut take: impl FnMut(CheckedRecord) -> Result<(), LoadError>,
     ) -> Result<Progress, LoadError> {
-        let Self { reader, options, database, building, building_key, .. } = self;
+        let Self { reader, options, database, building, building_key, missing_database, .. } = self;
         let is_left_out = |notes: EntryNotes| {
             options.drop_expired && notes.expiry_ms.is_some_and(|at| at < options.now.unix_ms())
         };
         reader.feed(bytes);
         while let Some(event) = reader.next()? {
+            if let Some(index) = *missing_database {
+                if matches!(event, RdbEvent::End { .. }) {
+                    return Err(LoadError::DatabaseOutOfRange { index, count: shape.databases });
+                }
+                continue;
+            }
             take(match event {
                 RdbEvent::Entry(RdbEntry { key, notes, .. }) if is_left_out(notes) => {
                     CheckedRecord::Expired(key.into())
@@ -154,10 +170,13 @@ impl Decoder {
                     step_of(shape, *database, building_key, notes, builder.finish().map(NewValue::Object))?
                 }
                 RdbEvent::SelectDatabase(index) => {
-                    let count = shape.databases;
-                    let known = usize::try_from(index).ok().filter(|index| *index < count);
-                    *database = known.ok_or(LoadError::DatabaseOutOfRange { index, count })?;
-                    CheckedRecord::Select(*database)
+                    let Some(known) = usize::try_from(index).ok().filter(|index| *index < shape.databases)
+                    else {
+                        *missing_database = Some(index);
+                        continue;
+                    };
+                    *database = known;
+                    CheckedRecord::Select(known)
                 }
                 RdbEvent::Begin { version } => CheckedRecord::Version(version),
                 RdbEvent::Aux { name, value } => CheckedRecord::Aux(name.into(), value.into()),

@@ -114,6 +114,18 @@ fn access_clocks_are_saved_and_loaded() {
 }
 
 #[test]
+fn a_damaged_number_of_a_database_is_damage() {
+    let fixture = Fixture::after(&["SET key value"]);
+    let options = SnapshotOptions::new(fixture.now(), StoreOptions::default());
+    let mut bytes = Snapshot::new(&fixture.keyspace, &options).to_vec();
+    let select = bytes.windows(3).position(|bytes| bytes == [0xfe, 0, 0xfb]).unwrap();
+    bytes[select + 1] ^= 32;
+    let error =
+        Loader::new(load_options(fixture.now())).feed(&mut Fixture::default().keyspace, &bytes).unwrap_err();
+    assert!(error.is_damage(), "{error}");
+}
+
+#[test]
 fn errors_are_clear() {
     let mut fixture = filled();
     let options = SnapshotOptions::new(fixture.now(), StoreOptions::default());
