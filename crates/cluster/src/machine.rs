@@ -600,7 +600,10 @@ impl ClusterMachine {
 
     /// Handles further facts about the sender, and its requests.
     fn learn_extensions(&mut self, sender: NodeKey, header: &Header, extensions: &Extensions) {
+        let was_of_my_shard = self.state.is_of_my_shard(sender);
         gossip::learn_facts(&mut self.state, sender, header, extensions);
+        let effect = slots::follow_late_successor(&mut self.state, sender, was_of_my_shard);
+        self.carry_out(effect);
         for &(id, seconds) in &extensions.forgotten {
             let effect = self.gossip.forget_on_request(&mut self.state, id, seconds);
             self.carry_out(effect);
@@ -652,7 +655,8 @@ impl ClusterMachine {
             self.key_moves.record_follow(&self.state, primary);
             self.health.record_follow(&self.state, primary, self.hand_over.offset_for(primary));
             self.hand_over.end_pause(&mut self.state);
-            slots::follow(&mut self.state, primary);
+            let effect = slots::follow(&mut self.state, primary);
+            self.carry_out(effect);
         }
     }
 

@@ -176,8 +176,9 @@ pub(super) fn decide_to_follow(state: &mut State, reason: &str, primary: NodeKey
     Some(Effect::Follow(primary))
 }
 
-/// Makes this node a replica of another node in the tables.
-pub(super) fn follow(state: &mut State, primary: NodeKey) {
+/// Makes this node a replica of another node in the tables. Returns the ping that asks for the ID of its shard, if that is
+/// unknown. After a failover with a made-up ID, the old primary would not recognise its successor.
+pub(super) fn follow(state: &mut State, primary: NodeKey) -> Option<Effect> {
     let myself = state.myself();
     state.set_provisional_primary(None);
     state.me_mut().is_provisional = false;
@@ -192,6 +193,7 @@ pub(super) fn follow(state: &mut State, primary: NodeKey) {
     }
     state.nodes_mut().set_primary(myself, Some(primary));
     state.health_changed();
+    state.node(primary).filter(|node| !node.has_named_shard).map(|_| Effect::Ping(primary))
 }
 
 /// Whether a former replica was elected in the epoch that this node has taken without votes, for example for
@@ -308,6 +310,19 @@ fn learn_claims(state: &mut State, claim: Claim<'_>) -> Option<Effect> {
         release_keys(state, &learned.lost.into_iter().collect());
     }
     None
+}
+
+/// A primary can lose all its slots before it learns that one of the winners has joined its shard. It follows that node then.
+pub(super) fn follow_late_successor(
+    state: &mut State,
+    sender: NodeKey,
+    was_of_my_shard: bool,
+) -> Option<Effect> {
+    let (me, node) = (state.me(), state.node(sender)?);
+    let is_news = !was_of_my_shard && state.is_of_my_shard(sender);
+    let has_replaced_me =
+        node.votes() && node.config_epoch > me.config_epoch && me.is_primary() && !me.has_slots();
+    (is_news && has_replaced_me).then(|| decide_to_follow(state, SHARD_IS_EMPTY, sender)).flatten()
 }
 
 /// Returns another node of the same shard that owns slots.

@@ -125,6 +125,18 @@ fn a_new_node_ends_without_its_file() {
 }
 
 #[test]
+fn a_new_replica_asks_for_the_shard_of_its_primary() {
+    let mut bench = Bench::new(3);
+    let extensions = Extensions { shard_id: Some(id(2)), ..Extensions::default() };
+    bench.receive(header(2), Body::Pong(extended(extensions)));
+    for (primary, asked) in [(1, &[1][..]), (2, &[])] {
+        let outputs =
+            bench.command(ClusterCommand::Replicate { node: name(primary), database_is_empty: true });
+        assert_eq!(outputs.receivers("ping"), asked);
+    }
+}
+
+#[test]
 fn a_new_shard_is_announced_together_with_the_new_primary() {
     let mut bench = Bench::new(3);
     let announced = |bench: &mut Bench| {

@@ -187,6 +187,21 @@ fn a_primary_that_has_lost_its_slots_to_two_nodes_follows_its_successor() {
 }
 
 #[test]
+fn an_emptied_primary_follows_a_successor_whose_shard_it_learns_late() {
+    let mut bench =
+        Bench::start(ClusterConfig { allow_replica_migration: false, ..config() }, Some(&saved(0)));
+    bench.open_links();
+    for (node, config_epoch, slots) in [(4, 8, without(0, 0)), (2, 7, with(2, 0))] {
+        bench.receive(header(1), Body::Update { node: id(node), config_epoch, slots: slots.into() });
+    }
+    assert!(bench.me().is_primary() && !bench.me().has_slots());
+    let successor = Header { primary: None, config_epoch: 8, slots: without(0, 0).into(), ..header(4) };
+    let extensions = Extensions { shard_id: Some(bench.me().shard_id), ..Extensions::default() };
+    bench.receive(successor, Body::Pong(extended(extensions)));
+    assert_eq!(bench.me().primary, Some(NodeKey(4)));
+}
+
+#[test]
 fn a_successor_inherits_a_late_claim_only_with_its_keys() {
     let mut bench = Bench::new(4);
     bench.pong(in_epoch(2, 7));
