@@ -71,6 +71,7 @@ pub struct Surveyor {
     servers: Servers,
     /// The servers that can answer, the next one first.
     known: Vec<Address>,
+    reads_settings: bool,
     /// The digest of the last shared settings, and these.
     settings: Option<(String, Settings)>,
     /// The fingerprint and the epoch of the last survey.
@@ -91,11 +92,17 @@ impl Surveyor {
         Self {
             known: vec![servers.address.clone()],
             servers,
+            reads_settings: true,
             settings: None,
             last: None,
             doubted_views: 0,
             needs_host_names: None,
         }
+    }
+
+    /// It does not read the shared settings of a cluster, so its user needs fewer rights.
+    pub fn without_settings(servers: Servers) -> Self {
+        Self { reads_settings: false, ..Self::new(servers) }
     }
 
     /// # Errors
@@ -308,7 +315,9 @@ impl Surveyor {
     }
 
     fn shared_settings(&mut self, client: &mut Client, info: &str) -> Result<Option<Settings>, ClientError> {
-        let Some(digest) = info_field(info, SETTINGS_DIGEST) else { return Ok(None) };
+        let Some(digest) = info_field(info, SETTINGS_DIGEST).filter(|_| self.reads_settings) else {
+            return Ok(None);
+        };
         if self.settings.as_ref().is_none_or(|(known, _)| known != digest) {
             let texts = |reply: Value| -> Vec<String> {
                 reply

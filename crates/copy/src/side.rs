@@ -58,7 +58,7 @@ impl Side {
     /// # Errors
     /// A server cannot be reached, or is a proxy.
     pub fn open(topology: Topology) -> Outcome<Self> {
-        let surveyors = topology.parts.iter().cloned().map(Surveyor::new).collect();
+        let surveyors = topology.parts.iter().cloned().map(Surveyor::without_settings).collect();
         let mut side = Self { topology, surveyors, shards: Vec::new(), links: Links::default() };
         side.survey()?;
         Ok(side)

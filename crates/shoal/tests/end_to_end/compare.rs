@@ -248,3 +248,18 @@ fn each_side_has_its_own_login_and_encryption() {
         assert!(code == 2 && text.contains(reason), "{text}");
     }
 }
+
+#[test]
+fn a_reader_needs_no_right_to_the_shared_settings() {
+    let cluster = Cluster::start(vec![
+        Cluster::setup(Kind::Shoal)
+            .conf("cluster-secret a-secret-for-this-test\ncluster-shared-settings yes"),
+    ]);
+    cluster.join(1);
+    let (node, other) = (&cluster.nodes[0], Server::shoal(""));
+    let rights = "+info +scan +exists +dump +pexpiretime +select +function|list +cluster|nodes +asking";
+    run(node, &format!("SET a 1; ACL SETUSER reader on >word allkeys {rights}"));
+    assert!(node.call(&["INFO"]).contains("shared_settings_digest"));
+    let login = "--source-user reader --source-pass word --no-auth-warning";
+    assert_eq!(findings(&node.address(), &other.address(), login), ["a only-in-source"]);
+}
