@@ -172,6 +172,9 @@ impl Decoder {
                 RdbEvent::SelectDatabase(index) => {
                     let Some(known) = usize::try_from(index).ok().filter(|index| *index < shape.databases)
                     else {
+                        if options.fails_early {
+                            return Err(LoadError::DatabaseOutOfRange { index, count: shape.databases });
+                        }
                         *missing_database = Some(index);
                         continue;
                     };

@@ -51,6 +51,8 @@ pub struct LoadOptions {
     /// Access clocks count accesses (LFU).
     pub lfu: bool,
     pub check_checksum: bool,
+    /// A database that this server lacks is an error at once. Otherwise the checksum first shows whether its number is damaged.
+    pub fails_early: bool,
     /// The size of the file, or 0 if no reliable size is known. It limits the space that is reserved for the announced number
     /// of keys.
     pub file_bytes: u64,
@@ -68,6 +70,7 @@ impl LoadOptions {
             replace: false,
             lfu: false,
             check_checksum: true,
+            fails_early: false,
             file_bytes: 0,
             build,
             start_decoder: None,

@@ -27,7 +27,7 @@ use crate::host::Host;
 use shoal_config::DisklessLoad;
 use shoal_replication::{Framing, Received, ReplicationId, Transfer};
 use shoal_state_machine::Now;
-use shoal_store::snapshot::Loader;
+use shoal_store::snapshot::{LoadOptions, Loader};
 use shoal_store::{Keyspace, snapshot};
 use std::fmt::Write as _;
 
@@ -359,7 +359,7 @@ impl Loading {
     fn new(below: &Below<'_>) -> Self {
         Self {
             keyspace: below.keys().empty_like(),
-            loader: Loader::new(below.dataset().load_options(below.now)),
+            loader: Loader::new(LoadOptions { fails_early: true, ..below.dataset().load_options(below.now) }),
         }
     }
 
