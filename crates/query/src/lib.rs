@@ -1,0 +1,1 @@
+//! The search commands that read. See `docs/development/search.md`.
