@@ -203,7 +203,7 @@ fn take(
         RdbEvent::Begin { version } => report.version = version,
         RdbEvent::Aux { name, value } => remark(format!("AUX FIELD {} = '{}'", plain(name), plain(value))),
         RdbEvent::SelectDatabase(index) => remark(format!("Selecting DB ID {index}")),
-        RdbEvent::ModuleAux { module_id } => remark(format!("MODULE AUX for: {}", module_id.name())),
+        RdbEvent::ModuleAux { module_id, .. } => remark(format!("MODULE AUX for: {}", module_id.name())),
         RdbEvent::Open(head) if head.is_foreign() => count_key(report, head.notes.expiry_ms, now_ms),
         RdbEvent::Entry(entry) => {
             count_key(report, entry.notes.expiry_ms, now_ms);

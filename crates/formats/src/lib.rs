@@ -12,6 +12,7 @@ pub mod lzf;
 pub mod mark;
 mod prospects;
 pub mod rdb;
+pub mod redis_indexes;
 mod replication_place;
 pub mod stream_id;
 pub mod thin_bytes;

@@ -37,7 +37,7 @@ pub use copier::{RdbCopier, common_version};
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};
 pub use fuzz::fuzz_rdb;
 pub use layout::ValueLayout;
-pub use module::{ModuleField, ModuleId};
+pub use module::{ModuleField, ModuleId, aux_fields};
 pub use reader::{RdbEntry, RdbEvent, RdbOpen, RdbReader};
 pub use string::RdbString;
 pub use value_reader::{ValueEvent, ValueReader};

@@ -6,10 +6,10 @@
 //!
 //! The id has the name of the type in 54 bits, and the version of its encoding in 10 bits.
 
-use super::RdbProblem;
 use super::cursor::{Cursor, Stop};
 use super::length::{read_length, write_length};
-use super::string::read_string;
+use super::string::{RawString, read_string};
+use super::{Place, RdbProblem};
 use shoal_protocol::value_types::ValueType;
 
 const END: u64 = 0;
@@ -23,6 +23,10 @@ const STRING: u64 = 5;
 const CHARACTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 const NAME_CHARACTERS: usize = 9;
 const VERSION_BITS: usize = 10;
+
+/// The limits of [`aux_fields`]. The second one is for all strings together.
+const AUX_FIELDS_MAX: usize = 1 << 22;
+const AUX_BYTES_MAX: usize = 64 << 20;
 
 /// The type of a module value, and the version of its encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,20 +138,58 @@ pub(super) fn write_field(
     }
 }
 
-/// Skips module data outside the keys.
-pub(super) fn skip_aux(cursor: &mut Cursor<'_>) -> Result<ModuleId, Stop> {
+/// Decodes the data of [`super::RdbEvent::ModuleAux`], without the end mark. The result ends early at a damaged string, after
+/// 2^22 fields, or before 64 MiB of strings.
+pub fn aux_fields(data: &[u8]) -> Vec<ModuleField<Vec<u8>>> {
+    let (mut cursor, mut fields, mut room_bytes) = (Cursor::new(data, 0), Vec::new(), AUX_BYTES_MAX);
+    while fields.len() < AUX_FIELDS_MAX {
+        match read_field(&mut cursor, |cursor| copy_text(cursor, &mut room_bytes)) {
+            Ok(ModuleField::End) | Err(_) => break,
+            Ok(field) => fields.push(field),
+        }
+    }
+    fields
+}
+
+/// Reads a string if it fits into `room_bytes`, and subtracts its length.
+fn copy_text(cursor: &mut Cursor<'_>, room_bytes: &mut usize) -> Result<Vec<u8>, Stop> {
+    let mut ahead = *cursor;
+    let length = match read_string(&mut ahead)? {
+        RawString::Integer(_) => size_of::<i64>(),
+        RawString::Plain(bytes) => bytes.len(),
+        RawString::Compressed { length, .. } => length,
+    };
+    *room_bytes = room_bytes.checked_sub(length).ok_or(RdbProblem::MalformedModuleData)?;
+    let mut scratch = [Vec::new(), Vec::new()];
+    let place = Place::of_text(cursor, &mut scratch, 0)?;
+    Ok(place.bytes(cursor.bytes(), &scratch).to_vec())
+}
+
+/// Reads module data outside the keys. Returns its type and the place of its fields.
+pub(super) fn read_aux(cursor: &mut Cursor<'_>) -> Result<(ModuleId, Place), Stop> {
     let id = ModuleId(read_length(cursor)?);
     // The data begins with the time at which the module wants to load it.
     if !matches!(read_field(cursor, read_string)?, ModuleField::Unsigned(_)) {
         return Err(RdbProblem::MalformedModuleData.into());
     }
+    let start = cursor.position();
     while !matches!(read_field(cursor, read_string)?, ModuleField::End) {}
-    Ok(id)
+    Ok((id, Place::Buffer { start, end: cursor.position() }))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ModuleId;
+    use super::{ModuleField, ModuleId, aux_fields};
+
+    #[test]
+    fn aux_data_has_strings_in_each_encoding() {
+        let text = |text: &str| ModuleField::Text(text.as_bytes().to_vec());
+        assert_eq!(
+            aux_fields(b"\x02\x07\x05\x02ab\x05\xc0\x2a\x05\xc3\x04\x04\x00z\x20\x00\x00"),
+            [ModuleField::Unsigned(7), text("ab"), text("42"), text("zzzz")]
+        );
+        assert_eq!(aux_fields(b"\x05\x01a\x05\x09b"), [text("a")]);
+    }
 
     #[test]
     fn an_id_has_the_name_and_the_version() {

@@ -6,7 +6,7 @@
 use super::cursor::{Cursor, Stop};
 use super::element::{Element, ElementReader, Opening, skip_to_packed};
 use super::length::read_length;
-use super::module::{ModuleId, skip_aux};
+use super::module::{ModuleId, read_aux};
 use super::string::read_string;
 use super::template::{self, Templates};
 use super::value_reader::value_of;
@@ -42,8 +42,8 @@ pub enum RdbEvent<'a> {
     },
     /// A function library's code.
     Function(&'a [u8]),
-    /// Module data outside the keys. The reader skips it.
-    ModuleAux { module_id: ModuleId },
+    /// Module data outside the keys. [`super::aux_fields`] decodes `data`.
+    ModuleAux { module_id: ModuleId, data: &'a [u8] },
     /// A key with its whole value.
     Entry(RdbEntry<'a>),
     /// A key with a value of many parts, which follow.
@@ -115,7 +115,7 @@ enum Record {
     Resize { keys: u64, expiring: u64 },
     SlotInfo { slot: u64, keys: u64, expiring: u64 },
     Function(Place),
-    ModuleAux { module_id: ModuleId },
+    ModuleAux { module_id: ModuleId, data: Place },
     Note(EntryNotes),
     Entry { key: Place, layout: ValueLayout, value: Place },
     Open { key: Place, layout: ValueLayout, opening: Opening },
@@ -335,7 +335,7 @@ impl RdbReader {
             Record::Resize { keys, expiring } => RdbEvent::Resize { keys, expiring },
             Record::SlotInfo { slot, keys, expiring } => RdbEvent::SlotInfo { slot, keys, expiring },
             Record::Function(code) => RdbEvent::Function(bytes(code)),
-            Record::ModuleAux { module_id } => RdbEvent::ModuleAux { module_id },
+            Record::ModuleAux { module_id, data } => RdbEvent::ModuleAux { module_id, data: bytes(data) },
             Record::Entry { key, layout, value } => {
                 let value = value_of(layout, value, bytes(value));
                 RdbEvent::Entry(RdbEntry { key: bytes(key), value, notes })
@@ -406,7 +406,9 @@ fn read_record(
         opcode::FREQUENCY => Record::Note(EntryNotes { frequency: Some(cursor.byte()?), ..notes }),
         opcode::FUNCTION2 => Record::Function(Place::of_text(cursor, scratch, 0)?),
         opcode::FUNCTION_PREVIEW => read_preview_function(cursor, scratch)?,
-        opcode::MODULE_AUX => Record::ModuleAux { module_id: skip_aux(cursor)? },
+        opcode::MODULE_AUX => {
+            read_aux(cursor).map(|(module_id, data)| Record::ModuleAux { module_id, data })?
+        }
         opcode::END => Record::EndOfRecords,
         opcode::HASH_TEMPLATE if template::exist_in(context.version) => {
             templates.define(cursor, scratch).map(|()| Record::Note(notes))?

@@ -6,7 +6,8 @@ use crate::database::{HashedKey, Layout};
 use crate::entry::{Entry, NewValue};
 use crate::hasher::Hasher;
 use crate::keyspace::Keyspace;
-use shoal_formats::rdb::{EntryNotes, ModuleId, RdbEntry, RdbEvent, RdbReader};
+use shoal_formats::rdb::{EntryNotes, ModuleId, RdbEntry, RdbEvent, RdbReader, aux_fields};
+use shoal_formats::redis_indexes::{self, DICTIONARIES_TYPE, INDEXES_TYPE, StoredIndex};
 use std::fmt::Debug;
 
 /// Moves a decoder to a new thread. Returns the decoder if no thread starts.
@@ -70,6 +71,7 @@ pub(super) enum CheckedRecord {
     Aux(Box<[u8]>, Box<[u8]>),
     Function(Vec<u8>),
     Module(ModuleId),
+    RedisIndexes(Box<[StoredIndex]>),
     /// The database of the following steps. The keyspace has it.
     Select(usize),
     /// The announced number of keys in the database.
@@ -184,13 +186,27 @@ impl Decoder {
                 RdbEvent::Begin { version } => CheckedRecord::Version(version),
                 RdbEvent::Aux { name, value } => CheckedRecord::Aux(name.into(), value.into()),
                 RdbEvent::Function(code) => CheckedRecord::Function(code.to_vec()),
-                RdbEvent::ModuleAux { module_id } => CheckedRecord::Module(module_id),
+                RdbEvent::ModuleAux { module_id, data } => step_of_module(module_id, data),
                 RdbEvent::Resize { keys, .. } => CheckedRecord::Resize(keys),
                 RdbEvent::End { .. } => CheckedRecord::End,
                 RdbEvent::SlotInfo { .. } => continue,
             })?;
         }
         Ok(Progress { offset: reader.offset(), rest: reader.is_done().then(|| reader.take_rest()) })
+    }
+}
+
+#[cold]
+fn step_of_module(id: ModuleId, data: &[u8]) -> CheckedRecord {
+    match id.name().as_str() {
+        INDEXES_TYPE => {
+            CheckedRecord::RedisIndexes(redis_indexes::read(id.version(), &aux_fields(data)).into())
+        }
+        // Redis also writes this record without dictionaries. The log must not report a loss then.
+        DICTIONARIES_TYPE if !redis_indexes::has_dictionaries(&aux_fields(data)) => {
+            CheckedRecord::RedisIndexes(Box::default())
+        }
+        _ => CheckedRecord::Module(id),
     }
 }
 

@@ -15,6 +15,7 @@ use crate::keyspace::Keyspace;
 use crate::table::{Item, prefetch};
 use shoal_formats::ReplicationPlace;
 use shoal_formats::rdb::{ModuleId, RdbError, RdbProblem};
+use shoal_formats::redis_indexes::StoredIndex;
 use shoal_state_machine::Now;
 use std::collections::VecDeque;
 use std::fmt;
@@ -153,6 +154,8 @@ pub struct Loaded {
     pub aux: Vec<(Vec<u8>, Vec<u8>)>,
     /// Modules with data outside the keys. The loader skips this data.
     pub modules: Vec<ModuleId>,
+    /// The search indexes in a file of Redis. Such a file has one record for all of them.
+    pub redis_indexes: Vec<StoredIndex>,
     /// The code of function libraries.
     pub functions: Vec<Vec<u8>>,
     pub keys: u64,
@@ -371,6 +374,9 @@ impl Target {
                 }
             }
             CheckedRecord::Function(code) => loaded.functions.push(code),
+            CheckedRecord::RedisIndexes(indexes) if !indexes.is_empty() => {
+                loaded.redis_indexes = indexes.into()
+            }
             CheckedRecord::Module(id)
                 if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&id) =>
             {
@@ -379,6 +385,7 @@ impl Target {
             CheckedRecord::Key(_)
             | CheckedRecord::Select(_)
             | CheckedRecord::Aux(..)
+            | CheckedRecord::RedisIndexes(_)
             | CheckedRecord::Module(_) => {}
         }
     }

@@ -200,10 +200,8 @@ fn old_forms_are_read() {
     assert!(old[1].contains("expiry_ms: Some(10000)"));
     assert_eq!(old[2], "End { has_checksum: false }");
     let module = b"REDIS0012\xf7\x05\x02\x01\x01\x07\x05\x02ab\x03abcd\x04abcdefgh\x00\xf4\x01\x02\x03";
-    assert_eq!(
-        events(module, 1).unwrap()[1..],
-        ["ModuleAux { module_id: ModuleId(5) }", "SlotInfo { slot: 1, keys: 2, expiring: 3 }"]
-    );
+    let aux = format!("ModuleAux {{ module_id: ModuleId(5), data: {:?} }}", &module[13..module.len() - 4]);
+    assert_eq!(events(module, 1).unwrap()[1..], [aux.as_str(), "SlotInfo { slot: 1, keys: 2, expiring: 3 }"]);
 }
 
 #[test]
