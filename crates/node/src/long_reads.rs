@@ -169,7 +169,7 @@ impl LongReads {
         let has_ended = matches!(progress, Progress::Ended { .. });
         session.output.fill_gap(&mut slice, has_ended);
         if let Progress::Needs(job) = progress {
-            below.host.process().run_aside(*job);
+            below.host.process().run_aside(job);
         }
         if let Some(running) = reads.pop_front_if(|_| has_ended) {
             running.end(below, &session);

@@ -1,7 +1,7 @@
 //! A command that runs on another thread. Its usual handler reads a keyspace that has only the frozen views of its keys.
 
-use super::Progress;
-use crate::account::{Account, Claim};
+use super::{Job, Pending, Progress};
+use crate::account::Claim;
 use crate::context::{Access, Effects, KeyContext, StoreOptions};
 use crate::database::Layout;
 use crate::entry::Entry;
@@ -10,7 +10,6 @@ use crate::keyspace::Keyspace;
 use crate::table::Item;
 use shoal_protocol::{Arguments, Command, ErrorReply, OutputBuffer, OwnedRequest, Reply};
 use shoal_state_machine::{Now, Rng};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// All that the handler reads, except its request.
 #[derive(Debug)]
@@ -35,28 +34,16 @@ struct Answer {
 pub(super) struct Aside {
     /// `None` after the job has got it.
     moment: Option<Moment>,
-    answer: Arc<Mutex<Option<Answer>>>,
-}
-
-/// Work for another thread.
-#[derive(Debug)]
-pub struct Job {
-    moment: Moment,
-    command: &'static Command,
-    request: OwnedRequest,
-    is_resp3: bool,
-    answer: Weak<Mutex<Option<Answer>>>,
-    /// It gets the memory of the reply. Until then, the shell counts what the job allocates.
-    account: Account,
+    answer: Option<Pending<Answer>>,
 }
 
 impl Aside {
     pub fn new(moment: Moment) -> Self {
-        Self { moment: Some(moment), answer: Arc::default() }
+        Self { moment: Some(moment), answer: None }
     }
 
     pub fn is_running(&self) -> bool {
-        self.moment.is_none() && lock(&self.answer).is_none()
+        self.answer.as_ref().is_some_and(|answer| !answer.is_ready())
     }
 
     pub fn step(
@@ -66,30 +53,34 @@ impl Aside {
         reply: &mut Reply<'_>,
     ) -> Progress {
         if let Some(moment) = self.moment.take() {
-            return Progress::Needs(Box::new(Job {
-                account: keys.view_memory().clone(),
-                moment,
-                command,
-                request: OwnedRequest::copy(&request.as_request()),
-                is_resp3: reply.is_resp3(),
-                answer: Arc::downgrade(&self.answer),
-            }));
+            let (request, is_resp3) = (OwnedRequest::copy(&request.as_request()), reply.is_resp3());
+            // The account gets the memory of the reply. Until then, the shell counts what the job allocates.
+            let account = keys.view_memory().clone();
+            let (job, answer) = Job::new(move |elapsed_us| {
+                let (output, error) = moment.run(command, &request, is_resp3);
+                let claim = account.claim(output.own_bytes());
+                Answer { output, error, duration_us: elapsed_us().unwrap_or(0), _claim: claim }
+            });
+            self.answer = Some(answer);
+            return Progress::Needs(job);
         }
-        let Some(mut answer) = lock(&self.answer).take() else { return Progress::Continues };
+        let Some(mut answer) = self.answer.as_ref().and_then(Pending::take) else {
+            return Progress::Continues;
+        };
         reply.output().take_blocks(&mut answer.output);
         answer.error.iter().for_each(|error| reply.error(error));
         Progress::Ended { elsewhere_us: answer.duration_us }
     }
 }
 
-impl Job {
-    /// Computes the reply, unless its client has left.
-    pub fn run(self, mut stopwatch_us: impl FnMut() -> u64) {
-        if self.answer.strong_count() == 0 {
-            return;
-        }
-        let Moment { entries, now, hasher, access, options, seed } = self.moment;
-        let began_us = stopwatch_us();
+impl Moment {
+    fn run(
+        self,
+        command: &'static Command,
+        request: &OwnedRequest,
+        is_resp3: bool,
+    ) -> (OutputBuffer, Option<ErrorReply>) {
+        let Self { entries, now, hasher, access, options, seed } = self;
         let mut keys = Keyspace::new(1, Layout::Single, hasher);
         let database = keys.database_mut(0);
         for entry in entries {
@@ -103,7 +94,7 @@ impl Job {
             now,
             keyspace: (&mut keys).into(),
             database_index: 0,
-            reply: &mut Reply::new(&mut output, self.is_resp3),
+            reply: &mut Reply::new(&mut output, is_resp3),
             effects: (&mut effects).into(),
             // A view does not change, so it hides expired fields as a replica does.
             access: Access {
@@ -116,17 +107,8 @@ impl Job {
             options: &options,
             rng: &mut Rng::new(seed),
         };
-        let handler = options.handler(self.command.id).expect("only data commands read long");
-        let error = handler(&mut context, Arguments::of(self.command, self.request.as_request())).err();
-        drop(keys);
-        let duration_us = stopwatch_us().saturating_sub(began_us);
-        if let Some(answer) = self.answer.upgrade() {
-            let claim = self.account.claim(output.own_bytes());
-            *lock(&answer) = Some(Answer { output, error, duration_us, _claim: claim });
-        }
+        let handler = options.handler(command.id).expect("only data commands read long");
+        let error = handler(&mut context, Arguments::of(command, request.as_request())).err();
+        (output, error)
     }
-}
-
-fn lock(answer: &Mutex<Option<Answer>>) -> MutexGuard<'_, Option<Answer>> {
-    answer.lock().unwrap_or_else(PoisonError::into_inner)
 }

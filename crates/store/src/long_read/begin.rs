@@ -1,7 +1,7 @@
 //! The functions with which handlers begin long reads.
 
 use super::aside::{Aside, Moment};
-use super::{LongRead, Slice, Work};
+use super::{LongRead, Slice, Task, Work};
 use crate::context::KeyContext;
 use crate::database::Found;
 use crate::entry::Value;
@@ -57,6 +57,11 @@ pub(crate) fn read_in_steps<T: Collection>(
     read_value_in_steps(context, found, move |value, slice| {
         step(T::of(value).expect("callers have looked at the type"), slice)
     });
+}
+
+/// Leaves the rest of the reply to a task. [`crate::Access::slice_bytes`] must be above 0.
+pub fn leave_to(context: &mut KeyContext<'_, '_>, task: Box<dyn Task>) {
+    context.effects.leave(LongRead { views: Vec::new(), work: Work::Task(task) });
 }
 
 /// The number of elements from which a command takes longer than a slice.

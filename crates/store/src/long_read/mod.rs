@@ -5,15 +5,17 @@
 //! | steps on a frozen view | replies that list elements, and DUMP | one slice |
 //! | a [`Listing`] | KEYS | some slices, and the names of changed keys |
 //! | another thread, on frozen views (`aside`) | replies that must be computed first, such as SINTER and SORT | the whole reply |
+//! | a [`Task`] of another crate | search | the whole reply |
 //!
 //! A handler writes the first slice itself, so most commands end without a view. Otherwise it leaves a [`LongRead`] in its effects.
 
 mod aside;
 mod begin;
+mod job;
 
-pub use aside::Job;
+pub use begin::{leave_to, many_elements, read_value_in_steps, sets_aside};
 pub(crate) use begin::{lists_in_steps, read_in_steps};
-pub use begin::{many_elements, read_value_in_steps, sets_aside};
+pub use job::{Job, Pending};
 
 use crate::account::Kept;
 use crate::database::{Garbage, Listing};
@@ -57,7 +59,16 @@ impl<'a, 'r> Slice<'a, 'r> {
 /// Writes the next slice, with at least one element. Returns true at the end.
 type SliceWriter = Box<dyn FnMut(Value<'_>, &mut Slice<'_, '_>) -> bool + Send>;
 
+/// A long read that keeps its own views.
+pub trait Task: Send {
+    /// See [`LongRead::is_ready`].
+    fn is_ready(&self) -> bool;
+
+    fn step(&mut self, keys: &Keyspace, reply: &mut Reply<'_>) -> Progress;
+}
+
 enum Work {
+    Task(Box<dyn Task>),
     Steps(SliceWriter),
     Listing(Listing),
     Aside(Box<Aside>),
@@ -69,7 +80,7 @@ pub enum Progress {
     /// More steps must follow.
     Continues,
     /// The next step can follow after this job has run.
-    Needs(Box<Job>),
+    Needs(Job),
     /// The reply is complete. Another thread has worked on it for this time.
     Ended { elsewhere_us: u64 },
 }
@@ -83,7 +94,11 @@ pub struct LongRead {
 impl LongRead {
     /// Whether a step can do anything now.
     pub fn is_ready(&self) -> bool {
-        !matches!(&self.work, Work::Aside(aside) if aside.is_running())
+        match &self.work {
+            Work::Aside(aside) => !aside.is_running(),
+            Work::Task(task) => task.is_ready(),
+            Work::Steps(_) | Work::Listing(_) => true,
+        }
     }
 
     /// Writes about `slice_bytes` of the reply. `call` is the command that has begun the read.
@@ -100,6 +115,7 @@ impl LongRead {
                 _ => unreachable!("steps have the view of one key"),
             },
             Work::Listing(listing) => listing.step(keys, reply, slice_bytes),
+            Work::Task(task) => return task.step(keys, reply),
             Work::Aside(aside) => return aside.step(keys, call, reply),
         };
         if has_ended { Progress::Ended { elsewhere_us: 0 } } else { Progress::Continues }
