@@ -237,6 +237,19 @@ impl Selector {
             || self.keys.iter().any(|known| known.access.includes(needed) && known.pattern == b"*")
     }
 
+    /// Whether one pattern allows all keys with a prefix.
+    pub(crate) fn allows_prefix(&self, prefix: &[u8], needed: KeyAccess) -> bool {
+        // A longer key matches too if the final star is neither escaped nor a part of an open class.
+        let is_open =
+            |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.iter().any(|byte| b"[\\".contains(byte));
+        self.has_all_keys
+            || self.keys.iter().any(|known| {
+                known.access.includes(needed)
+                    && is_open(&known.pattern)
+                    && (known.pattern == b"*" || known.matches(prefix))
+            })
+    }
+
     /// Whether a channel is allowed. The pattern of a subscriber is allowed only if a rule has exactly the same pattern.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.has_all_channels

@@ -154,6 +154,20 @@ impl User {
         })
     }
 
+    /// Whether a request without keys is allowed together with all keys that have these prefixes.
+    pub fn allows_with_prefixes(
+        &self,
+        (command, request): (&Command, &Request<'_>),
+        database: usize,
+        prefixes: &[Vec<u8>],
+        needed: KeyAccess,
+    ) -> bool {
+        self.selectors().any(|selector| {
+            selector.check(command, request, &[], database).is_ok()
+                && prefixes.iter().all(|prefix| selector.allows_prefix(prefix, needed))
+        })
+    }
+
     pub fn may_read(&self, key: &[u8]) -> bool {
         self.selectors().any(|selector| selector.allows_key(key, KeyAccess::READ))
     }

@@ -59,6 +59,16 @@ pub(crate) fn not_listed(words: &[&str]) -> String {
 }
 
 choices! {
+    /// `search-on-timeout`.
+    OnTimeout {
+        /// The client gets the partial result. Only RESP3 shows its warning.
+        Return = "return",
+        /// The client gets an error.
+        Fail = "fail",
+    }
+}
+
+choices! {
     /// `ts-duplicate-policy`.
     DuplicatePolicy {
         /// The second sample is refused.

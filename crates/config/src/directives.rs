@@ -774,4 +774,27 @@ directives! {
     ts_num_threads: u32 = 3, "ts-num-threads", integer(1, 16), [HIDDEN];
     /// The protocol for queries across shards.
     ts_libmr_protocol: String = "INTERNAL".into(), "ts-libmr-protocol", TEXT, [HIDDEN];
+    section "Search";
+    /// The divisor of the scorer `BM25STD.TANH`.
+    search_bm25std_tanh_factor: u32 = 4, "search-bm25std-tanh-factor", integer(1, 10_000), [NEWER];
+    /// The time after which an unused cursor is deleted, in milliseconds.
+    search_cursor_max_idle_ms: u64 = 300_000, "search-cursor-max-idle", integer(1, LONG), [NEWER];
+    /// The dialect of a query without `DIALECT`.
+    search_default_dialect: u32 = 1, "search-default-dialect", integer(1, 4), [NEWER];
+    /// The scorer of a query without `SCORER`.
+    search_default_scorer: String = "BM25STD".into(), "search-default-scorer", Kind::Text(checks::scorer), [NEWER];
+    /// The highest `LIMIT` of `FT.AGGREGATE`. -1 means no limit.
+    search_max_aggregate_results: i64 = 1 << 31, "search-max-aggregate-results", integer(-1, LONG), [NEWER];
+    /// The most terms of one shard that a prefix, a wildcard or a fuzzy word can match. Redis has 200.
+    search_max_prefix_expansions: u64 = 100_000, "search-max-prefix-expansions", integer(1, LONG), [NEWER];
+    /// The highest `LIMIT` of `FT.SEARCH`. -1 means no limit.
+    search_max_search_results: i64 = 1_000_000, "search-max-search-results", integer(-1, LONG), [NEWER];
+    /// The fewest characters of a prefix in a query.
+    search_min_prefix: u32 = 2, "search-min-prefix", integer(1, UNSIGNED), [NEWER];
+    /// The reply after a timeout or [another gap](search.md#complete-answers). Redis has `return`.
+    search_on_timeout: OnTimeout = OnTimeout::Fail, "search-on-timeout", Kind::Choice(OnTimeout::WORDS), [NEWER];
+    /// The time that a query may compute on a shard, or wait for a first scan, in milliseconds. 0 means no limit. Redis has 500.
+    search_timeout_ms: u64 = 10_000, "search-timeout", integer(0, LONG), [NEWER];
+    /// The threads for queries.
+    search_workers: u32 = 0, "search-workers", integer(0, 8192), [HIDDEN];
 }

@@ -60,6 +60,7 @@ pub use directives::{Config, Directive, parse_version};
 pub use joining::JoinAddress;
 pub use kind::{Flags, Kind};
 pub use load::{FileAccess, FileDirectives, LoadError, Mode, RenamedCommand, SentinelLine, UserLine};
+pub use module_defaults::OLD_SEARCH_NAMES;
 pub use number::{format_memory, parse_memory};
 pub use reconfigure::{Consequence, Reconfigure, Reconfigured};
 pub use rewrite::SentinelText;

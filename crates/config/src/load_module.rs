@@ -1,9 +1,10 @@
 //! `loadmodule` lines. Shoal has some modules built in, so such a line only sets the directives that its arguments mean.
 
+use crate::OLD_SEARCH_NAMES;
 use shoal_protocol::modules::FAMILIES;
 
 /// The files of Valkey's modules for the same commands.
-const OTHER_LIBRARIES: [&str; 3] = ["json", "valkey_bloom", "valkey_timeseries"];
+const OTHER_LIBRARIES: [&str; 4] = ["json", "search", "valkey_bloom", "valkey_timeseries"];
 
 /// The arguments of the modules, and their directives.
 const ARGUMENTS: [(&str, &str); 11] = [
@@ -39,9 +40,13 @@ pub(crate) fn check_path(path: &[u8]) -> Result<(), String> {
 
 /// The directive for an argument. The name of a directive is accepted too.
 pub(crate) fn directive_for(argument: &[u8]) -> Vec<u8> {
-    let found = ARGUMENTS.iter().find(|(name, _)| name.as_bytes().eq_ignore_ascii_case(argument));
+    let found = ARGUMENTS
+        .iter()
+        .chain(&OLD_SEARCH_NAMES)
+        .find(|(name, _)| name.as_bytes().eq_ignore_ascii_case(argument));
     let own = argument.to_ascii_lowercase();
-    let is_directive = [b"bf-", b"cf-", b"ts-"].iter().any(|prefix| own.starts_with(*prefix));
+    let is_directive =
+        ["bf-", "cf-", "search-", "ts-"].iter().any(|prefix| own.starts_with(prefix.as_bytes()));
     found.map_or(if is_directive { own } else { Vec::new() }, |(_, directive)| directive.as_bytes().to_vec())
 }
 

@@ -2,6 +2,7 @@
 //! the snapshot format of Redis.
 
 pub mod aof;
+pub mod catalogue;
 pub mod crc64;
 pub mod destination;
 pub mod dump_payload;

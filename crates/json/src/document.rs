@@ -48,6 +48,10 @@ impl ModuleValue for Document {
         self.0.size_bytes()
     }
 
+    fn is_document(&self) -> bool {
+        true
+    }
+
     fn free_effort(&self) -> usize {
         self.0.free_effort()
     }

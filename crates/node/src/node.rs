@@ -1,7 +1,8 @@
 //! The subsystems of a node. Each owns its state, and receives only those below it.
 
 use crate::base::{
-    Backlogs, Base, Below, Defragmentation, Eviction, Expiry, Holder, Housekeeping, NodeStats, Pressure,
+    Backlogs, Base, Below, Defragmentation, Eviction, Expiry, Holder, Housekeeping, Indexer, NodeStats,
+    Pressure,
 };
 use crate::clients::Own;
 use crate::cluster::ClusterState;
@@ -36,6 +37,7 @@ pub struct Node {
     pub(crate) expiry: Expiry,
     pub(crate) eviction: Eviction,
     pub(crate) defragmentation: Defragmentation,
+    pub(crate) indexer: Indexer,
     pub(crate) persistence: Persistence,
     pub(crate) replication: Replication,
     pub(crate) cluster: ClusterState,

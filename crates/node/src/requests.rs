@@ -170,6 +170,7 @@ pub(crate) fn may_use_fast_path(command: &Command) -> bool {
         && !command.has(Properties::FLUSH)
         // Rights and slots concern keys that these commands do not name.
         && !command.has(Properties::LABELLED)
+        && !command.has(Properties::INDEXED)
         && !matches!(command.id, CommandId::Sort | CommandId::SortRo)
 }
 

@@ -1,6 +1,6 @@
 //! The functions that the shell calls: the turn of the event loop, its connections, snapshots and cluster messages.
 
-use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, NO_MAJORITY, end_blocking};
+use crate::base::{Base, Defragmentation, Eviction, Expiry, Hold, Indexer, NO_MAJORITY, end_blocking};
 use crate::cluster::{ClusterState, Forwarding, Healing, SharedSettings, heal};
 use crate::commands::{info, is_implemented};
 use crate::cron::Cron;
@@ -44,6 +44,7 @@ impl Service for Node {
         self.run_timers(now, host);
         let below = &mut self.base.below(now, host);
         self.expiry.run_slice(below);
+        self.indexer.run_slice(below);
         if self.eviction.has_work() && !below.is_script_running() {
             self.evict(now, host, None);
         }
@@ -102,6 +103,7 @@ impl Service for Node {
 
     fn has_more(&self) -> bool {
         self.expiry.has_work()
+            || shoal_search::upkeep::has_work(self.keyspace())
             || self.eviction.has_work()
             || self.defragmentation.has_work()
             || self.base.snapshots().has_work()
@@ -414,6 +416,7 @@ impl Node {
             expiry: Expiry::default(),
             eviction: Eviction::default(),
             defragmentation: Defragmentation::default(),
+            indexer: Indexer::default(),
             persistence: Persistence::new(&base, now),
             replication: Replication::new(&mut base, now.monotonic),
             cluster,
@@ -617,6 +620,7 @@ impl Node {
     fn tick(&mut self, now: Now, host: &mut dyn Host) {
         self.cron.sample(&mut self.base.below(now, host), &mut self.eviction);
         self.look_after_clients(now, host);
+        self.indexer.tick(&mut self.base.below(now, host));
         self.spanning.iter_mut().for_each(|spanning| spanning.tick(&mut self.base.below(now, host)));
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
             persistence.aof.replace_deleted(below);

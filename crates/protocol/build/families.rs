@@ -3,7 +3,7 @@
 //! | field of a command | content |
 //! |---|---|
 //! | `name`, `summary`, `complexity`, `arity`, `flags` | as in COMMAND INFO and COMMAND DOCS |
-//! | `handler` | the path in the module `commands` of the family's crate |
+//! | `handler` | the path in the module `commands` of the family's crate, or of `node` if it begins with that name |
 //! | `category` | the ACL category without `@`, if it is not the name of the family |
 //! | `keys` | the flags of the key at place 1, such as `"RW update"`; or a list of `{flags, first, last, step}` and `{flags, count_at}` |
 //! | `syntax` | the arguments, see `syntax.rs` |
@@ -61,10 +61,16 @@ impl Family {
             row["last_key"] = last_of(last).into();
             row["step"] = step_of(last).into();
         }
-        row["handlers"] =
-            short["handler"].as_str().iter().map(|path| format!("{}::{path}", self.name)).collect();
+        let full = |path: &str| {
+            if path.starts_with("node::") { path.to_owned() } else { format!("{}::{path}", self.name) }
+        };
+        row["handlers"] = short["handler"].as_str().into_iter().map(full).collect();
         row["subcommands"] = list(&short["subcommands"]).iter().map(|short| self.row(short)).collect();
-        row["acl_categories"] = json!([access, format!("@{category}"), speed]);
+        row["acl_categories"] = if flags.contains(&"admin") {
+            json!(["@admin", "@dangerous", speed])
+        } else {
+            json!([access, format!("@{category}"), speed])
+        };
         row["flags"] = json!(flags);
         row["key_specs"] = keys.iter().map(key_spec).collect();
         row["arguments"] = syntax::arguments(text(&short["syntax"]), keys.len());
@@ -129,5 +135,8 @@ pub fn table(families: &[Family]) -> String {
         }
         out.push_str("] },\n");
     }
-    out + "];\n"
+    out.push_str("];\n");
+    let search = families.iter().position(|family| family.name == "search").expect("search has a file");
+    let _ = writeln!(out, "impl Features {{ pub const SEARCH: Self = Self::of_family({search}); }}");
+    out
 }

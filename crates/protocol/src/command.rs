@@ -64,6 +64,8 @@ bit_set!(Properties {
     LABELLED = 6, "labelled";
     // It can use the keys that its own keys are linked with, which can have other slots.
     FOLLOWS_LINKS = 7, "follows_links";
+    // It uses the catalogue of search indexes. Its user needs rights on the prefixes of its index.
+    INDEXED = 8, "indexed";
 });
 
 bit_set!(Flags {
@@ -118,6 +120,7 @@ bit_set!(Categories {
     TOPK = 26, "@topk";
     TDIGEST = 27, "@tdigest";
     TIMESERIES = 28, "@timeseries";
+    SEARCH = 29, "@search";
 });
 
 bit_set!(KeyFlags {
@@ -330,6 +333,12 @@ impl Command {
 
     /// Finds a command whose name is long or contains other characters than letters.
     fn lookup_any(name: &[u8]) -> Option<&'static Command> {
+        // Redis sends its search commands to replicas with this prefix.
+        let name = if name.get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"_ft.")) {
+            &name[1..]
+        } else {
+            name
+        };
         let mut slot = name_hash(name) as usize % NAME_SLOTS.len();
         loop {
             let command = COMMANDS.get(usize::from(NAME_SLOTS[slot]))?;

@@ -1,4 +1,5 @@
-//! The settings that filters and series get if a command gives none. The directives `bf-*`, `cf-*` and `ts-*` change them.
+//! The settings that filters, series and queries get if a command gives none. The directives `bf-*`, `cf-*`, `ts-*` and `search-*`
+//! change them.
 
 use crate::number::parse_i64;
 
@@ -52,6 +53,42 @@ impl Default for SeriesDefaults {
             ignored_time_ms: 0,
             ignored_difference: 0.0,
             compaction: CompactionPolicy::default(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct SearchDefaults {
+    pub dialect: u8,
+    pub min_prefix: usize,
+    pub max_expansions: usize,
+    pub max_search_results: usize,
+    pub max_aggregate_results: usize,
+    /// 0 means no limit.
+    pub timeout_ms: u64,
+    /// A gap in a result is a warning, and not an error.
+    pub allows_partial: bool,
+    pub cursor_idle_ms: u64,
+    pub tanh_factor: f64,
+    pub default_scorer: &'static str,
+    /// The limit for the rows of one query.
+    pub memory_max_bytes: usize,
+}
+
+impl Default for SearchDefaults {
+    fn default() -> Self {
+        Self {
+            dialect: 1,
+            min_prefix: 2,
+            max_expansions: 100_000,
+            max_search_results: 1_000_000,
+            max_aggregate_results: 1 << 31,
+            timeout_ms: 10_000,
+            allows_partial: false,
+            cursor_idle_ms: 300_000,
+            tanh_factor: 4.0,
+            default_scorer: "BM25STD",
+            memory_max_bytes: 1 << 30,
         }
     }
 }

@@ -134,6 +134,21 @@ impl ClientCore {
                 && session.restriction.as_ref().is_none_or(|restriction| allows(&restriction.user))
     }
 
+    /// Whether a request is allowed together with all keys that have these prefixes.
+    pub fn allows_prefixes(
+        &self,
+        session: &Session,
+        call: (&Command, &Request<'_>),
+        prefixes: &[Vec<u8>],
+        writes: bool,
+    ) -> bool {
+        let needed = shoal_acl::KeyAccess { reads: true, writes };
+        let allows = |user: &User| user.allows_with_prefixes(call, session.database, prefixes, needed);
+        self.is_unrestricted(session)
+            || self.users.user(session.user).is_some_and(allows)
+                && session.restriction.as_ref().is_none_or(|restriction| allows(&restriction.user))
+    }
+
     /// Whether the user of a client may read a key with some command.
     pub fn may_read(&self, session: &Session, key: &[u8]) -> bool {
         self.is_unrestricted(session) || self.users.user(session.user).is_some_and(|user| user.may_read(key))

@@ -2,6 +2,7 @@
 
 mod found;
 mod garbage;
+mod indexing;
 mod labels;
 mod links;
 mod listing;
@@ -12,6 +13,7 @@ mod walk;
 
 pub use found::{Found, HashedKey};
 pub use garbage::{Garbage, Lists, Removed};
+pub use indexing::{FrozenIndexes, Indexes, Indexing, Moment};
 pub use listing::Listing;
 pub(crate) use sample::{Sample, Sweep};
 #[cfg(any(test, feature = "testing"))]
@@ -24,12 +26,13 @@ use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, is_timed_hash, use
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
-use crate::table::{CURSOR_BITS, DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
+use crate::table::{DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Collection;
 use labels::Labels;
 use listing::Listings;
 use shoal_protocol::Features;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use std::any::Any;
 use std::sync::Arc;
 use tally::Measure;
 use walk::Walk;
@@ -42,12 +45,6 @@ pub enum Layout {
     /// One table per hash slot. A table is created on first use, so an empty slot costs little memory.
     PerSlot,
 }
-
-/// Bits of a cursor of [`Database::scan`] that name the slot.
-const SLOT_BITS: u32 = 14;
-
-// Some clients parse cursors as floating point numbers. These print up to 15 digits unchanged.
-const _: () = assert!(1u64 << (CURSOR_BITS + SLOT_BITS) < 10u64.pow(15));
 
 #[derive(Debug)]
 pub struct Database {
@@ -69,6 +66,8 @@ pub struct Database {
     stream_expiry: FieldExpiry,
     tally: Tally,
     labels: Labels,
+    /// `None` before the first search index. Each method that changes a collection or an expiry informs it.
+    indexing: Option<Box<Indexing>>,
     recent: Recent,
     known: KnownKeys,
     /// The running snapshot. Each method that changes an entry lets it save the entry first.
@@ -102,6 +101,7 @@ impl Database {
             stream_expiry: FieldExpiry::default(),
             tally: Tally::default(),
             labels: Labels::default(),
+            indexing: None,
             recent: Recent::default(),
             known: KnownKeys::default(),
             walk: None,
@@ -166,6 +166,40 @@ impl Database {
     pub fn features(&self) -> Features {
         self.tally.features()
             | if self.timed_hashes_len() > 0 { Features::TIMED_HASHES } else { Features::NONE }
+            | if self.indexes().is_some_and(Indexes::is_used) { Features::SEARCH } else { Features::NONE }
+    }
+
+    #[inline]
+    pub fn indexes(&self) -> Option<&dyn Indexes> {
+        self.indexing()?.indexes.as_deref()
+    }
+
+    #[inline]
+    pub fn indexing(&self) -> Option<&Indexing> {
+        self.indexing.as_deref()
+    }
+
+    /// Lends the indexes together with the keys. Creates them on first use.
+    pub(crate) fn with_indexes<T: Indexes + Default, R>(
+        &mut self,
+        run: impl FnOnce(&mut T, &mut Indexing, &Self) -> R,
+    ) -> R {
+        let mut indexing = self.indexing.take().unwrap_or_default();
+        let mut indexes = indexing.indexes.take().unwrap_or_else(|| Box::<T>::default());
+        let own = (&mut *indexes as &mut dyn Any).downcast_mut().expect("one crate has indexes");
+        let result = run(own, &mut indexing, self);
+        indexing.indexes = Some(indexes);
+        self.indexing = Some(indexing);
+        result
+    }
+
+    #[inline]
+    fn note_for_indexes(&mut self, found: Found) {
+        if let Some(indexing) = &mut self.indexing
+            && let Some(table) = &self.tables[usize::from(found.slot())]
+        {
+            indexing.note_old(&table.item(found.position()));
+        }
     }
 
     pub fn tally(&self) -> &Tally {
@@ -334,6 +368,7 @@ impl Database {
     /// Changes a collection. The caller has checked the type.
     #[inline]
     pub(crate) fn edit<T: Collection, R>(&mut self, found: Found, edit: impl FnOnce(&mut T) -> R) -> R {
+        self.note_for_indexes(found);
         self.save_before_change(found);
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
@@ -350,6 +385,7 @@ impl Database {
     /// Changes a value without changing its length in the tally, or its labels.
     #[inline]
     pub(crate) fn edit_value<R>(&mut self, found: Found, edit: impl FnOnce(ValueMut<'_>) -> R) -> R {
+        self.note_for_indexes(found);
         self.save_before_change(found);
         let table = self.tables[usize::from(found.slot())].as_mut().expect("found in this table");
         let mut entry = table.item_mut(found.position());
@@ -472,6 +508,7 @@ impl Database {
         self.length += 1;
         self.tally.add(&mut entry);
         self.labels.add(&entry);
+        self.indexing.iter_mut().for_each(|indexing| indexing.note_new(&entry));
         self.expiring += usize::from(expiry_ms.is_some());
         if let Some(at) = first_field_expiry_ms(&entry) {
             self.field_expiry.record(place.slot, entry.key(), Some(at), hasher);
@@ -490,6 +527,8 @@ impl Database {
 
     /// Replaces an entry by another with the same key. Returns the old entry.
     pub fn replace(&mut self, found: Found, mut entry: Entry) -> Entry {
+        self.note_for_indexes(found);
+        self.indexing.iter_mut().for_each(|indexing| indexing.note_new(&entry));
         self.save_before_change(found);
         entry.set_saved(self.is_ahead(found.place()));
         let expiry_ms = entry.expiry_ms();
@@ -514,6 +553,7 @@ impl Database {
 
     /// Removes an entry. With `keep_size` the table does not shrink, because a snapshot shares its pages.
     pub fn remove(&mut self, found: Found, keep_size: bool) -> Entry {
+        self.note_for_indexes(found);
         self.save_before_change(found);
         let hasher = self.hasher;
         self.recent = Recent::default();
@@ -570,6 +610,7 @@ impl Database {
 
     /// Sets or removes an expiry, in milliseconds since 1970.
     pub fn set_expiry(&mut self, found: Found, expiry_ms: Option<u64>) {
+        self.note_for_indexes(found);
         self.record_expiry(found, expiry_ms);
         let mut entry = self.entry_mut(found);
         let before = entry.expiry_ms().is_some();
@@ -598,7 +639,8 @@ impl Database {
         self.make_room_for(usize::from(self.layout == Layout::Single));
         let tables = tables.filter_map(|(slot, table)| self.unless_needed(slot, table?)).collect();
         let expiries = [&mut self.field_expiry, &mut self.stream_expiry].map(std::mem::take);
-        Garbage::Tables(tables, Lists { expiries, labels: std::mem::take(&mut self.labels) })
+        let indexes = self.indexing.as_mut().and_then(|indexing| indexing.clear());
+        Garbage::Tables(tables, Lists { expiries, labels: std::mem::take(&mut self.labels), indexes })
     }
 
     #[cold]
@@ -618,6 +660,7 @@ impl Database {
         table.for_each(|entry| {
             self.tally.remove(&entry);
             self.labels.remove(&entry);
+            self.indexing.iter_mut().for_each(|indexing| indexing.note_old(&entry));
         });
         self.occupied[usize::from(slot) / 64] &= !(1 << (slot % 64));
         let expiries = [self.field_expiry.take_slot(slot), self.stream_expiry.take_slot(slot)];
@@ -648,62 +691,6 @@ impl Database {
                     visit(&entry);
                 }
             });
-        }
-    }
-
-    /// Visits about `count` entries from `cursor` on. Returns the cursor for the next call, or 0 at the end. A complete scan
-    /// visits every key that exists during the whole scan. Cursors have at most 15 digits. If each slot has a table, the lower
-    /// bits hold the slot and the upper bits hold the cursor of the table. Any other number is accepted and starts at an
-    /// arbitrary position.
-    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
-        let slot_bits = if self.layout() == Layout::PerSlot { SLOT_BITS } else { 0 };
-        let start = ((cursor & ((1 << slot_bits) - 1)) as u16, cursor >> slot_bits);
-        let next = self.scan_slots(start, SLOT_COUNT - 1, count, visit);
-        next.map_or(0, |(slot, hash_cursor)| hash_cursor << slot_bits | u64::from(slot))
-    }
-
-    /// Like [`Database::scan`], from a slot and a cursor of its table up to the slot `last`. Returns `None` at the end.
-    pub fn scan_slots(
-        &self,
-        (first, mut hash_cursor): (u16, u64),
-        last: u16,
-        count: usize,
-        mut visit: impl FnMut(&Entry),
-    ) -> Option<(u16, u64)> {
-        let next_from = |slot| self.next_visible(slot).filter(|&next| next <= usize::from(last));
-        let (mut slot, mut left) = (usize::from(first), count.max(1));
-        while let Some(occupied) = next_from(slot) {
-            if occupied != slot {
-                hash_cursor = 0;
-            }
-            slot = occupied;
-            let mut visited = 0;
-            if let Some(table) = self.table(slot as u16) {
-                hash_cursor = table.scan(hash_cursor, left, false, |entry| {
-                    visited += 1;
-                    visit(&entry);
-                });
-            }
-            left = left.saturating_sub(visited);
-            if hash_cursor == 0 {
-                slot += 1;
-            }
-            if left == 0 {
-                let more = hash_cursor != 0 || next_from(slot).is_some();
-                return more.then_some((slot as u16, hash_cursor));
-            }
-        }
-        None
-    }
-
-    /// Visits every entry that is not hidden, slot by slot.
-    pub fn for_each_visible(&self, mut visit: impl FnMut(&Entry)) {
-        let mut slot = 0;
-        while let Some(next) = self.next_visible(slot) {
-            if let Some(table) = self.table(next as u16) {
-                table.for_each(|entry| visit(&entry));
-            }
-            slot = next + 1;
         }
     }
 

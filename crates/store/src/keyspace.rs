@@ -2,7 +2,7 @@
 
 use crate::account::Account;
 use crate::batch::Batch;
-use crate::database::{Database, Found, Garbage, Layout, slot_bits};
+use crate::database::{Database, Found, FrozenIndexes, Garbage, Indexes, Indexing, Layout, slot_bits};
 use crate::entry::{Entry, Text};
 use crate::eviction::Adaptive;
 use crate::hasher::Hasher;
@@ -26,12 +26,14 @@ const MEASUREMENTS_PER_REVIEW: usize = 128;
 /// The number of groups of slots for [`Keyspace::has_expired_since`].
 const EXPIRY_GROUPS: usize = 1024;
 
-/// The numbers that a snapshot states before its keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The facts that a snapshot states before its keys.
+#[derive(Debug)]
 pub struct Census {
     /// For each database, the number of keys in the snapshot, and of all its keys with an expiry.
     pub databases: Vec<(usize, usize)>,
     pub features: Features,
+    /// The search indexes, with their databases.
+    pub indexes: Vec<(usize, Box<dyn FrozenIndexes>)>,
 }
 
 impl Census {
@@ -52,6 +54,8 @@ pub struct Keyspace {
     view_memory: Account,
     /// The time of the last expiry in each group of slots. It is empty before the first one.
     expired_at: Vec<Monotonic>,
+    /// The databases that have, or had, search indexes.
+    indexed: Vec<usize>,
     /// A forked process shares the memory pages. Tables do not shrink and access clocks do not change during this time.
     pub frozen_pages: bool,
     /// Tables do not shrink. This is for debugging.
@@ -73,6 +77,7 @@ impl Keyspace {
             garbage_memory: Account::default(),
             view_memory: Account::default(),
             expired_at: Vec::new(),
+            indexed: Vec::new(),
             frozen_pages: false,
             forbids_shrinking: false,
             adaptive: None,
@@ -147,7 +152,28 @@ impl Keyspace {
 
     pub fn census(&self) -> Census {
         let databases = self.databases().map(|database| (database.len(), database.expiring_len())).collect();
-        Census { databases, features: self.features() }
+        let frozen = |&index: &usize| Some((index, self.databases[index].indexes()?.freeze()));
+        Census {
+            databases,
+            features: self.features(),
+            indexes: self.indexed.iter().filter_map(frozen).collect(),
+        }
+    }
+
+    /// The databases that can have search indexes.
+    #[inline]
+    pub fn indexed(&self) -> &[usize] {
+        &self.indexed
+    }
+
+    /// Lends the search indexes of a database together with its keys. Creates them on first use.
+    pub fn with_indexes<T: Indexes + Default, R>(
+        &mut self,
+        index: usize,
+        run: impl FnOnce(&mut T, &mut Indexing, &Database) -> R,
+    ) -> R {
+        self.indexed.extend(self.databases[index].indexing().is_none().then_some(index));
+        self.databases[index].with_indexes(run)
     }
 
     /// Begins a snapshot of this moment, of all keys or of those in some slots. An earlier one is abandoned.
@@ -155,6 +181,7 @@ impl Keyspace {
         self.abandon_walk();
         self.continue_walk(u64::MAX, &mut drop);
         let mut census = self.census();
+        census.indexes.retain(|_| slots.is_none());
         for (number, (database, counts)) in self.databases.iter_mut().zip(&mut census.databases).enumerate() {
             counts.0 = database.begin_walk(Batch::new(number, &self.snapshot_memory), slots);
         }
@@ -221,6 +248,9 @@ impl Keyspace {
     /// Exchanges the content of two databases.
     pub fn swap(&mut self, first: usize, second: usize) {
         self.databases.swap(first, second);
+        for index in self.indexed.iter_mut().filter(|index| [first, second].contains(index)) {
+            *index = first + second - *index;
+        }
     }
 
     /// The number of keys in all databases.

@@ -37,6 +37,12 @@ pub(super) fn rate(text: &[u8]) -> Result<(), &'static str> {
         .ok_or("argument must be between 0 and 1")
 }
 
+pub(super) fn scorer(text: &[u8]) -> Result<(), &'static str> {
+    crate::module_defaults::scorer_named(&String::from_utf8_lossy(text))
+        .map(drop)
+        .ok_or("Invalid default scorer value")
+}
+
 pub(super) fn difference(text: &[u8]) -> Result<(), &'static str> {
     let difference = parse_f64(text).filter(|number| number.is_finite() && *number >= 0.0);
     difference.map(drop).ok_or("argument must be a number that is not negative")

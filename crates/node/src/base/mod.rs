@@ -8,6 +8,7 @@ mod budget;
 mod defragmentation;
 mod eviction;
 mod expiry;
+mod indexing;
 mod pace;
 mod pause;
 mod record;
@@ -19,6 +20,7 @@ pub(crate) use budget::{Backlogs, Holder};
 pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
+pub(crate) use indexing::Indexer;
 pub(crate) use pause::{
     Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys, is_paused, may_write, needed_access,
 };
@@ -427,6 +429,11 @@ impl Below<'_> {
     /// See [`Dataset::keep_beside_keys`].
     pub fn keep_beside_keys(&mut self, loaded: &Loaded, joins: bool) {
         self.base.dataset.keep_beside_keys(&self.base.core.config, self.host, loaded, joins);
+        for warning in
+            shoal_search::upkeep::load(&mut self.base.dataset.keys_and_options().0, loaded, self.now)
+        {
+            self.warn(&warning);
+        }
     }
 
     /// The settings of a snapshot that starts now, including the data of its header.

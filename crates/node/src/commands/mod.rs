@@ -26,6 +26,7 @@ mod replay;
 mod replication;
 mod running;
 mod scripting;
+mod search;
 mod shared;
 mod slot_deletion;
 mod slot_migration;

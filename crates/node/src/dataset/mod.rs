@@ -280,6 +280,7 @@ impl Dataset {
             families: shoal_commands::FAMILIES,
             filters: config.filter_defaults(),
             series: config.series_defaults(),
+            search: config.search_defaults(),
             limits: EncodingLimits {
                 list_max_listpack_size: config.list_max_listpack_size,
                 list_compress_depth: config.list_compress_depth,

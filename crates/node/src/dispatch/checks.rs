@@ -1,6 +1,6 @@
 //! Decides whether a command can run now. The order of the checks is the same as in Redis.
 
-use super::{Admission, Refusal, locks};
+use super::{Admission, Refusal, indexed, locks};
 use crate::base::{Base, Hold, PauseKind, Pressure, inspects_keys, is_paused, may_write, needed_access};
 use crate::cluster::{Knowledge, Misroute, RequestKeys, UNINFORMED};
 use crate::commands::{needs_shared_settings, waits_for_name};
@@ -98,7 +98,9 @@ impl Node {
                     || !locks::passes_pause(&self.base, keys))
         }) || self.base.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
-            || pauses.holds_slots() && is_held(&self.base, session, keys, flags);
+            || pauses.holds_slots() && is_held(&self.base, session, keys, flags)
+            || indexed::awaited_index(session, keys)
+                .is_some_and(|index| self.indexer.must_wait(&self.base, now.monotonic, session, index));
         Ok(if must_wait {
             Admission::Defer
         } else if self.base.budget().pace.is_ahead(now.monotonic, session)

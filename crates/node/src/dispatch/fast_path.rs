@@ -52,6 +52,7 @@ impl Node {
             expiry: _,
             defragmentation: _,
             eviction: _,
+            indexer: _,
             shutdown: _,
             cron: _,
             requests: _,

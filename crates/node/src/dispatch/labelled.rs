@@ -27,7 +27,13 @@ pub(super) fn scope(
     caller: &mut Caller<'_>,
     keys: &RequestKeys<'_>,
 ) -> Result<Scope, ErrorReply> {
-    if keys.command.has(Properties::LABELLED) { prepare(node, caller, keys) } else { Ok(Scope::Here) }
+    if keys.command.has(Properties::LABELLED) {
+        prepare(node, caller, keys)
+    } else if keys.command.has(Properties::INDEXED) {
+        super::indexed::prepare(node, caller, keys)
+    } else {
+        Ok(Scope::Here)
+    }
 }
 
 fn prepare(node: &mut Node, caller: &mut Caller<'_>, keys: &RequestKeys<'_>) -> Result<Scope, ErrorReply> {

@@ -34,6 +34,15 @@ pub(super) fn must_wait(
             slots = SlotRanges::all();
             Need::Read
         }
+        // The client of a prepared transaction may have its reply already, so a search must see its changes.
+        _ if command.id == CommandId::FtShardAsk
+            || command.has(Properties::INDEXED) && only_reads(command) =>
+        {
+            if base.dataset().spans.ledger().prepared().next().is_some() {
+                slots = SlotRanges::all();
+            }
+            Need::Read
+        }
         CommandId::ClusterSetslot => {
             slots.extend(slot_of_setslot(request));
             Need::Move

@@ -2,6 +2,7 @@
 
 mod checks;
 mod fast_path;
+mod indexed;
 mod labelled;
 mod locks;
 mod partners;

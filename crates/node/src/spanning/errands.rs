@@ -5,6 +5,7 @@ use super::libraries::{self, Codes};
 use super::links::{LinkId, Owner};
 use super::query::Query;
 use super::replica_wait::ReplicaWait;
+use super::search::Search;
 use super::shipment::{Arrived, Shipment};
 use super::{Surroundings, Tools, UNKNOWN, error_reply, record_blocked};
 use crate::base::Below;
@@ -32,6 +33,7 @@ enum Kind {
     Shipped(Shipment),
     Finding(Finding),
     Querying(Query),
+    Searching(Box<Search>),
     /// A primary sends its libraries.
     Fetching(LinkId),
     /// A blocked client goes first.
@@ -62,6 +64,8 @@ impl Errand {
             Kind::Replicating(ReplicaWait::begin(node, tools, owner, order))
         } else if order.kind == OrderKind::Query {
             Kind::Querying(Query::new(node.below().now.monotonic))
+        } else if order.kind == OrderKind::Search {
+            Kind::Searching(Box::new(Search::new(&node.below(), owner, order)?))
         } else {
             let below = &mut node.below();
             let missing = missing_scripts(below, orders);
@@ -127,6 +131,11 @@ impl Errand {
                 self.wake_at = now.plus_ms(ALIVE_MS);
                 let reply = query.advance(&mut node.below(), &mut tools.links, owner, &orders[0])?;
                 Some(if needs_partners(&reply) { Ending::Ready } else { Ending::Answered(vec![reply]) })
+            }
+            Kind::Searching(search) => {
+                let reply = search.advance(&mut node.below(), &mut tools.links, &orders[0]);
+                self.wake_at = search.wake_at(now);
+                Some(Ending::Answered(vec![reply?]))
             }
             Kind::Finding(finding) => {
                 finding.advance(&mut node.below(), &mut tools.links, owner, is_late).then_some(Ending::Ready)

@@ -35,6 +35,8 @@ pub(super) enum Owner {
     Job(u64),
     Batch(u64),
     Recovery(SpanId),
+    /// The regular comparison of the catalogues of search.
+    Catalogues,
 }
 
 /// The connection has failed, and has no further replies.

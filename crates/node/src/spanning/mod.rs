@@ -26,6 +26,7 @@ mod recoveries;
 mod replica_wait;
 mod run;
 mod script;
+pub(crate) mod search;
 mod shipment;
 mod slow_log;
 mod watches;
@@ -45,6 +46,7 @@ use prefixes::Prefixes;
 use program::Program;
 use recoveries::Recoveries;
 use script::Interpreters;
+use search::Comparisons;
 use shoal_cluster::ClusterView;
 use shoal_protocol::encoded::{bulk_reply, invalidation};
 use shoal_protocol::{Command, ErrorReply, OutputBuffer, Reply, Request, SlotRanges};
@@ -95,6 +97,7 @@ pub(crate) struct Spanning {
     prompted: BTreeSet<u64>,
     batches: Batches,
     recoveries: Recoveries,
+    comparisons: Comparisons,
     kept_replies: KeptReplies,
     tools: Tools,
     probed_at: Monotonic,
@@ -129,6 +132,7 @@ impl Spanning {
             prompted: BTreeSet::new(),
             batches: Batches::default(),
             recoveries: Recoveries::default(),
+            comparisons: Comparisons::default(),
             kept_replies: KeptReplies::default(),
             tools,
             probed_at: now,
@@ -204,6 +208,7 @@ impl Spanning {
             match owner {
                 Owner::Job(number) => self.advance(node, number),
                 Owner::Batch(_) => {}
+                Owner::Catalogues => self.comparisons.advance(&mut node.below(), &mut self.tools.links),
                 Owner::Recovery(id) => self.recoveries.advance(&mut node.below(), &mut self.tools.links, id),
             }
         }
@@ -222,6 +227,7 @@ impl Spanning {
         }
         self.kept_replies.tick(now, below.is_replica());
         self.recoveries.tick(below, &mut self.tools.links);
+        self.comparisons.tick(below, &mut self.tools.links);
         self.tools.links.tick(below);
         self.tools.interpreters.tick();
         self.review_waits(below);

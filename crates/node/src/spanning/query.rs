@@ -203,7 +203,7 @@ pub(crate) fn begin_shard_reply(base: &Base, reply: &mut Reply<'_>) {
     reply.integer(view.map_or(0, |view| view.migrating.len() + view.importing.len()) as i64);
 }
 
-fn is_failing(node: &NodeFacts) -> bool {
+pub(super) fn is_failing(node: &NodeFacts) -> bool {
     node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED)
 }
 

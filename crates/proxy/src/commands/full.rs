@@ -18,7 +18,9 @@ impl FullRules {
             routes.set(command, Some(route));
         }
         // Each node of a cluster asks the other shards itself.
-        for command in COMMANDS.iter().filter(|command| is_cluster && command.has(Properties::LABELLED)) {
+        let is_query =
+            |command: &Command| command.has(Properties::LABELLED) || command.has(Properties::INDEXED);
+        for command in COMMANDS.iter().filter(|command| is_cluster && is_query(command)) {
             routes.set(command.id, Some(Route::Any));
         }
         Self(routes)

@@ -87,6 +87,12 @@ impl ProxyServer {
                     "NOPERM Through a proxy, a query by labels needs the right to read all keys",
                 ));
             }
+            let may_delete = command.flags.contains(shoal_protocol::command::Flags::WRITE);
+            if command.has(Properties::INDEXED)
+                && !self.core.allows_prefixes(&session, (command, request), &[Vec::new()], may_delete)
+            {
+                return Err(ErrorReply::new("NOPERM Through a proxy, search needs rights on all keys"));
+            }
             let option = option_with_other_keys(command, request);
             let option = option.filter(|_| !self.core.allows_every_key(&session, command, request));
             option.map_or(Ok(()), |option| {

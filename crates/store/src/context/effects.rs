@@ -243,7 +243,7 @@ impl Recorded<'_> {
     }
 
     /// Propagates the command even if it has changed nothing.
-    pub(crate) fn propagate_always(&mut self) {
+    pub fn propagate_always(&mut self) {
         self.0.dirty = self.0.dirty.max(1);
     }
 

@@ -685,7 +685,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     /// Empties a database. Unless `frees_at_once`, its memory is freed in the background.
     pub fn flush(&mut self, index: usize, frees_at_once: bool) {
         let length = self.keyspace.database(index).len();
-        if length == 0 {
+        if length == 0 && self.keyspace.database(index).indexes().is_none() {
             return;
         }
         self.effects.0.dirty += length as u64;

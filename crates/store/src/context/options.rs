@@ -4,7 +4,7 @@ use crate::commands::{self, Handler};
 use crate::module::Family;
 use crate::types::stream::Window;
 use shoal_protocol::CommandId;
-use shoal_protocol::module_defaults::{FilterDefaults, SeriesDefaults};
+use shoal_protocol::module_defaults::{FilterDefaults, SearchDefaults, SeriesDefaults};
 
 /// Reads the memory that counts for `maxmemory`, also between the commands of a transaction.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +79,7 @@ pub struct StoreOptions {
     pub families: &'static [&'static Family],
     pub filters: FilterDefaults,
     pub series: SeriesDefaults,
+    pub search: SearchDefaults,
 }
 
 impl StoreOptions {
@@ -164,6 +165,7 @@ impl Default for StoreOptions {
             families: &[],
             filters: FilterDefaults::default(),
             series: SeriesDefaults::default(),
+            search: SearchDefaults::default(),
         }
     }
 }

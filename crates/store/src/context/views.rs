@@ -2,7 +2,7 @@
 
 use super::Change;
 use crate::account::Kept;
-use crate::database::{Found, Listing};
+use crate::database::{Database, Found, Indexes, Indexing, Listing};
 use crate::entry::Entry;
 use crate::keyspace::Keyspace;
 use crate::types::Settings;
@@ -24,6 +24,15 @@ impl<'a> From<&'a mut Keyspace> for Keys<'a> {
 }
 
 impl Keys<'_> {
+    /// See [`Keyspace::with_indexes`].
+    pub fn with_indexes<T: Indexes + Default, R>(
+        &mut self,
+        database: usize,
+        run: impl FnOnce(&mut T, &mut Indexing, &Database) -> R,
+    ) -> R {
+        self.0.with_indexes(database, run)
+    }
+
     /// See [`Entry::freeze`]. The value stays the same.
     pub(crate) fn frozen_twin(&mut self, database: usize, found: Found) -> Entry {
         self.0.database_mut(database).freeze(found)

@@ -28,6 +28,7 @@ pub struct Lists {
     /// The hashes and the streams with expiring parts.
     pub(super) expiries: [FieldExpiry; 2],
     pub(super) labels: Labels,
+    pub(super) indexes: Option<Removed>,
 }
 
 /// The elements or nodes that a command has removed from a collection.
@@ -76,7 +77,8 @@ impl Garbage {
         };
         let Some(keys) = tables.get(*part) else {
             let expiry_bytes: usize = lists.expiries.iter().map(FieldExpiry::size_bytes).sum();
-            return (expiry_bytes + lists.labels.size_bytes(), false);
+            let index_bytes = lists.indexes.as_ref().map_or(0, |indexes| indexes.size_bytes);
+            return (expiry_bytes + lists.labels.size_bytes() + index_bytes, false);
         };
         let mut bytes = if *cursor == 0 { size_of::<Table<Entry>>() + keys.size_bytes() } else { 0 };
         *cursor = keys.scan(*cursor, MEASURED_KEYS_PER_STEP, false, |entry| bytes += entry.size_bytes(0));

@@ -5,8 +5,11 @@
 //! visited in large groups, each in the order of its addresses.
 
 use super::Database;
+use super::Layout;
 use crate::entry::Entry;
+use crate::table::CURSOR_BITS;
 use crate::table::{ItemRef, prefetch_item};
+use shoal_protocol::slot::SLOT_COUNT;
 
 /// The maximum number of entries in a group. Their pointers take 2 MB.
 const GROUP_MAX: usize = 256 * 1024;
@@ -15,7 +18,82 @@ const GROUPED_MIN: usize = 64 * 1024;
 /// The distance between the entry that is visited and the one that is prefetched.
 const VISITED_AHEAD: usize = 16;
 
+/// Bits of a cursor of [`Database::scan`] that name the slot.
+const SLOT_BITS: u32 = 14;
+
+// Some clients parse cursors as floating point numbers. These print up to 15 digits unchanged.
+const _: () = assert!(1u64 << (CURSOR_BITS + SLOT_BITS) < 10u64.pow(15));
+
 impl Database {
+    /// Visits about `count` entries from `cursor` on. Returns the cursor for the next call, or 0 at the end. A complete scan
+    /// visits every key that exists during the whole scan. Cursors have at most 15 digits. If each slot has a table, the lower
+    /// bits hold the slot and the upper bits hold the cursor of the table. Any other number is accepted and starts at an
+    /// arbitrary position.
+    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
+        let slot_bits = if self.layout() == Layout::PerSlot { SLOT_BITS } else { 0 };
+        let start = ((cursor & ((1 << slot_bits) - 1)) as u16, cursor >> slot_bits);
+        let next = self.scan_slots(start, SLOT_COUNT - 1, count, visit);
+        next.map_or(0, |(slot, hash_cursor)| hash_cursor << slot_bits | u64::from(slot))
+    }
+
+    /// Like [`Database::scan`], from a slot and a cursor of its table up to the slot `last`. Returns `None` at the end.
+    pub fn scan_slots(
+        &self,
+        (first, mut hash_cursor): (u16, u64),
+        last: u16,
+        count: usize,
+        mut visit: impl FnMut(&Entry),
+    ) -> Option<(u16, u64)> {
+        let next_from = |slot| self.next_visible(slot).filter(|&next| next <= usize::from(last));
+        let (mut slot, mut left) = (usize::from(first), count.max(1));
+        while let Some(occupied) = next_from(slot) {
+            if occupied != slot {
+                hash_cursor = 0;
+            }
+            slot = occupied;
+            let mut visited = 0;
+            if let Some(table) = self.table(slot as u16) {
+                hash_cursor = table.scan(hash_cursor, left, false, |entry| {
+                    visited += 1;
+                    visit(&entry);
+                });
+            }
+            left = left.saturating_sub(visited);
+            if hash_cursor == 0 {
+                slot += 1;
+            }
+            if left == 0 {
+                let more = hash_cursor != 0 || next_from(slot).is_some();
+                return more.then_some((slot as u16, hash_cursor));
+            }
+        }
+        None
+    }
+
+    /// Visits every entry that is not hidden, slot by slot.
+    pub fn for_each_visible(&self, mut visit: impl FnMut(&Entry)) {
+        let mut slot = 0;
+        while let Some(next) = self.next_visible(slot) {
+            if let Some(table) = self.table(next as u16) {
+                table.for_each(|entry| visit(&entry));
+            }
+            slot = next + 1;
+        }
+    }
+
+    /// Like [`Database::scan_slots`] up to the last slot, but also visits hidden keys.
+    pub fn scan_with_hidden(
+        &self,
+        (from, cursor): (u16, u64),
+        count: usize,
+        mut visit: impl FnMut(&Entry),
+    ) -> Option<(u16, u64)> {
+        let (slot, table) =
+            (from..self.tables.len() as u16).find_map(|slot| Some((slot, self.table(slot)?)))?;
+        let next = table.scan(if slot == from { cursor } else { 0 }, count, false, |entry| visit(&entry));
+        Some((slot + u16::from(next == 0), next))
+    }
+
     /// Visits every entry. The order depends on the addresses in memory if there are many entries.
     pub fn for_each(&self, mut visit: impl FnMut(&Entry)) {
         let tables = self.tables.iter().flatten();

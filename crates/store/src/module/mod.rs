@@ -86,6 +86,11 @@ pub trait ModuleValue: Boxed + Debug + Send + Sync {
     /// stores a changed clone instead.
     fn for_each_label(&self, _visit: &mut dyn FnMut(&[u8], &[u8])) {}
 
+    /// Whether search can index values of this type.
+    fn is_document(&self) -> bool {
+        false
+    }
+
     /// The other keys that a command on this key can use. A link counts only while both values name each other.
     fn linked_keys(&self) -> Vec<&[u8]> {
         Vec::new()

@@ -14,6 +14,7 @@ use crate::access;
 use crate::keyspace::Keyspace;
 use crate::table::{Item, prefetch};
 use shoal_formats::ReplicationPlace;
+use shoal_formats::catalogue::Stored;
 use shoal_formats::rdb::{ModuleId, RdbError, RdbProblem};
 use shoal_formats::redis_indexes::StoredIndex;
 use shoal_state_machine::Now;
@@ -156,6 +157,8 @@ pub struct Loaded {
     pub modules: Vec<ModuleId>,
     /// The search indexes in a file of Redis. Such a file has one record for all of them.
     pub redis_indexes: Vec<StoredIndex>,
+    /// The definitions and graphs of search indexes, with their databases.
+    pub search: Vec<(usize, Stored)>,
     /// The code of function libraries.
     pub functions: Vec<Vec<u8>>,
     pub keys: u64,
@@ -358,6 +361,9 @@ impl Target {
                 }
             }
             CheckedRecord::Version(version) => loaded.version = version,
+            CheckedRecord::Aux(name, value) if let Some(stored) = Stored::from_aux(&name, &value) => {
+                loaded.search.push(stored)
+            }
             CheckedRecord::Aux(name, value) if loaded.aux.len() < AUX_MAX => {
                 loaded.aux.push((name.into(), value.into()));
             }

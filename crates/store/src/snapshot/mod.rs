@@ -173,7 +173,7 @@ impl<'a> Snapshot<'a> {
     ///
     /// # Errors
     /// `sink` returned false, and is not called again. Or the batches do not have all keys; then the file gets no end.
-    pub fn write_to(self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
+    pub fn write_to(mut self, sink: &mut dyn FnMut(Chunk<'_>) -> bool) -> Result<Summary, Stopped> {
         let options = self.options;
         if options.as_commands {
             return self.write_commands(sink);
@@ -186,6 +186,13 @@ impl<'a> Snapshot<'a> {
         }
         let sizes = self.census.databases.iter().copied().map(Some).collect();
         let mut out = EntrySink { writer, version, sink, options, sizes, keys: 0, stopped: false };
+        for (database, indexes) in std::mem::take(&mut self.census.indexes) {
+            indexes.save(&mut |stored| {
+                let (name, value) = stored.to_aux(database);
+                out.writer.aux(name, RdbString::Bytes(&value));
+                out.drain_if_full();
+            });
+        }
         self.write_keys(&mut out)?;
         out.writer.end();
         out.drain();

@@ -39,6 +39,8 @@ pub(crate) enum OrderKind {
     Replicas,
     /// A command that finds its keys by labels.
     Query,
+    /// A command that uses search indexes.
+    Search,
 }
 
 /// The receiver of the reply to an order.
@@ -451,6 +453,7 @@ fn kind_for_all_shards(base: &Base, command: &Command) -> Option<OrderKind> {
         (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),
         (CommandId::Randomkey, _) => None,
         _ if command.has(Properties::LABELLED) => Some(OrderKind::Query),
+        _ if command.has(Properties::INDEXED) && command.parent.is_none() => Some(OrderKind::Search),
         (_, Targets::Database(_)) if !base.config().cluster_forwarding_split && all_keep_order(base) => {
             Some(OrderKind::Command)
         }

@@ -43,6 +43,7 @@ const SECTIONS: &[Section] = &[
     Section { name: "cpu", title: "CPU", is_default: true, write: server::cpu },
     Section { name: "hotkeys", title: "Hotkeys", is_default: true, write: server::hot_keys },
     Section { name: "module_list", title: "Modules", is_default: true, write: server::modules },
+    Section { name: "search", title: "Search", is_default: false, write: server::search },
     Section {
         name: "commandstats",
         title: "Commandstats",
@@ -109,7 +110,8 @@ pub(crate) fn info(
     for section in SECTIONS {
         // Without TLS, its section is missing, as in Redis 7.2.
         let is_missing = section.name == "tls" && facts.host.process().certificates().is_empty();
-        let has_other_name = section.name == "module_list" && is_wanted(wanted, "modules", false);
+        let has_other_name =
+            matches!(section.name, "module_list" | "search") && is_wanted(wanted, "modules", false);
         if (is_wanted(wanted, section.name, section.is_default) || has_other_name) && !is_missing {
             lines.section(section.title);
             (section.write)(&mut facts, &mut lines);

@@ -534,9 +534,10 @@ impl Aof {
         let (options, config) = (&mut context.options, below.config());
         options.aof_base = true;
         options.checksum |= config.durability != Durability::Async;
-        // A snapshot also keeps libraries that cannot be loaded here, and the offset that a member needs.
+        // A snapshot also keeps graphs, libraries that cannot be loaded here, and the offset that a member needs.
         options.as_commands = !config.aof_use_rdb_preamble
             && options.functions.is_empty()
+            && !below.keys().features().has(shoal_protocol::Features::SEARCH)
             && config.durability == Durability::Async;
         if options.as_commands {
             options.checksum = config.aof_checksums;

@@ -1,0 +1,119 @@
+//! The requests `FT._SHARD ASK` and `PURGE`, and their reply.
+//!
+//! ```text
+//!  ASK index digest timeout waits question SHARE     SHARE = slots arriving [skipped-key …]
+//!  PURGE index digest SHARE
+//!  reply: [answered slots, [[target, slots, key …] …], answer]
+//! ```
+
+use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::{Arguments, ErrorReply, Reply, Request, SlotRanges, SlotSet, errors};
+use shoal_search::shard::COMMAND;
+use shoal_spanning::Peer;
+use std::collections::BTreeMap;
+
+pub(crate) const OTHER_DEFINITION: ErrorReply =
+    ErrorReply::new("TRYAGAIN The shards have different definitions of this index");
+
+/// The documents for which a node is asked.
+#[derive(Clone)]
+pub(crate) struct Share {
+    pub slots: SlotSet,
+    /// The slots move to the node key by key, so it need not own them.
+    pub is_arriving: bool,
+    /// Their source has answered for these.
+    pub skipped_keys: Vec<Vec<u8>>,
+}
+
+/// The part of a share for which a node has answered.
+pub(crate) struct Coverage {
+    pub slots: SlotSet,
+    /// The documents of these slots that other nodes may have.
+    pub moved: BTreeMap<Peer, Share>,
+}
+
+pub(crate) struct Ask<'a> {
+    pub timeout_ms: u64,
+    pub awaits_scan: bool,
+    pub question: &'a [u8],
+}
+
+/// The words before the share. Without a question, they are those of PURGE.
+pub(super) fn head(index: &[u8], digest: u64, ask: Option<Ask<'_>>) -> Vec<Vec<u8>> {
+    let verb: &[u8] = if ask.is_some() { b"ASK" } else { b"PURGE" };
+    let mut words = vec![COMMAND.into(), verb.into(), index.into(), number(digest)];
+    words.extend(
+        ask.into_iter()
+            .flat_map(|ask| [number(ask.timeout_ms), number(ask.awaits_scan.into()), ask.question.into()]),
+    );
+    words
+}
+
+impl<'a> Ask<'a> {
+    pub fn take(arguments: &mut Arguments<'a>) -> Result<Self, ErrorReply> {
+        Ok(Self {
+            timeout_ms: arguments.take_i64()?.cast_unsigned(),
+            awaits_scan: arguments.take_i64()? != 0,
+            question: arguments.take()?,
+        })
+    }
+
+    pub fn awaited_index(request: Request<'a>) -> Option<&'a [u8]> {
+        Self::take(&mut Arguments::new(request, 4)).ok()?.awaits_scan.then(|| request.argument(2))
+    }
+}
+
+impl Share {
+    pub fn of(slots: SlotSet) -> Self {
+        Self { slots, is_arriving: false, skipped_keys: Vec::new() }
+    }
+
+    pub fn take(mut arguments: Arguments<'_>) -> Result<Self, ErrorReply> {
+        let (slots, is_arriving) =
+            (slots_in(arguments.take()?).ok_or(errors::SYNTAX)?, arguments.take_i64()? != 0);
+        Ok(Self { slots, is_arriving, skipped_keys: arguments.rest().map(Vec::from).collect() })
+    }
+
+    pub(super) fn words(&self, head: &[Vec<u8>]) -> Vec<Vec<u8>> {
+        [head, &[text_of(&self.slots), number(self.is_arriving.into())], &self.skipped_keys].concat()
+    }
+}
+
+impl Coverage {
+    /// Begins a reply. The answer or an error must follow.
+    pub fn write(&self, reply: &mut Reply<'_>) {
+        reply.array(3);
+        reply.bulk(&text_of(&self.slots));
+        reply.array(self.moved.len());
+        for (target, share) in &self.moved {
+            reply.bulks([&[target.0.to_vec(), text_of(&share.slots)], &share.skipped_keys[..]].concat());
+        }
+    }
+
+    /// Returns the encoded answer too.
+    pub(super) fn read(reply: &[u8]) -> Option<(Self, &[u8])> {
+        let [slots, moved, answer] = elements(reply)?[..] else { return None };
+        let share = |reply| {
+            let mut words = elements(reply)?.into_iter().map(bulk);
+            let (target, slots) = (Peer(words.next()??.try_into().ok()?), slots_in(words.next()??)?);
+            Some((
+                target,
+                Share { slots, is_arriving: true, skipped_keys: words.flatten().map(Vec::from).collect() },
+            ))
+        };
+        let moved = elements(moved)?.into_iter().map(share).collect::<Option<_>>()?;
+        Some((Self { slots: slots_in(bulk(slots)?)?, moved }, answer))
+    }
+}
+
+fn number(value: u64) -> Vec<u8> {
+    value.cast_signed().to_string().into_bytes()
+}
+
+fn text_of(slots: &SlotSet) -> Vec<u8> {
+    slots.ranges().with_commas().into_bytes()
+}
+
+fn slots_in(text: &[u8]) -> Option<SlotSet> {
+    if text.is_empty() { Some(SlotSet::empty()) } else { Some(SlotRanges::parse(text)?.to_set()) }
+}

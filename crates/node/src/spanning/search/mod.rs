@@ -1,0 +1,355 @@
+//! Runs a search command for all shards. See `docs/development/search.md`.
+//!
+//! ```text
+//!  query:   (exchange) ─▶ sweep ─▶ join ─▶ sweep ─▶ join        list:  exchange
+//!  change:  exchange ─▶ (sweep that deletes) ─▶ the owner of the first slot decides ─▶ spread
+//! ```
+
+mod calls;
+mod exchange;
+mod messages;
+mod sweep;
+
+pub(super) use exchange::Comparisons;
+pub(crate) use messages::{Ask, Coverage, OTHER_DEFINITION, Share};
+
+use super::carrier::failover_ms;
+use super::error_reply;
+use super::links::{Links, Owner};
+use crate::base::{Base, Below};
+use crate::cluster::Order;
+use calls::{Calls, Line, is_passing};
+use exchange::{Exchange, primaries, records_in};
+use shoal_protocol::scanner::elements;
+use shoal_protocol::slot::SLOT_COUNT;
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request};
+use shoal_query::{Answer, Kind, Plan};
+use shoal_search::{Asker, Catalogue, DatabaseIndexes, Reach, Role, shard};
+use shoal_server_core::Session;
+use shoal_spanning::ALIVE_MS;
+use shoal_state_machine::Monotonic;
+use shoal_store::long_read::{Job, Pending};
+use sweep::Sweep;
+
+/// Another thread joins answers of more bytes.
+const JOINED_HERE_BYTES: usize = 64 * 1024;
+const PAUSE_MAX_MS: u64 = 200;
+
+/// The text is that of Redis.
+const FORBIDDEN: ErrorReply =
+    ErrorReply::new("NOPERM User does not have the required permissions to query the index");
+const SHARD_MISSING: ErrorReply = ErrorReply::new(
+    "CLUSTERDOWN A shard has not answered the search command. Its primary has failed or refuses the login of this node, or a slot is half open",
+);
+const STRANGE_REPLY: ErrorReply = ErrorReply::new("ERR Search needs this release of Shoal on all primaries");
+const UNKNOWN: ErrorReply = ErrorReply::new(
+    "ERR The outcome is unknown, because a node failed during the change. Check it with FT._LIST or FT.INFO",
+);
+
+pub(super) struct Search {
+    owner: Owner,
+    role: Role,
+    database: usize,
+    is_resp3: bool,
+    began_at: Monotonic,
+    retries: Retries,
+    /// The digest of the index that the plan knows.
+    digest: u64,
+    phase: Phase,
+}
+
+enum Phase {
+    New,
+    /// An exchange begins after the pause.
+    Pausing,
+    Exchanging(Exchange),
+    Asking(Sweep, Box<Plan>),
+    Joining(Pending<Joined>),
+    Purging(Sweep, Exchange),
+    Changing(Calls<()>, Exchange),
+    Spreading(Exchange, Vec<u8>),
+    Ended(Vec<u8>),
+}
+
+enum Joined {
+    Unfinished(Box<Plan>),
+    Reply(Vec<u8>),
+}
+
+enum Failure {
+    /// The catalogues must be exchanged first.
+    OtherDefinition,
+    Reply(Vec<u8>),
+}
+
+/// Allows attempts with growing pauses, for the time of a failover.
+#[derive(Default)]
+struct Retries {
+    next_at: Option<Monotonic>,
+    failing_since: Option<Monotonic>,
+}
+
+/// # Errors
+/// The user of the client lacks rights on the keys of the index.
+pub(crate) fn check_reach(
+    base: &Base,
+    session: &Session,
+    catalogue: &Catalogue,
+    command: &Command,
+    request: Request<'_>,
+) -> Outcome {
+    if base.core().is_unrestricted(session) {
+        return Ok(());
+    }
+    let reach = Reach::of(catalogue, command.id, Arguments::of(command, request))?;
+    base.core()
+        .allows_prefixes(session, (command, &request), &reach.prefixes, reach.deletes)
+        .then_some(())
+        .ok_or(FORBIDDEN)
+}
+
+impl Search {
+    pub fn new(below: &Below<'_>, owner: Owner, order: &Order) -> Option<Self> {
+        let (role, &Session { database, is_resp3, .. }) =
+            (Role::of(order.requests[0].0)?, order.session(below)?);
+        let (began_at, retries) = (below.now.monotonic, Retries::default());
+        Some(Self { owner, role, database, is_resp3, began_at, retries, digest: 0, phase: Phase::New })
+    }
+
+    pub fn wake_at(&self, now: Monotonic) -> Monotonic {
+        let pause_end = match &self.phase {
+            Phase::Pausing => self.retries.next_at,
+            Phase::Asking(sweep, _) | Phase::Purging(sweep, _) if sweep.is_pausing() => sweep.retries.next_at,
+            Phase::Joining(_) => Some(now.plus_ms(1)),
+            _ => None,
+        };
+        pause_end.unwrap_or(now.plus_ms(ALIVE_MS))
+    }
+
+    /// Returns the reply for the client at the end.
+    pub fn advance(&mut self, below: &mut Below<'_>, links: &mut Links, order: &Order) -> Option<Vec<u8>> {
+        let line = &mut Line { below, links, owner: self.owner, database: self.database };
+        loop {
+            let failure = match self.has_waited(line, order) {
+                Ok(false) => return None,
+                Ok(true) => match self.next_phase(line, order) {
+                    Ok(Phase::Ended(reply)) => return Some(reply),
+                    Ok(phase) => {
+                        self.phase = phase;
+                        continue;
+                    }
+                    Err(error) => error.into(),
+                },
+                Err(failure) => failure,
+            };
+            match &mut std::mem::replace(&mut self.phase, Phase::Pausing) {
+                Phase::Asking(sweep, _) | Phase::Purging(sweep, _) => sweep.cancel(line),
+                Phase::Exchanging(exchange) => exchange.cancel(line),
+                _ => {}
+            }
+            if let Failure::Reply(reply) = failure {
+                return Some(reply);
+            }
+        }
+    }
+
+    /// Takes replies. Returns true at the end of the phase.
+    fn has_waited(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<bool, Failure> {
+        match &mut self.phase {
+            // A change that has begun continues without its client.
+            Phase::Purging(sweep, _) => sweep.advance(line),
+            Phase::Spreading(exchange, _) => Ok(exchange.advance(line)),
+            Phase::Changing(calls, _) => match calls.next(line) {
+                Some(((), reply)) => self.spread(line, &reply.ok_or(UNKNOWN)?),
+                None => Ok(false),
+            },
+            _ if order.session(line.below).is_none() => Err(Failure::Reply(Vec::new())),
+            Phase::New | Phase::Ended(_) => Ok(true),
+            Phase::Pausing => self.retries.is_due(line.below),
+            Phase::Exchanging(exchange) => Ok(exchange.advance(line)),
+            Phase::Asking(sweep, _) => sweep.advance(line),
+            Phase::Joining(pending) => Ok(pending.is_ready()),
+        }
+    }
+
+    fn next_phase(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<Phase, ErrorReply> {
+        Ok(match std::mem::replace(&mut self.phase, Phase::Pausing) {
+            // The shards check the definition, but no dictionary. Only an exchange shows whether an error is final.
+            Phase::New if matches!(self.role, Role::Query(kind) if !matches!(kind, Kind::SpellCheck | Kind::Explain | Kind::ExplainCli)) =>
+            {
+                let catalogue = DatabaseIndexes::catalogue_of(line.below.keys().database(self.database));
+                self.read(line.below, order, &catalogue).unwrap_or(Phase::Pausing)
+            }
+            Phase::New | Phase::Changing(..) => Phase::Pausing,
+            Phase::Pausing => Phase::Exchanging(Exchange::begin(line, &primaries(line.below))),
+            Phase::Exchanging(mut exchange) => match (self.role, &exchange.refusal) {
+                (Role::Change, Some(refusal)) => return Err(refusal_of(refusal)),
+                _ if !exchange.has_source => Phase::Pausing,
+                (Role::Change, _) if exchange.lacks_shard => Phase::Pausing,
+                (Role::Change, _) => begin_change(line, order, exchange)?,
+                _ => self.read(line.below, order, &exchange.take_catalogue())?,
+            },
+            Phase::Asking(sweep, mut plan) => {
+                if sweep.has_gap {
+                    plan.warn("A shard has not answered, so the result is partial");
+                }
+                self.join(line.below, plan, Some(sweep.answers))
+            }
+            Phase::Joining(pending) => match pending.take().ok_or(STRANGE_REPLY)? {
+                Joined::Unfinished(plan) => self.ask(line.below, order, plan),
+                Joined::Reply(reply) => Phase::Ended(reply),
+            },
+            Phase::Purging(_, exchange) => ask_leader(line, order, exchange),
+            Phase::Spreading(_, reply) | Phase::Ended(reply) => Phase::Ended(reply),
+        })
+    }
+
+    /// Begins a query, or answers a list.
+    fn read(
+        &mut self,
+        below: &mut Below<'_>,
+        order: &Order,
+        catalogue: &Catalogue,
+    ) -> Result<Phase, ErrorReply> {
+        let (command, request) = checked_request(below, order, catalogue)?;
+        let Role::Query(kind) = self.role else {
+            return written(self.is_resp3, |reply| catalogue.list(command.id, request.argument(1), reply))
+                .map(Phase::Ended);
+        };
+        self.digest = catalogue.subject(request.argument(1))?.1;
+        let (seed, now) = (below.rng().next_u64(), below.now);
+        let (mut keys, options) = below.dataset_mut().keys_and_options();
+        let cursors =
+            keys.with_indexes(self.database, |indexes: &mut DatabaseIndexes, _, _| indexes.cursors().clone());
+        let asker =
+            Asker { settings: options.search, is_resp3: self.is_resp3, is_alone: false, seed, now, cursors };
+        let plan = asker.plan(catalogue, kind, Arguments::of(command, request))?;
+        Ok(self.ask(below, order, Box::new(plan)))
+    }
+
+    fn ask(&self, below: &mut Below<'_>, order: &Order, plan: Box<Plan>) -> Phase {
+        let Some(question) = plan.question() else { return self.join(below, plan, None) };
+        let ask = Ask {
+            timeout_ms: plan.timeout_ms(),
+            awaits_scan: self.role.needs_all_documents(),
+            question: &question.encode(),
+        };
+        let head = messages::head(order.requests[0].1.get(1), self.digest, Some(ask));
+        Phase::Asking(
+            Sweep::new(head, plan.timeout_ms(), below.dataset().options().search.allows_partial),
+            plan,
+        )
+    }
+
+    fn join(&self, below: &mut Below<'_>, mut plan: Box<Plan>, answers: Option<Vec<Vec<u8>>>) -> Phase {
+        let (is_resp3, elapsed_us) =
+            (self.is_resp3, below.now.monotonic.since(self.began_at).as_micros() as u64);
+        let is_small = answers.iter().flatten().map(Vec::len).sum::<usize>() <= JOINED_HERE_BYTES;
+        let join = move || {
+            if let Some(answers) = answers {
+                plan.take(
+                    answers
+                        .into_iter()
+                        .map(|bytes| Answer::decode(&bytes))
+                        .collect::<Option<_>>()
+                        .ok_or(STRANGE_REPLY)?,
+                )?;
+            }
+            if plan.question().is_some() {
+                return Ok(Joined::Unfinished(plan));
+            }
+            written(is_resp3, |reply| plan.finish(elapsed_us, reply)).map(Joined::Reply)
+        };
+        let (job, pending) = Job::new(|_| join().unwrap_or_else(|error| Joined::Reply(error_reply(&error))));
+        if is_small {
+            job.run(|| 0)
+        } else {
+            below.host.process().run_aside(job)
+        }
+        Phase::Joining(pending)
+    }
+
+    /// Takes the reply to CHANGE. Returns true if no node needs its records.
+    fn spread(&mut self, line: &mut Line<'_, '_>, reply: &[u8]) -> Result<bool, Failure> {
+        let phase = std::mem::replace(&mut self.phase, Phase::Pausing);
+        let (Phase::Changing(_, mut exchange), [own, records]) =
+            (phase, &elements(reply).unwrap_or_default()[..])
+        else {
+            return Err(if is_passing(reply) { Failure::OtherDefinition } else { Failure::of_shard(reply) });
+        };
+        exchange.spread(line, &records_in(records).ok_or(STRANGE_REPLY)?);
+        let has_ended = exchange.advance(line);
+        self.phase = Phase::Spreading(exchange, own.to_vec());
+        Ok(has_ended)
+    }
+}
+
+fn begin_change(line: &mut Line<'_, '_>, order: &Order, mut exchange: Exchange) -> Result<Phase, ErrorReply> {
+    let catalogue = exchange.take_catalogue();
+    let (command, request) = checked_request(line.below, order, &catalogue)?;
+    if !Reach::of(&catalogue, command.id, Arguments::of(command, request)).is_ok_and(|reach| reach.deletes) {
+        return Ok(ask_leader(line, order, exchange));
+    }
+    let head = messages::head(request.argument(1), catalogue.subject(request.argument(1))?.1, None);
+    Ok(Phase::Purging(Sweep::new(head, 0, false), exchange))
+}
+
+fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange) -> Phase {
+    let view = line.below.view().map(|view| &**view);
+    let Some(leader) = (0..SLOT_COUNT).find_map(|slot| super::owner_of(view, slot)) else {
+        return Phase::Pausing;
+    };
+    let (command, request) = &order.requests[0];
+    let words =
+        [shard::COMMAND, b"CHANGE", command.name.as_bytes()].into_iter().chain(request.iter().skip(1));
+    let mut calls = Calls::new();
+    calls.send(line, leader, &Vec::from_iter(words.map(Vec::from)), failover_ms(line.below), ());
+    Phase::Changing(calls, exchange)
+}
+
+fn checked_request<'a>(
+    base: &Base,
+    order: &'a Order,
+    catalogue: &Catalogue,
+) -> Result<(&'static Command, Request<'a>), ErrorReply> {
+    let (command, request) = (order.requests[0].0, order.requests[0].1.request());
+    check_reach(base, order.session(base).ok_or(FORBIDDEN)?, catalogue, command, request)
+        .map(|()| (command, request))
+}
+
+fn written(is_resp3: bool, write: impl FnOnce(&mut Reply<'_>) -> Outcome) -> Result<Vec<u8>, ErrorReply> {
+    let mut output = OutputBuffer::new();
+    write(&mut Reply::new(&mut output, is_resp3)).map(|()| output.to_vec())
+}
+
+/// The error for a reply that is not the expected one.
+fn refusal_of(reply: &[u8]) -> ErrorReply {
+    let text = reply.strip_prefix(b"-").filter(|text| !text.starts_with(b"ERR unknown command"));
+    text.map_or(STRANGE_REPLY, |text| String::from_utf8_lossy(text.trim_ascii_end()).into_owned().into())
+}
+
+impl Failure {
+    fn of_shard(reply: &[u8]) -> Self {
+        refusal_of(reply).into()
+    }
+}
+
+impl From<ErrorReply> for Failure {
+    fn from(error: ErrorReply) -> Self {
+        Self::Reply(error_reply(&error))
+    }
+}
+
+impl Retries {
+    /// Returns true if an attempt must begin now.
+    fn is_due(&mut self, below: &Below<'_>) -> Result<bool, Failure> {
+        let now = below.now.monotonic;
+        let failing_ms = match self.next_at {
+            None => 0,
+            Some(at) if now < at => return Ok(false),
+            Some(_) => now.ms_since(*self.failing_since.get_or_insert(now)),
+        };
+        self.next_at = Some(now.plus_ms((failing_ms / 2).clamp(1, PAUSE_MAX_MS)));
+        if failing_ms > failover_ms(below) { Err(SHARD_MISSING.into()) } else { Ok(true) }
+    }
+}

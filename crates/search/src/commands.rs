@@ -1,0 +1,176 @@
+//! The handlers for a server that has all keys.
+
+use crate::catalogue::{Decision, Reach, Role};
+use crate::indexes::{Age, DatabaseIndexes};
+use crate::running::{self, Asker, Goal};
+use crate::shard;
+use crate::suggestions::{ft_sugadd, ft_sugdel, ft_sugget, ft_suglen};
+use shoal_formats::catalogue::Record;
+use shoal_index::{Budget, Scope};
+use shoal_protocol::{Arguments, CommandId, Outcome, OwnedRequest};
+use shoal_store::commands::Handler;
+use shoal_store::{Change, KeyContext};
+
+pub(crate) const HANDLERS: [Option<Handler>; CommandId::COUNT] = shoal_protocol::handlers!(search);
+
+/// A handler does not get its command, so each of these names it.
+macro_rules! by_role {
+    ($($handler:ident: $id:ident,)+) => {
+        $(fn $handler(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+            run(context, CommandId::$id, arguments)
+        })+
+    };
+}
+
+by_role! {
+    add_alias: FtAliasadd,
+    add_new_alias: FtAliasaddifnx,
+    add_new_fields: FtAlterifnx,
+    add_synonyms: FtSynupdate,
+    add_words: FtDictadd,
+    aggregate: FtAggregate,
+    alter: FtAlter,
+    check_spelling: FtSpellcheck,
+    create: FtCreate,
+    create_new: FtCreateifnx,
+    delete_alias: FtAliasdel,
+    delete_known_alias: FtAliasdelifx,
+    delete_words: FtDictdel,
+    drop_index: FtDropindex,
+    drop_known: FtDropindexifx,
+    explain: FtExplain,
+    explain_lines: FtExplaincli,
+    hybrid: FtHybrid,
+    info: FtInfo,
+    list: FtList,
+    list_aliases: FtAliaslist,
+    list_synonyms: FtSyndump,
+    list_words: FtDictdump,
+    profile: FtProfile,
+    search: FtSearch,
+    tag_values: FtTagvals,
+    update_alias: FtAliasupdate,
+}
+
+fn run(context: &mut KeyContext<'_, '_>, id: CommandId, arguments: Arguments<'_>) -> Outcome {
+    let (catalogue, name) =
+        (DatabaseIndexes::catalogue_of(context.database()), arguments.peek().unwrap_or_default());
+    match Role::of(id.row()) {
+        Some(Role::Query(kind)) => {
+            let cursors =
+                DatabaseIndexes::of(context.database()).map(|own| own.cursors().clone()).unwrap_or_default();
+            let asker = Asker {
+                settings: context.options.search,
+                is_resp3: context.reply.is_resp3(),
+                is_alone: true,
+                seed: context.rng.next_u64(),
+                now: context.now,
+                cursors,
+            };
+            let plan = asker.plan(&catalogue, kind, arguments)?;
+            let scope = Scope { now_ms: context.now.unix_ms(), ..Scope::default() };
+            running::begin(context, catalogue.resolve(name)?, scope, Goal::Reply(Box::new(plan)))
+        }
+        Some(Role::Change) => {
+            let decision = Decision::new(&catalogue, id, arguments, context.now.unix_us)?;
+            if Reach::of(&catalogue, id, arguments).is_ok_and(|reach| reach.deletes) {
+                delete_documents(context, catalogue.resolve(name)?, |_| true);
+            }
+            // A second owner would make the change copy the catalogue.
+            drop(catalogue);
+            decision.write_reply(context.reply);
+            apply(context, decision.records, Age::New);
+            Ok(())
+        }
+        _ => catalogue.list(id, name, context.reply),
+    }
+}
+
+/// Changes the catalogue for a command.
+pub(crate) fn apply(context: &mut KeyContext<'_, '_>, records: Vec<Record>, age: Age) {
+    if let Some(request) = merge(context, records, age) {
+        context.propagate_request_instead(request);
+    }
+}
+
+/// Changes the catalogue. Returns the request for the change log, unless nothing has changed.
+pub(crate) fn merge(
+    context: &mut KeyContext<'_, '_>,
+    mut records: Vec<Record>,
+    age: Age,
+) -> Option<OwnedRequest> {
+    records.first()?;
+    let now = context.now;
+    let dropped = context.keyspace.with_indexes(
+        context.database_index,
+        |indexes: &mut DatabaseIndexes, indexing, keys| {
+            indexes.merge((indexing, keys), &mut records, age, now)
+        },
+    );
+    context.discard_removed(Some(dropped));
+    records.first()?;
+    context.effects.propagate_always();
+    Some(OwnedRequest::new(shard::merge_words(&records, age == Age::New)))
+}
+
+pub(crate) fn delete_documents(
+    context: &mut KeyContext<'_, '_>,
+    name: &[u8],
+    is_meant: impl Fn(&[u8]) -> bool,
+) {
+    let (now, mut doomed) = (context.now, Vec::new());
+    context.keyspace.with_indexes(context.database_index, |indexes: &mut DatabaseIndexes, indexing, keys| {
+        indexes.catch_up(indexing, keys, now);
+        if let Some(live) = indexes.live_mut(name) {
+            _ = live.continue_scan(keys, now, &mut Budget::unlimited());
+            live.index().for_each_key(&mut |key| doomed.extend(is_meant(key).then(|| key.to_vec())));
+        }
+    });
+    for key in doomed {
+        if let Some(found) = context.find_for_write(&key) {
+            context.remove(found, &key, Change::DELETION);
+            context.propagate_instead([b"DEL", &key[..]]);
+        }
+    }
+}
+
+mod cursors {
+    use crate::indexes::DatabaseIndexes;
+    use shoal_protocol::{Arguments, ErrorReply, Outcome};
+    use shoal_query::Cursors;
+    use shoal_store::KeyContext;
+
+    pub(super) fn read(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+        let (cursors, index, id) = find(context, &mut arguments)?;
+        let count = arguments
+            .take_keyword("COUNT")
+            .then(|| arguments.take_count(0, ErrorReply::new("Bad value for COUNT")))
+            .transpose()?;
+        // Some libraries repeat the MAXIDLE of the query here, and Redis ignores it.
+        arguments.take_keyword("MAXIDLE").then(|| arguments.take()).transpose()?;
+        arguments.finish()?;
+        cursors.read(&index, id, count, b"", context.now.unix_ms(), context.reply)
+    }
+
+    pub(super) fn delete(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+        let (cursors, index, id) = find(context, &mut arguments)?;
+        cursors.delete(&index, id, b"").map(|()| context.reply.ok())
+    }
+
+    pub(super) fn expire(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+        let (cursors, ..) = find(context, &mut arguments)?;
+        context.reply.integer(cursors.expire(context.now.unix_ms()) as i64);
+        Ok(())
+    }
+
+    /// A node can have a cursor before it knows its index.
+    fn find(
+        context: &KeyContext<'_, '_>,
+        arguments: &mut Arguments<'_>,
+    ) -> Result<(Cursors, Vec<u8>, u64), ErrorReply> {
+        let (indexes, name) = (DatabaseIndexes::of(context.database()), arguments.take()?);
+        let index = indexes.and_then(|own| own.catalogue().resolve(name).ok()).unwrap_or(name);
+        let id = arguments.take_count(0, ErrorReply::new("Bad cursor ID"))? as u64;
+        Ok((indexes.map(|own| own.cursors().clone()).unwrap_or_default(), index.to_vec(), id))
+    }
+}

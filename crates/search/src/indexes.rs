@@ -1,0 +1,184 @@
+//! The indexes of one database. They always agree with its catalogue.
+
+use crate::catalogue::Catalogue;
+use crate::live::LiveIndex;
+use shoal_formats::catalogue::{Kind, Record, Stored};
+use shoal_index::{Budget, Index};
+use shoal_query::Cursors;
+use shoal_state_machine::{Monotonic, Now};
+use shoal_store::database::{FrozenIndexes, Indexes, Indexing};
+use shoal_store::{Database, Layout, Removed};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The time in which a client must flush all shards to drop their indexes.
+const FLUSH_MS: u64 = 5000;
+/// The first slice of a scan runs at once. So a small database is complete even inside a transaction.
+const FIRST_SCAN_NS: usize = 1_000_000;
+
+#[derive(Debug, Default)]
+pub struct DatabaseIndexes {
+    catalogue: Arc<Catalogue>,
+    live: BTreeMap<Vec<u8>, LiveIndex>,
+    cursors: Cursors,
+    /// The versions that a flush has removed, and the time until which other shards cannot bring them back.
+    flushed: BTreeMap<u64, Option<Monotonic>>,
+    last_stamp: u64,
+    /// A scan or a graph may be unfinished.
+    has_work: bool,
+}
+
+/// The origin of records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Age {
+    /// A client has just asked for them, so SKIPINITIALSCAN applies.
+    New,
+    Old,
+}
+
+#[derive(Debug)]
+struct Frozen {
+    catalogue: Arc<Catalogue>,
+    indexes: Vec<(Vec<u8>, Index)>,
+}
+
+impl DatabaseIndexes {
+    pub fn of(database: &Database) -> Option<&Self> {
+        (database.indexes()? as &dyn Any).downcast_ref()
+    }
+
+    pub fn catalogue_of(database: &Database) -> Arc<Catalogue> {
+        Self::of(database).map(|own| own.catalogue.clone()).unwrap_or_default()
+    }
+
+    pub fn cursors(&self) -> &Cursors {
+        &self.cursors
+    }
+
+    /// Whether the index with this name or alias is in its first scan.
+    pub fn is_scanning(&self, name: &[u8]) -> bool {
+        self.has_work
+            && self
+                .catalogue
+                .resolve(name)
+                .is_ok_and(|name| self.live.get(name).is_some_and(LiveIndex::is_scanning))
+    }
+
+    pub(crate) fn catalogue(&self) -> &Catalogue {
+        &self.catalogue
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        self.has_work
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Vec<u8>, &LiveIndex)> {
+        self.live.iter()
+    }
+
+    pub(crate) fn live_mut(&mut self, name: &[u8]) -> Option<&mut LiveIndex> {
+        self.live.get_mut(name)
+    }
+
+    pub(crate) fn was_just_flushed(&self, record: &Record) -> bool {
+        self.flushed.contains_key(&record.version)
+    }
+
+    /// Applies records, and keeps only those in the list that were news. Returns the memory of dropped indexes.
+    pub(crate) fn merge(
+        &mut self,
+        (indexing, keys): (&mut Indexing, &Database),
+        records: &mut Vec<Record>,
+        age: Age,
+        now: Now,
+    ) -> Removed {
+        self.catch_up(indexing, keys, now);
+        let catalogue = Arc::make_mut(&mut self.catalogue);
+        records.retain(|record| catalogue.merge(record));
+        if keys.layout() == Layout::Single {
+            catalogue.keep_deletions(0);
+        }
+        let (mut dropped, mut budget) = (Vec::new(), Budget::of_ns(FIRST_SCAN_NS));
+        for name in
+            records.iter().filter(|record| record.name.kind == Kind::Index).map(|record| &record.name.owner)
+        {
+            let definition = catalogue.definition(name);
+            if self.live.get_mut(name).is_some_and(|live| !definition.is_some_and(|new| live.extend(new))) {
+                dropped.extend(self.live.remove(name));
+                self.cursors.drop_index(name);
+            }
+            let Some(definition) = definition else { continue };
+            let live = self
+                .live
+                .entry(name.clone())
+                .or_insert_with(|| LiveIndex::new(definition.clone(), keys, now));
+            if age == Age::Old || !definition.skips_initial_scan {
+                live.begin_scan();
+                _ = live.continue_scan(keys, now, &mut budget);
+                self.has_work = true;
+            }
+        }
+        indexing
+            .watch(self.live.values().flat_map(|live| live.index().definition().prefixes.clone()).collect());
+        as_garbage(dropped)
+    }
+
+    /// Indexes the keys that have changed.
+    pub(crate) fn catch_up(&mut self, indexing: &mut Indexing, keys: &Database, now: Now) {
+        for key in indexing.take_changes() {
+            self.last_stamp = now.unix_us.max(self.last_stamp + 1);
+            for live in self.live.values_mut().filter(|live| live.index().definition().covers(&key)) {
+                live.refresh(keys, &key, now, self.last_stamp);
+                self.has_work |= live.index().has_work();
+            }
+        }
+    }
+
+    /// Continues all scans, and then the graphs. Queries wait only for the scans.
+    pub(crate) fn work(&mut self, keys: &Database, now: Now, budget: &mut Budget<'_>) {
+        self.has_work = self.has_work
+            && (self.live.values_mut().any(|live| live.continue_scan(keys, now, budget).is_err())
+                || self.live.values_mut().any(|live| live.link(budget).is_err()));
+    }
+
+    pub(crate) fn tick(&mut self, now: Now) {
+        self.cursors.expire(now.unix_ms());
+        self.flushed.retain(|_, until| *until.get_or_insert(now.monotonic.plus_ms(FLUSH_MS)) > now.monotonic);
+    }
+}
+
+impl Indexes for DatabaseIndexes {
+    fn is_used(&self) -> bool {
+        self.catalogue.live_len() > 0
+    }
+
+    fn clear(&mut self) -> Removed {
+        self.flushed
+            .extend(std::mem::take(&mut self.catalogue).records().map(|record| (record.version, None)));
+        self.cursors = Cursors::default();
+        as_garbage(std::mem::take(&mut self.live).into_values().collect())
+    }
+
+    fn freeze(&self) -> Box<dyn FrozenIndexes> {
+        let indexes = self.live.iter().map(|(name, live)| (name.clone(), live.index().clone())).collect();
+        Box::new(Frozen { catalogue: self.catalogue.clone(), indexes })
+    }
+}
+
+impl FrozenIndexes for Frozen {
+    fn save(&self, write: &mut dyn FnMut(Stored)) {
+        self.catalogue.records().for_each(|record| write(Stored::Record(record.clone())));
+        for (name, index) in &self.indexes {
+            index.save_graphs(&mut |piece| {
+                write(Stored::Graph { index: name.clone(), piece: piece.to_vec() })
+            });
+        }
+    }
+}
+
+fn as_garbage(indexes: Vec<LiveIndex>) -> Removed {
+    let sum = |measure: fn(&Index) -> usize| indexes.iter().map(|live| measure(live.index())).sum();
+    let (effort, size_bytes) = (sum(Index::len), sum(Index::size_bytes));
+    Removed::new(indexes, effort, size_bytes)
+}

@@ -1,0 +1,140 @@
+//! One index that follows the keys of its database.
+
+use shoal_index::definition::Source;
+use shoal_index::{Budget, Definition, Exhausted, Index};
+use shoal_json::Document;
+use shoal_query::{Condition, Filter};
+use shoal_state_machine::{Monotonic, Now};
+use shoal_store::table::Item;
+use shoal_store::{Database, Entry, Layout, Value};
+use std::sync::Arc;
+
+/// The keys that a scan visits between two looks at its budget.
+const SCAN_STEP_KEYS: usize = 8;
+const VISIT_NS: usize = 100;
+/// The documents that a scan finds come before all others, in the order of their keys.
+const SCAN_STAMP: u64 = 0;
+
+#[derive(Debug)]
+pub(crate) struct LiveIndex {
+    index: Index,
+    filter: Option<Filter>,
+    scan: Option<Scan>,
+    uses: u64,
+    used_at: Monotonic,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Scan {
+    /// A slot, and a cursor of its table.
+    place: (u16, u64),
+    visited_keys: usize,
+}
+
+impl LiveIndex {
+    pub fn new(definition: Arc<Definition>, keys: &Database, now: Now) -> Self {
+        let filter = Filter::of(&definition).ok().flatten();
+        let index = Index::new(definition, keys.layout() == Layout::PerSlot);
+        Self { index, filter, scan: None, uses: 0, used_at: now.monotonic }
+    }
+
+    pub fn index(&self) -> &Index {
+        &self.index
+    }
+
+    /// Takes a definition that only adds fields. Returns false for any other.
+    pub fn extend(&mut self, new: &Arc<Definition>) -> bool {
+        let old = self.index.definition();
+        let grown = Definition {
+            fields: new.fields.clone(),
+            skips_initial_scan: new.skips_initial_scan,
+            ..(**old).clone()
+        };
+        let fits = new.fields.starts_with(&old.fields) && grown == **new;
+        if fits {
+            self.filter = Filter::of(new).ok().flatten();
+            self.index.extend(new.clone());
+        }
+        fits
+    }
+
+    pub fn load_graph(&mut self, piece: Vec<u8>) {
+        self.index.load_graph(piece);
+    }
+
+    pub fn begin_scan(&mut self) {
+        self.scan = Some(Scan::default());
+    }
+
+    pub fn is_scanning(&self) -> bool {
+        self.scan.is_some()
+    }
+
+    /// Whether a TEMPORARY index was not used for its time.
+    pub fn is_overdue(&self, now: Now) -> bool {
+        self.index
+            .definition()
+            .temporary_s
+            .is_some_and(|limit_s| now.monotonic.ms_since(self.used_at) / 1000 >= limit_s)
+    }
+
+    /// Reads the present value of a key. Returns the work in nanoseconds.
+    pub fn refresh(&mut self, keys: &Database, key: &[u8], now: Now, stamp: u64) -> usize {
+        self.used_at = now.monotonic;
+        match keys.find(key) {
+            Some(found) => self.update(&keys.entry(found), now, stamp),
+            None => self.index.remove(key),
+        }
+    }
+
+    /// Must precede each query.
+    pub fn prepare(&mut self, keys: &Database, now: Now) -> Condition {
+        while let Some(key) = self.index.next_due_key(now.unix_ms()) {
+            self.refresh(keys, &key, now, SCAN_STAMP);
+        }
+        (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
+        let share = |scan: Scan| (scan.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
+        Condition { scanned: self.scan.map(share), uses: self.uses }
+    }
+
+    pub fn continue_scan(
+        &mut self,
+        keys: &Database,
+        now: Now,
+        budget: &mut Budget<'_>,
+    ) -> Result<(), Exhausted> {
+        while let Some(Scan { place, mut visited_keys }) = self.scan {
+            let mut work_ns = VISIT_NS;
+            let next = keys.scan_with_hidden(place, SCAN_STEP_KEYS, |entry| {
+                visited_keys += 1;
+                work_ns += VISIT_NS;
+                if self.index.definition().covers(entry.key()) {
+                    work_ns += self.update(entry, now, SCAN_STAMP);
+                }
+            });
+            self.scan = next.map(|place| Scan { place, visited_keys });
+            budget.spend(work_ns)?;
+        }
+        Ok(())
+    }
+
+    /// Links vectors. The scan must have ended.
+    pub fn link(&mut self, budget: &mut Budget<'_>) -> Result<(), Exhausted> {
+        if self.index.has_work() {
+            self.index.work(budget);
+        }
+        if self.index.has_work() { Err(Exhausted) } else { budget.spend(0) }
+    }
+
+    fn update(&mut self, entry: &Entry, now: Now, stamp: u64) -> usize {
+        let has_type = match self.index.definition().source {
+            Source::Hash => matches!(entry.value(), Value::Hash(_)),
+            Source::Json => entry.value().module::<Document>().is_some(),
+        };
+        if has_type && self.filter.as_ref().is_none_or(|filter| filter.passes(entry, now.unix_ms())) {
+            self.index.update(entry, now.unix_ms(), stamp)
+        } else {
+            self.index.remove(entry.key())
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The work on indexes that no command asks for.
+
+use crate::catalogue::Decision;
+use crate::commands::merge;
+use crate::indexes::{Age, DatabaseIndexes};
+use shoal_formats::catalogue::{Record, Stored};
+use shoal_index::Budget;
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, errors};
+use shoal_state_machine::Now;
+use shoal_store::context::Keys;
+use shoal_store::database::Indexing;
+use shoal_store::snapshot::{Loaded, MORE_DATABASES};
+use shoal_store::{Database, KeyContext, Keyspace};
+use std::collections::BTreeMap;
+
+/// The sums for INFO.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Totals {
+    pub indexes: usize,
+    pub scanning: usize,
+    pub linking: usize,
+    pub documents: usize,
+    pub size_bytes: usize,
+}
+
+#[inline]
+pub fn has_work(keys: &Keyspace) -> bool {
+    keys.indexed().iter().map(|&number| keys.database(number)).any(|database| {
+        database.indexing().is_some_and(Indexing::has_changes)
+            || DatabaseIndexes::of(database).is_some_and(DatabaseIndexes::has_work)
+    })
+}
+
+/// Indexes the keys that have changed.
+pub fn catch_up(keys: &mut Keys<'_>, now: Now) {
+    for_each(keys, |indexes, indexing, database| indexes.catch_up(indexing, database, now));
+}
+
+/// Continues scans and graphs while `may_continue` returns true.
+pub fn work(keys: &mut Keys<'_>, now: Now, may_continue: &mut dyn FnMut() -> bool) {
+    let mut budget = Budget::renewed_by(may_continue);
+    for_each(keys, |indexes, _, database| indexes.work(database, now, &mut budget));
+}
+
+pub fn tick(keys: &mut Keys<'_>, now: Now) {
+    for_each(keys, |indexes, _, _| indexes.tick(now));
+}
+
+/// Drops the TEMPORARY indexes that were not used for their time. Their documents stay.
+pub fn drop_overdue(context: &mut KeyContext<'_, '_>) {
+    for number in context.keyspace.indexed().to_vec() {
+        context.database_index = number;
+        let indexes = DatabaseIndexes::of(context.database()).into_iter().flat_map(DatabaseIndexes::iter);
+        let overdue = indexes.filter(|(_, live)| live.is_overdue(context.now));
+        let drop = |name: &[u8]| OwnedRequest::new([CommandId::FtDropindex.row().name.as_bytes(), name]);
+        let records = overdue
+            .flat_map(|(name, _)| decide(context.database(), &drop(name), context.now))
+            .flatten()
+            .collect();
+        if let Some(request) = merge(context, records, Age::New) {
+            context.effects.propagate_deletion(number, request);
+        }
+    }
+}
+
+/// Creates the indexes of a snapshot, after its keys. Returns the warnings.
+pub fn load(keys: &mut Keys<'_>, loaded: &Loaded, now: Now) -> Vec<String> {
+    let (mut warnings, mut databases) = (Vec::new(), BTreeMap::<usize, Vec<&Stored>>::new());
+    loaded.search.iter().for_each(|(number, stored)| databases.entry(*number).or_default().push(stored));
+    for number in databases.split_off(&keys.database_count()).into_keys() {
+        warnings.push(format!("The search indexes of database {number} were not loaded {MORE_DATABASES}"));
+    }
+    for (number, fields) in databases {
+        let records = fields.iter().filter_map(|stored| {
+            if let Stored::Record(record) = stored { Some(record.clone()) } else { None }
+        });
+        add(keys, number, records.collect(), now);
+        keys.with_indexes(number, |indexes: &mut DatabaseIndexes, _, _| {
+            for stored in fields {
+                if let Stored::Graph { index, piece } = stored
+                    && let Some(live) = indexes.live_mut(index)
+                {
+                    live.load_graph(piece.clone());
+                }
+            }
+        });
+    }
+    for index in &loaded.redis_indexes {
+        if let Err(reason) = take_over(keys, index.commands.as_deref(), now) {
+            warnings.push(format!(
+                "Create the search index '{}' again. Its definition was not taken over: {reason}",
+                index.name.escape_ascii()
+            ));
+        }
+    }
+    warnings
+}
+
+pub fn totals(keys: &Keyspace) -> Totals {
+    let mut totals = Totals::default();
+    let databases = keys.indexed().iter().filter_map(|&number| DatabaseIndexes::of(keys.database(number)));
+    for (_, live) in databases.flat_map(DatabaseIndexes::iter) {
+        totals.indexes += 1;
+        totals.scanning += usize::from(live.is_scanning());
+        totals.linking += usize::from(live.index().has_work());
+        totals.documents += live.index().len();
+        totals.size_bytes += live.index().size_bytes();
+    }
+    totals
+}
+
+/// Redis has indexes only in database 0. Their versions are older than each change that Shoal has made.
+fn take_over(keys: &mut Keys<'_>, commands: Option<&[Vec<Vec<u8>>]>, now: Now) -> Outcome {
+    for words in commands.ok_or(ErrorReply::new("its stored form is unknown"))? {
+        let records = decide(keys.database(0), &OwnedRequest::new(words), Now { unix_us: 0, ..now })?;
+        add(keys, 0, records, now);
+    }
+    Ok(())
+}
+
+fn decide(database: &Database, request: &OwnedRequest, now: Now) -> Result<Vec<Record>, ErrorReply> {
+    let (request, catalogue) = (request.as_request(), DatabaseIndexes::catalogue_of(database));
+    let command = Command::lookup(request.argument(0)).ok_or(errors::SYNTAX)?;
+    Ok(Decision::new(&catalogue, command.id, Arguments::of(command, request), now.unix_us)?.records)
+}
+
+fn add(keys: &mut Keys<'_>, number: usize, mut records: Vec<Record>, now: Now) {
+    keys.with_indexes(number, |indexes: &mut DatabaseIndexes, indexing, database| {
+        indexes.merge((indexing, database), &mut records, Age::Old, now)
+    });
+}
+
+fn for_each(keys: &mut Keys<'_>, mut run: impl FnMut(&mut DatabaseIndexes, &mut Indexing, &Database)) {
+    for place in 0..keys.indexed().len() {
+        keys.with_indexes(keys.indexed()[place], &mut run);
+    }
+}

@@ -1,0 +1,165 @@
+//! The seam for search. A database holds its indexes without knowing them, and notes the documents that change.
+
+use crate::entry::{Entry, Value};
+use crate::table::Item;
+use shoal_formats::catalogue::Stored;
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// The elements from which the size of an old value is estimated.
+const SAMPLES: usize = 5;
+
+/// The indexes of one database.
+pub trait Indexes: Any + Debug + Send {
+    /// Whether a peer needs search for them.
+    fn is_used(&self) -> bool;
+
+    /// Drops all indexes. Returns their memory.
+    fn clear(&mut self) -> super::Removed;
+
+    /// A frozen view for a snapshot.
+    fn freeze(&self) -> Box<dyn FrozenIndexes>;
+}
+
+pub trait FrozenIndexes: Debug + Send {
+    fn save(&self, write: &mut dyn FnMut(Stored));
+}
+
+#[derive(Debug, Default)]
+pub struct Indexing {
+    /// `None` while [`crate::Keyspace::with_indexes`] has lent them.
+    pub(crate) indexes: Option<Box<dyn Indexes>>,
+    prefixes: Prefixes,
+    /// The keys that have changed in this turn, with the order of their first changes.
+    changed: BTreeMap<Box<[u8]>, usize>,
+    /// One for each long query.
+    moments: Vec<(Prefixes, Weak<Mutex<OldValues>>)>,
+}
+
+/// A sorted list in which no prefix begins with another one.
+#[derive(Clone, Debug, Default)]
+struct Prefixes(Arc<[Vec<u8>]>);
+
+/// The values that documents had when a long query began, as far as they have changed.
+#[derive(Debug)]
+pub struct Moment(Arc<Mutex<OldValues>>);
+
+#[derive(Debug)]
+struct OldValues {
+    entries: BTreeMap<Box<[u8]>, Entry>,
+    room_bytes: usize,
+}
+
+impl Indexing {
+    /// Chooses the keys whose changes are noted.
+    pub fn watch(&mut self, prefixes: Vec<Vec<u8>>) {
+        self.prefixes = Prefixes::new(prefixes);
+    }
+
+    pub fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Returns the changed keys in the order of their first changes.
+    pub fn take_changes(&mut self) -> impl Iterator<Item = Box<[u8]>> + use<> {
+        let mut keys = Vec::from_iter(std::mem::take(&mut self.changed));
+        keys.sort_unstable_by_key(|(_, order)| *order);
+        keys.into_iter().map(|(key, _)| key)
+    }
+
+    /// Begins to keep old values. The moment is lost if they exceed `room_bytes`, and after a flush.
+    pub fn begin_moment(&mut self, prefixes: Vec<Vec<u8>>, room_bytes: usize) -> Moment {
+        let old = Arc::new(Mutex::new(OldValues { entries: BTreeMap::new(), room_bytes }));
+        self.moments.retain(|(_, other)| other.strong_count() > 0);
+        self.moments.push((Prefixes::new(prefixes), Arc::downgrade(&old)));
+        Moment(old)
+    }
+
+    pub fn keeps(&self, moment: &Moment) -> bool {
+        self.moments.iter().any(|(_, old)| old.as_ptr() == Arc::as_ptr(&moment.0))
+    }
+
+    /// Notes a value that arrives.
+    #[inline(never)]
+    pub(super) fn note_new(&mut self, entry: &Entry) {
+        let key = entry.key();
+        if is_document(entry) && self.prefixes.cover(key) && !self.changed.contains_key(key) {
+            self.changed.insert(key.into(), self.changed.len());
+        }
+    }
+
+    /// Notes a value that is about to change or leave.
+    #[inline(never)]
+    pub(super) fn note_old(&mut self, entry: &Entry) {
+        self.note_new(entry);
+        self.moments.retain(|(prefixes, old)| {
+            let is_wanted = is_document(entry) && prefixes.cover(entry.key());
+            old.upgrade().is_some_and(|old| !is_wanted || lock(&old).keep(entry))
+        });
+    }
+
+    pub(super) fn clear(&mut self) -> Option<super::Removed> {
+        *self = Self { indexes: self.indexes.take(), ..Self::default() };
+        self.indexes.as_mut().map(|indexes| indexes.clear())
+    }
+}
+
+impl Moment {
+    /// Visits the old value of a key. Returns false if the key has not changed.
+    pub fn read(&self, key: &[u8], visit: &mut dyn FnMut(&Entry)) -> bool {
+        lock(&self.0).entries.get(key).map(visit).is_some()
+    }
+}
+
+impl OldValues {
+    /// Returns false if the room is used up.
+    fn keep(&mut self, entry: &Entry) -> bool {
+        if !self.entries.contains_key(entry.key()) {
+            self.room_bytes = self.room_bytes.saturating_sub(entry.size_bytes(SAMPLES));
+            self.entries.insert(entry.key().into(), entry.copied(entry.key()));
+        }
+        self.room_bytes > 0
+    }
+}
+
+impl Prefixes {
+    fn new(mut prefixes: Vec<Vec<u8>>) -> Self {
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|longer, shorter| longer.starts_with(shorter));
+        Self(prefixes.into())
+    }
+
+    fn cover(&self, key: &[u8]) -> bool {
+        let lower = &self.0[..self.0.partition_point(|prefix| prefix.as_slice() <= key)];
+        lower.last().is_some_and(|prefix| key.starts_with(prefix))
+    }
+}
+
+fn is_document(entry: &Entry) -> bool {
+    !entry.is_string()
+        && match entry.value() {
+            Value::Hash(_) => true,
+            Value::Module(module) => module.value().is_document(),
+            _ => false,
+        }
+}
+
+fn lock(old: &Mutex<OldValues>) -> MutexGuard<'_, OldValues> {
+    old.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Prefixes;
+
+    #[test]
+    fn a_longer_prefix_does_not_hide_a_shorter_one() {
+        let prefixes = Prefixes::new(["ab", "a", "abc", "cd"].map(Vec::from).into());
+        assert_eq!(
+            ["", "a", "az", "b", "c", "cde"].map(|key| prefixes.cover(key.as_bytes())),
+            [false, true, true, false, false, true]
+        );
+    }
+}
