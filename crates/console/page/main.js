@@ -12,6 +12,7 @@ import * as memory from './memory.js';
 import { figuresOf } from './node.js';
 import * as overviewView from './overview.js';
 import { button, empty, select } from './parts.js';
+import * as search from './search.js';
 import * as slow from './slow.js';
 
 const POLL_MS = 500;
@@ -21,6 +22,7 @@ const SAMPLES_MAX = 300;
 const VIEWS = [
   ['overview', 'Overview', overviewView],
   ['keys', 'Keys', keys],
+  ['search', 'Search', search],
   ['memory', 'Memory', memory],
   ['slow', 'Slow commands', slow],
   ['hot', 'Hot keys', hot],

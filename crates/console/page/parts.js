@@ -187,6 +187,7 @@ export const TYPE_TITLES = {
   'CMSk-TYPE': 'count-min',
   'TopK-TYPE': 'top-k',
   'TDIS-TYPE': 't-digest',
+  trietype0: 'suggestions',
 };
 /** @param {string} type */
 export const typeBadge = (type) =>

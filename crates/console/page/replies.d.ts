@@ -36,6 +36,8 @@ interface Replies {
     destinations: string[];
     source: string | null;
   };
+  indexes: { rows: SearchIndex[]; count: number; missing: Missing[] };
+  search: { total: number; rows: SearchMatch[]; next: number | null };
   edit: KeyName;
   purge: { deleted: number; refused: number; cursors: Cursors | null; missing: Missing[] };
   command: { answers: Answer[]; missing: Missing[] };
@@ -282,4 +284,23 @@ interface Answer {
   text: string;
   is_error: boolean;
   is_cut: boolean;
+}
+
+interface SearchIndex extends KeyName {
+  key_type: string;
+  prefixes: string[];
+  fields: [name: string, source: string, type: string, options: string][];
+  documents: number;
+  bytes: number;
+  /** The finished share of the first scan, from 0 to 1. Null after the scan. */
+  progress: number | null;
+  failures: number;
+  last_error: string;
+  last_failed: KeyName | null;
+}
+
+interface SearchMatch extends KeyName {
+  fields: [name: string, value: string][];
+  /** The number of further fields. */
+  omitted: number;
 }

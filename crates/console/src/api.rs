@@ -5,7 +5,7 @@ use crate::http::Refusal;
 use crate::keys::Servers;
 use crate::nodes::Peer;
 use crate::survey::{Watch, now_ms};
-use crate::{command, diagnosis, keys};
+use crate::{command, diagnosis, keys, search};
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -51,6 +51,8 @@ impl Api {
             "groups" => json!(keys::groups(servers, &read(parameters)?)?),
             "branch" => json!(keys::branch(servers, &read(parameters)?)?),
             "series" => json!(keys::series(servers, &read(parameters)?)?),
+            "indexes" => json!(search::indexes(servers, keys::database(parameters))),
+            "search" => json!(search::query(servers, &read(parameters)?)?),
             "edit" => {
                 self.actions.require_permission()?;
                 json!(keys::edit(servers, read(parameters)?)?)

@@ -33,6 +33,7 @@ const FILES: &[(&str, &str)] = files![
     "editor.js",
     "edits.js",
     "purge.js",
+    "search.js",
     "slow.js",
     "hot.js",
     "large.js",

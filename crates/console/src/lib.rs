@@ -18,6 +18,7 @@ mod http;
 mod keys;
 mod nodes;
 mod options;
+mod search;
 mod status;
 mod survey;
 mod text;

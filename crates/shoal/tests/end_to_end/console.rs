@@ -13,6 +13,7 @@ mod page;
 mod prefixes;
 mod program;
 mod purge;
+mod search;
 mod server;
 mod status;
 mod survey;
