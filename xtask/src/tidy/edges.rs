@@ -31,6 +31,7 @@ const LAYERS: &[Layer] = &[
     pure("config", &["acl"]),
     pure("formats", &["protocol"]),
     pure("store", &["state-machine", "formats"]),
+    pure("hnsw", &["store"]),
     pure("json", &["store"]),
     pure("sketches", &["store"]),
     pure("timeseries", &["store"]),

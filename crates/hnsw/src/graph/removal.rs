@@ -1,0 +1,125 @@
+//! Removes nodes, and links their neighbours with each other.
+
+use super::{Graph, NodeId, State};
+use crate::Vector;
+
+/// A repair compares each neighbour with at most this many later ones. It bounds the work for a large M.
+const REPAIR_WINDOW: usize = 32;
+
+impl Graph {
+    /// Removes a node. A later node gets its id and its memory. Returns false if it does not exist.
+    pub fn remove(&mut self, node: NodeId) -> bool {
+        if !self.contains(node) {
+            return false;
+        }
+        self.detach(node);
+        if self.is_empty() {
+            *self = Self::new(self.space, self.m(), self.ef_construction);
+        }
+        true
+    }
+
+    /// Removes a node, and gives its id to the node with the highest id. So the memory shrinks, and the ids get no gap.
+    /// Returns false if the node does not exist.
+    pub fn swap_remove(&mut self, node: NodeId) -> bool {
+        if !self.contains(node) {
+            return false;
+        }
+        self.detach(node);
+        let last = self.id_limit() - 1;
+        let slot = self.slots.item(last);
+        if self.level_count(last) > 0 {
+            self.open(node, slot.level.into());
+            for level in 0..=slot.level.into() {
+                self.links
+                    .take(last, level)
+                    .into_iter()
+                    .for_each(|other| self.links.connect(node, other, level));
+            }
+            self.links.close(last, slot.level.into());
+            self.entry = self.entry.map(|entry| if entry == last { node } else { entry });
+        }
+        // Linked nodes are in no queue, so their slots can move.
+        self.set_state(node, State::Linked);
+        self.set_state(last, State::Linked);
+        self.slots.swap_remove(node);
+        self.vectors.swap_remove(node);
+        if last < self.links.rows[0].len() {
+            self.links.rows[0].swap_remove(last);
+        }
+        if node != last {
+            self.set_state(node, slot.state);
+        }
+        true
+    }
+
+    /// Gives a node another vector, as [`Graph::add`] does. The node is then unlinked. Returns false if it does not exist.
+    pub fn replace(&mut self, node: NodeId, vector: &Vector, seed: u64) -> bool {
+        let exists = self.contains(node);
+        if exists {
+            self.detach(node);
+            self.fill(node, vector, seed);
+        }
+        exists
+    }
+
+    fn detach(&mut self, node: NodeId) {
+        let levels: Vec<_> = (0..self.level_count(node)).map(|level| self.links.take(node, level)).collect();
+        self.set_state(node, State::Free);
+        let Some(lowest) = levels.first() else { return };
+        self.links.close(node, levels.len() - 1);
+        let heir = lowest.iter().copied().find(|other| self.are_twins(node, *other));
+        for (level, neighbours) in levels.iter().enumerate() {
+            if let Some(heir) = heir.filter(|_| level == 0) {
+                neighbours.iter().for_each(|other| _ = self.links.try_connect(heir, *other, 0));
+            }
+            self.repair(neighbours, level, heir.is_none());
+        }
+        if self.entry == Some(node) {
+            let highest = levels.iter().flatten().copied().max_by_key(|other| self.level(*other));
+            self.entry = highest.or_else(|| self.nodes().find(|other| self.level_count(*other) > 0));
+        }
+    }
+
+    /// Adds the shortest links that connect the former neighbours of a node (Kruskal's algorithm). With `refills`, nodes with
+    /// few links also get one for the link that they have lost.
+    fn repair(&mut self, nodes: &[NodeId], level: usize, refills: bool) {
+        let mut groups: Vec<usize> = (0..nodes.len()).collect();
+        let mut pairs = Vec::new();
+        for (left, &node) in nodes.iter().enumerate() {
+            for (right, &other) in nodes.iter().enumerate().skip(left + 1).take(REPAIR_WINDOW) {
+                if self.links.of(node, level).contains(&other) {
+                    merge(&mut groups, left, right);
+                } else {
+                    pairs.push((self.between(node, other), left, right));
+                }
+            }
+        }
+        pairs.sort_by(|left, right| left.0.total_cmp(&right.0));
+        let has_few =
+            |node: &NodeId| refills && 2 * self.links.room(*node, level) > self.links.capacity(level);
+        let mut wants: Vec<bool> = nodes.iter().map(has_few).collect();
+        for &(_, left, right) in &pairs {
+            let is_useful = groups[left] != groups[right] || wants[left] || wants[right];
+            if is_useful && self.links.try_connect(nodes[left], nodes[right], level) {
+                (wants[left], wants[right]) = (false, false);
+                merge(&mut groups, left, right);
+            }
+        }
+        for &(_, left, right) in &pairs {
+            let (node, other) = (nodes[left], nodes[right]);
+            if groups[left] != groups[right]
+                && (self.force_link(node, other, level) || self.force_link(other, node, level))
+            {
+                merge(&mut groups, left, right);
+            }
+        }
+    }
+}
+
+fn merge(groups: &mut [usize], left: usize, right: usize) {
+    let (kept, ended) = (groups[left], groups[right]);
+    if kept != ended {
+        groups.iter_mut().filter(|group| **group == ended).for_each(|group| *group = kept);
+    }
+}
