@@ -1,6 +1,14 @@
 //! The arguments of FT.CREATE, as types.
 
-#[derive(Clone, Debug, PartialEq)]
+mod parse;
+mod vectors;
+mod words;
+
+pub(crate) use vectors::EFFORT_MAX;
+
+use crate::storage::FieldMask;
+
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Definition {
     pub source: Source,
     /// At least one. The empty prefix covers all keys.
@@ -27,8 +35,9 @@ pub struct Definition {
     pub fields: Vec<Field>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Source {
+    #[default]
     Hash,
     Json,
 }
@@ -81,5 +90,28 @@ impl Definition {
 
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// The bit of a TEXT field, or 0.
+    pub(crate) fn mask_of(&self, field: usize) -> FieldMask {
+        self.text_fields().position(|(at, _)| at == field).map_or(0, |bit| 1 << bit)
+    }
+
+    pub(crate) fn text_fields(&self) -> impl Iterator<Item = (usize, &Field)> {
+        self.fields.iter().enumerate().filter(|(_, field)| matches!(field.kind, Kind::Text { .. }))
+    }
+}
+
+impl Kind {
+    /// The word of FT.CREATE.
+    pub fn keyword(&self) -> &'static str {
+        match self {
+            Self::Text { .. } => "TEXT",
+            Self::Tag { .. } => "TAG",
+            Self::Numeric => "NUMERIC",
+            Self::Geo => "GEO",
+            Self::Shape { .. } => "GEOSHAPE",
+            Self::Vector(_) => "VECTOR",
+        }
     }
 }

@@ -1,0 +1,197 @@
+//! The TEXT fields of an index, which share one dictionary.
+//!
+//! Each document has a *stream*: the ids of its words in the order of the text. The stream gives the positions for phrases, and the
+//! postings to remove. A word is its id plus 1. The number 0 and the number of a TEXT field begin a value.
+//!
+//! A *root* is a stem or a sound. Its postings are not documents but words. Their frequency is the number of documents that link them.
+
+use crate::definition::{Definition, Kind};
+use crate::language::{self, Language, StopWords};
+use crate::storage::{Counts, Dictionary, FieldMask, Paged, Posting, varint};
+
+/// The distance between two values of a JSON array, as in Redis.
+const VALUE_GAP: u32 = 100;
+const POSTING_NS: usize = 2500;
+
+#[derive(Clone, Debug, Default)]
+pub struct Texts {
+    pub words: Dictionary,
+    pub roots: Dictionary,
+    pub root_documents: Counts,
+    pub languages: Paged<Language>,
+    /// For each document, the sum of its frequencies and the highest one.
+    pub lengths: Counts,
+    pub peaks: Counts,
+    pub total_length: u64,
+}
+
+/// The options of all TEXT fields.
+#[derive(Clone, Debug, Default)]
+pub struct TextRules {
+    weights: Vec<u32>,
+    pub stemmed: FieldMask,
+    pub sounded: FieldMask,
+    pub with_empty: FieldMask,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Token {
+    pub word: u32,
+    pub position: u32,
+    /// The position of the field among the TEXT fields.
+    pub field: u8,
+}
+
+impl TextRules {
+    pub fn of(definition: &Definition) -> Self {
+        let mut rules = Self { stemmed: FieldMask::MAX, ..Self::default() };
+        for field in &definition.fields {
+            let Kind::Text { weight, no_stem, phonetic } = &field.kind else { continue };
+            let bit = |is_set| FieldMask::from(is_set) << rules.weights.len();
+            rules.stemmed &= !bit(*no_stem);
+            rules.sounded |= bit(phonetic.is_some());
+            rules.with_empty |= bit(field.indexes_empty);
+            rules.weights.push((*weight as u32).max(1));
+        }
+        rules
+    }
+
+    /// The different words of a stream, ordered by their ids.
+    fn summary(&self, stream: &[u8]) -> Vec<Posting> {
+        let posting = |token: Token| Posting {
+            id: token.word,
+            frequency: self.weights[usize::from(token.field)],
+            fields: 1 << token.field,
+        };
+        let mut words: Vec<_> = tokens(stream).map(posting).collect();
+        words.sort_unstable_by_key(|word| word.id);
+        words.dedup_by(|next, kept| {
+            if next.id == kept.id {
+                kept.frequency = kept.frequency.saturating_add(next.frequency);
+                kept.fields |= next.fields;
+            }
+            next.id == kept.id
+        });
+        words
+    }
+}
+
+impl Texts {
+    pub fn size_bytes(&self) -> usize {
+        let counts = [&self.root_documents, &self.lengths, &self.peaks].map(Counts::size_bytes);
+        self.words.size_bytes()
+            + self.roots.size_bytes()
+            + self.languages.size_bytes()
+            + counts.iter().sum::<usize>()
+    }
+
+    pub fn word(&self, id: u32) -> &str {
+        str::from_utf8(self.words.names.name(id)).unwrap_or_default()
+    }
+
+    /// Creates the stream of these fields and values. The caller must pass it to [`Texts::replace`].
+    pub fn stream(
+        &mut self,
+        values: &[(u8, impl AsRef<[u8]>)],
+        old: &[u8],
+        stop_words: &StopWords,
+    ) -> Vec<u8> {
+        let mut stream = Vec::with_capacity(old.len());
+        let mut old = tokens(old).peekable();
+        for (field, text) in values {
+            if *field > 0 || !stream.is_empty() {
+                stream.extend([0, *field]);
+            }
+            while old.next_if(|token| token.field < *field).is_some() {}
+            let words =
+                language::words(text.as_ref()).map(|word| word.1).filter(|word| !stop_words.contains(word));
+            for word in words.chain(text.as_ref().is_empty().then(Default::default)) {
+                // An unchanged field needs no search in the dictionary.
+                let known = old.next_if(|token| token.field == *field).map(|token| token.word);
+                let known = known.filter(|id| self.words.names.name(*id) == word.as_bytes());
+                varint::push(&mut stream, known.unwrap_or_else(|| self.words.intern(word.as_bytes())) + 1);
+            }
+        }
+        stream
+    }
+
+    /// Changes the postings that differ between two streams of a document. Returns the work in nanoseconds.
+    pub fn replace(
+        &mut self,
+        id: u32,
+        old: &[u8],
+        new: &[u8],
+        language: Language,
+        rules: &TextRules,
+    ) -> usize {
+        let old_language = self.languages.at(id);
+        if old == new && old_language == language {
+            return 0;
+        }
+        let (old, new) = (rules.summary(old), rules.summary(new));
+        let (old_links, new_links) =
+            (self.links(&old, old_language, rules), self.links(&new, language, rules));
+        self.count_links(&new_links, &old_links, 1);
+        self.count_links(&old_links, &new_links, -1);
+        let find =
+            |words: &[Posting], id| words.binary_search_by_key(&id, |word| word.id).ok().map(|at| words[at]);
+        for word in new.iter().filter(|word| find(&old, word.id) != Some(**word)) {
+            self.words.set(word.id, Posting { id, ..*word });
+        }
+        for word in old.iter().filter(|word| find(&new, word.id).is_none()) {
+            self.words.set(word.id, Posting::new(id, 0));
+        }
+        let length = new.iter().map(|word| word.frequency).fold(0, u32::saturating_add);
+        self.total_length = self.total_length + u64::from(length) - u64::from(self.lengths.at(id));
+        self.lengths.set(id, length);
+        self.peaks.set(id, new.iter().map(|word| word.frequency).max().unwrap_or(0));
+        self.languages.set(id, language);
+        (old.len() + new.len()) * POSTING_NS
+    }
+
+    /// The ordered pairs of a root and a word.
+    fn links(&self, words: &[Posting], language: Language, rules: &TextRules) -> Vec<(String, u32)> {
+        let mut links = Vec::new();
+        for word in words {
+            if word.fields & rules.stemmed != 0 {
+                links.extend(language.root(self.word(word.id)).map(|root| (root.into_owned(), word.id)));
+            }
+            if word.fields & rules.sounded != 0 {
+                links.extend(language::sound(self.word(word.id)).map(|root| (root, word.id)));
+            }
+        }
+        links.sort_unstable();
+        links
+    }
+
+    /// Adds `step` to the counts of the links and roots that are not in `except`.
+    fn count_links(&mut self, links: &[(String, u32)], except: &[(String, u32)], step: i32) {
+        let mut previous = None;
+        for (name, word) in links.iter().filter(|link| except.binary_search(link).is_err()) {
+            let root = self.roots.intern(name.as_bytes());
+            if previous.replace(name) != Some(name)
+                && except.binary_search_by(|link| link.0.cmp(name)).is_err()
+            {
+                self.root_documents.set(root, self.root_documents.at(root).saturating_add_signed(step));
+            }
+            let mut cursor = self.roots.cursor(root);
+            let count = if cursor.seek(*word) == *word { cursor.posting.frequency } else { 0 };
+            self.roots.set(root, Posting::new(*word, count.saturating_add_signed(step)));
+        }
+    }
+}
+
+pub fn tokens(mut stream: &[u8]) -> impl Iterator<Item = Token> {
+    let (mut position, mut field) = (0_u32, 0);
+    std::iter::from_fn(move || {
+        loop {
+            if let Some(word) = (varint::take(&mut stream)? as u32).checked_sub(1) {
+                position = position.saturating_add(1);
+                return Some(Token { word, position, field });
+            }
+            let next = *stream.split_off_first()?;
+            position = position.saturating_add(if next == field { VALUE_GAP } else { 0 });
+            field = next;
+        }
+    })
+}

@@ -1,0 +1,209 @@
+//! Reads words, phrases, patterns and tags, and adds stems, sounds and synonyms to words.
+
+use super::parse::{Found, Mention, Parser, join};
+use super::{Clause, Form, Nearness, Tag, Term, Test};
+use crate::definition::Kind;
+use crate::errors::{Parsed, error, over_limit};
+use crate::language::{self, fold, fold_bytes, unescape};
+use crate::pattern::Pattern;
+use crate::storage::FieldMask;
+use shoal_protocol::ErrorReply;
+
+const FUZZY_DISTANCE_MAX: usize = 3;
+const PATTERN_MAX_BYTES: usize = 1024;
+/// Passing this many terms of the synonyms counts as one clause.
+const SYNONYMS_PER_CLAUSE: usize = 256;
+const NEEDS_INDEX_EMPTY: ErrorReply = ErrorReply::new(
+    "SEARCH_SYNTAX Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
+);
+
+impl<'a> Parser<'a> {
+    pub fn term(&mut self) -> Found {
+        if self.input.peek() == Some(b'%') {
+            return self.fuzzy();
+        }
+        if let Some(pattern) = self.wildcard(false)? {
+            return Ok(Some(self.text_pattern(pattern)));
+        }
+        let is_open_before = self.input.accept_adjacent("*");
+        let quoted = self.quotation()?;
+        let is_parameter = quoted.is_none() && self.input.rest().starts_with(b"$");
+        let word = quoted.map_or_else(|| self.word(), |text| Ok(folded(&unescape(text))))?;
+        let is_open = [is_open_before, self.input.accept_adjacent("*")];
+        if is_open != [false; 2] {
+            let pattern = self.affix(word.as_bytes(), is_open)?;
+            return Ok(Some(pattern.map_or(Test::Nothing.into(), |pattern| self.text_pattern(pattern))));
+        }
+        if word.is_empty() {
+            if self.fields & self.rules.with_empty == 0 && self.fields != FieldMask::MAX {
+                return Err(NEEDS_INDEX_EMPTY);
+            }
+            return Ok(Some(text(self.fields, word, Form::Quoted)));
+        }
+        match quoted {
+            Some(phrase) => self.phrase(phrase),
+            None if !is_parameter && self.stop_words.contains(&word) => Ok(None),
+            None => Ok(Some(text(self.fields, word, Form::Word { is_phonetic: None }))),
+        }
+    }
+
+    /// Reads the tags after the opening brace.
+    pub fn tags(&mut self, mention: &Mention) -> Parsed<Test> {
+        let position = self.field(mention, "TAG")?;
+        let field = position.map(|at| &self.definition.fields[at]);
+        let keeps_case =
+            field.is_some_and(|field| matches!(field.kind, Kind::Tag { is_case_sensitive: true, .. }));
+        let mut tags = Vec::from_iter(self.tag(keeps_case)?);
+        while self.input.accept("|") {
+            self.count_clauses(1)?;
+            tags.extend(self.tag(keeps_case)?);
+        }
+        self.input.expect("}")?;
+        if field.is_some_and(|field| !field.indexes_empty) && tags.iter().any(|tag| tag.text.is_empty()) {
+            return Err(NEEDS_INDEX_EMPTY);
+        }
+        Ok(position.map_or(Test::Nothing, |field| Test::Tags(field, tags)))
+    }
+
+    fn tag(&mut self, keeps_case: bool) -> Parsed<Option<Tag>> {
+        self.input.peek();
+        if let Some(pattern) = self.wildcard(keeps_case)? {
+            return Ok(Some(pattern));
+        }
+        let is_open_before = self.input.accept_adjacent("*");
+        let text = match self.quotation()? {
+            Some(text) => unescape(text),
+            None => self.input.parameter()?.map_or_else(|| self.plain_tag(), |value| Ok(value.to_vec()))?,
+        };
+        let text = if keeps_case { text } else { fold_bytes(&text) };
+        match [is_open_before, self.input.accept_adjacent("*")] {
+            [false, false] => Ok(Some(Tag { text, pattern: None })),
+            is_open => self.affix(&text, is_open),
+        }
+    }
+
+    fn plain_tag(&mut self) -> Parsed<Vec<u8>> {
+        let mut words = Vec::new();
+        while let word @ [_, ..] =
+            self.input.take_while(|byte| !b"{}|*".contains(&byte) && !byte.is_ascii_whitespace())
+        {
+            words.push(unescape(word));
+            self.input.peek();
+        }
+        if words.is_empty() { Err(self.input.syntax_error()) } else { Ok(words.join(&b' ')) }
+    }
+
+    fn word(&mut self) -> Parsed<String> {
+        Ok(match self.input.parameter()? {
+            Some(value) => folded(value),
+            None => folded(&self.input.word()?),
+        })
+    }
+
+    fn quotation(&mut self) -> Parsed<Option<&'a [u8]>> {
+        let [quote @ (b'"' | b'\''), ..] = self.input.rest() else { return Ok(None) };
+        self.input.at += 1;
+        self.input.quoted(*quote).map(Some)
+    }
+
+    fn phrase(&mut self, phrase: &[u8]) -> Found {
+        let words = language::words(phrase).filter(|(_, word)| !self.stop_words.contains(word));
+        let words: Vec<_> = words.map(|(_, word)| word).collect();
+        self.count_clauses(words.len())?;
+        let clauses = words.into_iter().map(|word| text(self.fields, word.into(), Form::Quoted));
+        Ok(join(clauses.collect(), |clauses| Test::All(clauses, Nearness::EXACT)))
+    }
+
+    fn fuzzy(&mut self) -> Found {
+        let distance = (0..FUZZY_DISTANCE_MAX).take_while(|_| self.input.accept("%")).count();
+        let word = self.word()?;
+        check_pattern(word.as_bytes())?;
+        self.input.expect(&"%".repeat(distance))?;
+        Ok(Some(text(self.fields, word, Form::Fuzzy(distance))))
+    }
+
+    /// Reads `w'pattern'`, if it follows.
+    fn wildcard(&mut self, keeps_case: bool) -> Parsed<Option<Tag>> {
+        if self.input.is_old || !self.input.accept_adjacent("w'") {
+            return Ok(None);
+        }
+        let text = match self.input.parameter()? {
+            Some(value) => self.input.expect("'").map(|()| value)?,
+            None => self.input.quoted(b'\'')?,
+        };
+        check_pattern(text)?;
+        let text = if keeps_case { text.to_vec() } else { fold_bytes(text) };
+        Ok(Some(Tag { pattern: Some(Pattern::parse(&text)), text: [b"WILDCARD{", &text[..], b"}"].concat() }))
+    }
+
+    /// Returns `None` for a text that is too short. The text of a pattern is its form in FT.EXPLAIN.
+    fn affix(&self, text: &[u8], is_open: [bool; 2]) -> Parsed<Option<Tag>> {
+        check_pattern(text)?;
+        let (before, after) = match is_open {
+            [false, _] => ("PREFIX{", "*}"),
+            [true, false] => ("SUFFIX{*", "}"),
+            [true, true] => ("INFIX{*", "*}"),
+        };
+        let shown = [before.as_bytes(), text, after.as_bytes()].concat();
+        Ok((text.len() >= self.options.min_prefix)
+            .then(|| Tag { text: shown, pattern: Some(Pattern::around(text, is_open)) }))
+    }
+
+    fn text_pattern(&self, tag: Tag) -> Clause {
+        text(
+            self.fields,
+            String::from_utf8_lossy(&tag.text).into(),
+            tag.pattern.map_or(Form::Quoted, Form::Pattern),
+        )
+    }
+
+    /// Replaces each word with the union of its forms.
+    pub fn expand(&mut self, clause: &mut Clause) -> Parsed<()> {
+        let Test::Text(fields, Term { text: word, form: Form::Word { is_phonetic } }) = &clause.test else {
+            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child));
+        };
+        if *is_phonetic == Some(true) && fields & self.rules.sounded == 0 {
+            return Err(error("QUERY_BAD", "field does not support phonetics"));
+        }
+        if self.options.is_verbatim {
+            return Ok(());
+        }
+        let mut forms = vec![clause.test.clone().into()];
+        for (group, _) in self.synonyms.0.get(word).into_iter().flatten() {
+            let members = self.synonyms.0.iter().filter_map(|(term, groups)| {
+                groups.iter().find(|other| other.0 == *group).map(|found| (term.clone(), found.1))
+            });
+            let members: Vec<_> = members.collect();
+            self.count_clauses(members.len() + self.synonyms.0.len() / SYNONYMS_PER_CLAUSE)?;
+            forms.push(text(*fields, group.clone(), Form::Group(members)));
+        }
+        let (sounded, stemmed) = (fields & self.rules.sounded, fields & self.rules.stemmed);
+        if sounded != 0 && *is_phonetic != Some(false) {
+            forms.extend(language::sound(word).map(|sound| text(sounded, sound, Form::Sound)));
+        }
+        if stemmed != 0 {
+            let stem = self.language.stem(word).into_owned();
+            forms.push(text(stemmed, stem.clone(), Form::Stem));
+            forms.extend((stem != *word && !stem.is_empty()).then(|| text(stemmed, stem, Form::BareStem)));
+        }
+        if forms.len() > 1 {
+            clause.test = Test::Any(forms);
+        }
+        Ok(())
+    }
+}
+
+fn text(fields: FieldMask, text: String, form: Form) -> Clause {
+    if fields == 0 { Test::Nothing } else { Test::Text(fields, Term { text, form }) }.into()
+}
+
+fn folded(word: &[u8]) -> String {
+    fold(&String::from_utf8_lossy(word))
+}
+
+fn check_pattern(text: &[u8]) -> Parsed<()> {
+    if text.len() > PATTERN_MAX_BYTES {
+        return Err(over_limit(format!("A pattern is longer than {PATTERN_MAX_BYTES} bytes")));
+    }
+    Ok(())
+}

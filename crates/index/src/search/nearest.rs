@@ -1,0 +1,115 @@
+//! KNN. If few documents pass the filter, all their vectors are compared. Otherwise a walk in the graph asks the filter.
+
+use super::matcher::{Matcher, Operator};
+use super::{ITEM_NS, Reader, Work};
+use crate::fields::FieldIndex;
+use crate::fields::vector::VectorField;
+use crate::query::Probe;
+use crate::{Budget, DocumentId, Exhausted};
+use shoal_hnsw::{Predicate, Searched};
+use shoal_store::hasher::spread;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+/// The number of documents that are tested to estimate the share that passes.
+const SAMPLES: usize = 64;
+/// The work for a matcher to jump to any id.
+const JUMP_NS: usize = 300;
+
+impl Reader<'_> {
+    /// The `count` nearest documents that match, with their distances.
+    pub(super) fn nearest(
+        &self,
+        count: usize,
+        probe: &Probe,
+        filter: &mut Matcher,
+        budget: &mut Budget,
+    ) -> Work<BTreeMap<DocumentId, f32>> {
+        let field = self.index.fields.get(probe.field).and_then(FieldIndex::vectors);
+        let Some(field) = field.filter(|field| count > 0 && !field.graph.is_empty()) else {
+            return Ok(BTreeMap::new());
+        };
+        let mut wanted = count.min(field.graph.len());
+        let is_exact = |passing: usize| {
+            probe.is_exact
+                || field.graph.prefers_exact(passing.min(field.graph.len()), probe.effort.max(wanted))
+        };
+        let has_filter = !matches!(filter.operator, Operator::Everything);
+        let mut passing = None;
+        if has_filter && (is_exact(filter.estimate) || is_exact(self.sample(field, filter, budget)?)) {
+            let nodes = passing.insert(Vec::new());
+            self.for_each_match(filter, budget, |_, id, budget| {
+                nodes.extend(field.nodes(id));
+                budget.spend(ITEM_NS)
+            })?;
+        }
+        loop {
+            let found = match &passing {
+                Some(nodes) => {
+                    field.graph.exact_among(&probe.vector, wanted, nodes.iter().copied(), &mut |work_ns| {
+                        budget.spend(work_ns).is_ok()
+                    })
+                }
+                None => self.walk(field, wanted, probe, filter, budget)?,
+            };
+            let found = found.map_err(|_| Exhausted)?;
+            let mut documents = BTreeMap::new();
+            for near in &found {
+                budget.spend(ITEM_NS)?;
+                documents.entry(field.owners.at(near.node)).or_insert(near.distance);
+                if documents.len() == count {
+                    return Ok(documents);
+                }
+            }
+            if found.len() < wanted || wanted >= field.graph.len() {
+                return Ok(documents);
+            }
+            // Several of the vectors belong to the same document.
+            wanted *= 2;
+        }
+    }
+
+    /// Estimates the number of vectors that pass.
+    fn sample(&self, field: &VectorField, filter: &mut Matcher, budget: &mut Budget) -> Work<usize> {
+        let ids = self.index.keys.end() as usize;
+        let mut passing = 0;
+        for sample in 0..SAMPLES {
+            budget.spend(JUMP_NS)?;
+            let id = ((sample * ids + spread(sample as u64) as usize % ids) / SAMPLES) as DocumentId;
+            if self.shows(id) && filter.seek(id, budget)? == id {
+                passing += field.nodes(id).count();
+            }
+        }
+        Ok(passing * ids / SAMPLES)
+    }
+
+    fn walk(
+        &self,
+        field: &VectorField,
+        count: usize,
+        probe: &Probe,
+        filter: &mut Matcher,
+        budget: &mut Budget,
+    ) -> Work<Searched> {
+        let is_open = matches!(filter.operator, Operator::Everything) && self.hidden.is_empty();
+        let shared = RefCell::new((filter, budget, Ok(())));
+        let passes = |node| {
+            let (filter, budget, state) = &mut *shared.borrow_mut();
+            let id = field.owners.at(node);
+            let next = state.and_then(|()| budget.spend(JUMP_NS)).and_then(|()| filter.seek(id, budget));
+            *state = next.map(drop);
+            next == Ok(id) && self.shows(id)
+        };
+        let spend = &mut |work_ns| {
+            let (_, budget, state) = &mut *shared.borrow_mut();
+            state.is_ok() && budget.spend(work_ns).is_ok()
+        };
+        let predicate: Predicate = if is_open { None } else { Some(&passes) };
+        let found = if probe.is_exact {
+            field.graph.exact(&probe.vector, count, predicate, spend)
+        } else {
+            field.graph.nearest(&probe.vector, count, probe.effort, predicate, spend)
+        };
+        shared.into_inner().2.map(|()| found)
+    }
+}

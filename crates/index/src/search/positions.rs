@@ -1,0 +1,81 @@
+//! The distances between the terms of a match.
+
+use super::matcher::{Matcher, Operator};
+use super::{ITEM_NS, STEP_NS, Work};
+use crate::fields::text::{Token, tokens};
+use crate::query::Nearness;
+use crate::{Budget, Index};
+
+const STREAM_BYTE_NS: usize = 3;
+
+/// The ordered positions of each matching clause that has words.
+pub fn of_each<'m, 'a: 'm>(
+    index: &Index,
+    id: u32,
+    clauses: impl Iterator<Item = &'m Matcher<'a>>,
+    budget: &mut Budget,
+) -> Work<Vec<Vec<u32>>> {
+    let stream = index.stream(id);
+    budget.spend(ITEM_NS + stream.len() * STREAM_BYTE_NS)?;
+    let mut all = Vec::with_capacity(stream.len());
+    all.extend(tokens(stream));
+    let mut lists = Vec::new();
+    for clause in clauses {
+        let mut positions = Vec::new();
+        collect(clause, &all, &mut positions, budget)?;
+        budget.spend(ITEM_NS + positions.len() * STEP_NS)?;
+        positions.sort_unstable();
+        positions.dedup();
+        lists.extend(Some(positions).filter(|positions| !positions.is_empty()));
+    }
+    Ok(lists)
+}
+
+/// Whether one position of each list is near enough to the others.
+pub fn are_near(lists: &[Vec<u32>], nearness: Nearness, budget: &mut Budget) -> Work<bool> {
+    if lists.len() < 2 {
+        return Ok(true);
+    }
+    let span_max = nearness.slop.map_or(u32::MAX, |slop| slop.saturating_add(lists.len() as u32 - 1));
+    let mut start = 0;
+    loop {
+        budget.spend(lists.len() * STEP_NS)?;
+        let (mut from, mut first, mut last) = (start, u32::MAX, 0);
+        for list in lists {
+            let Some(&position) = list.get(list.partition_point(|position| *position < from)) else {
+                return Ok(false);
+            };
+            (first, last) = (first.min(position), last.max(position));
+            from = if nearness.is_in_order { position.saturating_add(1) } else { start };
+        }
+        if last - first <= span_max {
+            return Ok(true);
+        }
+        start = last - span_max;
+    }
+}
+
+/// The divisor of TFIDF and BM25: the root of the summed squares of the least distances between neighbouring clauses.
+pub fn penalty(root: &Matcher, id: u32, budget: &mut Budget) -> Work<f64> {
+    let count = root.matching().count();
+    if count < 2 {
+        return Ok(1.0);
+    }
+    let lists = of_each(root.index, id, root.matching(), budget)?;
+    let least = |[left, right]: &[Vec<u32>; 2]| {
+        let distances = left.iter().flat_map(|position| {
+            let after = right.partition_point(|other| other < position);
+            right[after.saturating_sub(1)..].iter().take(2).map(|other| other.abs_diff(*position))
+        });
+        f64::from(distances.min().unwrap_or(0))
+    };
+    let squares: f64 = lists.array_windows().map(least).map(|distance| distance * distance).sum();
+    Ok(if squares > 0.0 { squares.sqrt().floor() } else { (count - 1) as f64 })
+}
+
+fn collect(clause: &Matcher, tokens: &[Token], positions: &mut Vec<u32>, budget: &mut Budget) -> Work {
+    if let Operator::Term(term) = &clause.operator {
+        term.add_positions(tokens, positions, budget)?;
+    }
+    clause.matching().try_for_each(|child| collect(child, tokens, positions, budget))
+}

@@ -1,0 +1,221 @@
+//! The scorers. `docs/search-queries.md` has their formulas, which give the numbers that the tests of redis-py expect.
+
+use super::filter::Filter;
+use super::matcher::{Matcher, Operator};
+use super::{Work, positions};
+use crate::errors::{Parsed, error, keyword, shown};
+use crate::query::Test;
+use crate::{Budget, Index, Query};
+
+/// The parameters k1 and b of BM25. The scores of Redis show that its k1 has single precision.
+const SATURATION: f64 = 1.2_f32 as f64;
+const LENGTH_SHARE: f64 = 0.75;
+const OLD_LENGTH_SHARE: f64 = 0.5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scorer {
+    Bm25,
+    Bm25Normalised,
+    Bm25Tanh,
+    OldBm25,
+    TfIdf,
+    TfIdfByLength,
+    DisMax,
+    DocumentScore,
+    Hamming,
+}
+
+/// A step in the calculation of a score.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Explanation {
+    pub text: String,
+    pub parts: Vec<Explanation>,
+}
+
+/// A scorer with the statistics of all documents.
+pub struct Scoring<'a> {
+    query: &'a Query,
+    documents: f64,
+    average_length: f64,
+}
+
+impl Scorer {
+    pub fn named(name: &str) -> Parsed<Self> {
+        Ok(match &keyword(name.as_bytes())[..] {
+            "BM25STD" => Self::Bm25,
+            "BM25STD.NORM" => Self::Bm25Normalised,
+            "BM25STD.TANH" => Self::Bm25Tanh,
+            "BM25" => Self::OldBm25,
+            "TFIDF" => Self::TfIdf,
+            "TFIDF.DOCNORM" => Self::TfIdfByLength,
+            "DISMAX" => Self::DisMax,
+            "DOCSCORE" => Self::DocumentScore,
+            "HAMMING" => Self::Hamming,
+            _ => return Err(error("QUERY_BAD", format!("No such scorer {}", shown(name.as_bytes())))),
+        })
+    }
+
+    pub fn uses_statistics(self) -> bool {
+        self.is_standard() || self.has_penalty()
+    }
+
+    /// Whether distances between the terms lower the score.
+    pub fn has_penalty(self) -> bool {
+        matches!(self, Self::OldBm25 | Self::TfIdf | Self::TfIdfByLength)
+    }
+
+    fn is_standard(self) -> bool {
+        matches!(self, Self::Bm25 | Self::Bm25Normalised | Self::Bm25Tanh)
+    }
+}
+
+impl<'a> Scoring<'a> {
+    pub fn new(query: &'a Query, documents: u64, total_length: u64) -> Self {
+        let documents = documents.max(1) as f64;
+        Self { query, documents, average_length: total_length as f64 / documents }
+    }
+
+    /// The inverse document frequency of a term that this number of documents has.
+    pub fn rarity(&self, documents: u64) -> f64 {
+        let with_term = (documents as f64).clamp(1.0, self.documents);
+        if self.query.scorer.is_standard() {
+            return (1.0 + (self.documents - with_term + 0.5) / (with_term + 0.5)).ln();
+        }
+        (1.0 + (self.documents + 1.0) / with_term).log2().floor()
+    }
+
+    /// The score of the present match.
+    #[inline]
+    pub fn score(&self, root: &Matcher, id: u32, budget: &mut Budget) -> Work<f64> {
+        let (index, scorer) = (root.index, self.query.scorer);
+        let (sum, own) = (self.sum(root, self.norm(index, id)), document_score(index, id));
+        let score = match scorer {
+            Scorer::Bm25 | Scorer::Bm25Normalised => sum * own,
+            Scorer::Bm25Tanh => (sum * own / self.query.tanh_factor).tanh(),
+            Scorer::OldBm25 => sum * own / positions::penalty(root, id, budget)?,
+            Scorer::TfIdf | Scorer::TfIdfByLength => {
+                sum * own / self.norm(index, id) / positions::penalty(root, id, budget)?
+            }
+            Scorer::DisMax => sum,
+            Scorer::DocumentScore => own,
+            Scorer::Hamming => {
+                budget.spend(self.query.payload.len())?;
+                self.differing_bits(index, id).map_or(0.0, |bits| 1.0 / (1 + bits) as f64)
+            }
+        };
+        // Huge weights can give infinity times 0.
+        Ok(if score.is_nan() { 0.0 } else { score })
+    }
+
+    pub fn explain(&self, root: &Matcher, id: u32, budget: &mut Budget) -> Work<Explanation> {
+        let (norm, own) = (self.norm(root.index, id), document_score(root.index, id));
+        let (sum, slop) = (self.sum(root, norm), positions::penalty(root, id, budget)?);
+        let standard = format!("Final BM25 : words BM25 {sum:.2} * document score {own:.2}");
+        let text = match self.query.scorer {
+            Scorer::Bm25 | Scorer::Bm25Normalised => standard,
+            Scorer::Bm25Tanh => format!(
+                "Final Normalized BM25 : tanh(stretch factor 1/{} * {standard})",
+                self.query.tanh_factor
+            ),
+            Scorer::OldBm25 => format!("{standard} / slop {slop}"),
+            Scorer::TfIdf | Scorer::TfIdfByLength => {
+                format!(
+                    "Final TFIDF : words TFIDF {sum:.2} * document score {own:.2} / norm {norm} / slop {slop}"
+                )
+            }
+            Scorer::DisMax => return Ok(self.explain_clause(root, id)),
+            Scorer::DocumentScore => format!("Document's score is {own:.2}"),
+            Scorer::Hamming => match self.differing_bits(root.index, id) {
+                Some(bits) => format!("1 / (1 + {bits} differing bits)"),
+                None => "The payloads are empty, or differ in length".into(),
+            },
+        };
+        Ok(Explanation {
+            text,
+            parts: Vec::from_iter(self.query.scorer.uses_statistics().then(|| self.explain_clause(root, id))),
+        })
+    }
+
+    fn explain_clause(&self, clause: &Matcher, id: u32) -> Explanation {
+        let (sum, weight) = (self.sum(clause, self.norm(clause.index, id)), clause.weight);
+        let parts: Vec<_> = clause.matching().map(|child| self.explain_clause(child, id)).collect();
+        let Some((frequency, rarity)) = self.factors(clause) else {
+            let text = if parts.is_empty() {
+                "The clause has no score".into()
+            } else {
+                format!("({sum:.2} = Weight {weight:.2} * children)")
+            };
+            return Explanation { text, parts };
+        };
+        let (length, average) = (clause.index.texts.lengths.at(id), self.average_length);
+        let formula = match self.query.scorer {
+            Scorer::DisMax => format!("Frequency {frequency}"),
+            Scorer::TfIdf | Scorer::TfIdfByLength => format!("TF {frequency} * IDF {rarity:.2}"),
+            Scorer::OldBm25 => format!(
+                "IDF {rarity:.2} * F {frequency} / (F {frequency} + k1 1.2 * (1 - b 0.5 + b 0.5 * Average Len {average:.2}))"
+            ),
+            _ => format!(
+                "IDF {rarity:.2} * (F {frequency:.2} * (k1 1.2 + 1)) / (F {frequency:.2} + k1 1.2 * \
+                 (1 - b 0.75 + b 0.75 * Doc Len {length} / Average Doc Len {average:.2}))"
+            ),
+        };
+        let name = if let Operator::Term(term) = &clause.operator {
+            [term.sign, term.text].concat()
+        } else {
+            "*".into()
+        };
+        Explanation { text: format!("{name}: ({sum:.2} = Weight {weight:.2} * {formula})"), parts }
+    }
+
+    /// The part of the formula that depends on the size of the document.
+    #[inline]
+    fn norm(&self, index: &Index, id: u32) -> f64 {
+        let length = f64::from(index.texts.lengths.at(id));
+        match self.query.scorer {
+            Scorer::TfIdf => index.texts.peaks.at(id).max(1).into(),
+            Scorer::TfIdfByLength => length.max(1.0),
+            Scorer::OldBm25 => SATURATION * (1.0 - OLD_LENGTH_SHARE + OLD_LENGTH_SHARE * self.average_length),
+            _ if self.average_length == 0.0 => SATURATION,
+            _ => SATURATION * (1.0 - LENGTH_SHARE + LENGTH_SHARE * length / self.average_length),
+        }
+    }
+
+    fn sum(&self, clause: &Matcher, norm: f64) -> f64 {
+        let children = || clause.matching().map(|child| self.sum(child, norm));
+        let sum = match (self.factors(clause), self.query.scorer) {
+            (None, Scorer::DisMax) if matches!(clause.operator, Operator::Any(_)) => {
+                children().fold(0.0, f64::max)
+            }
+            (None, _) => children().fold(0.0, |sum, child| sum + child),
+            (Some((frequency, _)), Scorer::DisMax) => frequency,
+            (Some((frequency, rarity)), Scorer::TfIdf | Scorer::TfIdfByLength) => frequency * rarity,
+            (Some((frequency, rarity)), Scorer::OldBm25) => rarity * frequency / (frequency + norm),
+            (Some((frequency, rarity)), _) => rarity * frequency * (SATURATION + 1.0) / (frequency + norm),
+        };
+        clause.weight * sum
+    }
+
+    /// The frequency and the rarity of a clause that has a score of its own.
+    #[inline]
+    fn factors(&self, clause: &Matcher) -> Option<(f64, f64)> {
+        let counts_once = match &clause.operator {
+            Operator::Term(term) => return Some((term.frequency.into(), term.rarity)),
+            Operator::Everything => self.query.nearest.is_none(),
+            Operator::Filter(Filter { test: Test::Numbers(..) | Test::Circle(..), .. }) => {
+                !self.query.scorer.is_standard()
+            }
+            _ => false,
+        };
+        counts_once.then_some((1.0, 1.0))
+    }
+
+    fn differing_bits(&self, index: &Index, id: u32) -> Option<u64> {
+        let (own, wanted) = (index.payloads.at(id), &self.query.payload);
+        let bits = own.iter().zip(wanted).map(|(own, wanted)| u64::from((own ^ wanted).count_ones()));
+        (own.len() == wanted.len() && !own.is_empty()).then(|| bits.sum())
+    }
+}
+
+fn document_score(index: &Index, id: u32) -> f64 {
+    index.scores.at(id).unwrap_or(index.definition().score as f32).into()
+}

@@ -1,0 +1,93 @@
+//! An ordered set of names. Each name has a small id and a record of bytes.
+
+use super::{Blobs, Tree, varint};
+
+#[derive(Clone, Debug, Default)]
+pub struct Names {
+    /// Each entry has the name, and then the record.
+    entries: Blobs,
+    by_name: Tree<u32>,
+    free: Tree<u32>,
+    end: u32,
+}
+
+impl Names {
+    pub fn len(&self) -> usize {
+        self.end as usize - self.free.len()
+    }
+
+    /// All ids are lower than this one.
+    pub fn end(&self) -> u32 {
+        self.end
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.entries.size_bytes() + self.by_name.size_bytes() + self.free.size_bytes()
+    }
+
+    #[inline]
+    pub fn has(&self, id: u32) -> bool {
+        !self.entries.at(id).is_empty()
+    }
+
+    #[inline]
+    pub fn name(&self, id: u32) -> &[u8] {
+        split(&self.entries, id).0
+    }
+
+    #[inline]
+    pub fn record(&self, id: u32) -> &[u8] {
+        split(&self.entries, id).1
+    }
+
+    pub fn find(&self, name: &[u8]) -> Option<u32> {
+        self.by_name.first(|id| self.name(*id) < name).map(|item| item.0).filter(|id| self.name(*id) == name)
+    }
+
+    /// The ids and names with this prefix, in the order of the names.
+    pub fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+        let ids = self.by_name.keys(self.by_name.rank(|id| self.name(*id) < prefix)..usize::MAX);
+        ids.map(|id| (id, self.name(id))).take_while(move |(_, name)| name.starts_with(prefix))
+    }
+
+    /// Gives the lowest free id to a new name.
+    pub fn add(&mut self, name: &[u8]) -> u32 {
+        let id = self.free.first(|_| false).map_or(self.end, |item| item.0);
+        if id == self.end {
+            self.end += 1;
+        } else {
+            self.free.remove(id);
+        }
+        self.entries.set(id, &begin_entry(name, &[]));
+        self.by_name.change(&|other| split(&self.entries, *other).0.cmp(name), Some((id, ())));
+        id
+    }
+
+    /// Sets the record to a number with bytes behind it.
+    pub fn set_record(&mut self, id: u32, number: u128, bytes: &[u8]) {
+        let mut entry = begin_entry(self.name(id), bytes);
+        varint::push(&mut entry, number);
+        entry.extend_from_slice(bytes);
+        self.entries.set(id, &entry);
+    }
+
+    pub fn remove(&mut self, id: u32) {
+        let name = split(&self.entries, id).0;
+        self.by_name.change(&|other| split(&self.entries, *other).0.cmp(name), None);
+        self.entries.set(id, &[]);
+        self.free.insert(id, ());
+    }
+}
+
+#[inline]
+fn split(entries: &Blobs, id: u32) -> (&[u8], &[u8]) {
+    let mut entry = entries.at(id);
+    (varint::take_text(&mut entry).unwrap_or_default(), entry)
+}
+
+/// Begins an entry, and leaves room for its record.
+fn begin_entry(name: &[u8], record: &[u8]) -> Vec<u8> {
+    let mut entry = Vec::with_capacity(name.len() + record.len() + size_of::<u128>());
+    varint::push_text(&mut entry, name);
+    entry
+}

@@ -1,0 +1,57 @@
+//! Numbers with seven bits in each byte, the lowest first.
+
+const MORE: u8 = 0x80;
+
+pub fn push(bytes: &mut Vec<u8>, number: impl Into<u128>) {
+    let mut number = number.into();
+    while number >= u128::from(MORE) {
+        bytes.push(number as u8 | MORE);
+        number >>= 7;
+    }
+    bytes.push(number as u8);
+}
+
+/// Takes a number from the front.
+#[inline]
+pub fn take(bytes: &mut &[u8]) -> Option<u64> {
+    match **bytes {
+        [low @ ..MORE, ref rest @ ..] => {
+            *bytes = rest;
+            Some(low.into())
+        }
+        [low, high @ ..MORE, ref rest @ ..] => {
+            *bytes = rest;
+            Some(u64::from(low & !MORE) | u64::from(high) << 7)
+        }
+        _ => take_wide(bytes).map(|number| number as u64),
+    }
+}
+
+#[inline]
+pub fn take_wide(bytes: &mut &[u8]) -> Option<u128> {
+    let (mut number, mut shift) = (0, 0);
+    loop {
+        let byte = *bytes.split_off_first()?;
+        number |= u128::from(byte & !MORE).checked_shl(shift)?;
+        if byte < MORE {
+            return Some(number);
+        }
+        shift += 7;
+    }
+}
+
+/// Appends a text behind its length.
+pub fn push_text(bytes: &mut Vec<u8>, text: &[u8]) {
+    push(bytes, text.len() as u64);
+    bytes.extend_from_slice(text);
+}
+
+#[inline]
+pub fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = take(bytes)? as usize;
+    bytes.split_off(..length)
+}
+
+pub fn all(mut bytes: &[u8]) -> impl Iterator<Item = u64> {
+    std::iter::from_fn(move || take(&mut bytes))
+}
