@@ -1,0 +1,171 @@
+//! The rows of FT.AGGREGATE that wait for FT.CURSOR READ. They are complete, so later writes do not change them.
+
+use crate::pipeline::{Row, Table};
+use crate::reply::Rows;
+use crate::request::{CursorOptions, Shape};
+use shoal_protocol::{ErrorReply, Outcome, Reply};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+pub(crate) const CURSORS_PER_INDEX_MAX: usize = 128;
+const CURSORS_MAX: usize = 4096;
+const CURSORS_MAX_BYTES: usize = 1 << 30;
+/// A read ends with the row that reaches this size, because it runs on the executor.
+const READ_MAX_BYTES: usize = 4 << 20;
+/// JavaScript and Lua keep such ids exactly, also as text.
+const ID_MAX: u64 = 1 << 46;
+
+/// The open cursors of a node. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Cursors(Arc<Mutex<BTreeMap<u64, Cursor>>>);
+
+/// The owner and the options of a cursor.
+#[derive(Debug)]
+pub(crate) struct Opening {
+    pub index: Vec<u8>,
+    pub user: Vec<u8>,
+    pub options: CursorOptions,
+    pub seed: u64,
+    /// The time of the last use.
+    pub now_ms: u64,
+}
+
+#[derive(Debug)]
+struct Cursor {
+    opening: Opening,
+    rows: std::vec::IntoIter<Row>,
+    size_bytes: usize,
+    total: u64,
+    shape: Shape,
+    warnings: BTreeSet<String>,
+}
+
+impl Cursors {
+    /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to later reads.
+    ///
+    /// # Errors
+    /// The user does not have this cursor on the index.
+    pub fn read(
+        &self,
+        index: &[u8],
+        id: u64,
+        count: Option<usize>,
+        user: &[u8],
+        now_ms: u64,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let mut cursors = self.lock();
+        let found = cursors
+            .get_mut(&id)
+            .filter(|cursor| cursor.belongs_to(index, user) && !cursor.is_expired(now_ms));
+        let cursor = found.ok_or_else(|| format!("Cursor not found, id: {id}"))?;
+        cursor.opening.now_ms = now_ms;
+        if let Some(count @ 1..) = count {
+            cursor.opening.options.count = count;
+        }
+        let rows = cursor.next_rows();
+        let is_finished = cursor.rows.len() == 0;
+        let rows =
+            Rows { total: cursor.total, rows: &rows, shape: &cursor.shape, warnings: &cursor.warnings };
+        rows.write_with_cursor(if is_finished { 0 } else { id }, reply);
+        if is_finished {
+            cursors.remove(&id);
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// The user does not have this cursor on the index.
+    pub fn delete(&self, index: &[u8], id: u64, user: &[u8]) -> Outcome {
+        let removed = self.lock().extract_if(id..=id, |_, cursor| cursor.belongs_to(index, user)).next();
+        removed.map(drop).ok_or_else(|| "Cursor does not exist".into())
+    }
+
+    /// Deletes the cursors that were idle for too long, and returns their number.
+    pub fn expire(&self, now_ms: u64) -> usize {
+        self.lock().extract_if(.., |_, cursor| cursor.is_expired(now_ms)).count()
+    }
+
+    /// Deletes the cursors of an index.
+    pub fn drop_index(&self, index: &[u8]) {
+        self.lock().retain(|_, cursor| cursor.opening.index != index);
+    }
+
+    /// The number of all cursors, and of those of the index.
+    pub fn counts(&self, index: &[u8]) -> (usize, usize) {
+        let cursors = self.lock();
+        (cursors.len(), count_of(&cursors, index))
+    }
+
+    /// Replies with the first rows, and keeps the others.
+    pub(crate) fn open(
+        &self,
+        opening: Opening,
+        table: Table,
+        shape: Shape,
+        warnings: BTreeSet<String>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let (total, size_bytes) = (table.total, table.size_bytes() + shape.name_bytes());
+        let rows = table.rows.into_iter();
+        let mut cursor =
+            Cursor { opening, rows, size_bytes, total, shape: shape.clone(), warnings: warnings.clone() };
+        let rows = cursor.next_rows();
+        let id = if cursor.rows.len() == 0 { 0 } else { self.insert(cursor)? };
+        Rows { total, rows: &rows, shape: &shape, warnings: &warnings }.write_with_cursor(id, reply);
+        Ok(())
+    }
+
+    fn insert(&self, cursor: Cursor) -> Result<u64, ErrorReply> {
+        self.expire(cursor.opening.now_ms);
+        let mut cursors = self.lock();
+        if cursors.len() >= CURSORS_MAX || count_of(&cursors, &cursor.opening.index) >= CURSORS_PER_INDEX_MAX
+        {
+            return Err("SEARCH_LIMIT_OVER Too many cursors allocated for index. Read them to the end, or use FT.CURSOR DEL".into());
+        }
+        if cursors.values().chain([&cursor]).map(|cursor| cursor.size_bytes).sum::<usize>()
+            > CURSORS_MAX_BYTES
+        {
+            return Err("SEARCH_LIMIT_OVER The open cursors need too much memory. Read them to the end, or use FT.CURSOR DEL".into());
+        }
+        let mut id =
+            1 + xxh3_64_with_seed(&cursor.opening.now_ms.to_le_bytes(), cursor.opening.seed) % ID_MAX;
+        while cursors.contains_key(&id) {
+            id += 1;
+        }
+        cursors.insert(id, cursor);
+        Ok(id)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Cursor>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Cursor {
+    fn belongs_to(&self, index: &[u8], user: &[u8]) -> bool {
+        self.opening.index == index && self.opening.user == user
+    }
+
+    fn is_expired(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.opening.now_ms) > self.opening.options.idle_ms
+    }
+
+    fn next_rows(&mut self) -> Vec<Row> {
+        let (mut rows, mut bytes, name_bytes) = (Vec::new(), 0, self.shape.name_bytes());
+        while rows.len() < self.opening.options.count
+            && bytes + rows.len() * name_bytes < READ_MAX_BYTES
+            && let Some(row) = self.rows.next()
+        {
+            bytes += row.size_bytes();
+            rows.push(row);
+        }
+        self.size_bytes -= bytes;
+        rows
+    }
+}
+
+fn count_of(cursors: &BTreeMap<u64, Cursor>, index: &[u8]) -> usize {
+    cursors.values().filter(|cursor| cursor.opening.index == index).count()
+}

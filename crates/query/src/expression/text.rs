@@ -1,0 +1,91 @@
+//! The functions on texts. Offsets and lengths count bytes.
+
+use super::functions::{Call, Computed};
+use crate::value::{Value, with_number_text};
+use std::borrow::Cow;
+
+pub fn upper(call: &mut Call<'_>) -> Computed {
+    Ok(change_case(call.value(0), str::to_uppercase))
+}
+
+pub fn lower(call: &mut Call<'_>) -> Computed {
+    Ok(change_case(call.value(0), str::to_lowercase))
+}
+
+pub fn count_occurrences(call: &mut Call<'_>) -> Computed {
+    Ok(Value::Number(memchr::memmem::find_iter(call.text(0)?, call.text(1)?).count() as f64))
+}
+
+/// A negative offset counts from the end. A negative count leaves out bytes at the end.
+pub fn substring(call: &mut Call<'_>) -> Computed {
+    let position = |number: f64, length: usize| {
+        let number = number.trunc();
+        (if number < 0.0 { length as f64 + number } else { number } as usize).min(length)
+    };
+    let text = call.text(0)?;
+    let rest = &text[position(call.number(1)?, text.len())..];
+    Ok(Value::text(&rest[..position(call.number(2)?, rest.len())]))
+}
+
+pub fn format(call: &mut Call<'_>) -> Computed {
+    let mut pattern = call.text(0)?.iter();
+    let mut arguments = call.arguments.iter().skip(1);
+    let mut out = Vec::new();
+    while let Some(&byte) = pattern.next() {
+        if byte != b'%' {
+            out.push(byte);
+            continue;
+        }
+        match pattern.next() {
+            Some(b'%') => out.push(b'%'),
+            Some(b's') => {
+                let text =
+                    print(arguments.next().ok_or("SEARCH_PARSE_ARGS Not enough arguments for format")?);
+                call.meter.reserve(text.len())?;
+                out.extend_from_slice(&text);
+            }
+            Some(_) => return Err("SEARCH_PARSE_ARGS Unknown format specifier passed".into()),
+            None => return Err("SEARCH_PARSE_ARGS Bad format string!".into()),
+        }
+    }
+    Ok(Value::Text(out))
+}
+
+pub fn split(call: &mut Call<'_>) -> Computed {
+    let (separators, padding) = (byte_set(call.text_or(1, b",")?), byte_set(call.text_or(2, b" ")?));
+    let is_kept = |byte: &u8| !padding[usize::from(*byte)];
+    let mut parts = Vec::new();
+    for part in call.text(0)?.split(|byte| separators[usize::from(*byte)]) {
+        if let Some((first, last)) = part.iter().position(is_kept).zip(part.iter().rposition(is_kept)) {
+            let part = Value::text(&part[first..=last]);
+            call.meter.reserve(part.size_bytes())?;
+            parts.push(part);
+        }
+    }
+    Ok(Value::List(parts))
+}
+
+pub fn print(value: &Value) -> Cow<'_, [u8]> {
+    match value.plain() {
+        Value::Text(text) => Cow::Borrowed(text),
+        Value::Number(number) => Cow::Owned(with_number_text(*number, <[u8]>::to_vec)),
+        Value::Null => Cow::Borrowed(b"(null)"),
+        _ => Cow::Borrowed(b""),
+    }
+}
+
+fn change_case(value: &Value, change: fn(&str) -> String) -> Value {
+    let Some(text) = value.as_text() else { return Value::Null };
+    let mut out = Vec::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        out.extend_from_slice(change(chunk.valid()).as_bytes());
+        out.extend_from_slice(chunk.invalid());
+    }
+    Value::Text(out)
+}
+
+fn byte_set(bytes: &[u8]) -> [bool; 256] {
+    let mut set = [false; 256];
+    bytes.iter().for_each(|byte| set[usize::from(*byte)] = true);
+    set
+}

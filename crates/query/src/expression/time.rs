@@ -1,0 +1,49 @@
+//! The functions on times, which are seconds since 1970 in UTC. An invalid time or pattern gives null.
+
+use super::functions::{Call, Computed};
+use crate::value::Value;
+use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
+use chrono::{DateTime, NaiveDate, Timelike, Utc};
+
+/// The text for one byte of a pattern.
+const EXPANSION_MAX_BYTES: usize = 20;
+/// The year of `strptime` for a pattern without one.
+const DEFAULT_YEAR: i32 = 1900;
+
+pub fn of_seconds(seconds: f64) -> Option<DateTime<Utc>> {
+    DateTime::from_timestamp(seconds as i64, 0).filter(|_| seconds.is_finite())
+}
+
+pub fn start_of_day(time: DateTime<Utc>) -> i64 {
+    time.timestamp() - i64::from(time.num_seconds_from_midnight())
+}
+
+pub fn format(call: &mut Call<'_>) -> Computed {
+    let pattern = String::from_utf8_lossy(call.text_or(1, b"%FT%TZ")?);
+    call.meter.reserve(pattern.len() * EXPANSION_MAX_BYTES)?;
+    let Some(time) = call.value(0).to_number().and_then(of_seconds) else { return Ok(Value::Null) };
+    let mut text = String::new();
+    let is_written = time.format(&pattern).write_to(&mut text).is_ok() && !text.is_empty();
+    Ok(if is_written { Value::Text(text.into_bytes()) } else { Value::Null })
+}
+
+pub fn parse(call: &mut Call<'_>) -> Computed {
+    Ok(parse_seconds(call.text(0)?, call.text(1)?)
+        .map_or(Value::Null, |seconds| Value::Number(seconds as f64)))
+}
+
+fn parse_seconds(text: &[u8], pattern: &[u8]) -> Option<i64> {
+    let mut parsed = Parsed::new();
+    let items = StrftimeItems::new(str::from_utf8(pattern).ok()?);
+    parse_and_remainder(&mut parsed, str::from_utf8(text).ok()?, items).ok()?;
+    if let Some(seconds) = parsed.timestamp() {
+        return Some(seconds);
+    }
+    let date = parsed.to_naive_date().ok().or_else(|| {
+        let year = parsed.year().unwrap_or(DEFAULT_YEAR);
+        NaiveDate::from_ymd_opt(year, parsed.month().unwrap_or(1), parsed.day().unwrap_or(1))
+    })?;
+    let hour = parsed.hour_div_12().unwrap_or(0) * 12 + parsed.hour_mod_12().unwrap_or(0);
+    let time = date.and_hms_opt(hour, parsed.minute().unwrap_or(0), parsed.second().unwrap_or(0))?;
+    Some(time.and_utc().timestamp() - i64::from(parsed.offset().unwrap_or(0)))
+}

@@ -1,0 +1,242 @@
+//! The rounds of a command on the node that got it.
+
+use crate::cursors::{Cursors, Opening};
+use crate::limits::Meter;
+use crate::message::{Answer, BAD_MESSAGE, Content, Question, Round, Terms};
+use crate::pipeline::Table;
+use crate::reply::{self, Dictionaries, Profile, Rows};
+use crate::request::{Command, Header, Listing, Request};
+use crate::{Circumstances, Kind, Subject};
+use shoal_index::Statistics;
+use shoal_protocol::{ErrorReply, Outcome, Reply};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A command that reads an index. The caller passes each [`Self::question`] to the shards, and their answers to
+/// [`Self::take`].
+#[derive(Debug)]
+pub struct Plan {
+    question: Question,
+    is_answered: bool,
+    /// The answers of the last round.
+    contents: Vec<Content>,
+    warnings: BTreeSet<String>,
+    dictionaries: Dictionaries,
+    cursors: Cursors,
+    opening: Option<Opening>,
+}
+
+impl Plan {
+    /// Reads the words after the name of the index.
+    ///
+    /// # Errors
+    /// The command is invalid.
+    pub fn new(
+        kind: Kind,
+        words: &[&[u8]],
+        subject: Subject,
+        circumstances: &Circumstances,
+    ) -> Result<Self, ErrorReply> {
+        let &Circumstances { settings, is_resp3, is_alone, seed, now_ms, .. } = circumstances;
+        let request = Request::parse(Header { kind, settings, is_resp3, is_alone, seed }, words, subject)?;
+        let (mut round, mut dictionaries, mut opening) = (Round::Results, Dictionaries::default(), None);
+        match &request.command {
+            Command::Rows(listing) => {
+                let scored = listing.scored();
+                let sums_statistics = !is_alone && scored.needs_scores() && scored.query.needs_statistics();
+                round = if sums_statistics { Round::Statistics } else { round_after_statistics(&request) };
+                opening = listing.cursor.map(|options| Opening {
+                    index: request.subject.name.clone(),
+                    user: circumstances.user.to_vec(),
+                    options,
+                    seed,
+                    now_ms,
+                });
+            }
+            Command::SpellCheck(spelling) => {
+                dictionaries = Dictionaries::find(spelling, circumstances.dictionary)?
+            }
+            _ => {}
+        }
+        Ok(Self {
+            is_answered: matches!(request.command, Command::Explain(_)),
+            question: Question { request: Arc::new(request), round, statistics: None, score_divisor: 1.0 },
+            contents: Vec::new(),
+            warnings: BTreeSet::new(),
+            dictionaries,
+            cursors: circumstances.cursors.clone(),
+            opening,
+        })
+    }
+
+    /// The time limit of the command. 0 means none.
+    pub fn timeout_ms(&self) -> u64 {
+        self.question.timeout_ms()
+    }
+
+    /// The question of the present round, or `None` if [`Self::finish`] can follow.
+    pub fn question(&self) -> Option<Question> {
+        (!self.is_answered).then(|| self.question.clone())
+    }
+
+    /// Ends a round. The answers must be for disjoint sets of documents.
+    ///
+    /// # Errors
+    /// An answer does not fit the question.
+    pub fn take(&mut self, answers: Vec<Answer>) -> Outcome {
+        let mut contents = Vec::with_capacity(answers.len());
+        for answer in answers {
+            self.warnings.extend(answer.warnings);
+            contents.extend(Some(answer.content).filter(|content| !matches!(content, Content::Nothing)));
+        }
+        match self.question.round {
+            Round::Statistics => {
+                self.question.statistics = Some(Arc::new(add_statistics(contents)?));
+                self.question.round = round_after_statistics(&self.question.request);
+            }
+            Round::BestScore => {
+                let tables = self.join(contents, &mut self.meter())?;
+                let best = tables
+                    .iter()
+                    .flat_map(|table| &table.rows)
+                    .find_map(|row| row.value(Listing::PROBED_SLOT).to_number());
+                self.question.score_divisor = best.filter(|score| *score > 0.0).unwrap_or(1.0);
+                self.question.round = Round::Results;
+            }
+            Round::Results => (self.contents, self.is_answered) = (contents, true),
+        }
+        Ok(())
+    }
+
+    /// Notes a gap that the settings allow, such as a missing shard.
+    pub fn warn(&mut self, text: &str) {
+        self.warnings.insert(text.to_owned());
+    }
+
+    /// Joins the last answers and replies. The work is the sum of their [`Answer::work_ns`].
+    ///
+    /// # Errors
+    /// A step has failed, or a limit is reached. Nothing is written then.
+    pub fn finish(mut self, elapsed_us: u64, reply: &mut Reply) -> Outcome {
+        let contents = std::mem::take(&mut self.contents);
+        let request = self.question.request.clone();
+        match &request.command {
+            Command::Rows(listing) => self.finish_rows(listing, contents, elapsed_us, reply)?,
+            Command::Explain(query) => {
+                reply::write_explanation(
+                    &query.explain(&request.subject.definition),
+                    request.header.kind,
+                    reply,
+                );
+            }
+            Command::Info => {
+                reply::describe_index(&request.subject, contents, &self.cursors, &self.warnings)?.write(reply)
+            }
+            Command::TagValues(_) => {
+                let tags = add_terms(contents, 1)?.lists.pop().unwrap_or_default();
+                reply.set(tags.len());
+                tags.keys().for_each(|tag| reply.bulk(tag));
+            }
+            Command::SpellCheck(spelling) => {
+                self.dictionaries.write_corrections(
+                    spelling,
+                    add_terms(contents, spelling.words.len())?,
+                    reply,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn finish_rows(
+        self,
+        listing: &Listing,
+        contents: Vec<Content>,
+        elapsed_us: u64,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let request = &self.question.request;
+        let profile = (request.header.kind == Kind::Profile).then(|| Profile::of(listing, &contents));
+        let meter = &mut self.meter();
+        let mut tables = self.join(contents, meter)?;
+        let mut table = match &listing.fusion {
+            Some(fusion) => fusion.apply(tables, meter)?,
+            None => tables.pop().unwrap_or_default(),
+        };
+        if let Some(markup) = &listing.markup {
+            markup.apply(&mut table.rows, listing, &request.subject.definition, meter)?;
+        }
+        if let Some(mut opening) = self.opening {
+            opening.now_ms = opening.now_ms.saturating_add(elapsed_us / 1000);
+            return self.cursors.open(opening, table, listing.shape.clone(), self.warnings, reply);
+        }
+        // The reply repeats the names in each row.
+        meter.reserve(listing.shape.name_bytes().saturating_mul(table.rows.len()))?;
+        let rows =
+            Rows { total: table.total, rows: &table.rows, shape: &listing.shape, warnings: &self.warnings };
+        let elapsed_ms = elapsed_us.max(1) as f64 / 1000.0;
+        let write = |reply: &mut Reply| {
+            if listing.fusion.is_some() { rows.write_hybrid(elapsed_ms, reply) } else { rows.write(reply) }
+        };
+        match profile {
+            Some(profile) => profile.write(write, &self.warnings, elapsed_ms, reply),
+            None => write(reply),
+        }
+        Ok(())
+    }
+
+    fn meter(&self) -> Meter {
+        Meter::new(self.question.request.header.settings.memory_max_bytes)
+    }
+
+    /// Returns the result of each selection of the round.
+    fn join(&self, contents: Vec<Content>, meter: &mut Meter) -> Result<Vec<Table>, ErrorReply> {
+        let selections = self.question.request.selections(self.question.round);
+        let mut joined: Vec<_> = selections.iter().map(|_| Table::default()).collect();
+        for content in contents {
+            let Content::Tables(tables) = content else { return Err(BAD_MESSAGE) };
+            if tables.len() != joined.len() {
+                return Err(BAD_MESSAGE);
+            }
+            for (all, table) in joined.iter_mut().zip(tables) {
+                meter.reserve(table.size_bytes())?;
+                all.total = all.total.saturating_add(table.total);
+                all.rows.extend(table.rows);
+            }
+        }
+        joined.into_iter().zip(selections).map(|(table, selection)| selection.join(table, meter)).collect()
+    }
+}
+
+fn round_after_statistics(request: &Request) -> Round {
+    if request.selections(Round::BestScore).is_empty() { Round::Results } else { Round::BestScore }
+}
+
+fn add_statistics(contents: Vec<Content>) -> Result<Statistics, ErrorReply> {
+    let mut sum = Statistics::default();
+    for content in contents {
+        let Content::Statistics(part) = content else { return Err(BAD_MESSAGE) };
+        add(&mut sum.documents, part.documents);
+        add(&mut sum.total_length, part.total_length);
+        part.frequencies
+            .into_iter()
+            .for_each(|(term, count)| add(sum.frequencies.entry(term).or_default(), count));
+    }
+    Ok(sum)
+}
+
+fn add_terms(contents: Vec<Content>, lists: usize) -> Result<Terms, ErrorReply> {
+    let mut sum = Terms { documents: 0, lists: vec![Default::default(); lists] };
+    for content in contents {
+        let Content::Terms(part) = content else { return Err(BAD_MESSAGE) };
+        add(&mut sum.documents, part.documents);
+        for (all, list) in sum.lists.iter_mut().zip(part.lists) {
+            list.into_iter().for_each(|(term, count)| add(all.entry(term).or_default(), count));
+        }
+    }
+    Ok(sum)
+}
+
+fn add(sum: &mut u64, count: u64) {
+    *sum = sum.saturating_add(count);
+}

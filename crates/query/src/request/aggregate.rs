@@ -1,0 +1,181 @@
+//! Reads FT.AGGREGATE, and the steps that FT.HYBRID shares with it.
+//!
+//! PARAMS and DIALECT can follow the steps. So a first pass only finds the clauses, and a second one compiles them.
+
+use super::layout::Layout;
+use super::options::{Options, take_limit};
+use super::reducers::GroupClause;
+use super::words::Words;
+use super::{CursorOptions, DEFAULT_COUNT, Listing, Shape};
+use crate::Kind;
+use crate::expression::Expression;
+use crate::limits::{self, STEPS_MAX};
+use crate::pipeline::{Origin, Page, SCORE_NAME, Selection, Step};
+use shoal_protocol::{ErrorReply, Outcome};
+
+const DEFAULT_CURSOR_COUNT: usize = 1000;
+
+#[derive(Default)]
+pub struct Clauses<'a> {
+    list: Vec<Clause<'a>>,
+    loads_all: bool,
+    /// The position of the page since the last GROUPBY. As in Redis, SORTBY and LIMIT form one step there.
+    page: Option<usize>,
+}
+
+enum Clause<'a> {
+    Load(Words<'a>),
+    Apply { text: &'a [u8], name: &'a [u8] },
+    Filter(&'a [u8]),
+    Page { keys: Option<Words<'a>>, limit: Option<(usize, usize)> },
+    Group(GroupClause<'a>),
+}
+
+pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<Listing>, ErrorReply> {
+    let text = words.word()?;
+    let mut clauses = Clauses::default();
+    let (mut cursor, mut adds_scores, mut no_content) = (None, false, false);
+    while !words.is_empty() {
+        if words.keyword("WITHCURSOR") {
+            cursor = Some(take_cursor(&mut words, options)?);
+        } else if !words.flag([("ADDSCORES", &mut adds_scores), ("NOCONTENT", &mut no_content)]) {
+            clauses.take(&mut words, options)?;
+        }
+    }
+    if clauses.has_late_load() {
+        return Err("SEARCH_QUERY_BAD LOAD cannot be applied after projectors or reducers".into());
+    }
+    let query = options.parse_query(text)?;
+    let mut layout = Layout::new(options);
+    layout.add_distances(&query)?;
+    if adds_scores {
+        layout.add_shown(SCORE_NAME, Origin::Score)?;
+    }
+    let mut steps = Vec::from_iter(query.nearest().map(|count| Step::Page(Page::lowest(0, count))));
+    steps.extend(clauses.compile(
+        &mut layout,
+        options,
+        if cursor.is_some() { usize::MAX } else { DEFAULT_COUNT },
+    )?);
+    let properties = (!no_content).then_some(layout.shown);
+    let shape = Shape { properties, is_expanded: options.is_expanded, ..Shape::default() };
+    let mut listing = Listing::new(Selection { query, origins: layout.origins, steps }, shape);
+    listing.cursor = cursor;
+    Ok(listing)
+}
+
+impl<'a> Clauses<'a> {
+    /// Takes one clause or one general option.
+    pub fn take(&mut self, words: &mut Words<'a>, options: &mut Options<'_>) -> Outcome {
+        if words.keyword("LOAD") {
+            if !words.flag([("*", &mut self.loads_all)]) {
+                self.list.push(Clause::Load(words.list()?));
+            }
+        } else if let Some(text) = words.value_of("APPLY")? {
+            self.list.push(Clause::Apply { text, name: words.value_of("AS")?.unwrap_or(text) });
+        } else if let Some(text) = words.value_of("FILTER")? {
+            self.list.push(Clause::Filter(text));
+        } else if words.keyword("GROUPBY") {
+            self.list.push(Clause::Group(GroupClause::take(words)?));
+            self.page = None;
+        } else if words.keyword("SORTBY") {
+            self.take_sort(words)?;
+        } else if words.keyword("LIMIT") {
+            self.set_limit(take_limit(words, options.header.settings.max_aggregate_results)?);
+        } else {
+            options.take(words)?;
+        }
+        limits::check(self.list.len(), STEPS_MAX, "steps")
+    }
+
+    pub fn has_load(&self) -> bool {
+        self.loads_all || self.list.iter().any(|clause| matches!(clause, Clause::Load(_)))
+    }
+
+    /// Returns the position of the page after the last GROUPBY, and adds it if necessary.
+    pub fn ensure_page(&mut self) -> usize {
+        *self.page.get_or_insert_with(|| {
+            self.list.push(Clause::Page { keys: None, limit: None });
+            self.list.len() - 1
+        })
+    }
+
+    /// A page without LIMIT or MAX has `default_count` rows.
+    pub fn compile(
+        self,
+        layout: &mut Layout<'_>,
+        options: &Options<'_>,
+        default_count: usize,
+    ) -> Result<Vec<Step>, ErrorReply> {
+        let parameters = &options.query.parameters;
+        layout.loads_all = self.loads_all;
+        let mut steps = Vec::new();
+        for clause in self.list {
+            match clause {
+                Clause::Load(_) if layout.group_width.is_some() => {}
+                Clause::Load(list) => layout.load(list)?,
+                Clause::Apply { text, name } => {
+                    let expression = Expression::parse(text, parameters, layout)?;
+                    steps.push(Step::Apply(expression, layout.add_shown(name, Origin::Computed)?));
+                }
+                Clause::Filter(text) => {
+                    steps.push(Step::Filter(Expression::parse(text, parameters, layout)?))
+                }
+                Clause::Page { keys, limit } => {
+                    let keys = keys.map_or(Ok(Vec::new()), |list| layout.sort_keys(list))?;
+                    let (offset, count) = limit.unwrap_or((0, default_count));
+                    steps.push(Step::Page(Page { keys, offset, count }));
+                }
+                Clause::Group(group) => steps.push(Step::Group(group.compile(layout, options.header.seed)?)),
+            }
+        }
+        layout.add_whole()?;
+        Ok(steps)
+    }
+
+    fn has_late_load(&self) -> bool {
+        let mut grouped = self.list.iter().skip_while(|clause| !matches!(clause, Clause::Group(_)));
+        grouped.any(|clause| matches!(clause, Clause::Load(_)))
+    }
+
+    fn take_sort(&mut self, words: &mut Words<'a>) -> Outcome {
+        let position = self.ensure_page();
+        let Clause::Page { keys: None, limit } = self.list.remove(position) else {
+            return Err("SEARCH_PARSE_ARGS Multiple SORTBY steps are not allowed. Sort multiple fields in a single step".into());
+        };
+        self.page = Some(self.list.len());
+        self.list.push(Clause::Page { keys: Some(words.list()?), limit });
+        if words.keyword("MAX")
+            && let count @ 1.. = words.count()?
+        {
+            self.set_limit((limit.map_or(0, |(offset, _)| offset), count));
+        }
+        Ok(())
+    }
+
+    fn set_limit(&mut self, new: (usize, usize)) {
+        let position = self.ensure_page();
+        if let Clause::Page { limit, .. } = &mut self.list[position] {
+            *limit = Some(new);
+        }
+    }
+}
+
+fn take_cursor(words: &mut Words<'_>, options: &Options<'_>) -> Result<CursorOptions, ErrorReply> {
+    if options.header.kind == Kind::Profile {
+        return Err("SEARCH_PARSE_ARGS FT.PROFILE does not support cursor".into());
+    }
+    let idle_max_ms = options.header.settings.cursor_idle_ms;
+    let mut cursor = CursorOptions { count: DEFAULT_CURSOR_COUNT, idle_ms: idle_max_ms };
+    loop {
+        if words.keyword("COUNT") {
+            cursor.count = words.positive()?;
+        } else if words.keyword("MAXIDLE") {
+            // redis-py sends a fraction.
+            let idle_ms = words.number()? as u64;
+            cursor.idle_ms = if idle_ms == 0 { idle_max_ms } else { idle_ms.min(idle_max_ms) };
+        } else {
+            return Ok(cursor);
+        }
+    }
+}

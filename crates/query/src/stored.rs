@@ -1,0 +1,171 @@
+//! Reads values from hashes and JSON documents.
+
+use crate::limits::Meter;
+use crate::value::{Fields, Value};
+use shoal_index::definition::{Definition, Kind, Source};
+use shoal_json::{Content, Document, Node, Number, Path};
+use shoal_protocol::ErrorReply;
+use shoal_protocol::number::parse_f64;
+use shoal_store::types::Hash;
+use shoal_store::{Entry, Value as StoredValue};
+
+/// The buffer for a hash begins with this room for each field.
+const USUAL_FIELD_BYTES: usize = 48;
+const LOOKUP_NS: usize = 100;
+
+/// A part of a document.
+#[derive(Clone, Debug)]
+pub enum Part {
+    /// A name that no document of the index can have.
+    Nothing,
+    Field {
+        name: Vec<u8>,
+        is_numeric: bool,
+    },
+    /// All fields of a hash except its payload.
+    Hash {
+        payload: Option<String>,
+    },
+    Json(Path, Format),
+}
+
+/// The form of JSON values in a reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    FirstMatch,
+    /// The text of an array of the matches, from dialect 3.
+    AllMatches,
+    /// An array of RESP3 values.
+    Expanded,
+}
+
+impl Part {
+    /// Finds a field of the schema. Another name is a field of a hash, or a JSON path.
+    pub fn named(name: &[u8], definition: &Definition, format: Format) -> Self {
+        let field = definition.field_named(name).map(|field| &definition.fields[field]);
+        let name = field.map_or(name, |field| field.identifier.as_bytes());
+        match definition.source {
+            Source::Hash => Self::Field {
+                name: name.to_vec(),
+                is_numeric: field.is_some_and(|field| field.kind == Kind::Numeric),
+            },
+            Source::Json if field.is_none() && !name.starts_with(b"$") => Self::Nothing,
+            Source::Json => Path::parse(name).map_or(Self::Nothing, |path| Self::Json(path, format)),
+        }
+    }
+
+    pub fn whole(definition: &Definition, format: Format) -> Self {
+        match definition.source {
+            Source::Hash => Self::Hash { payload: definition.payload_field.clone() },
+            Source::Json => Self::named(b"$", definition, format),
+        }
+    }
+
+    /// Keeps the stored digits of a number.
+    pub fn verbatim(self) -> Self {
+        match self {
+            Self::Field { name, .. } => Self::Field { name, is_numeric: false },
+            other => other,
+        }
+    }
+
+    /// Copies the value. The caller reserves its memory.
+    pub fn read(&self, entry: &Entry, now_ms: u64, meter: &mut Meter) -> Result<Value, ErrorReply> {
+        meter.work(LOOKUP_NS);
+        Ok(match (self, entry.value()) {
+            (Self::Field { name, is_numeric }, StoredValue::Hash(hash)) => {
+                let Some(element) = hash.live(now_ms).value(name) else { return Ok(Value::Missing) };
+                let number = if *is_numeric { element.with_text(parse_f64) } else { None };
+                number.map_or_else(|| Value::Text(element.to_vec()), Value::Number)
+            }
+            (Self::Hash { payload }, StoredValue::Hash(hash)) => {
+                Value::Fields(read_hash(hash, payload.as_deref(), now_ms))
+            }
+            (Self::Json(path, format), StoredValue::Module(module)) => {
+                let Some(document) = module.downcast::<Document>() else { return Ok(Value::Missing) };
+                if !path.is_static() {
+                    meter.work(entry.size_bytes(1));
+                }
+                read_json(path, document.root(), *format, meter)?
+            }
+            _ => Value::Missing,
+        })
+    }
+}
+
+fn read_hash(hash: &Hash, payload: Option<&str>, now_ms: u64) -> Fields {
+    let live = hash.live(now_ms);
+    let mut fields = Fields(Vec::with_capacity(live.len() * USUAL_FIELD_BYTES));
+    for (name, value) in live.iter() {
+        name.with_text(|name| {
+            if payload.map(str::as_bytes) != Some(name) {
+                fields.push(name);
+                value.with_text(|value| fields.push(value));
+            }
+        });
+    }
+    if hash.table().is_none() {
+        return fields;
+    }
+    // The order of a table differs between nodes.
+    let mut pairs: Vec<_> = fields.pairs().collect();
+    pairs.sort_unstable();
+    let mut sorted = Fields(Vec::with_capacity(fields.0.len()));
+    for (name, value) in pairs {
+        sorted.push(name);
+        sorted.push(value);
+    }
+    sorted
+}
+
+fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> Result<Value, ErrorReply> {
+    let mut nodes = Vec::new();
+    path.for_each_match(root, |node| nodes.push(node))?;
+    let Some(&first) = nodes.first() else { return Ok(Value::Missing) };
+    if format == Format::FirstMatch {
+        return Ok(scalar(first));
+    }
+    let used_bytes = meter.used_bytes();
+    let mut matches = Vec::new();
+    for node in nodes {
+        let value = if format == Format::Expanded { expand(node) } else { Value::Text(node.to_text()) };
+        meter.reserve(value.size_bytes())?;
+        matches.push(value);
+    }
+    meter.release_to(used_bytes);
+    let shown = if format == Format::Expanded {
+        Value::List(matches)
+    } else {
+        let texts: Vec<_> = matches.iter().filter_map(Value::as_text).collect();
+        Value::Text([&b"["[..], &texts.join(&b','), b"]"].concat())
+    };
+    let plain = match first.content() {
+        Content::Array => first.children().next().map_or(Value::Null, |child| scalar(child.node)),
+        _ => scalar(first),
+    };
+    Ok(Value::Matches(Box::new((plain, shown))))
+}
+
+fn scalar(node: Node<'_>) -> Value {
+    match node.content() {
+        Content::Null => Value::Null,
+        Content::Boolean(is_true) => Value::truth(is_true),
+        Content::Number(number) => Value::Number(number.to_f64()),
+        Content::String(text) => Value::text(text),
+        Content::Array | Content::Object => Value::Text(node.to_text()),
+    }
+}
+
+fn expand(node: Node<'_>) -> Value {
+    match node.content() {
+        Content::Null => Value::Null,
+        Content::Boolean(is_true) => Value::Boolean(is_true),
+        Content::Number(Number::Integer(integer)) => Value::Integer(integer),
+        Content::Number(number) => Value::Double(number.to_f64()),
+        Content::String(text) => Value::text(text),
+        Content::Array => Value::List(node.children().map(|child| expand(child.node)).collect()),
+        Content::Object => {
+            Value::Map(node.children().map(|child| (child.name.to_vec(), expand(child.node))).collect())
+        }
+    }
+}

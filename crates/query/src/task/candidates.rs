@@ -1,0 +1,121 @@
+//! The matches of a query before they become rows. A match needs no allocation of its own.
+
+use super::run::Context;
+use crate::pipeline::{Origin, Page, Row, Top};
+use crate::value::{Value, compare_numbers};
+use shoal_index::{Budget, Cell, DocumentId, Exhausted, Searched};
+use std::cmp::Ordering;
+
+#[derive(Debug, Default)]
+pub struct Candidates {
+    pub list: Vec<Candidate>,
+    /// The number of all matches.
+    pub total: u64,
+    /// One record for each candidate, with all its distances.
+    distances: Vec<f64>,
+    record_length: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Candidate {
+    id: DocumentId,
+    record: u32,
+    score: f64,
+}
+
+impl Candidates {
+    /// Keeps the matches up to the end of the page. After an error, the list has the best of the visited matches.
+    pub fn find(
+        &mut self,
+        context: &Context<'_>,
+        page: &Page,
+        budget: &mut Budget,
+    ) -> Result<Searched, Exhausted> {
+        let query = &context.selection.query;
+        let reader = context.index.reader(context.scope, budget)?;
+        let length = query.distance_names().len();
+        *self = Self { record_length: length, ..Self::default() };
+        let (mut top, mut record, capacity) = (Top::default(), 0, page.end());
+        let is_by_score = page.keys.first().is_some_and(|key| {
+            key.is_descending && matches!(context.selection.origins[key.slot], Origin::Score)
+        });
+        // A match below the score of a loser needs no comparison with the heap.
+        let mut losing_score = f64::NEG_INFINITY;
+        let searched = reader.search(query, context.scores(), budget, &mut |hit| {
+            self.total += 1;
+            let score = hit.score / context.question.score_divisor;
+            if score < losing_score || capacity == 0 {
+                return;
+            }
+            if length > 0 {
+                let start = record as usize * length;
+                self.distances.resize(self.distances.len().max(start + length), f64::NAN);
+                self.distances[start..].iter_mut().zip(hit.distances).for_each(|(kept, new)| *kept = *new);
+            }
+            let candidate = Candidate { id: hit.id, record, score };
+            let loser =
+                top.offer(candidate, capacity, |left, right| self.compare(left, right, page, context));
+            record = loser.map_or(record + 1, |loser| loser.record);
+            if let Some(loser) = loser.filter(|_| is_by_score) {
+                losing_score = loser.score;
+            }
+        });
+        self.list = top.into_items();
+        searched
+    }
+
+    /// Removes a candidate. Its row has the values that the index knows.
+    pub fn next_row(&mut self, context: &Context<'_>) -> Option<Row> {
+        let candidate = self.list.pop()?;
+        let values = context
+            .selection
+            .origins
+            .iter()
+            .map(|origin| Value::from(self.cell(&candidate, origin, context)));
+        let id = candidate.id;
+        Some(Row {
+            id,
+            stamp: context.index.stamp(id),
+            key: context.index.key(id).to_vec(),
+            values: values.collect(),
+        })
+    }
+
+    /// The order of [`Row::compare`].
+    fn compare(&self, left: &Candidate, right: &Candidate, page: &Page, context: &Context<'_>) -> Ordering {
+        for key in &page.keys {
+            let origin = &context.selection.origins[key.slot];
+            let order = match (self.cell(left, origin, context), self.cell(right, origin, context)) {
+                (Cell::Number(left), Cell::Number(right)) => key.direct(compare_numbers(left, right)),
+                (Cell::Text(left), Cell::Text(right)) => key.direct(left.cmp(right)),
+                (left, right) => matches!(left, Cell::Missing).cmp(&matches!(right, Cell::Missing)),
+            };
+            if order.is_ne() {
+                return order;
+            }
+        }
+        let index = context.index;
+        index
+            .stamp(left.id)
+            .cmp(&index.stamp(right.id))
+            .then_with(|| index.key(left.id).cmp(index.key(right.id)))
+    }
+
+    #[inline]
+    fn cell<'a>(&self, candidate: &Candidate, origin: &Origin, context: &Context<'a>) -> Cell<'a> {
+        match origin {
+            Origin::Key => Cell::Text(context.index.key(candidate.id)),
+            Origin::Score => Cell::Number(candidate.score),
+            Origin::Column(field) => context.index.column(*field, candidate.id),
+            Origin::Distance(position) => {
+                // Each match of KNN has a distance, so NaN is a real value there.
+                let is_certain = || *position == 0 && context.selection.query.nearest().is_some();
+                match self.distances.get(candidate.record as usize * self.record_length + position) {
+                    Some(distance) if !distance.is_nan() || is_certain() => Cell::Number(*distance),
+                    _ => Cell::Missing,
+                }
+            }
+            _ => Cell::Missing,
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Cases of FT.AGGREGATE, its expressions and its cursors.
+
+use super::{World, assert_fits, cases};
+use crate::Kind::Aggregate;
+use crate::cursors::CURSORS_PER_INDEX_MAX;
+use crate::limits::{EXPRESSION_DEPTH_MAX, EXPRESSION_MAX_BYTES};
+
+const EXPRESSIONS: &str = r"1 + 2*3^2 - 7 % 4 -> 16
+    2^3^2 / -4 -> -128
+    10-2-3 -> 5
+    1/3 -> 0.333333333333
+    637387878524969984 * 10 -> 6373878785249699840
+    1 || 0 && 0 -> 1
+    !(@n == '8') || @t < 'a' -> 0
+    @n > $low -> 1
+    case(exists(@s), 'a' * 2, 'none') -> none
+    @s && 1 -> 0
+    floor(log2(@n)) + ceil(sqrt(2)) + abs(-1) + log(exp(1)) -> 7
+    sqrt('a') -> nan
+    upper(substr(@t, -5, -1)) -> SHOE
+    lower(1) -> nil
+    contains(@t, 'e') + startswith(@t, 'gr') + strlen(@t) -> 15
+    format('%s%% %s', to_number('1.50'), to_str(NULL)) -> 1.5% (null)
+    split('a, b,,c ') -> [a b c]
+    matched_terms() -> [green]
+    timefmt(1700000000) -> 2023-11-14T22:13:20Z
+    timefmt(month(1700000000), '%F %T') -> 2023-11-01 00:00:00
+    parsetime('2023-11-14', '%Y-%m-%d') == day(1700000000) -> 1
+    minute(3725) + hour(3725) -> 7320
+    format('%s %s %s %s %s', year(0), monthofyear(0), dayofyear(0), dayofmonth(0), dayofweek(0)) -> 1970 0 0 1 4
+    geodistance('0,0', 1, 0) -> 111226.3";
+
+#[test]
+fn steps() {
+    World::shop().check(
+        Aggregate,
+        "* -> [:4 [] [] [] []]
+        * LIMIT 0 0 -> [:4]
+        hat LOAD * APPLY @other+1 AS x -> [:1 [other 1 x 2 t hat v ab]]
+        * LOAD 4 @__key s AS name LIMIT 0 1 -> [:4 [__key d name Bee]]
+        * SORTBY 2 @s DESC MAX 2 -> [:4 [s bee] [s ant]]
+        * SORTBY 3 @g @n ASC LIMIT 1 2 -> [:4 [g x n 10] [g y n 3]]
+        * APPLY @n*2 AS n FILTER @n>6 -> [:2 [n 20] [n 16]]
+        * SORTBY 1 @n FILTER @n>3 LIMIT 0 2 -> [:3 [n 8]]
+        hat APPLY @n+1 AS x -> [:1 []]
+        hat ADDSCORES SCORER DOCSCORE -> [:1 [__score 1]]
+        '*=>[KNN 2 @v $x AS far]' LOAD 1 far FILTER @far>0 PARAMS 2 x aa -> [:1 [far 1]]
+        * GROUPBY 1 @g REDUCE COUNT 0 AS c -> [:3 [g x c 2] [g y c 1] [g nil c 1]]
+        * GROUPBY 1 @g REDUCE COUNT 0 AS c GROUPBY 0 REDUCE MAX 1 @c -> [:1 [__generated_aliasmaxc 2]]
+        shoes APPLY 'split(@t,\" \")' AS w GROUPBY 1 @w -> [:3 [w green] [w red] [w shoes]]
+        * SORTBY 1 @n GROUPBY 0 REDUCE FIRST_VALUE 1 @n AS x -> [:1 [x 3]]
+        * GROUPBY 1 @g LOAD 1 t -> -..LOAD cannot be applied..
+        * GROUPBY 1 @g FILTER @n -> -SEARCH_PROP_NOT_FOUND..
+        * GROUPBY 1 g -> -..Did you mean `@g`?
+        * SORTBY 1 @n SORTBY 1 @n -> -..Multiple SORTBY..
+        * APPLY @t*2 AS x -> -..Could not convert value to a number
+        * APPLY '1 +' AS x -> -SEARCH_EXPR Syntax error at offset 3..
+        * APPLY abs() AS x -> -..expects 1 arguments, but got 0",
+    );
+}
+
+#[test]
+fn reducers() {
+    let world = World::shop();
+    let table = "SUM 1 @n -> 21 | nan
+        AVG 1 n -> 7 | nan
+        MIN 1 @n -> 3 | inf
+        MAX 1 @n -> 10 | -inf
+        STDDEV 1 @n -> 3.60555127546 | 0
+        QUANTILE 2 @n 0.5 -> 8 | nan
+        COUNT_DISTINCTISH 1 @g -> 2 | 0
+        TOLIST 1 @g -> [x y] | []
+        FIRST_VALUE 4 @n BY @t DESC -> 10 | nil
+        RANDOM_SAMPLE 2 @n 2 -> [.. ..] | []
+        COLLECT 10 FIELDS 2 @n @s SORTBY 1 @n LIMIT 1 2 -> [[n 8] [n 10 s bee]] | []";
+    for (reducer, expected) in cases(table) {
+        for (query, value) in ["*", "hat"].into_iter().zip(expected.split(" | ")) {
+            world.check(Aggregate, &format!("{query} GROUPBY 0 REDUCE {reducer} AS x -> [:1 [x {value}]]"));
+        }
+    }
+}
+
+#[test]
+fn sums_are_exact() {
+    let world =
+        World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
+    world.check(
+        Aggregate,
+        "* GROUPBY 0 REDUCE SUM 1 n AS x -> [:1 [x 3]]
+        '@n:[1 2]' APPLY @n+1e15 AS n GROUPBY 0 REDUCE STDDEV 1 n AS x -> [:1 [x 0.707106781187]]",
+    );
+}
+
+#[test]
+fn expressions() {
+    let line = |(text, value)| format!("green APPLY \"{text}\" AS x PARAMS 2 low 7 -> [:1 [..x {value}]]\n");
+    World::shop().check(Aggregate, &cases(EXPRESSIONS).map(line).collect::<String>());
+}
+
+#[test]
+fn expressions_have_limits() {
+    let world = World::shop();
+    let run = |text: String| world.run_on(Aggregate, &format!("hat APPLY {text} AS x"), true);
+    let nested = |depth| format!("{}1{}", "abs(".repeat(depth), ")".repeat(depth));
+    assert_eq!(run(nested(EXPRESSION_DEPTH_MAX)), "[:1 [x 1]]");
+    assert_fits(&run(nested(EXPRESSION_DEPTH_MAX + 1)), "-..Too many levels..");
+    let sum = "+0".repeat(EXPRESSION_MAX_BYTES / 2);
+    assert_fits(&run(format!("0{sum}")), "-..Too many bytes..");
+    assert_eq!(run(sum), "[:1 [x 0]]");
+}
+
+#[test]
+fn damaged_expressions_do_not_panic() {
+    let rng = &mut fastrand::Rng::with_seed(1);
+    for (text, _) in cases(EXPRESSIONS) {
+        (0..super::random::rounds(10))
+            .for_each(|_| crate::fuzz_expression(&super::random::damage(text.as_bytes(), rng)));
+    }
+}
+
+#[test]
+fn cursors() {
+    let world = World::shop();
+    let open = || world.run_on(Aggregate, "* LOAD 1 @__key WITHCURSOR COUNT 1 MAXIDLE 100.0", false);
+    let id_in =
+        |reply: String| reply.rsplit(':').next().unwrap().trim_end_matches(']').parse::<u64>().unwrap();
+    let read = |id, count, user: &[u8], now_ms| {
+        world.show(|reply| world.cursors.read(b"index", id, count, user, now_ms, reply))
+    };
+    let id = id_in(open());
+    assert_fits(&read(id, None, b"other", 0), "-Cursor not found..");
+    assert_eq!(read(id, None, b"user", 100), format!("[[:4 [__key c]] :{id}]"));
+    assert_eq!(read(id, Some(2), b"user", 200), "[[:4 [__key b] [__key a]] :0]");
+    assert!(world.cursors.delete(b"index", id, b"user").is_err());
+    let ids: Vec<_> = (0..CURSORS_PER_INDEX_MAX).map(|_| id_in(open())).collect();
+    assert_fits(&open(), "-..Too many cursors..");
+    assert!(world.cursors.delete(b"other", ids[0], b"user").is_err());
+    assert!(world.cursors.delete(b"index", ids[0], b"user").is_ok());
+    assert_fits(&read(ids[1], None, b"user", 101), "-Cursor not found..");
+    assert_eq!((world.cursors.expire(100), world.cursors.expire(101)), (0, CURSORS_PER_INDEX_MAX - 1));
+    open();
+    world.cursors.drop_index(b"index");
+    assert_eq!(world.cursors.counts(b"index"), (0, 0));
+}

@@ -1,0 +1,96 @@
+//! Cases of the other commands, and of the filter of an index.
+
+use super::{World, assert_fits};
+use crate::{Answer, Cursors, Documents, Filter, Kind, Plan, Question, Task};
+
+#[test]
+fn hybrid() {
+    World::shop().check(
+        Kind::Hybrid,
+        "SEARCH hat VSIM @v $x KNN 2 K 2 PARAMS 2 x aa -> [+total_results :2 +results [[__key a __score 0.032522474881] [__key c __score 0.016393442623]] +warnings [] +execution_time 0.5]
+        SEARCH red VSIM @v aa COMBINE RRF 4 WINDOW 1 CONSTANT 1 -> ..:1 +results [[__key c __score 1]]..
+        SEARCH hat SCORER DOCSCORE YIELD_SCORE_AS x VSIM @v aa RANGE 2 RADIUS 1 YIELD_SCORE_AS y COMBINE LINEAR 6 ALPHA 2 BETA 1 YIELD_SCORE_AS z LOAD 1 @v -> ..[[z 2.5 x 1 y 0.5 v ab] [z 1 y 1 v aa]]..
+        SEARCH @g:{x} VSIM @v aa COMBINE LINEAR 4 ALPHA 1 BETA 0 LIMIT 0 1 -> ..[[__key d __score 0]]..
+        SEARCH none VSIM @v aa FILTER @g:{x} LOAD 1 @n -> ..[[n 8] [n 10]]..
+        SEARCH none VSIM @v aa RANGE 2 RADIUS 5 FILTER 3 @g:{x} POLICY ADHOC LOAD 1 @n -> ..[[n 8]]..
+        SEARCH red VSIM @v aa GROUPBY 1 @g REDUCE SUM 1 @n AS x LIMIT 0 1 -> ..:3 +results [[g x x 18]]..
+        SEARCH red -> -..VSIM argument is required
+        SEARCH red VSIM @t aa -> -..VECTOR field `t`
+        SEARCH red VSIM @v $x -> -..Parameter not found `x`
+        SEARCH red VSIM @v aa COMBINE LINEAR 2 ALPHA 1 -> -..ALPHA and BETA",
+    );
+    World::new("SCHEMA a-b VECTOR HNSW 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2", &["HSET a a-b aa"]).check(
+        Kind::Hybrid,
+        "SEARCH * VSIM @a-b aa KNN 4 K 1 EF_RUNTIME 5 -> [+total_results :1 ..
+        SEARCH * VSIM @a-b aa RANGE 4 RADIUS 1 EPSILON 0.5 -> [+total_results :1 ..",
+    );
+}
+
+#[test]
+fn terms() {
+    let mut world = World::shop();
+    world.check(Kind::TagValues, "g -> [x y]\n t -> -..Not a tag field\n none -> -..No such field");
+    world.check(
+        Kind::SpellCheck,
+        "'rad shoes zzz' -> [[TERM rad [[0.5 red]]] [TERM zzz []]]
+        rad DISTANCE 2 TERMS INCLUDE words -> [[TERM rad [[0.5 red] [0.25 hat] [0 rad] [0 rod]]]]
+        rad TERMS EXCLUDE words -> []
+        rad TERMS INCLUDE none -> -Dict does not exist: none
+        rad DISTANCE 5 -> -bad distance..",
+    );
+    world.is_resp3 = true;
+    world.check(Kind::SpellCheck, "rad -> {+results {rad [{red ,0.5}]}}");
+}
+
+#[test]
+fn explanations_and_profiles() {
+    let world = World::shop();
+    world.check(Kind::Explain, "red VERBATIM LIMIT 0 1 -> red\\n\n red VERBATIM GROUPBY 0 -> red\\n");
+    world.check(Kind::ExplainCli, "red VERBATIM -> [+red +]");
+    world.check(Kind::Profile, "SEARCH red -> -The QUERY keyword is expected");
+    assert_fits(
+        &world.run_on(Kind::Profile, "SEARCH LIMITED QUERY red NOCONTENT LIMIT 0 1", true),
+        "[[:2 c] [+Shards [[+Results found :2 +Results sent :1 ..]] +Coordinator [+Total profile time 0.5 ..]]]",
+    );
+}
+
+#[test]
+fn info() {
+    let mut world = World::new(
+        "STOPWORDS 1 x SCHEMA t AS u TEXT NOSTEM n NUMERIC v VECTOR SVS-VAMANA 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 GRAPH_MAX_DEGREE 40",
+        &["HSET a n 1", "HSET b n bad", "HSET c n 2"],
+    );
+    world.condition.scanned = Some(0.5);
+    let reply = world.run_on(Kind::Info, "", false);
+    for part in [
+        "[+identifier +t +attribute +u +type +TEXT +WEIGHT 1 +NOSTEM]",
+        "+graph_max_degree :40",
+        "+num_docs :2",
+        "+indexing :1 +percent_indexed 0.5",
+        "+stopwords_list [x]",
+        "+num_failed_docs :1 +failed_docs [[+key b +attribute +n",
+        "field v uses HNSW",
+    ] {
+        assert!(reply.contains(part), "{part} in {reply}");
+    }
+    world.is_resp3 = true;
+    assert_fits(&world.run_on(Kind::Info, "", true), "{+index_name +index ..+WEIGHT ,1 +flags [+NOSTEM]}..}");
+}
+
+#[test]
+fn filter_of_an_index() {
+    let world = World::new(
+        r#"FILTER '@age > 9 && !startswith(@__key, "x")' SCHEMA t TEXT"#,
+        &["HSET a age 10", "HSET b age 9", "HSET c t none", "HSET x age 10"],
+    );
+    let filter = Filter::of(&world.subject.definition).unwrap().unwrap();
+    for key in [b"a", b"b", b"c", b"x"] {
+        world.store.read(key, &mut |entry| assert_eq!(filter.passes(entry, 0), key == b"a"));
+    }
+}
+
+#[test]
+fn the_types_can_change_their_thread() {
+    fn check<T: Send + Sync + std::fmt::Debug>() {}
+    check::<(Plan, Question, Answer, Task, Cursors, Filter)>();
+}

@@ -1,0 +1,172 @@
+//! The values in rows, and their order.
+
+use crate::wire::{Input, put_bytes};
+use shoal_index::Cell;
+use shoal_protocol::number::{DoubleText, parse_f64};
+use std::cmp::Ordering;
+
+/// Redis prints fractions with this precision.
+const DIGITS: usize = 12;
+
+#[derive(Clone, Debug, Default)]
+pub enum Value {
+    /// A reply leaves the property out.
+    #[default]
+    Missing,
+    Null,
+    Number(f64),
+    Text(Vec<u8>),
+    List(Vec<Value>),
+    Map(Vec<(Vec<u8>, Value)>),
+    Fields(Fields),
+    /// The first match of a JSON path for computing, and all matches for the reply.
+    Matches(Box<(Value, Value)>),
+    /// The scalars of FORMAT EXPAND keep their types in the reply.
+    Integer(i64),
+    Double(f64),
+    Boolean(bool),
+}
+
+/// All names and values of a hash, in one allocation.
+#[derive(Clone, Debug, Default)]
+pub struct Fields(pub Vec<u8>);
+
+impl Value {
+    pub fn text(text: impl AsRef<[u8]>) -> Self {
+        Self::Text(text.as_ref().to_vec())
+    }
+
+    pub fn truth(is_true: bool) -> Self {
+        Self::Number(f64::from(is_true))
+    }
+
+    /// The value for computing.
+    pub fn plain(&self) -> &Self {
+        if let Self::Matches(pair) = self { &pair.0 } else { self }
+    }
+
+    pub fn is_absent(&self) -> bool {
+        matches!(self.plain(), Self::Missing | Self::Null)
+    }
+
+    pub fn is_true(&self) -> bool {
+        match self.plain() {
+            Self::Number(number) => *number != 0.0,
+            Self::Text(text) => !text.is_empty(),
+            Self::List(list) => !list.is_empty(),
+            _ => false,
+        }
+    }
+
+    pub fn to_number(&self) -> Option<f64> {
+        match self.plain() {
+            Self::Number(number) => Some(*number),
+            Self::Text(text) => parse_f64(text),
+            _ => None,
+        }
+    }
+
+    pub fn as_text(&self) -> Option<&[u8]> {
+        if let Self::Text(text) = self.plain() { Some(text) } else { None }
+    }
+
+    /// The elements of a list, or the value itself.
+    pub fn elements(&self) -> &[Self] {
+        match self.plain() {
+            Self::List(list) => list,
+            other => std::slice::from_ref(other),
+        }
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        size_of::<Self>() + self.heap_bytes()
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Text(bytes) | Self::Fields(Fields(bytes)) => bytes.len(),
+            Self::List(list) => list.iter().map(Self::size_bytes).sum(),
+            Self::Map(pairs) => {
+                pairs.iter().map(|(name, value)| size_of::<Vec<u8>>() + name.len() + value.size_bytes()).sum()
+            }
+            Self::Matches(pair) => pair.0.size_bytes() + pair.1.size_bytes(),
+            _ => 0,
+        }
+    }
+
+    fn rank(&self) -> u8 {
+        match self {
+            Self::Number(_) => 0,
+            Self::Text(_) => 1,
+            Self::List(_) => 2,
+            Self::Map(_) => 3,
+            _ => 4,
+        }
+    }
+}
+
+impl From<Cell<'_>> for Value {
+    fn from(cell: Cell<'_>) -> Self {
+        match cell {
+            Cell::Missing => Self::Missing,
+            Cell::Number(number) => Self::Number(number),
+            Cell::Text(text) => Self::text(text),
+        }
+    }
+}
+
+impl Ord for Value {
+    fn cmp(&self, other: &Self) -> Ordering {
+        match (self.plain(), other.plain()) {
+            (Self::Number(left), Self::Number(right)) => compare_numbers(*left, *right),
+            (Self::Text(left), Self::Text(right)) => left.cmp(right),
+            (Self::List(left), Self::List(right)) => left.cmp(right),
+            (Self::Map(left), Self::Map(right)) => left.cmp(right),
+            (left, right) => left.rank().cmp(&right.rank()),
+        }
+    }
+}
+
+impl PartialOrd for Value {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Value {}
+
+impl Fields {
+    /// Appends a name or a value.
+    pub fn push(&mut self, text: &[u8]) {
+        put_bytes(text, &mut self.0);
+    }
+
+    pub fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let mut input = Input::new(&self.0);
+        std::iter::from_fn(move || Some((input.bytes()?, input.bytes()?)))
+    }
+}
+
+/// A total order in which both zeros are equal, and NaN is last.
+#[inline]
+pub fn compare_numbers(left: f64, right: f64) -> Ordering {
+    left.partial_cmp(&right).unwrap_or_else(|| left.is_nan().cmp(&right.is_nan()))
+}
+
+/// Prints a number as Redis does in rows.
+pub fn with_number_text<R>(number: f64, use_text: impl FnOnce(&[u8]) -> R) -> R {
+    let integer = number as i64;
+    if integer as f64 == number && integer != i64::MAX {
+        use_text(itoa::Buffer::new().format(integer).as_bytes())
+    } else if number.is_nan() {
+        use_text(b"nan")
+    } else {
+        use_text(DoubleText::with_digits(number, DIGITS).as_bytes())
+    }
+}
