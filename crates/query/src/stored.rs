@@ -139,6 +139,9 @@ fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> 
         let texts: Vec<_> = matches.iter().filter_map(Value::as_text).collect();
         Value::Text([&b"["[..], &texts.join(&b','), b"]"].concat())
     };
+    if path.is_root() {
+        return Ok(shown);
+    }
     let plain = match first.content() {
         Content::Array => first.children().next().map_or(Value::Null, |child| scalar(child.node)),
         _ => scalar(first),
