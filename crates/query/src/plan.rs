@@ -91,7 +91,9 @@ impl Plan {
         }
         match self.question.round {
             Round::Statistics => {
-                self.question.statistics = Some(Arc::new(add_statistics(contents)?));
+                // After a timeout of all shards, their own numbers are better than none.
+                let statistics = add_statistics(contents)?;
+                self.question.statistics = (statistics.documents > 0).then(|| Arc::new(statistics));
                 self.question.round = round_after_statistics(&self.question.request);
             }
             Round::BestScore => {

@@ -58,9 +58,11 @@ impl Value {
         }
     }
 
+    /// An empty text counts as 0, as in Redis.
     pub fn to_number(&self) -> Option<f64> {
         match self.plain() {
             Self::Number(number) => Some(*number),
+            Self::Text(text) if text.is_empty() => Some(0.0),
             Self::Text(text) => parse_f64(text),
             _ => None,
         }

@@ -9,7 +9,7 @@ mod time;
 
 use crate::limits::Meter;
 use crate::pipeline::Slot;
-use crate::value::{Value, with_number_text};
+use crate::value::{Value, compare_numbers};
 use functions::{Body, Function};
 use shoal_protocol::ErrorReply;
 use std::borrow::Cow;
@@ -101,9 +101,9 @@ impl Operator {
         Ok(match self {
             Self::Or | Self::And => Value::truth(right.is_true()),
             _ if matches!(left, Value::Missing) || matches!(right, Value::Missing) => Value::Missing,
-            Self::Equal => Value::truth(compare(left, right).is_eq()),
-            Self::NotEqual => Value::truth(compare(left, right).is_ne()),
-            Self::Order(holds) => Value::truth(holds(compare(left, right))),
+            Self::Equal => Value::truth(compare(left, right) == Some(Ordering::Equal)),
+            Self::NotEqual => Value::truth(compare(left, right) != Some(Ordering::Equal)),
+            Self::Order(holds) => Value::truth(holds(compare(left, right).ok_or(NOT_A_NUMBER)?)),
             Self::Arithmetic(compute) => {
                 let (left, right) = left.to_number().zip(right.to_number()).ok_or(NOT_A_NUMBER)?;
                 Value::Number(compute(left, right))
@@ -128,15 +128,13 @@ fn call<'a>(function: &Function, nodes: &'a [Node], values: &'a [Value], meter: 
     Ok(Cow::Owned(result))
 }
 
-/// Compares a text with a number as numbers, if possible. Null is less than all other values.
-fn compare(left: &Value, right: &Value) -> Ordering {
-    match (left, right) {
-        (Value::Number(number), Value::Text(text)) => match right.to_number() {
-            Some(other) => left.cmp(&Value::Number(other)),
-            None => with_number_text(*number, |digits| digits.cmp(text)),
-        },
-        (Value::Text(_), Value::Number(_)) => compare(right, left).reverse(),
+/// Compares a text with a number as numbers, or returns `None`. Null is less than all other values.
+fn compare(left: &Value, right: &Value) -> Option<Ordering> {
+    Some(match (left, right) {
+        (Value::Number(_), Value::Text(_)) | (Value::Text(_), Value::Number(_)) => {
+            compare_numbers(left.to_number()?, right.to_number()?)
+        }
         (Value::Null, _) | (_, Value::Null) => right.is_absent().cmp(&left.is_absent()),
         _ => left.cmp(right),
-    }
+    })
 }

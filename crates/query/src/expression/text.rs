@@ -20,11 +20,12 @@ pub fn count_occurrences(call: &mut Call<'_>) -> Computed {
 pub fn substring(call: &mut Call<'_>) -> Computed {
     let position = |number: f64, length: usize| {
         let number = number.trunc();
-        (if number < 0.0 { length as f64 + number } else { number } as usize).min(length)
+        let position = if number < 0.0 { length as f64 + number } else { number };
+        (position >= 0.0).then(|| (position as usize).min(length))
     };
     let text = call.text(0)?;
-    let rest = &text[position(call.number(1)?, text.len())..];
-    Ok(Value::text(&rest[..position(call.number(2)?, rest.len())]))
+    let rest = &text[position(call.number(1)?, text.len()).unwrap_or(text.len())..];
+    Ok(Value::text(&rest[..position(call.number(2)?, rest.len()).unwrap_or(0)]))
 }
 
 pub fn format(call: &mut Call<'_>) -> Computed {

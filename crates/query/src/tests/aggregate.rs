@@ -18,6 +18,7 @@ const EXPRESSIONS: &str = r"1 + 2*3^2 - 7 % 4 -> 16
     floor(log2(@n)) + ceil(sqrt(2)) + abs(-1) + log(exp(1)) -> 7
     sqrt('a') -> nan
     upper(substr(@t, -5, -1)) -> SHOE
+    strlen(substr(@t, -100, 1)) + '' + (@t == 0) -> 0
     lower(1) -> nil
     contains(@t, 'e') + startswith(@t, 'gr') + strlen(@t) -> 15
     format('%s%% %s', to_number('1.50'), to_str(NULL)) -> 1.5% (null)
@@ -53,6 +54,7 @@ fn steps() {
         * GROUPBY 1 @g FILTER @n -> -SEARCH_PROP_NOT_FOUND..
         * GROUPBY 1 g -> -..Did you mean `@g`?
         * SORTBY 1 @n SORTBY 1 @n -> -..Multiple SORTBY..
+        * FILTER @t<2 -> -..Could not convert value to a number
         * APPLY @t*2 AS x -> -..Could not convert value to a number
         * APPLY '1 +' AS x -> -SEARCH_EXPR Syntax error at offset 3..
         * APPLY abs() AS x -> -..expects 1 arguments, but got 0",

@@ -10,7 +10,7 @@ const WORDS: [&str; 5] = ["red", "green", "blue", "bleak", "hat"];
 const SCORERS: [&str; 6] = ["BM25STD", "BM25STD.NORM", "BM25STD.TANH", "BM25", "TFIDF", "DISMAX"];
 const STEPS: [&str; 12] = [
     "",
-    "APPLY @n/7+0.1 AS n",
+    "APPLY case(exists(@n),@n/7+0.1,NULL) AS n",
     "FILTER @n>2",
     "FILTER \"@g!='g1'\"",
     "SORTBY 3 @g DESC @n MAX 7",

@@ -17,7 +17,7 @@ fn options() {
         shoes SORTBY s WITHSORTKEYS RETURN 2 g s -> [:2 d $bee [s Bee g x] b nil [g x]]
         green RETURN 5 n AS price none @t -> [:1 b [price 8]]
         'red shoes' WITHPAYLOADS -> [:1 d secret [t red shoes g x s Bee n 10 v ad]]
-        red WITHSCORES NOCONTENT SCORER BM25STD.NORM -> [:2 c 1 d 0...]
+        red WITHSCORES NOCONTENT SCORER BM25STD.NORM -> [:2 c 1 d 0.7..]
         hat WITHSCORES EXPLAINSCORE NOCONTENT -> [:1 a [.. [+..]]]
         shoes NOCONTENT FILTER n 0 9 -> [:1 b]
         shoes NOCONTENT INKEYS 1 d -> [:1 d]
