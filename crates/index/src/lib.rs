@@ -23,6 +23,8 @@ mod query;
 mod saved;
 mod search;
 mod storage;
+#[cfg(test)]
+mod tests;
 
 pub use budget::{Budget, Exhausted};
 pub use definition::Definition;

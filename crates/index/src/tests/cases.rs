@@ -1,0 +1,271 @@
+//! Cases for definitions, values, the syntax and the scores.
+
+use super::*;
+use crate::{Cell, edit_distance, fuzz_definition, fuzz_graph, fuzz_query};
+
+const DEFINITION: &str = "ON JSON PREFIX 2 a b FILTER @n>1 LANGUAGE German SCORE 0.5 STOPWORDS 1 Der TEMPORARY 9 NOHL \
+    SCHEMA $.t AS t TEXT NOSTEM WEIGHT 2 PHONETIC dm:en SORTABLE UNF weight NUMERIC a TAG SEPARATOR | SORTABLE \
+    CASESENSITIVE s GEOSHAPE v VECTOR SVS-VAMANA 10 TYPE FLOAT16 DIM 2 DISTANCE_METRIC IP COMPRESSION LVQ8 \
+    GRAPH_MAX_DEGREE 40 INDEXMISSING";
+
+const QUERIES: &str = r#"12 <- shoe
+    1 <- "red shoes"
+    2 <- 'shoe of blue'
+    13 <- red shoes | größe
+    1 <- @t:red brown
+    12 <- @t|u:(brown | blue)
+    2 <- -red shoe
+    3 <- e\-mail
+    3 <- covid-19
+    <- the
+    <- s*
+    12 <- sh* *oe*
+    3 <- w'gr??e'
+    1 <- %%rod%% *oes
+    23 <- @u:jon
+    2 <- @u:(jon)=>{$phonetic: false}
+    1 <- (shoes red)=>{$slop: 0}
+    <- (shoes red)=>{$inorder: true;}
+    4 <- @t:""
+    1 <- @a:{ new york }
+    12 <- @a:{New\ York | a\@b\.c}
+    2 <- @a:{"a@b.c"} @a:{*\.c} @a:{w'a?b*'}
+    1 <- @a:{$p} @n:[$p]
+    2 <- @n:[-inf (-$p]
+    13 <- @n>=0
+    234 <- @n!=1
+    34 <- ismissing(@a)
+    INDEXMISSING <- ismissing(@n)
+    INDEXEMPTY <- @a:{""}
+    Unknown field at offset 4 near x <- red @x:y
+    Expected a TAG field <- @n:{1}
+    No such parameter `q` <- $q
+    Invalid attribute <- red=>{$size: 1}
+    Syntax error <- @a:(@n:[0 1])
+    Syntax error <- @a:{}
+    Syntax error <- (red
+    Syntax error <- red |"#;
+
+fn shop() -> Index {
+    let documents = [
+        "t=Red shoes;u=Brown;a=New York, 1;n=1",
+        "t=A shoe in blue;u=Jon;a=a@b.c;n=-2.5",
+        r"t=GRÖßE e\-mail covid-19;u=John;n=-0",
+        "t=",
+    ];
+    index("SCHEMA t TEXT INDEXEMPTY SORTABLE u TEXT PHONETIC dm:en a TAG INDEXMISSING n NUMERIC", &documents)
+}
+
+#[test]
+fn definitions_are_checked() {
+    assert_eq!(Definition::parse(&words(DEFINITION)).unwrap().fields.len(), 5);
+    for (line, expected) in [
+        ("ON HASH", "No schema found"),
+        ("SCHEMA", "Fields arguments are missing"),
+        ("PREFIX 9 a SCHEMA t TEXT", "Bad arguments for PREFIX"),
+        ("LANGUAGE chinese SCHEMA t TEXT", "Invalid language"),
+        ("SCHEMA t TEXT t TAG", "Duplicate field in schema - t"),
+        ("SCHEMA t WORDS", "Invalid field type for field `t`"),
+        ("SCHEMA v VECTOR FLAT 4 TYPE INT8 DIM 2", "without specifying DISTANCE_METRIC"),
+        ("SCHEMA v VECTOR FLAT 2 M 2", "Bad arguments for algorithm FLAT: M"),
+    ] {
+        assert!(Definition::parse(&words(line)).unwrap_err().to_string().contains(expected), "{line}");
+    }
+}
+
+#[test]
+fn the_dialects_have_their_syntax() {
+    check(&shop(), &options("1"), QUERIES);
+    check(
+        &shop(),
+        &QueryOptions::default(),
+        r#"<- @t:red brown
+           234 <- -red shoe
+           1 <- @t:red|jon
+           13 <- red shoes | größe
+           1 <- größe | "red" shoes
+           23 <- ((@n:[0 0])| (@a:{a\@b\.c})) -(@n:[1 1])
+           <- @x:red
+           Syntax error <- (*)
+           Syntax error <- $p"#,
+    );
+    let numeric_filters = vec![["n", "(0", "inf"].map(Vec::from)];
+    check(&shop(), &QueryOptions { numeric_filters, ..options("") }, "1 <- shoe");
+    check(&shop(), &QueryOptions { in_keys: Some(vec![b"2".into()]), ..options("") }, "2 <- shoe");
+    check(&shop(), &QueryOptions { is_verbatim: true, ..options("") }, "2 <- shoe");
+    check(&shop(), &QueryOptions { in_fields: Some(vec!["u".into()]), ..options("") }, "1 <- shoe|brown");
+}
+
+#[test]
+fn queries_have_limits() {
+    let nested = |depth| format!("{}red{}", "(zz|red ".repeat(depth), ")".repeat(depth));
+    check(&shop(), &options(""), &format!("1 <- {}\nnested deeper <- {}", nested(127), nested(128)));
+    let (index, budget) = (shop(), &mut Budget::unlimited());
+    for max_expansions in [1, 2] {
+        let query = parse(&index, "sh*", &QueryOptions { max_expansions, ..options("") }).unwrap();
+        let searched = index.reader(&Scope::default(), budget).unwrap().search(
+            &query,
+            Scores::Local,
+            budget,
+            &mut |_| {},
+        );
+        assert_eq!(searched.unwrap().has_cut_expansion, max_expansions == 1);
+    }
+}
+
+#[test]
+fn queries_and_fields_are_shown() {
+    let (index, budget) = (shop(), &mut Budget::unlimited());
+    let query = parse(&index, "shoe -@t:\"red\" @n:[0 (9]", &options("")).unwrap();
+    let expected = "INTERSECT {\n  UNION {\n    shoe\n    @u:<X(expanded)\n    +shoe(expanded)\n  }\n  NOT{\n    \
+                    @t:red\n  }\n  NUMERIC {0.000000 <= @n < 9.000000}\n}\n";
+    assert_eq!(query.explain(index.definition()), expected);
+    assert_eq!(query.words(), ["shoe", "red"]);
+    assert_eq!(query.marks(index.definition(), 0, "Red Shoes, shoe"), [4..9, 11..15]);
+    let reader =
+        index.reader(&Scope { skipped_keys: vec![b"2".into()], ..Scope::default() }, budget).unwrap();
+    assert_eq!(reader.tag_values(2, budget).unwrap(), [&b"1"[..], b"new york"]);
+    assert_eq!(reader.similar_terms("Shoe", 1, budget).unwrap(), [("shoes".into(), 1)]);
+    assert_eq!(
+        [index.column(0, 0), index.column(3, 1), index.column(3, 3)],
+        [Cell::Text(b"red shoes"), Cell::Number(-2.5), Cell::Missing]
+    );
+    assert_eq!(
+        [2, 3, usize::MAX].map(|max| edit_distance("kitten", "sitting", max)),
+        [None, Some(3), Some(3)]
+    );
+}
+
+/// The numbers are those that the tests of redis-py expect for documents of these lengths.
+#[test]
+fn scores_equal_those_of_redis() {
+    let best = |index: &Index, text, scorer: &str| {
+        let options = QueryOptions { scorer: Some(scorer.into()), payload: Some(b"c".into()), ..options("") };
+        search(index, text, &options).values().map(|hit| hit.0).fold(0.0, f64::max)
+    };
+    let two =
+        index("SCHEMA t TEXT", &["t=the quick 2 3 4 5 6 7", "t=Quick quick 3 4 5 6 7 8 9 10 11 12 13 14"]);
+    for (scorer, score) in [
+        ("TFIDF", 1.0),
+        ("TFIDF.DOCNORM", 1.0 / 7.0),
+        ("BM25", 0.22471909420069797),
+        ("DISMAX", 2.0),
+        ("DOCSCORE", 1.0),
+        ("HAMMING", 0.0),
+    ] {
+        assert_eq!(best(&two, "quick", scorer), score, "{scorer}");
+    }
+    assert_eq!(format!("{:.2}", best(&two, "quick", "BM25STD")), "0.23");
+    let shoes =
+        index("SCHEMA t TEXT", &["t=red shoes", "t=b shoes c d", "t=e f", "t=g h", "t=i shoes"].repeat(10));
+    assert_eq!(
+        format!("{:.12} {}", best(&shoes, "shoes", "BM25"), best(&shoes, "shoes", "TFIDF")),
+        "0.657894719299 2"
+    );
+    assert_eq!(best(&index("SCHEMA t TEXT", &["t=foo baz", "t=foo bar"]), "foo ~bar", "TFIDF"), 3.0);
+    let special = index("SCORE_FIELD s PAYLOAD_FIELD p SCHEMA t TEXT WEIGHT 5", &["t=x;s=0.5;p=a"]);
+    assert_eq!(["TFIDF", "DOCSCORE", "HAMMING"].map(|scorer| best(&special, "*", scorer)), [0.1, 0.5, 0.5]);
+}
+
+#[test]
+fn languages_and_synonyms_apply_to_their_documents() {
+    let mut index =
+        index("LANGUAGE_FIELD l SCHEMA t TEXT", &["t=Kinder baby;l=german", "t=Kinder baby", "t=child"]);
+    check(&index, &options(""), "1 <- kind");
+    put(&mut index, 1, "t=Kinder baby");
+    check(&index, &options(""), "<- kind");
+    let synonyms = Synonyms(
+        [("baby", 2), ("child", 0)].map(|(term, since)| (term.into(), vec![("g".into(), since)])).into(),
+    );
+    let query = Query::parse(b"child", index.definition(), &synonyms, &options("")).unwrap();
+    assert_eq!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().collect::<String>(), "23");
+}
+
+#[test]
+fn json_has_several_values_and_failures() {
+    let documents = [
+        r#"{"t":["red","shoe"],"a":[true,"x,y"],"n":[1,null,9]}"#,
+        r#"{"t":"red shoe","n":null}"#,
+        r#"{"n":"1"}"#,
+        r#"{"t":{}}"#,
+    ];
+    let mut index = index("ON JSON SCHEMA $.t AS t TEXT $.a[*] AS a TAG $.n AS n NUMERIC", &documents);
+    check(
+        &index,
+        &options(""),
+        "12 <- red shoe\n2 <- 'red shoe'\n1 <- @a:{true} @a:{x\\,y} @n>8 @n<2\n<- @n:[2 8]",
+    );
+    let facts = |index: &Index| index.reader(&Scope::default(), &mut Budget::unlimited()).unwrap().facts();
+    assert_eq!((&facts(&index).failed[0].key[..], facts(&index).field_failures), (&b"4"[..], vec![1, 0, 1]));
+    index.extend(index.definition().with_fields(&words("$.u AS u TEXT")).unwrap().into());
+    put(&mut index, 3, r#"{"u":"red"}"#);
+    index.remove(b"4");
+    check(&index, &options(""), "3 <- @u:red");
+    assert_eq!((facts(&index).failures, facts(&index).failed_documents), (2, 0));
+}
+
+#[test]
+fn expired_fields_are_left_out() {
+    let fixture =
+        Fixture::after(&["HSET 1 t red n bad", "HPEXPIRE 1 5 FIELDS 1 n", "HPEXPIRE 1 9 FIELDS 1 t"]);
+    let mut index = index("SCHEMA t TEXT n NUMERIC", &[]);
+    for (after_ms, cases) in [(0, "<- *"), (5, "1 <- red"), (9, "1 <- -red")] {
+        let now_ms = Fixture::START_MS + after_ms;
+        assert_eq!(
+            (index.next_due_key(now_ms - 1), index.next_due_key(now_ms).is_some()),
+            (None, after_ms > 0)
+        );
+        fixture.keyspace.database(0).for_each_visible(|entry| _ = index.update(entry, now_ms, 0));
+        check(&index, &options(""), cases);
+    }
+    assert_eq!(index.next_due_key(u64::MAX), None);
+}
+
+#[test]
+fn shapes_respect_holes_and_borders() {
+    let frame = "POLYGON((0 0,9 0,9 9,0 9,0 0), (3 3,6 3,6 6,3 6,3 3))";
+    let shapes = [
+        "s=POINT(1 1)",
+        "s=POINT (4 4)",
+        "s=POINT(0 5)",
+        "s=POLYGON((0 0,2 0,0 2,0 0))",
+        "s=POLYGON((3 3,6 3,6 6,3 6,3 3))",
+        "s=POLYGON((1 1,8 1,8 8,1 8,1 1))",
+        "s=POLYGON((-99 -1,99 -1,0 99))",
+        &format!("s={frame}"),
+        "s=POLYGON((1 1))",
+    ];
+    let cases =
+        "148 <- @s:[WITHIN $p]\n78 <- @s:[CONTAINS $p]\n1345678 <- @s:[INTERSECTS $p]\n2 <- @s:[disjoint $p]";
+    let mut index = index("SCHEMA s GEOSHAPE FLAT", &shapes);
+    check(&index, &options(frame), cases);
+    // Now the shapes are rare, so their keys give the candidates.
+    (10..60).for_each(|key| put(&mut index, key, "other=1"));
+    check(&index, &options(frame), cases);
+}
+
+#[test]
+fn damaged_inputs_cause_no_panic() {
+    let mut queries: Vec<_> = QUERIES.lines().map(|line| line.split_once("<- ").unwrap().1).collect();
+    queries.extend([
+        "(@g:[1 2 3 km])=>[KNN 2 @v $p AS d]",
+        "@s:[WITHIN $p]\nPOLYGON((0 0,5 0,0 5),(1 1,2 1,1 2))",
+        "$p\nschöne\\ä gnocchi",
+    ]);
+    for mut rng in seeds(1) {
+        for round in 0..600 {
+            let mut query = [pick(&mut rng, &queries), pick(&mut rng, &queries)].join(" ").into_bytes();
+            let mut definition = words(DEFINITION);
+            for _ in 0..round % 3 {
+                let (at, other) = (rng.usize(..query.len()), rng.usize(..definition.len()));
+                query[at] = if rng.bool() { rng.u8(..) } else { pick(&mut rng, &query) };
+                definition[other] = pick(&mut rng, &definition);
+            }
+            fuzz_query(&query);
+            fuzz_definition(&definition.join(&b' '));
+            if round % 30 == 0 {
+                fuzz_graph(&(0..round / 10).map(|_| rng.u8(..24)).collect::<Vec<_>>());
+            }
+        }
+    }
+}

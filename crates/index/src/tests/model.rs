@@ -1,0 +1,238 @@
+//! Compares random queries with a plain scan, while documents change.
+
+use super::*;
+use crate::Statistics;
+use shoal_protocol::SlotSet;
+use shoal_protocol::slot::key_slot;
+use shoal_store::geohash::Point;
+use shoal_store::sharing::left_bytes;
+
+const SCHEMA: &str = "SCHEMA t0 TEXT WEIGHT 3 t1 TEXT NOSTEM a TAG SORTABLE n NUMERIC INDEXMISSING g GEO \
+                      s GEOSHAPE FLAT v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2";
+/// The first four letters of a word are its stem.
+const WORDS: [&str; 9] = ["walk", "walks", "walked", "talk", "talking", "wall", "fish", "birds", "moon"];
+const KEYS: u32 = 200;
+
+#[derive(Clone)]
+struct Plain {
+    texts: [Vec<&'static str>; 2],
+    tags: [&'static str; 2],
+    number: Option<i8>,
+    place: [i8; 2],
+    vector: u8,
+    expiry_ms: Option<u64>,
+    stamp: u64,
+}
+
+type Documents = BTreeMap<String, Plain>;
+type Predicate = Box<dyn Fn(&Plain) -> bool>;
+
+#[test]
+fn queries_equal_a_plain_scan() {
+    for mut rng in seeds(3) {
+        let (mut index, mut documents) = (index(SCHEMA, &[]), Documents::new());
+        for removals_percent in [10, 70, 30] {
+            let (view, old) = (index.clone(), documents.clone());
+            (0..300).for_each(|_| change(&mut index, &mut documents, removals_percent, &mut rng));
+            compare(&index, &documents, &mut rng);
+            compare(&view, &old, &mut rng);
+        }
+        documents.keys().for_each(|key| _ = index.remove(key.as_bytes()));
+        let facts = index.reader(&Scope::default(), &mut Budget::unlimited()).unwrap().facts();
+        assert_eq!((facts.documents, facts.terms, facts.records, index.texts.total_length), (0, 0, 0, 0));
+    }
+}
+
+#[test]
+fn updates_keep_the_memory_and_copy_little() {
+    let mut index = index(SCHEMA, &[]);
+    let document = |number: u64| format!("t0=walks w{number}ing;a=x,{number};n={number}");
+    let sizes = [1, 2, 3, 4].map(|round| {
+        for key in 0..1500 {
+            if key % 3 == 0 {
+                index.remove(key.to_string().as_bytes());
+            }
+            put(&mut index, key, &document(round * 10_000 + key));
+        }
+        index.size_bytes()
+    });
+    assert!(sizes[3] < sizes[0] * 11 / 10, "{sizes:?}");
+    let (_view, before) = (index.clone(), left_bytes());
+    put(&mut index, 7, &document(40_007));
+    assert_eq!(left_bytes(), before);
+    put(&mut index, 7, &document(7));
+    assert!(left_bytes() - before < 40_000, "{}", left_bytes() - before);
+
+    // A rare clause bounds the work.
+    let work = |text| {
+        let budget = &mut Budget::of_ns(20_000);
+        let scope = Scope { slots: Some(SlotSet::full().into()), ..Scope::default() };
+        index.reader(&scope, budget)?.search(
+            &parse(&index, text, &options("")).unwrap(),
+            Scores::Local,
+            budget,
+            &mut |_| {},
+        )
+    };
+    assert!(work("walk @n:[0 inf] -moon @a:{41000}").is_ok() && work("@a:{x} @n:[41000 41002]").is_ok());
+    assert!(["walk", "*", "-walk", "*zz", "%zz%", "@n:[0 inf]"].into_iter().all(|text| work(text).is_err()));
+}
+
+fn change(index: &mut Index, documents: &mut Documents, removals_percent: u8, rng: &mut Rng) {
+    let key = rng.u32(..KEYS);
+    let old = documents.remove(&key.to_string());
+    if rng.u8(..100) < removals_percent {
+        return if rng.bool() {
+            put(index, key.into(), "n=bad")
+        } else {
+            _ = index.remove(key.to_string().as_bytes())
+        };
+    }
+    let length_max = if rng.u8(..60) == 0 { 400 } else { 5 };
+    let mut new = Plain {
+        texts: [(); 2].map(|()| (0..rng.usize(..length_max)).map(|_| pick(rng, &WORDS)).collect()),
+        tags: [(); 2].map(|()| pick(rng, &WORDS)),
+        number: rng.bool().then(|| rng.i8(-9..9)),
+        place: [rng.i8(-5..5), rng.i8(-5..5)],
+        vector: rng.u8(..),
+        expiry_ms: (rng.u8(..5) == 0).then(|| rng.u64(1..4)),
+        stamp: rng.u64(..) >> rng.u8(..64),
+    };
+    if let Some(old) = old.as_ref().filter(|_| rng.bool()) {
+        new.texts[1] = old.texts[1].clone();
+    }
+    let key = key.to_string();
+    write(index, &key, &new);
+    new.stamp = old.map_or(new.stamp, |old| old.stamp);
+    assert_eq!(index.stamp(index.keys.find(key.as_bytes()).unwrap()), new.stamp);
+    documents.insert(key, new);
+}
+
+fn write(index: &mut Index, key: &str, plain: &Plain) {
+    let [x, y] = plain.place;
+    let mut texts = vec![
+        ("t0", plain.texts[0].join(" the ")),
+        ("t1", plain.texts[1].join(", ").to_uppercase()),
+        ("a", plain.tags.join(" , ")),
+        ("g", format!("{x},{y}")),
+        ("s", format!("POINT({x} {y})")),
+    ];
+    texts.extend(plain.number.map(|number| ("n", number.to_string())));
+    let mut fields: Vec<_> = texts.iter().map(|(name, text)| (*name, text.as_bytes())).collect();
+    fields.push(("v", std::slice::from_ref(&plain.vector)));
+    let mut entry = hash_entry(key.as_bytes(), &fields);
+    entry.set_expiry_ms(plain.expiry_ms);
+    index.update(&entry, 0, plain.stamp);
+}
+
+/// The scores must also equal those of two new shards with only the visible documents.
+fn compare(index: &Index, documents: &Documents, rng: &mut Rng) {
+    let mut slots = SlotSet::empty();
+    slots.insert_range(0, pick(rng, &[9000, 16_383]));
+    let (now_ms, skipped) = (rng.u64(..3), rng.u32(..KEYS).to_string());
+    let mut visible = documents.clone();
+    visible.retain(|key, plain| {
+        *key != skipped
+            && slots.contains(key_slot(key.as_bytes()))
+            && plain.expiry_ms.is_none_or(|at| at > now_ms)
+    });
+    let scope = Scope { now_ms, slots: Some(slots.into()), skipped_keys: vec![skipped.into()] };
+    let mut shards = [(); 2].map(|()| super::index(SCHEMA, &[]));
+    visible.iter().for_each(|(key, plain)| write(&mut shards[usize::from(rng.u8(..20) == 0)], key, plain));
+    for _ in 0..30 {
+        let (text, passes) = clause(rng, 3);
+        let mut options = options([0]);
+        options.parameters.push((b"s".into(), b"POLYGON((0 0,3 0,0 3,0 0))".into()));
+        options.scorer = Some(pick(rng, &["BM25STD", "BM25STD", "TFIDF", "BM25", "DISMAX"]).into());
+        let query = parse(index, &text, &options).expect(&text);
+        let found = hits(index, &query, &scope, Scores::Local);
+        assert!(found.keys().eq(visible.keys().filter(|key| passes(&visible[*key]))), "{text}");
+        assert_eq!(found, joined(&shards, &query), "{text}");
+
+        let query = parse(index, &format!("({text})=>[KNN 5 @v $p]"), &options).unwrap();
+        let nearest = hits(index, &query, &scope, Scores::Local);
+        let [nearest, all] = [&nearest, &found].map(|hits| {
+            let mut vectors: Vec<_> = hits.keys().map(|key| visible[key].vector).collect();
+            vectors.sort_unstable();
+            vectors
+        });
+        assert_eq!(nearest, all[..all.len().min(5)], "{text}");
+    }
+}
+
+fn joined(shards: &[Index], query: &Query) -> Hits {
+    let (mut all, budget) = (Statistics::default(), &mut Budget::unlimited());
+    for shard in shards {
+        let own = shard.reader(&Scope::default(), budget).unwrap().statistics(query, budget).unwrap();
+        all.documents += own.documents;
+        all.total_length += own.total_length;
+        own.frequencies
+            .into_iter()
+            .for_each(|(term, count)| *all.frequencies.entry(term).or_default() += count);
+    }
+    let scores = if query.needs_statistics() { Scores::From(&all) } else { Scores::Local };
+    shards.iter().flat_map(|shard| hits(shard, query, &Scope::default(), scores)).collect()
+}
+
+fn clause(rng: &mut Rng, depth: u8) -> (String, Predicate) {
+    if depth == 0 || rng.u8(..3) == 0 {
+        return leaf(rng);
+    }
+    let ((left, first), (right, second)) = (clause(rng, depth - 1), clause(rng, depth - 1));
+    match rng.u8(..7) {
+        0 | 1 => (format!("({left} {right})"), Box::new(move |plain| first(plain) && second(plain))),
+        2 | 3 => (format!("({left}|{right})"), Box::new(move |plain| first(plain) || second(plain))),
+        4 => (format!("-{left}"), Box::new(move |plain| !first(plain))),
+        5 => (format!("({left} ~{right})"), first),
+        _ => (format!("({left})=>{{$weight: 0.3}}"), first),
+    }
+}
+
+fn leaf(rng: &mut Rng) -> (String, Predicate) {
+    let (word, other, field) = (pick(rng, &WORDS), pick(rng, &WORDS), rng.usize(..2));
+    let (min, max, radius) = (rng.i8(-9..5), rng.i8(-5..9), rng.u8(1..));
+    let is_form = move |own: &str, word: &str, field| own == word || field == 0 && own[..4] == word[..4];
+    let has =
+        move |plain: &Plain, field: usize| plain.texts[field].iter().any(|own| is_form(own, word, field));
+    let any_word =
+        |passes: fn(&&str) -> bool| Box::new(move |plain: &Plain| plain.texts.iter().flatten().any(passes));
+    let point = |[x, y]: [i8; 2]| Point { longitude: x.into(), latitude: y.into() };
+    let is_near = move |plain: &Plain| {
+        let text = &plain.texts[field];
+        let follows = |at| text.iter().skip(at + 1).take(2).any(|own| is_form(own, other, field));
+        (0..text.len()).any(|at| is_form(text[at], word, field) && follows(at))
+    };
+    match rng.u8(..14) {
+        0 => (format!("@t{field}:{word}"), Box::new(move |plain| has(plain, field))),
+        1 => (
+            format!("\"{word} {other}\""),
+            Box::new(move |plain| plain.texts.concat().windows(2).any(|pair| pair == [word, other])),
+        ),
+        2 => (format!("@t{field}:({word} {other})=>{{$slop:1;$inorder:true}}"), Box::new(is_near)),
+        3 => ("*alk*".into(), any_word(|own| own.contains("alk"))),
+        4 => ("%walk%".into(), any_word(|own| ["walk", "walks", "talk", "wall"].contains(own))),
+        5 => (
+            format!("@a:{{{word}|ta*}}"),
+            Box::new(move |plain| plain.tags.iter().any(|tag| *tag == word || tag.starts_with("ta"))),
+        ),
+        6 => (
+            format!("@n:[({min} {max}]"),
+            Box::new(move |plain| plain.number.is_some_and(|own| own > min && own <= max)),
+        ),
+        7 => ("ismissing(@n)".into(), Box::new(|plain| plain.number.is_none())),
+        8 => (
+            format!("@g:[{min} {max} 170 km]"),
+            Box::new(move |plain| point(plain.place).distance_m(point([min, max])) < 170_000.0),
+        ),
+        9 => (
+            "@s:[INTERSECTS $s]".into(),
+            Box::new(|&Plain { place: [x, y], .. }| x >= 0 && y >= 0 && x + y <= 3),
+        ),
+        10 => (
+            format!("@v:[VECTOR_RANGE {} $p]", u32::from(radius).pow(2)),
+            Box::new(move |plain| plain.vector <= radius),
+        ),
+        11 => ("(*)".into(), Box::new(|_| true)),
+        _ => (word.into(), Box::new(move |plain| has(plain, 0) || has(plain, 1))),
+    }
+}

@@ -1,0 +1,59 @@
+//! Compares the collections with those of the standard library, at sizes that split and join their parts.
+
+use super::seeds;
+use crate::storage::{Dictionary, END, Posting, Tree};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[test]
+fn a_tree_equals_an_ordered_set() {
+    for mut rng in seeds(2) {
+        // Wide keys give a deep tree.
+        let (mut tree, mut set) = (Tree::<[u128; 4]>::default(), BTreeSet::new());
+        for inserts_percent in [90, 50, 10, 70] {
+            let (view, old) = (tree.clone(), set.clone());
+            for _ in 0..2000 {
+                let key = [rng.u128(..2000); 4];
+                if rng.u8(..100) < inserts_percent {
+                    tree.insert(key, ());
+                    set.insert(key);
+                } else {
+                    tree.remove(key);
+                    set.remove(&key);
+                }
+                let next = set.range(key..).next().copied();
+                assert_eq!(tree.first(|other| *other < key).map(|item| item.0), next);
+                assert_eq!(tree.keys(tree.rank(|other| *other < key)..usize::MAX).next(), next);
+            }
+            assert!(view.keys(0..usize::MAX).eq(old));
+        }
+        set.into_iter().for_each(|key| tree.remove(key));
+        assert_eq!((tree.len(), tree.size_bytes()), (0, 0));
+    }
+}
+
+#[test]
+fn postings_equal_an_ordered_map() {
+    for mut rng in seeds(2) {
+        let (mut dictionary, mut map) = (Dictionary::default(), BTreeMap::new());
+        for inserts_percent in [90, 5, 50, 0, 80] {
+            for _ in 0..2000 {
+                let frequency = if rng.u8(..100) < inserts_percent { rng.u32(1..3) } else { 0 };
+                let fields = if rng.u8(..8) == 0 { 1 << rng.u8(..128) } else { 1 };
+                let (name, posting) = (rng.u8(..2), Posting { id: rng.u32(..500) * 40, frequency, fields });
+                let term = dictionary.intern(&[name]);
+                dictionary.set(term, posting);
+                map.insert((name, posting.id), posting);
+            }
+            map.retain(|_, posting| posting.frequency > 0);
+            assert_eq!(dictionary.records, map.len() as u64);
+            for (term, name) in dictionary.names.with_prefix(b"") {
+                let from = |id| map.range((name[0], id)..(name[0], END)).map(|(_, posting)| *posting);
+                let mut cursor = dictionary.cursor(term);
+                for id in (0..300).map(|step| step * 70 + rng.u32(..400)) {
+                    assert_eq!((cursor.seek(id) != END).then_some(cursor.posting), from(id).next());
+                }
+                assert!(cursor.ids().eq(from(0).map(|posting| posting.id)));
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Tests of graphs: filters, several vectors in a document, and saved links.
+
+use super::*;
+
+const SCHEMA: &str =
+    "SCHEMA a TAG n NUMERIC v VECTOR HNSW 10 TYPE UINT8 DIM 3 DISTANCE_METRIC L2 M 6 EF_CONSTRUCTION 16";
+
+fn documents(count: usize, rng: &mut Rng) -> Vec<String> {
+    (0..count).map(|number| format!("a={};n={number};v={}", number % 5, vector(rng))).collect()
+}
+
+fn vector(rng: &mut Rng) -> String {
+    (0..3).map(|_| rng.char('A'..='z')).collect()
+}
+
+fn pieces(index: &Index) -> Vec<Vec<u8>> {
+    let mut pieces = Vec::new();
+    index.save_graphs(&mut |piece| pieces.push(piece.to_vec()));
+    pieces
+}
+
+/// The linked pairs of keys.
+fn links(index: &Index) -> std::collections::BTreeSet<[&[u8]; 2]> {
+    let field = index.fields[2].vectors().unwrap();
+    let pairs = field
+        .graph
+        .nodes()
+        .flat_map(|node| field.graph.links(node).flatten().map(move |other| [node, *other]));
+    pairs.map(|pair| pair.map(|node| index.key(field.owners.at(node)))).collect()
+}
+
+#[test]
+fn filtered_searches_find_the_nearest() {
+    for mut rng in seeds(1) {
+        let documents = documents(1500, &mut rng);
+        let mut index = index(SCHEMA, &documents.iter().map(String::as_str).collect::<Vec<_>>());
+        index.work(&mut Budget::unlimited());
+        assert!(!index.fields[2].vectors().unwrap().graph.prefers_exact(1000, 10));
+        for filter in ["*", "@a:{0|1|2|3}", "-@a:{1} @n>9", "@a:{2}", "@n<5"] {
+            let mut correct = 0;
+            for _ in 0..10 {
+                let options = options(vector(&mut rng));
+                let [found, exact] = ["BATCHES", "ADHOC_BF"].map(|policy| {
+                    search(&index, &format!("({filter})=>[KNN 5 @v $p HYBRID_POLICY {policy}]"), &options)
+                });
+                let passing = search(&index, filter, &options);
+                assert!(found.len() == 5 && found.keys().all(|key| passing.contains_key(key)));
+                correct += found.values().filter(|hit| exact.values().any(|other| hit.1 <= other.1)).count();
+            }
+            assert!(correct >= 47, "{filter}: {correct}");
+        }
+    }
+}
+
+#[test]
+fn saved_links_are_adopted() {
+    for mut rng in seeds(2) {
+        let documents = documents(200, &mut rng);
+        let mut first = index(SCHEMA, &documents.iter().map(String::as_str).collect::<Vec<_>>());
+        first.work(&mut Budget::unlimited());
+        put(&mut first, 1, &format!("{};n=77", documents[0]));
+        assert!(!first.has_work());
+
+        let mut second = index(SCHEMA, &[]);
+        pieces(&first).into_iter().for_each(|piece| second.load_graph(piece));
+        (1..=200).rev().for_each(|key| put(&mut second, key, &documents[key as usize - 1]));
+        let mut changed = second.clone();
+        second.work(&mut Budget::of_ns(50_000));
+        assert_eq!(pieces(&second), pieces(&first));
+        while second.has_work() {
+            second.work(&mut Budget::of_ns(0));
+        }
+        assert!(links(&second) == links(&first));
+
+        put(&mut changed, 5, "v=!!!");
+        changed.remove(b"6");
+        changed.work(&mut Budget::unlimited());
+        check(&changed, &options("!!!"), "5 <- *=>[KNN 1 @v $p EF_RUNTIME 2]");
+    }
+}
+
+#[test]
+fn a_document_has_the_distance_of_its_nearest_vector() {
+    let documents =
+        [r#"{"v":[[9],[1],[2],[3]]}"#, r#"{"v":[5]}"#, r#"{"v":[7]}"#, r#"{"v":null}"#, r#"{"v":[1,2]}"#];
+    let index =
+        index("ON JSON SCHEMA $.v AS v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2", &documents);
+    for text in ["*=>[KNN 2 @v $p]", "@v:[VECTOR_RANGE 25 $p]=>{$YIELD_DISTANCE_AS: d; $EPSILON: 0.1}"] {
+        let found: Vec<_> = search(&index, text, &options([0; 4])).into_values().collect();
+        assert_eq!(found, [(0.0, Some(1.0)), (0.0, Some(25.0))]);
+    }
+    check(
+        &index,
+        &options([0; 4]),
+        "1234 <- *
+         123 <- (*=>[KNN 9000000000000000000 @v $p AS d]=>{$SHARD_K_RATIO: 0.5})
+         <- *=>[KNN 0 @v $p]
+         Syntax error <- -(*=>[KNN 1 @v $p])
+         already exists in schema <- *=>[KNN 1 @v $p AS v]
+         Invalid option <- *=>[KNN 1 @v $p EPSILON 1]
+         negative radius <- @v:[VECTOR_RANGE -1 $p]",
+    );
+    check(&index, &options([0; 5]), "blob size (5) does not match <- *=>[KNN 1 @v $p]");
+}
