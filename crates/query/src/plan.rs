@@ -54,7 +54,7 @@ impl Plan {
                 });
             }
             Command::SpellCheck(spelling) => {
-                dictionaries = Dictionaries::find(spelling, circumstances.dictionary)?
+                dictionaries = Dictionaries::find(spelling, circumstances.dictionary)?;
             }
             _ => {}
         }
@@ -132,7 +132,8 @@ impl Plan {
                 );
             }
             Command::Info => {
-                reply::describe_index(&request.subject, contents, &self.cursors, &self.warnings)?.write(reply)
+                reply::describe_index(&request.subject, contents, &self.cursors, &self.warnings)?
+                    .write(reply);
             }
             Command::TagValues(_) => {
                 let tags = add_terms(contents, 1)?.lists.pop().unwrap_or_default();

@@ -233,7 +233,7 @@ impl Step {
     pub fn for_each_input(&self, visit: &mut dyn FnMut(Slot)) {
         match self {
             Self::Apply(expression, _) | Self::Filter(expression) => {
-                expression.inputs.iter().copied().for_each(visit)
+                expression.inputs.iter().copied().for_each(visit);
             }
             Self::Page(page) => page.keys.iter().for_each(|key| visit(key.slot)),
             Self::Group(grouping) => {

@@ -72,7 +72,7 @@ impl Reducer {
                 match &pick.picked {
                     Picked::First(slot) | Picked::Sample { slot, .. } => visit(*slot),
                     Picked::Properties(properties) => {
-                        properties.iter().for_each(|property| visit(property.slot))
+                        properties.iter().for_each(|property| visit(property.slot));
                     }
                 }
             }

@@ -71,9 +71,9 @@ impl Tree {
 
 pub fn write_explanation(text: &str, kind: Kind, reply: &mut Reply) {
     if kind == Kind::ExplainCli {
-        Tree::words(text.split('\n')).write(reply)
+        Tree::words(text.split('\n')).write(reply);
     } else {
-        reply.bulk(text.as_bytes())
+        reply.bulk(text.as_bytes());
     }
 }
 

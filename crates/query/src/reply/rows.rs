@@ -83,7 +83,7 @@ impl Shape {
             part("sortkey", reply);
             match row.value(slot).plain() {
                 Value::Number(number) => {
-                    reply.bulk(&[b"#", DoubleText::with_17_digits(*number).as_bytes()].concat())
+                    reply.bulk(&[b"#", DoubleText::with_17_digits(*number).as_bytes()].concat());
                 }
                 Value::Text(text) => reply.bulk(&[b"$", &text[..]].concat()),
                 _ => reply.null(),

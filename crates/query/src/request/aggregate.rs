@@ -119,7 +119,7 @@ impl<'a> Clauses<'a> {
                     steps.push(Step::Apply(expression, layout.add_shown(name, Origin::Computed)?));
                 }
                 Clause::Filter(text) => {
-                    steps.push(Step::Filter(Expression::parse(text, parameters, layout)?))
+                    steps.push(Step::Filter(Expression::parse(text, parameters, layout)?));
                 }
                 Clause::Page { keys, limit } => {
                     let keys = keys.map_or(Ok(Vec::new()), |list| layout.sort_keys(list))?;

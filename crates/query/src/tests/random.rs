@@ -98,17 +98,22 @@ fn populate(rng: &mut Rng) -> (World, Vec<Document>) {
     let mut world =
         World::new(&if is_json { format!("ON JSON {schema}") } else { schema.replace("$.", "") }, &[]);
     let mut documents = Vec::new();
+    // The index chooses freely among equal distances at the end of KNN. So all distances differ.
+    let mut positions: Vec<_> = (48..88).collect();
     for key in (0..rng.usize(..40)).map(|number| format!("k{number}")) {
         let words: Vec<_> = (0..rng.usize(1..5)).map(|_| rng.choice(WORDS).unwrap()).collect();
-        let (group, number, position) =
-            (rng.u8(..4), (rng.u8(..5) > 0).then(|| rng.i32(-3..9)), rng.i32(48..58));
+        let (group, number, position) = (
+            rng.u8(..4),
+            (rng.u8(..5) > 0).then(|| rng.i32(-3..9)),
+            positions.swap_remove(rng.usize(..positions.len())),
+        );
         let text = words.join(" ");
         let line = if is_json {
             let number = number.map_or(String::new(), |number| format!(r#","n":{number}"#));
             format!(r#"JSON.SET {key} $ '{{"t":"{text}","g":"g{group}","v":[{position}]{number}}}'"#)
         } else {
             let number = number.map_or(String::new(), |number| format!("n {number}"));
-            format!("HSET {key} t '{text}' g g{group} v {} {number}", position - 48)
+            format!("HSET {key} t '{text}' g g{group} v \"\\x{position:x}\" {number}")
         };
         world.stamp = rng.u64(..10);
         world.write(&line, rng.usize(..3));
@@ -168,7 +173,7 @@ fn commands(query: &str, rng: &mut Rng) -> [(Kind, String); 3] {
     let load = rng.choice(["", "LOAD *", "LOAD 3 @__key @n @t"]).unwrap();
     let extra =
         rng.choice(["", "EXPLAINSCORE", "HIGHLIGHT SUMMARIZE LEN 3", "SORTBY t WITHSORTKEYS"]).unwrap();
-    let vector = rng.choice(["KNN 2 K 4", "RANGE 2 RADIUS 20", "FILTER @g:{g1}"]).unwrap();
+    let vector = rng.choice(["KNN 2 K 4", "RANGE 2 RADIUS 200", "FILTER @g:{g1}"]).unwrap();
     let (method, dialect) = (rng.choice(["RRF", "LINEAR"]).unwrap(), rng.u8(2..=4));
     [
         (Kind::Search, format!("{query} WITHSCORES SCORER {scorer} LIMIT 1 4 {extra} DIALECT {dialect}")),
