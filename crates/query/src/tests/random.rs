@@ -171,8 +171,7 @@ fn commands(query: &str, rng: &mut Rng) -> [(Kind, String); 3] {
     let (scorer, word) = (rng.choice(SCORERS).unwrap(), rng.choice(WORDS).unwrap());
     let steps = [(); 3].map(|()| rng.choice(STEPS).unwrap()).join(" ");
     let load = rng.choice(["", "LOAD *", "LOAD 3 @__key @n @t"]).unwrap();
-    let extra =
-        rng.choice(["", "EXPLAINSCORE", "HIGHLIGHT SUMMARIZE LEN 3", "SORTBY t WITHSORTKEYS"]).unwrap();
+    let extra = rng.choice(["", "NOCONTENT", "HIGHLIGHT SUMMARIZE LEN 3", "SORTBY t WITHSORTKEYS"]).unwrap();
     let vector = rng.choice(["KNN 2 K 4", "RANGE 2 RADIUS 200", "FILTER @g:{g1}"]).unwrap();
     let (method, dialect) = (rng.choice(["RRF", "LINEAR"]).unwrap(), rng.u8(2..=4));
     [
