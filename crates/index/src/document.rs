@@ -222,7 +222,7 @@ impl Values {
             }
             _ if text.is_empty() && !field.indexes_empty => {}
             Kind::Numeric => {
-                self.numbers.push(number_key(parse_number(text).ok_or_else(|| invalid("numeric value"))?))
+                self.numbers.push(number_key(parse_number(text).ok_or_else(|| invalid("numeric value"))?));
             }
             _ if field.no_index => {}
             Kind::Text { .. } => self.texts.push(text.to_vec()),
@@ -240,7 +240,7 @@ impl Values {
                 return Err("A GEOSHAPE field takes only one value".into());
             }
             Kind::Shape { is_flat } => {
-                self.shape = Some(Shape::parse(text, *is_flat).ok_or_else(|| invalid("geoshape"))?)
+                self.shape = Some(Shape::parse(text, *is_flat).ok_or_else(|| invalid("geoshape"))?);
             }
         }
         self.work_ns += text.len() * TEXT_BYTE_NS;

@@ -135,7 +135,7 @@ impl Index {
     }
 
     pub fn for_each_key(&self, visit: &mut dyn FnMut(&[u8])) {
-        (0..self.keys.end()).filter(|id| self.keys.has(*id)).for_each(|id| visit(self.key(id)));
+        self.keys.by_id().filter(|(id, _)| self.keys.has(*id)).for_each(|(_, key)| visit(key));
     }
 
     /// A hash with an indexed field that has expired. It stays due until it is updated or removed.

@@ -12,6 +12,7 @@ const SOUNDED_MIN_BYTES: usize = 3;
 /// Longer words have neither.
 const NATURAL_MAX_BYTES: usize = 128;
 
+const STOP_WORD_MAX_BYTES: usize = 5;
 /// In alphabetical order.
 const STOP_WORDS: [&str; 33] = [
     "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it", "no",
@@ -92,7 +93,7 @@ impl StopWords {
 
     pub fn contains(&self, word: &str) -> bool {
         match &self.0 {
-            None => STOP_WORDS.binary_search(&word).is_ok(),
+            None => word.len() <= STOP_WORD_MAX_BYTES && STOP_WORDS.binary_search(&word).is_ok(),
             Some(words) => words.binary_search_by(|other| other.as_str().cmp(word)).is_ok(),
         }
     }

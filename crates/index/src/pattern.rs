@@ -13,6 +13,8 @@ enum Piece {
 /// Compares one word with many others.
 pub struct Speller {
     word: Vec<char>,
+    /// One bit for each ASCII character of the word.
+    letters: u128,
     row: Vec<usize>,
 }
 
@@ -50,6 +52,9 @@ impl Pattern {
     pub fn matches(&self, text: &[u8]) -> bool {
         let after_character =
             |at: usize| at + 1 + text[at + 1..].iter().take_while(|byte| matches!(byte, 0x80..0xc0)).count();
+        if matches!(self.0.last(), Some(Piece::Byte(last)) if text.last() != Some(last)) {
+            return false;
+        }
         let (mut piece, mut at, mut retry) = (0, 0, None);
         while at < text.len() {
             match (self.0.get(piece), retry) {
@@ -70,7 +75,15 @@ impl Pattern {
 
 impl Speller {
     pub fn new(word: &str) -> Self {
-        Self { word: word.chars().collect(), row: Vec::new() }
+        let letters = word.bytes().filter(u8::is_ascii).fold(0, |letters, byte| letters | 1 << byte);
+        Self { word: word.chars().collect(), letters, row: Vec::new() }
+    }
+
+    /// A quick test that rejects most words beyond the distance. Each foreign letter needs an edit.
+    #[inline]
+    pub fn can_be_near(&self, other: &[u8], max: usize) -> bool {
+        let foreign = other.iter().filter(|byte| byte.is_ascii() && self.letters >> **byte & 1 == 0);
+        other.len().saturating_add(max) >= self.word.len() && foreign.count() <= max
     }
 
     pub fn distance(&mut self, other: &str, max: usize) -> Option<usize> {

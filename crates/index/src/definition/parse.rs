@@ -62,7 +62,7 @@ impl Definition {
             "ON" if words.accept("JSON") => self.source = Source::Json,
             "ON" => return Err(error("ADD_ARGS", "Invalid rule type")),
             "PREFIX" => {
-                self.prefixes = words.list(option, PREFIXES_MAX)?.iter().map(|word| word.to_vec()).collect()
+                self.prefixes = words.list(option, PREFIXES_MAX)?.iter().map(|word| word.to_vec()).collect();
             }
             "FILTER" => self.filter = Some(words.value(option)?),
             "LANGUAGE" => {
@@ -73,7 +73,7 @@ impl Definition {
             "LANGUAGE_FIELD" => self.language_field = Some(words.value(option)?),
             "SCORE" => {
                 self.score =
-                    words.number(option, 0.0..=1.0).map_err(|_| error("ADD_ARGS", "Invalid score"))?
+                    words.number(option, 0.0..=1.0).map_err(|_| error("ADD_ARGS", "Invalid score"))?;
             }
             "SCORE_FIELD" => self.score_field = Some(words.value(option)?),
             "PAYLOAD_FIELD" => self.payload_field = Some(words.value(option)?),
@@ -168,7 +168,7 @@ impl Field {
         match &mut self.kind {
             Kind::Text { no_stem, .. } if words.accept("NOSTEM") => *no_stem = true,
             Kind::Text { weight, .. } if has_value && words.accept("WEIGHT") => {
-                *weight = words.number("weight", 0.0..=f64::MAX)?
+                *weight = words.number("weight", 0.0..=f64::MAX)?;
             }
             Kind::Text { phonetic, .. } if has_value && words.accept("PHONETIC") => {
                 *phonetic = Some(words.choice("PHONETIC", &PHONETIC_MATCHERS)?.to_owned());
@@ -187,7 +187,7 @@ impl Field {
             Kind::Tag { is_case_sensitive, .. } if words.accept("CASESENSITIVE") => *is_case_sensitive = true,
             Kind::Text { .. } | Kind::Tag { .. } if words.accept("INDEXEMPTY") => self.indexes_empty = true,
             Kind::Text { .. } | Kind::Tag { .. } if words.accept("WITHSUFFIXTRIE") => {
-                self.has_suffix_trie = true
+                self.has_suffix_trie = true;
             }
             _ if words.accept("INDEXMISSING") => self.indexes_missing = true,
             Kind::Vector(_) => return Ok(false),

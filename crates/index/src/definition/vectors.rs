@@ -90,15 +90,15 @@ impl Vectors {
             // The lowest layer of HNSW has twice the links of the others.
             (VAMANA, "GRAPH_MAX_DEGREE") => self.links = (words.number(option, 1..=LINKS_MAX)? / 2).max(2),
             (VAMANA, "CONSTRUCTION_WINDOW_SIZE") => {
-                self.ef_construction = words.number(option, 1..=EFFORT_MAX)?
+                self.ef_construction = words.number(option, 1..=EFFORT_MAX)?;
             }
             (VAMANA, "SEARCH_WINDOW_SIZE") => self.ef_runtime = words.number(option, 1..=EFFORT_MAX)?,
             (VAMANA, "COMPRESSION") => _ = words.choice(option, &COMPRESSIONS)?,
             (VAMANA, "TRAINING_THRESHOLD") => {
-                _ = words.number(option, TRAINING_THRESHOLD_MIN..=usize::MAX)?
+                _ = words.number(option, TRAINING_THRESHOLD_MIN..=usize::MAX)?;
             }
             (VAMANA, "REDUCE") | ("FLAT" | "HNSW", "INITIAL_CAP" | "BLOCK_SIZE") => {
-                _ = words.number(option, 0..=usize::MAX)?
+                _ = words.number(option, 0..=usize::MAX)?;
             }
             (algorithm, _) => {
                 return Err(bad_arguments(format!("Bad arguments for algorithm {algorithm}: {name}")));

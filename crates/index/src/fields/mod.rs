@@ -100,7 +100,7 @@ impl FieldIndex {
     }
 }
 
-/// Returns the number of old and new tags.
+/// Returns the number of tags before and after the change.
 fn set_tags(dictionary: &mut Dictionary, lists: &mut Blobs, id: u32, tags: &[Vec<u8>]) -> usize {
     let old: Vec<_> = varint::all(lists.at(id)).map(|tag| tag as u32).collect();
     let mut new: Vec<_> = tags.iter().map(|tag| dictionary.intern(tag)).collect();

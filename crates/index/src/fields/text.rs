@@ -11,7 +11,9 @@ use crate::storage::{Counts, Dictionary, FieldMask, Paged, Posting, varint};
 
 /// The distance between two values of a JSON array, as in Redis.
 const VALUE_GAP: u32 = 100;
-const POSTING_NS: usize = 2500;
+const POSTING_NS: usize = 3500;
+/// The highest frequency of a shorter stream is counted when a query needs it.
+const LONG_STREAM_BYTES: usize = 160;
 
 #[derive(Clone, Debug, Default)]
 pub struct Texts {
@@ -19,9 +21,10 @@ pub struct Texts {
     pub roots: Dictionary,
     pub root_documents: Counts,
     pub languages: Paged<Language>,
-    /// For each document, the sum of its frequencies and the highest one.
+    /// For each document, the sum of its frequencies.
     pub lengths: Counts,
-    pub peaks: Counts,
+    /// The highest frequency of each long document.
+    peaks: Counts,
     pub total_length: u64,
 }
 
@@ -63,7 +66,8 @@ impl TextRules {
             frequency: self.weights[usize::from(token.field)],
             fields: 1 << token.field,
         };
-        let mut words: Vec<_> = tokens(stream).map(posting).collect();
+        let mut words = Vec::with_capacity(stream.len() / 2 + 1);
+        words.extend(tokens(stream).map(posting));
         words.sort_unstable_by_key(|word| word.id);
         words.dedup_by(|next, kept| {
             if next.id == kept.id {
@@ -87,6 +91,11 @@ impl Texts {
 
     pub fn word(&self, id: u32) -> &str {
         str::from_utf8(self.words.names.name(id)).unwrap_or_default()
+    }
+
+    /// The highest frequency in a document with this stream.
+    pub fn peak(&self, id: u32, stream: &[u8], rules: &TextRules) -> u32 {
+        if stream.len() >= LONG_STREAM_BYTES { self.peaks.at(id) } else { peak(&rules.summary(stream)) }
     }
 
     /// Creates the stream of these fields and values. The caller must pass it to [`Texts::replace`].
@@ -128,6 +137,7 @@ impl Texts {
         if old == new && old_language == language {
             return 0;
         }
+        let is_long = new.len() >= LONG_STREAM_BYTES;
         let (old, new) = (rules.summary(old), rules.summary(new));
         let (old_links, new_links) =
             (self.links(&old, old_language, rules), self.links(&new, language, rules));
@@ -144,7 +154,7 @@ impl Texts {
         let length = new.iter().map(|word| word.frequency).fold(0, u32::saturating_add);
         self.total_length = self.total_length + u64::from(length) - u64::from(self.lengths.at(id));
         self.lengths.set(id, length);
-        self.peaks.set(id, new.iter().map(|word| word.frequency).max().unwrap_or(0));
+        self.peaks.set(id, if is_long { peak(&new) } else { 0 });
         self.languages.set(id, language);
         (old.len() + new.len()) * POSTING_NS
     }
@@ -179,6 +189,10 @@ impl Texts {
             self.roots.set(root, Posting::new(*word, count.saturating_add_signed(step)));
         }
     }
+}
+
+fn peak(words: &[Posting]) -> u32 {
+    words.iter().map(|word| word.frequency).max().unwrap_or(0)
 }
 
 pub fn tokens(mut stream: &[u8]) -> impl Iterator<Item = Token> {

@@ -82,7 +82,7 @@ impl Probe {
                 }
             }
             ("EF_RUNTIME", true) | ("SEARCH_WINDOW_SIZE", _) => {
-                self.effort = EFFORT_MAX.min(count()? as usize)
+                self.effort = EFFORT_MAX.min(count()? as usize);
             }
             ("EPSILON", false) => self.epsilon = number(f64::MAX)?,
             ("HYBRID_POLICY", true) => self.is_exact |= choice(&["ADHOC_BF", "BATCHES"])? == 0,

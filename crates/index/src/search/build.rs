@@ -174,16 +174,21 @@ impl<'a> Builder<'a> {
     }
 
     fn expand(&mut self, dictionary: &Dictionary, pattern: &Pattern, budget: &mut Budget) -> Work<Vec<u32>> {
-        let mut terms = Vec::new();
-        for (term, name) in dictionary.names.with_prefix(&pattern.prefix()) {
+        let (names, prefix, mut terms) = (&dictionary.names, pattern.prefix(), Vec::new());
+        // A scan of all names is quicker in the order of the memory.
+        let candidates: &mut dyn Iterator<Item = _> =
+            if prefix.is_empty() { &mut names.by_id() } else { &mut names.with_prefix(&prefix) };
+        for (term, name) in candidates {
             budget.spend(ITEM_NS + pattern.work_ns(name))?;
-            terms.extend(
-                (pattern.matches(name) && self.reader.has_term(dictionary, term, budget)?).then_some(term),
-            );
-            if terms.len() > self.expansions_left() {
+            if pattern.matches(name) && self.reader.has_term(dictionary, term, budget)? {
+                budget.spend(LOOKUP_NS)?;
+                terms.push(term);
+            }
+            if !prefix.is_empty() && terms.len() > self.expansions_left() {
                 break;
             }
         }
+        terms.sort_unstable_by_key(|term| names.name(*term));
         Ok(self.cut(terms))
     }
 

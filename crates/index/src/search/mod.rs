@@ -6,6 +6,7 @@ mod matcher;
 mod nearest;
 mod positions;
 mod score;
+mod sweep;
 mod term;
 
 pub use score::Explanation;
@@ -26,7 +27,7 @@ use std::sync::Arc;
 
 const NAMED_FAILURES_MAX: usize = 100;
 /// The work for one step of a matcher, for one item of a scan, and for one search in a tree.
-const STEP_NS: usize = 15;
+const STEP_NS: usize = 25;
 const ITEM_NS: usize = 60;
 const LOOKUP_NS: usize = 800;
 
@@ -166,6 +167,12 @@ impl Reader<'_> {
                 root.seek(id, budget)?;
                 report(&root, id, distance, budget)?;
             }
+        } else if let Some(scoring) = &builder.scoring
+            && query.scorer.is_standard()
+            && query.distance_names().is_empty()
+            && let Some(sweep) = sweep::Sweep::of(&mut root)
+        {
+            sweep.run(self, scoring, budget, visit)?;
         } else {
             self.for_each_match(&mut root, budget, |root, id, budget| report(root, id, f32::NAN, budget))?;
         }
@@ -300,10 +307,11 @@ impl Reader<'_> {
             texts.words.names.find(word.as_bytes()).map_or(0..0, |id| id..id + 1)
         };
         for id in ids {
-            let other = texts.word(id);
+            let other = texts.words.names.name(id);
             budget.spend(ITEM_NS + other.len())?;
             if !other.is_empty()
-                && speller.distance(other, distance).is_some()
+                && speller.can_be_near(other, distance)
+                && speller.distance(texts.word(id), distance).is_some()
                 && self.has_term(&texts.words, id, budget)?
             {
                 found.push(id);

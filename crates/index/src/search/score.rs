@@ -11,6 +11,7 @@ use crate::{Budget, Index, Query};
 const SATURATION: f64 = 1.2_f32 as f64;
 const LENGTH_SHARE: f64 = 0.75;
 const OLD_LENGTH_SHARE: f64 = 0.5;
+const PEAK_NS: usize = 400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scorer {
@@ -37,6 +38,8 @@ pub struct Scoring<'a> {
     query: &'a Query,
     documents: f64,
     average_length: f64,
+    /// The norm of BM25STD for an empty document, and its growth with the length.
+    norm_line: (f64, f64),
 }
 
 impl Scorer {
@@ -64,7 +67,7 @@ impl Scorer {
         matches!(self, Self::OldBm25 | Self::TfIdf | Self::TfIdfByLength)
     }
 
-    fn is_standard(self) -> bool {
+    pub fn is_standard(self) -> bool {
         matches!(self, Self::Bm25 | Self::Bm25Normalised | Self::Bm25Tanh)
     }
 }
@@ -72,7 +75,12 @@ impl Scorer {
 impl<'a> Scoring<'a> {
     pub fn new(query: &'a Query, documents: u64, total_length: u64) -> Self {
         let documents = documents.max(1) as f64;
-        Self { query, documents, average_length: total_length as f64 / documents }
+        let average_length = total_length as f64 / documents;
+        let norm_line = match total_length {
+            0 => (SATURATION, 0.0),
+            _ => (SATURATION * (1.0 - LENGTH_SHARE), SATURATION * LENGTH_SHARE / average_length),
+        };
+        Self { query, documents, average_length, norm_line }
     }
 
     /// The inverse document frequency of a term that this number of documents has.
@@ -87,14 +95,14 @@ impl<'a> Scoring<'a> {
     /// The score of the present match.
     #[inline]
     pub fn score(&self, root: &Matcher, id: u32, budget: &mut Budget) -> Work<f64> {
-        let (index, scorer) = (root.index, self.query.scorer);
-        let (sum, own) = (self.sum(root, self.norm(index, id)), document_score(index, id));
-        let score = match scorer {
-            Scorer::Bm25 | Scorer::Bm25Normalised => sum * own,
-            Scorer::Bm25Tanh => (sum * own / self.query.tanh_factor).tanh(),
+        let (index, norm) = (root.index, self.norm(root.index, id));
+        let (sum, own) = (self.sum(root, norm), document_score(index, id));
+        let score = match self.query.scorer {
+            Scorer::Bm25 | Scorer::Bm25Normalised | Scorer::Bm25Tanh => self.standard_score(index, id, sum),
             Scorer::OldBm25 => sum * own / positions::penalty(root, id, budget)?,
             Scorer::TfIdf | Scorer::TfIdfByLength => {
-                sum * own / self.norm(index, id) / positions::penalty(root, id, budget)?
+                budget.spend(PEAK_NS)?;
+                sum * own / norm / positions::penalty(root, id, budget)?
             }
             Scorer::DisMax => sum,
             Scorer::DocumentScore => own,
@@ -103,8 +111,24 @@ impl<'a> Scoring<'a> {
                 self.differing_bits(index, id).map_or(0.0, |bits| 1.0 / (1 + bits) as f64)
             }
         };
-        // Huge weights can give infinity times 0.
-        Ok(if score.is_nan() { 0.0 } else { score })
+        Ok(without_nan(score))
+    }
+
+    /// The share of one term in BM25STD.
+    #[inline]
+    pub fn standard_term(&self, index: &Index, id: u32, frequency: u32, rarity: f64) -> f64 {
+        saturated(frequency.into(), rarity, self.standard_norm(index, id))
+    }
+
+    /// The score of BM25STD for the sum of all terms.
+    #[inline]
+    pub fn standard_score(&self, index: &Index, id: u32, sum: f64) -> f64 {
+        let score = sum * document_score(index, id);
+        without_nan(if self.query.scorer == Scorer::Bm25Tanh {
+            (score / self.query.tanh_factor).tanh()
+        } else {
+            score
+        })
     }
 
     pub fn explain(&self, root: &Matcher, id: u32, budget: &mut Budget) -> Work<Explanation> {
@@ -170,14 +194,17 @@ impl<'a> Scoring<'a> {
     /// The part of the formula that depends on the size of the document.
     #[inline]
     fn norm(&self, index: &Index, id: u32) -> f64 {
-        let length = f64::from(index.texts.lengths.at(id));
         match self.query.scorer {
-            Scorer::TfIdf => index.texts.peaks.at(id).max(1).into(),
-            Scorer::TfIdfByLength => length.max(1.0),
+            Scorer::TfIdf => index.texts.peak(id, index.stream(id), &index.schema.rules).max(1).into(),
+            Scorer::TfIdfByLength => index.texts.lengths.at(id).max(1).into(),
             Scorer::OldBm25 => SATURATION * (1.0 - OLD_LENGTH_SHARE + OLD_LENGTH_SHARE * self.average_length),
-            _ if self.average_length == 0.0 => SATURATION,
-            _ => SATURATION * (1.0 - LENGTH_SHARE + LENGTH_SHARE * length / self.average_length),
+            _ => self.standard_norm(index, id),
         }
+    }
+
+    #[inline]
+    fn standard_norm(&self, index: &Index, id: u32) -> f64 {
+        self.norm_line.0 + self.norm_line.1 * f64::from(index.texts.lengths.at(id))
     }
 
     fn sum(&self, clause: &Matcher, norm: f64) -> f64 {
@@ -190,7 +217,7 @@ impl<'a> Scoring<'a> {
             (Some((frequency, _)), Scorer::DisMax) => frequency,
             (Some((frequency, rarity)), Scorer::TfIdf | Scorer::TfIdfByLength) => frequency * rarity,
             (Some((frequency, rarity)), Scorer::OldBm25) => rarity * frequency / (frequency + norm),
-            (Some((frequency, rarity)), _) => rarity * frequency * (SATURATION + 1.0) / (frequency + norm),
+            (Some((frequency, rarity)), _) => saturated(frequency, rarity, norm),
         };
         clause.weight * sum
     }
@@ -216,6 +243,16 @@ impl<'a> Scoring<'a> {
     }
 }
 
+fn saturated(frequency: f64, rarity: f64, norm: f64) -> f64 {
+    rarity * frequency * (SATURATION + 1.0) / (frequency + norm)
+}
+
+/// Huge weights can give infinity times 0.
+fn without_nan(score: f64) -> f64 {
+    if score.is_nan() { 0.0 } else { score }
+}
+
+#[inline]
 fn document_score(index: &Index, id: u32) -> f64 {
     index.scores.at(id).unwrap_or(index.definition().score as f32).into()
 }

@@ -6,6 +6,7 @@ use crate::language::Language;
 use crate::query::{Form, Term};
 use crate::storage::{Cursor, END, FieldMask};
 use crate::{Budget, Index};
+use std::ops::Range;
 
 #[derive(Clone)]
 pub struct TermMatcher<'a> {
@@ -123,6 +124,31 @@ impl<'a> TermMatcher<'a> {
         }
         self.frequency = frequency;
         Ok(if fields & self.fields != 0 { id } else { next.max(id + 1) })
+    }
+
+    /// Whether the words count in all documents.
+    pub fn is_unconditional(&self) -> bool {
+        self.words.iter().all(|word| matches!(word.condition, Condition::Always))
+    }
+
+    /// Visits the postings of an unconditional term: the id, the frequency, and whether a searched field has the word.
+    #[inline]
+    pub fn for_each_posting(
+        &mut self,
+        ids: Range<u32>,
+        budget: &mut Budget,
+        mut visit: impl FnMut(u32, u32, bool),
+    ) -> Work {
+        let (fields, possible_fields) = (self.fields, self.possible_fields);
+        for word in &mut self.words {
+            budget.spend(STEP_NS)?;
+            word.cursor.for_each(ids.clone(), |posting| {
+                if posting.fields & possible_fields != 0 {
+                    visit(posting.id, posting.frequency, posting.fields & fields != 0);
+                }
+            });
+        }
+        Ok(())
     }
 
     /// Appends the positions of the term in the present match.

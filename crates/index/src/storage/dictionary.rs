@@ -9,6 +9,7 @@
 
 use super::postings::{self, Posting};
 use super::{END, Names, Tree, varint};
+use std::ops::Range;
 
 /// A longer tail becomes a block. With a usual last posting, it fits into 128 bytes.
 const TAIL_MAX_BYTES: usize = 124;
@@ -17,7 +18,7 @@ const BLOCK_MAX_BYTES: usize = 192;
 
 #[derive(Clone, Debug, Default)]
 pub struct Dictionary {
-    pub names: Names,
+    pub names: Names<u32>,
     blocks: Tree<(u32, u32), Box<[u8]>>,
     /// The number of all postings.
     pub records: u64,
@@ -55,10 +56,12 @@ impl Dictionary {
 
     /// Adds or replaces a posting. The frequency 0 removes it, and a term without postings is removed too.
     pub fn set(&mut self, term: u32, posting: Posting) {
-        let (mut highest, block) = self.block(term, posting.id);
+        let (count, tail) = self.count_and_tail(term);
+        let is_in_tail = postings::decode(tail).next().is_some_and(|first| first.id <= posting.id);
+        let (mut highest, block) = if is_in_tail { (END, tail) } else { self.block(term, posting.id) };
         let (mut block, was_present) = postings::with_posting(block, posting);
         let (added, removed) = (u64::from(posting.frequency > 0), u64::from(was_present));
-        let count = self.count(term) + added - removed;
+        let count = count + added - removed;
         self.records = self.records + added - removed;
         if highest != END && block.len() < BLOCK_MIN_BYTES {
             self.blocks.remove((term, highest));
@@ -126,11 +129,28 @@ impl Cursor<'_> {
                 Some(posting) => previous = posting.id,
                 None if self.highest == END => break Posting::new(END, 0),
                 None => {
-                    ((self.highest, rest), previous) = (self.dictionary.block(self.term, self.highest + 1), 0)
+                    ((self.highest, rest), previous) =
+                        (self.dictionary.block(self.term, self.highest + 1), 0);
                 }
             }
         };
         (self.rest, self.target) = (rest, target);
+    }
+
+    /// Visits the postings in a range of ids.
+    #[inline]
+    pub fn for_each(&mut self, ids: Range<u32>, mut visit: impl FnMut(Posting)) {
+        let mut target = ids.start;
+        while self.seek(target) < ids.end {
+            let (mut rest, mut posting) = (self.rest, self.posting);
+            while posting.id < ids.end {
+                visit(posting);
+                target = posting.id + 1;
+                let Some(next) = Posting::take(&mut rest, posting.id) else { break };
+                posting = next;
+            }
+            (self.rest, self.posting, self.target) = (rest, posting, target.min(posting.id));
+        }
     }
 
     pub fn count(&self) -> u64 {

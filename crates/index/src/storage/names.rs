@@ -1,17 +1,33 @@
 //! An ordered set of names. Each name has a small id and a record of bytes.
 
 use super::{Blobs, Tree, varint};
+use std::cmp::Ordering;
 
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub struct Names<H: Hint = ()> {
     /// Each entry has the name, and then the record.
     entries: Blobs,
-    by_name: Tree<u32>,
+    by_name: Tree<(H, u32)>,
     free: Tree<u32>,
     end: u32,
 }
 
-impl Names {
+/// A part of a name that the tree keeps. It takes memory, and saves cache misses.
+pub trait Hint: Copy + Ord {
+    fn of(name: &[u8]) -> Self;
+}
+
+impl Hint for () {
+    fn of(_: &[u8]) {}
+}
+
+impl Hint for u32 {
+    fn of(name: &[u8]) -> Self {
+        Self::from_be_bytes(std::array::from_fn(|at| name.get(at).copied().unwrap_or(0)))
+    }
+}
+
+impl<H: Hint> Names<H> {
     pub fn len(&self) -> usize {
         self.end as usize - self.free.len()
     }
@@ -41,13 +57,23 @@ impl Names {
     }
 
     pub fn find(&self, name: &[u8]) -> Option<u32> {
-        self.by_name.first(|id| self.name(*id) < name).map(|item| item.0).filter(|id| self.name(*id) == name)
+        let order = order(&self.entries, name);
+        self.by_name
+            .first(|key| order(key).is_lt())
+            .filter(|item| order(&item.0).is_eq())
+            .map(|item| item.0.1)
+    }
+
+    /// All ids with their names. A free id has the empty name.
+    pub fn by_id(&self) -> impl Iterator<Item = (u32, &[u8])> {
+        (0..self.end).map(|id| (id, self.name(id)))
     }
 
     /// The ids and names with this prefix, in the order of the names.
     pub fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
-        let ids = self.by_name.keys(self.by_name.rank(|id| self.name(*id) < prefix)..usize::MAX);
-        ids.map(|id| (id, self.name(id))).take_while(move |(_, name)| name.starts_with(prefix))
+        let order = order(&self.entries, prefix);
+        let keys = self.by_name.keys(self.by_name.rank(|key| order(key).is_lt())..usize::MAX);
+        keys.map(|(_, id)| (id, self.name(id))).take_while(move |(_, name)| name.starts_with(prefix))
     }
 
     /// Gives the lowest free id to a new name.
@@ -59,7 +85,7 @@ impl Names {
             self.free.remove(id);
         }
         self.entries.set(id, &begin_entry(name, &[]));
-        self.by_name.change(&|other| split(&self.entries, *other).0.cmp(name), Some((id, ())));
+        self.by_name.change(&order(&self.entries, name), Some(((H::of(name), id), ())));
         id
     }
 
@@ -73,10 +99,16 @@ impl Names {
 
     pub fn remove(&mut self, id: u32) {
         let name = split(&self.entries, id).0;
-        self.by_name.change(&|other| split(&self.entries, *other).0.cmp(name), None);
+        self.by_name.change(&order(&self.entries, name), None);
         self.entries.set(id, &[]);
         self.free.insert(id, ());
     }
+}
+
+/// Compares the keys of the tree with a name.
+fn order<H: Hint>(entries: &Blobs, name: &[u8]) -> impl Fn(&(H, u32)) -> Ordering {
+    let hint = H::of(name);
+    move |key| key.0.cmp(&hint).then_with(|| split(entries, key.1).0.cmp(name))
 }
 
 #[inline]

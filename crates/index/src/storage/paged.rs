@@ -3,7 +3,8 @@
 use super::{fit, part_bytes, slice_bytes};
 use shoal_store::sharing::{Contents, Part};
 
-const PAGE_LENGTH: usize = 256;
+const GROUP_PAGES: usize = 256;
+const PAGE_BYTES: usize = 4096;
 
 /// A list of pages in two levels, so that a clone of a long list is cheap too.
 #[derive(Clone, Debug, Default)]
@@ -29,17 +30,17 @@ pub struct Counts {
 impl<P: Contents + Default> Pages<P> {
     #[inline]
     pub fn page(&self, number: usize) -> Option<&P> {
-        self.groups.get(number / PAGE_LENGTH)?.0.get(number % PAGE_LENGTH)?.as_deref()
+        self.groups.get(number / GROUP_PAGES)?.0.get(number % GROUP_PAGES)?.as_deref()
     }
 
     pub fn edit(&mut self, number: usize, edit: impl FnOnce(&mut P)) {
-        while self.groups.len() <= number / PAGE_LENGTH {
+        while self.groups.len() <= number / GROUP_PAGES {
             self.groups.push(Part::default());
             self.size_bytes += part_bytes::<Page<P>>();
         }
-        let group = self.groups[number / PAGE_LENGTH].edit();
+        let group = self.groups[number / GROUP_PAGES].edit();
         self.size_bytes -= group.clone_bytes();
-        let place = group.place(number % PAGE_LENGTH);
+        let place = group.place(number % GROUP_PAGES);
         self.size_bytes -= place.as_deref().map_or(0, P::clone_bytes);
         let page = place.get_or_insert_default().edit();
         edit(page);
@@ -64,15 +65,19 @@ impl<T: Clone> Contents for Page<T> {
 }
 
 impl<T: Copy + Default + PartialEq> Paged<T> {
+    const PAGE_LENGTH: usize = PAGE_BYTES / size_of::<T>();
+
     #[inline]
     pub fn at(&self, id: u32) -> T {
-        let page = self.0.page(id as usize / PAGE_LENGTH);
-        page.and_then(|page| page.0.get(id as usize % PAGE_LENGTH)).copied().unwrap_or_default()
+        let page = self.0.page(id as usize / Self::PAGE_LENGTH);
+        page.and_then(|page| page.0.get(id as usize % Self::PAGE_LENGTH)).copied().unwrap_or_default()
     }
 
     pub fn set(&mut self, id: u32, value: T) {
         if self.at(id) != value {
-            self.0.edit(id as usize / PAGE_LENGTH, |page| *page.place(id as usize % PAGE_LENGTH) = value);
+            self.0.edit(id as usize / Self::PAGE_LENGTH, |page| {
+                *page.place(id as usize % Self::PAGE_LENGTH) = value;
+            });
         }
     }
 

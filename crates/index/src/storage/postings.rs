@@ -19,7 +19,7 @@ impl Posting {
         Self { id, frequency, fields: 1 }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn take(bytes: &mut &[u8], previous: u32) -> Option<Self> {
         let head = varint::take(bytes)?;
         let id = previous + (head >> 1) as u32;

@@ -12,22 +12,20 @@ pub fn push(bytes: &mut Vec<u8>, number: impl Into<u128>) {
 }
 
 /// Takes a number from the front.
-#[inline]
+#[inline(always)]
 pub fn take(bytes: &mut &[u8]) -> Option<u64> {
     match **bytes {
-        [low @ ..MORE, ref rest @ ..] => {
-            *bytes = rest;
-            Some(low.into())
-        }
-        [low, high @ ..MORE, ref rest @ ..] => {
-            *bytes = rest;
-            Some(u64::from(low & !MORE) | u64::from(high) << 7)
+        // The processor could not predict a branch between one byte and two.
+        [low, high, ..] if low & high < MORE => {
+            let is_long = low >> 7;
+            *bytes = &bytes[1 + usize::from(is_long)..];
+            Some(u64::from(low & !MORE) | u64::from(high & is_long.wrapping_neg()) << 7)
         }
         _ => take_wide(bytes).map(|number| number as u64),
     }
 }
 
-#[inline]
+#[inline(always)]
 pub fn take_wide(bytes: &mut &[u8]) -> Option<u128> {
     let (mut number, mut shift) = (0, 0);
     loop {
@@ -46,7 +44,7 @@ pub fn push_text(bytes: &mut Vec<u8>, text: &[u8]) {
     bytes.extend_from_slice(text);
 }
 
-#[inline]
+#[inline(always)]
 pub fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = take(bytes)? as usize;
     bytes.split_off(..length)

@@ -83,10 +83,13 @@ fn check(index: &Index, options: &QueryOptions, cases: &str) {
         let expected = expected.trim();
         match parse(index, text, options) {
             Ok(_) => {
-                assert_eq!(search(index, text, options).into_keys().collect::<String>(), expected, "{text}")
+                assert_eq!(search(index, text, options).into_keys().collect::<String>(), expected, "{text}");
             }
             Err(error) => {
-                assert!(expected.contains(char::is_alphabetic) && error.contains(expected), "{text}: {error}")
+                assert!(
+                    expected.contains(char::is_alphabetic) && error.contains(expected),
+                    "{text}: {error}"
+                );
             }
         }
     }

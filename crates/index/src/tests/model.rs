@@ -83,9 +83,9 @@ fn change(index: &mut Index, documents: &mut Documents, removals_percent: u8, rn
     let old = documents.remove(&key.to_string());
     if rng.u8(..100) < removals_percent {
         return if rng.bool() {
-            put(index, key.into(), "n=bad")
+            put(index, key.into(), "n=bad");
         } else {
-            _ = index.remove(key.to_string().as_bytes())
+            _ = index.remove(key.to_string().as_bytes());
         };
     }
     let length_max = if rng.u8(..60) == 0 { 400 } else { 5 };
@@ -151,6 +151,7 @@ fn compare(index: &Index, documents: &Documents, rng: &mut Rng) {
 
         let query = parse(index, &format!("({text})=>[KNN 5 @v $p]"), &options).unwrap();
         let nearest = hits(index, &query, &scope, Scores::Local);
+        assert!(text.contains("(*)") || nearest.iter().all(|(key, hit)| hit.0 == found[key].0), "{text}");
         let [nearest, all] = [&nearest, &found].map(|hits| {
             let mut vectors: Vec<_> = hits.keys().map(|key| visible[key].vector).collect();
             vectors.sort_unstable();
