@@ -6,6 +6,7 @@
 
 use super::say;
 use serde_json::{Value, json};
+use shoal_formats::catalogue::{GRAPH_AUX, Kind, RECORD_AUX, Stored};
 use shoal_formats::rdb::{RdbEvent, RdbReader, ValueLayout};
 use shoal_protocol::quoting::quote;
 use shoal_store::snapshot::{BuildOptions, Builder, check_whole};
@@ -190,6 +191,24 @@ impl Checker {
     }
 }
 
+fn search_summary(name: &[u8], value: &[u8]) -> String {
+    let Some((database, stored)) = Stored::from_aux(name, value) else { return "(unknown form)".to_owned() };
+    let (noun, owner) = match stored {
+        Stored::Graph { index, .. } => ("graphs of", index),
+        Stored::Record(record) => {
+            let noun = match record.name.kind {
+                Kind::Synonym => "synonyms of",
+                Kind::Word => "dictionary",
+                _ if record.words.is_none() => "deletion of",
+                Kind::Index => "index",
+                Kind::Alias => "alias",
+            };
+            (noun, record.name.owner)
+        }
+    };
+    format!("({noun} {} in database {database})", quote(&owner))
+}
+
 /// Processes one record. If the record is invalid, returns the reason, the key and the type.
 fn take(
     event: RdbEvent<'_>,
@@ -201,6 +220,13 @@ fn take(
     let mut remark = |text: String| report.remarks.push((u64::MAX, text));
     match event {
         RdbEvent::Begin { version } => report.version = version,
+        RdbEvent::Aux { name, value } if name == RECORD_AUX.as_bytes() || name == GRAPH_AUX.as_bytes() => {
+            let text = format!("AUX FIELD {} = {}", plain(name), search_summary(name, value));
+            // A graph has many pieces, and a dictionary has many words.
+            if report.remarks.last().is_none_or(|(_, last)| *last != text) {
+                report.remarks.push((u64::MAX, text));
+            }
+        }
         RdbEvent::Aux { name, value } => remark(format!("AUX FIELD {} = '{}'", plain(name), plain(value))),
         RdbEvent::SelectDatabase(index) => remark(format!("Selecting DB ID {index}")),
         RdbEvent::ModuleAux { module_id, .. } => remark(format!("MODULE AUX for: {}", module_id.name())),

@@ -27,6 +27,7 @@ mod control;
 mod costs;
 pub mod create;
 mod databases;
+pub mod definitions;
 pub mod drain;
 pub mod entrance;
 mod error;

@@ -114,23 +114,26 @@ fn words_of(difference: Option<Difference>) -> (&'static str, &'static str) {
         Some(Difference::ExpiryOfFields) => ("expiry-of-fields", "has fields with other expiry times"),
         Some(Difference::Groups) => ("groups", "has other groups, or another last ID"),
         Some(Difference::Code) => ("code", "is not the same on all primaries"),
+        Some(Difference::Definition) => ("definition", "has another definition"),
         None => ("unsettled", "kept changing"),
     }
 }
 
-fn finding_as_line(Finding { database, name, difference }: &Finding) -> String {
+fn finding_as_line(Finding { database, noun, name, difference }: &Finding) -> String {
     let (name, words) = (quote(name), words_of(*difference).1);
+    let noun = noun.unwrap_or("key");
     match database {
         None => format!("The library {name} {words}."),
-        Some(0) => format!("The key {name} {words}."),
-        Some(database) => format!("The key {name} of database {database} {words}."),
+        Some(0) => format!("The {noun} {name} {words}."),
+        Some(database) => format!("The {noun} {name} of database {database} {words}."),
     }
 }
 
 /// A name that is not UTF-8 also has its bytes, because its text is not exact.
-fn finding_as_json(Finding { database, name, difference }: &Finding) -> serde_json::Value {
+fn finding_as_json(Finding { database, noun, name, difference }: &Finding) -> serde_json::Value {
     let mut object = json!({"difference": words_of(*difference).0});
-    object[if database.is_some() { "key" } else { "library" }] = String::from_utf8_lossy(name).into();
+    object[if database.is_some() { noun.unwrap_or("key") } else { "library" }] =
+        String::from_utf8_lossy(name).into();
     database.iter().for_each(|database| object["database"] = (*database).into());
     if str::from_utf8(name).is_err() {
         object["hex"] = name.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into();

@@ -3,6 +3,7 @@
 use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::rdb::{RdbCopier, RdbEvent, RdbString, RdbWriter};
 use shoal_manager::Operator;
+use shoal_manager::definitions::Definitions;
 use shoal_manager::restore::read_events;
 use shoal_spanning::{Ledger, Record};
 use shoal_store::snapshot::SPANS_AUX;
@@ -18,6 +19,7 @@ pub(super) struct Head {
     /// The open transactions across shards.
     pub records: Vec<Record>,
     pub libraries: Vec<Vec<u8>>,
+    pub definitions: Definitions,
     /// The file is the base of an append-only file, so other files have the later writes.
     pub is_append_only_base: bool,
 }
@@ -38,7 +40,7 @@ pub(super) fn head(path: &Path) -> Outcome<Head> {
             RdbEvent::Aux { name: b"aof-base", value } => head.is_append_only_base = value == b"1",
             RdbEvent::Function(code) => head.libraries.push(code.to_vec()),
             RdbEvent::SelectDatabase(_) => return Ok(ControlFlow::Break(())),
-            _ => {}
+            _ => head.definitions.see(&event),
         }
         Outcome::Ok(ControlFlow::Continue(()))
     })?;
@@ -103,11 +105,17 @@ pub(super) fn keys_into(
     outputs.into_iter().try_for_each(|output| output.finish().map(drop))
 }
 
-pub(super) fn to_file(path: &Path, version: u16, libraries: &[Vec<u8>]) -> Outcome<Output<'static>> {
+pub(super) fn to_file(
+    path: &Path,
+    version: u16,
+    libraries: &[Vec<u8>],
+    definitions: &Definitions,
+) -> Outcome<Output<'static>> {
     let mut file = File::create(path).map_err(Error::of_spool)?;
     let mut writer = RdbWriter::new(version, true, true);
     writer.aux("redis-bits", RdbString::Integer(64));
     libraries.iter().for_each(|code| writer.function(code));
+    definitions.write(&mut writer);
     Ok(RdbCopier::new(writer, move |bytes| file.write_all(bytes).map_err(Error::of_spool)))
 }
 

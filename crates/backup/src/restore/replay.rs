@@ -8,6 +8,7 @@ use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::function_payload;
 use shoal_formats::rdb::{RdbCopier, RdbWriter, VERSION, VERSION_OF_REDIS_7_0};
 use shoal_manager::Operator;
+use shoal_manager::definitions::{self, Definitions};
 use shoal_manager::restore::library_name;
 use shoal_protocol::Features;
 use shoal_protocol::command::{Flags, Properties};
@@ -39,6 +40,7 @@ pub(super) struct Replay {
     database: usize,
     ledger: Ledger,
     libraries: BTreeMap<String, Vec<u8>>,
+    pub definitions: Definitions,
     pub rest: Rest,
     /// The slots whose keys were deleted, but are still in `keys`.
     dropped: SlotRanges,
@@ -114,6 +116,7 @@ impl Replay {
             database: 0,
             ledger,
             libraries: head.libraries.into_iter().map(|code| (library_name(&code), code)).collect(),
+            definitions: head.definitions,
             rest: Rest {
                 origins: (0..used.databases as u64).map(Some).collect(),
                 has_higher_databases: true,
@@ -183,6 +186,10 @@ impl Replay {
             [&mut self.dropped, &mut self.rest.dropped].into_iter().for_each(|dropped| dropped.add(&slots));
             return Ok(());
         }
+        if definitions::is_change(request.argument(0)) {
+            self.definitions.at(self.database as u64).apply(&Vec::from_iter(request.iter()));
+            return Ok(());
+        }
         let command = command_of(&request).ok_or_else(|| {
             refusal("it belongs to a module, or it needs --rename-command with the words of the server's directive")
         })?;
@@ -238,11 +245,21 @@ impl Replay {
         match command.id {
             CommandId::Flushall => {
                 self.rest.origins.fill(None);
+                self.definitions.0.clear();
                 self.rest.has_higher_databases = false;
             }
-            CommandId::Flushdb => self.rest.origins[self.database] = None,
+            CommandId::Flushdb => {
+                self.rest.origins[self.database] = None;
+                self.definitions.0.remove(&(self.database as u64));
+            }
             // The handler has checked both.
-            CommandId::Swapdb => self.rest.origins.swap(database(1), database(2)),
+            CommandId::Swapdb => {
+                self.rest.origins.swap(database(1), database(2));
+                let (one, other) = (database(1) as u64, database(2) as u64);
+                let moved =
+                    [(other, self.definitions.0.remove(&one)), (one, self.definitions.0.remove(&other))];
+                self.definitions.0.extend(moved.into_iter().filter_map(|(place, own)| Some((place, own?))));
+            }
             _ => {}
         }
         Ok(())

@@ -12,6 +12,7 @@ use crate::{Error, Outcome, Target, labels, periods};
 use shoal_config::RenamedCommand;
 use shoal_formats::rdb::common_version;
 use shoal_manager::Operator;
+use shoal_manager::definitions::Definitions;
 use shoal_manager::restore::library_name;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::glob::{self, Case};
@@ -49,6 +50,11 @@ impl Selection<'_> {
     /// Only then does it want the libraries, which all databases share.
     pub fn has_all_keys(self) -> bool {
         self.patterns.is_empty() && self.database.is_none() && self.into.is_none()
+    }
+
+    /// Search definitions belong to whole databases.
+    fn definitions(self, all: Definitions) -> Definitions {
+        all.routed(|database| (self.patterns.is_empty() && self.has(database, b"")).then_some(database))
     }
 
     fn has(self, database: u64, key: &[u8]) -> bool {
@@ -110,13 +116,16 @@ pub(super) fn missing_slots(staged: &[Staged], catalog: &Catalog, time_ms: u64) 
 /// # Errors
 /// The keys are in several databases, so their names could collide.
 pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, scratch: &Path) -> Outcome {
-    let mut databases = BTreeSet::new();
+    let mut databases = BTreeSet::<u64>::new();
     for (index, file) in files.iter_mut().enumerate() {
         let moved = scratch.join(format!("{index}.moved"));
+        let mut head = copy::head(file)?;
+        head.definitions.0.retain(|_, catalogue| !catalogue.titles().is_empty());
+        databases.extend(head.definitions.0.keys().copied());
         copy::keys_into(
             operator,
             file,
-            copy::to_file(&moved, copy::head(file)?.version, &[])?,
+            copy::to_file(&moved, head.version, &[], &head.definitions.routed(|_| Some(into)))?,
             |database, _| {
                 databases.insert(database);
                 Some(into)
@@ -151,7 +160,8 @@ pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: 
 
 /// Copies the selected keys of a snapshot into a new file.
 pub(super) fn select(operator: &Operator, snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
-    let output = copy::to_file(path, copy::head(snapshot)?.version, &[])?;
+    let head = copy::head(snapshot)?;
+    let output = copy::to_file(path, head.version, &[], &selection.definitions(head.definitions))?;
     copy::keys_into(operator, snapshot, output, |database, key| {
         selection.has(database, key).then_some(database)
     })
@@ -187,8 +197,13 @@ impl Shard<'_> {
         let mut libraries = replay.libraries();
         libraries.retain(|_| self.selection.has_all_keys() && !holding.own.is_empty());
         agree(&mut libraries, known);
+        let mut definitions = self.selection.definitions(std::mem::take(&mut replay.definitions));
+        definitions.0.retain(|_, _| !holding.own.is_empty());
         let version = common_version(version, copy::head(&changed)?.version);
-        let mut outputs = [copy::to_file(path, version, &libraries)?, copy::to_file(&arrived, version, &[])?];
+        let mut outputs = [
+            copy::to_file(path, version, &libraries, &definitions)?,
+            copy::to_file(&arrived, version, &[], &Definitions::default())?,
+        ];
         let mut route = |database, key: &[u8]| {
             let output = self.selection.has(database, key).then(|| output_of(holding, key))?;
             if output.is_none() && strays.len() < STRAYS_MAX {
@@ -239,7 +254,7 @@ fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathB
         staged.iter().zip(arrivals).filter_map(|(shard, arrived)| Some((shard, arrived.as_ref()?)))
     {
         let (head, joined) = (copy::head(&shard.path)?, shard.path.with_extension("joined"));
-        let mut outputs = [copy::to_file(&joined, head.version, &head.libraries)?];
+        let mut outputs = [copy::to_file(&joined, head.version, &head.libraries, &head.definitions)?];
         copy::keys(operator, &shard.path, &mut outputs, |database, _| Some((0, database)))?;
         copy::keys(operator, arrived, &mut outputs, |database, key| {
             wanted.remove(&(database, key.to_vec())).then_some((0, database))

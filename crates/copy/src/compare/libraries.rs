@@ -24,7 +24,7 @@ pub(super) fn compare([source, destination]: &mut [Side; 2]) -> Outcome<(usize, 
             _ if source.len() == 1 && source == destination => return None,
             _ => Difference::Code,
         };
-        Some(Finding { database: None, name: name.clone(), difference: Some(difference) })
+        Some(Finding { database: None, noun: None, name: name.clone(), difference: Some(difference) })
     });
     Ok((names.len(), differing.collect()))
 }

@@ -7,6 +7,7 @@
 //!
 //! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to another one, does not count.
 
+mod definitions;
 mod libraries;
 mod suspect;
 mod version;
@@ -19,6 +20,7 @@ use crate::rules;
 use crate::scan::{Page, Scan};
 use crate::side::Side;
 use crate::topology::Topology;
+pub(crate) use definitions::read as read_definitions;
 pub(crate) use libraries::read as read_libraries;
 use shoal_backup::{ErrorKind, Outcome};
 use shoal_manager::operator::Unit;
@@ -68,6 +70,8 @@ pub enum Difference {
     Rules,
     /// The code of a library, on at least one primary.
     Code,
+    /// A search index with its synonyms, an alias or a dictionary.
+    Definition,
 }
 
 /// Something that is not known to be equal.
@@ -75,6 +79,8 @@ pub enum Difference {
 pub struct Finding {
     /// `None` for a library.
     pub database: Option<u64>,
+    /// The kind of a search definition. `None` for keys and libraries.
+    pub noun: Option<&'static str>,
     pub name: Vec<u8>,
     /// `None` if both sides kept changing.
     pub difference: Option<Difference>,
@@ -116,10 +122,20 @@ pub fn run(
     for side in &mut sides {
         hidden_expiry(side)?.iter().for_each(|text| operator.warn(text));
     }
-    everything(&mut sides, options, operator, report)
+    let mut summary = everything(&mut sides, options, operator, report)?;
+    let (mut rounds, mut differing) = (Rounds::new(options.wait), Vec::new());
+    while options.choice.patterns.is_empty() && rounds.begin_next() {
+        differing = definitions::compare(&mut sides, &options.choice)?;
+        if differing.is_empty() {
+            break;
+        }
+    }
+    summary.different += differing.len() as u64;
+    differing.into_iter().for_each(report);
+    Ok(summary)
 }
 
-/// As [`run`], for sides that are open.
+/// As [`run`], for sides that are open. It leaves out the search definitions.
 pub(crate) fn everything(
     sides: &mut [Side; 2],
     options: &CompareOptions,
@@ -286,7 +302,7 @@ impl Comparison<'_> {
                 if self.named.1.len() < REMEMBERED_MAX {
                     self.named.1.insert(self.named.0.hash_one((database, name.as_slice())));
                 }
-                self.find(Finding { database: Some(database), name, difference });
+                self.find(Finding { database: Some(database), noun: None, name, difference });
             }
         }
         Ok(())

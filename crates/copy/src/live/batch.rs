@@ -45,6 +45,8 @@ pub(super) struct Batch {
     pub steps: Vec<Step>,
     bytes: usize,
     split_steps: usize,
+    /// Search definitions are applied before their batch. So those after a flush belong to the next one.
+    has_flush: bool,
     /// With this batch, the destination has all keys, and all writes up to this uptime of the process.
     pub reached_ms: Option<u64>,
     /// A transaction across the source's shards is prepared, and can still change keys.
@@ -105,6 +107,19 @@ impl Step {
         self.command.parent == Some(CommandId::Function)
     }
 
+    /// `words` are any command of Shoal or Redis that changes search definitions.
+    pub fn of_definition(database: u64, words: &[&[u8]]) -> Self {
+        Self::of(CommandId::FtShardMerge, database, words)
+    }
+
+    pub fn is_of_definition(&self) -> bool {
+        self.command.id == CommandId::FtShardMerge
+    }
+
+    pub fn is_flush(&self) -> bool {
+        matches!(self.command.id, CommandId::Flushall | CommandId::Flushdb)
+    }
+
     pub fn for_each_key<'a>(&'a self, visit: impl FnMut(&'a [u8])) {
         keys::for_each(self.command, &self.call.words.request(), visit);
     }
@@ -121,12 +136,16 @@ impl Batch {
         for step in steps {
             self.bytes += step.call.size_bytes();
             self.split_steps += usize::from(step.slot.is_none());
+            self.has_flush |= step.is_flush();
             self.steps.push(step);
         }
     }
 
     pub fn is_full(&self) -> bool {
-        self.bytes >= BATCH_BYTES || self.steps.len() >= BATCH_STEPS || self.split_steps >= BATCH_SPLIT_STEPS
+        self.has_flush
+            || self.bytes >= BATCH_BYTES
+            || self.steps.len() >= BATCH_STEPS
+            || self.split_steps >= BATCH_SPLIT_STEPS
     }
 }
 

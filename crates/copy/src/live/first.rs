@@ -2,6 +2,7 @@
 
 use super::admission::loss_text;
 use super::batch::{Filter, Flow, Step};
+use super::definitions;
 use super::feed::{Feed, Snapshots};
 use super::libraries;
 use super::notices::{seconds_text, tell};
@@ -53,6 +54,7 @@ pub(super) fn close(writer: &mut Writer, source: &Side, filter: &Filter, state: 
     };
     if was_open {
         writer.position.own_libraries = libraries::names(&mut writer.destination.side)?;
+        writer.position.own_definitions = definitions::names(&mut writer.destination.side)?;
     }
     writer.write(&[], state, None)?;
     if was_open && writer.persist(|destination| key_count(&mut destination.side))? > 0 {
@@ -92,13 +94,14 @@ pub(super) fn run(writer: &mut Writer, source: &Side, filter: &Filter, snapshots
         )?;
     }
     let sent = send(writer, filter, &snapshots);
-    let Copied { keys, libraries: codes, warning } = snapshots.check().and(sent)?;
+    let Copied { keys, libraries: codes, definitions: saved, warning } = snapshots.check().and(sent)?;
     warning.iter().for_each(|text| tell(&writer.operator, &format!("Warning: {text}")));
     writer.position.sizes = snapshots.files.iter().map(|file| file.size.clone()).collect();
     let (feed, places) = snapshots.into_feed()?;
     writer.position.streams = places;
     let mut steps = libraries::deletions(&mut writer.destination.side, &writer.position.own_libraries)?;
     steps.extend(codes.iter().map(|code| Step::load_library(code)));
+    steps.extend(definitions::additions(saved.routed(|database| filter.database(database))));
     writer.write(&steps, CopyState::Copying, None)?;
     writer.destination.witnesses.clear();
     let duration = seconds_text(uptime_ms() - began_ms);

@@ -8,6 +8,7 @@
 
 mod admission;
 mod batch;
+mod definitions;
 mod destination;
 mod feed;
 mod fence;

@@ -46,6 +46,9 @@ pub(super) struct Position {
     pub own_min_replicas: MinReplicas,
     /// The libraries that the destination had before the copy.
     pub own_libraries: BTreeSet<String>,
+    /// The same for search definitions.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub own_definitions: BTreeSet<String>,
     /// A change has failed at that Redis, so a key differs.
     pub fault: Option<String>,
 }
@@ -150,7 +153,13 @@ impl Position {
     /// The position for a new beginning. It keeps the facts about the destination.
     pub fn emptied(&self) -> Self {
         let (own_min_replicas, own_libraries) = (self.own_min_replicas.clone(), self.own_libraries.clone());
-        Self { generation: self.generation, own_min_replicas, own_libraries, ..Self::default() }
+        Self {
+            generation: self.generation,
+            own_min_replicas,
+            own_libraries,
+            own_definitions: self.own_definitions.clone(),
+            ..Self::default()
+        }
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = Address> {

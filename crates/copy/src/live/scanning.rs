@@ -3,6 +3,7 @@
 //! A *pass* lists the keys of both sides. It repairs what a lost connection has missed.
 
 use super::batch::{Batch, Flow, Halt, Step, Supply};
+use super::definitions;
 use super::libraries;
 use super::plan::sizes;
 use super::position::{Position, loss, restart};
@@ -16,6 +17,7 @@ use crate::topology::Topology;
 use shoal_backup::time::uptime_ms;
 use shoal_backup::{Error, ErrorKind, Outcome, spawn};
 use shoal_client::{Client, ClientError, Timeouts};
+use shoal_manager::definitions::is_change;
 use shoal_protocol::Command;
 use shoal_protocol::CommandId;
 use shoal_protocol::command::Flags;
@@ -175,12 +177,20 @@ fn lacks_events(source: &mut Side) -> Outcome<bool> {
     Ok(shown.iter().flatten().any(|events| !suffices(events)))
 }
 
-/// The commands that change filters and sketches. They cause no events.
+/// The commands that change filters, sketches, vector sets and suggestions. They cause no events.
 fn sketch_write_names() -> Vec<&'static str> {
     let is_wanted = |command: &&Command| {
-        command.family.is_some_and(|family| family.module == "bf") && command.flags.contains(Flags::WRITE)
+        let is_silent = command.family.is_some_and(|family| matches!(family.module, "bf" | "vectorset"))
+            || matches!(command.id, CommandId::FtSugadd | CommandId::FtSugdel);
+        is_silent && command.flags.contains(Flags::WRITE)
     };
     Command::top_level().filter(is_wanted).map(|command| command.name).collect()
+}
+
+/// The commands that change libraries or search definitions.
+fn definition_change_names() -> Vec<&'static str> {
+    let names = Command::top_level().map(|command| command.name).filter(|name| is_change(name.as_bytes()));
+    names.chain(["ft._shard|merge", "ft._shard|change"]).chain(LIBRARY_CHANGES).collect()
 }
 
 /// The number of calls of these commands so far.
@@ -230,7 +240,8 @@ impl Scanning {
         let sketch_writes = self.sides[0].persist(|source| calls(source, &sketch_write_names()))?;
         self.is_deaf |= std::mem::replace(&mut self.sketch_writes, sketch_writes) != sketch_writes;
         let flushes = self.sides[0].persist(|source| calls(source, &FLUSHES))?;
-        let library_changes = Some(self.sides[0].persist(|source| calls(source, &LIBRARY_CHANGES))?);
+        let library_changes =
+            Some(self.sides[0].persist(|source| calls(source, &definition_change_names()))?);
         let has_flushed = std::mem::replace(&mut self.flushes, flushes) != flushes;
         let (has_gap, source) =
             (self.has_gap() || has_flushed || self.is_deaf && self.pass.is_none(), &mut self.sides[0]);
@@ -262,6 +273,7 @@ impl Scanning {
         if std::mem::replace(&mut self.library_changes, library_changes) != library_changes {
             self.sides[1].persist(Side::survey)?;
             batch.add(libraries::corrections(&mut self.sides, &position.own_libraries)?);
+            batch.add(definitions::corrections(&mut self.sides, &self.choice, &position.own_definitions)?);
         }
         (position.sizes, position.source) = (present, self.sides[0].fingerprints().to_vec());
         self.surveyed_at = Instant::now();

@@ -16,7 +16,7 @@ use super::notices::{seconds_text, tell};
 use super::position::Position;
 use super::verification::{Following, Stop, Switching, Verification, Verified};
 use super::writer::Writer;
-use super::{End, libraries, plan, reach, way_back};
+use super::{End, definitions, libraries, plan, reach, way_back};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
 use shoal_backup::time::uptime_ms;
@@ -89,6 +89,7 @@ impl Switch<'_, '_> {
         let writes = self.follower.writes;
         let verified = verification.finish(self, !is_foreign)?;
         self.repair(&mut verification, verified, writes)?;
+        self.correct_definitions(&mut verification)?;
         let libraries = self.correct_libraries(&mut verification)?;
         let name = self.writer().name().to_owned();
         if let Some(fence) = &mut self.fence {
@@ -196,6 +197,15 @@ impl Switch<'_, '_> {
             )));
         }
         self.say(&format!("Copied {count} again because of a difference, such as {}.", quote(&example)));
+        Ok(())
+    }
+
+    fn correct_definitions(&mut self, verification: &mut Verification) -> Switching {
+        let (own, choice) = (self.writer().position.own_definitions.clone(), self.filter.choice.clone());
+        let steps = verification.beside(self, move |sides| definitions::corrections(sides, &choice, &own))?;
+        if !steps.is_empty() {
+            self.writer().write(&steps, CopyState::Following, None)?;
+        }
         Ok(())
     }
 

@@ -182,7 +182,7 @@ impl Verification {
 fn compare_all(sides: &mut [Side; 2], choice: Choice, wait: Duration) -> Outcome<Found> {
     let (options, mut found) =
         (CompareOptions { choice, wait, expiry_tolerance: Duration::ZERO }, Found::default());
-    let mut see = |Finding { database, name, difference }| {
+    let mut see = |Finding { database, name, difference, .. }| {
         let is_kept = difference.is_some() && found.different.len() <= DIFFERENT_MAX;
         found.different.extend(database.filter(|_| is_kept).map(|database| (database, name)));
     };

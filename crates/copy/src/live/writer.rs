@@ -100,6 +100,9 @@ impl Writer {
             .take()
             .map(|text| format!("A library of functions was not copied: {text}"));
         self.refused_library.iter().for_each(|text| warn(&self.operator, text));
+        std::mem::take(&mut self.destination.lost_definitions)
+            .iter()
+            .for_each(|text| warn(&self.operator, text));
         match committed {
             Ok(Committed::Done { before, fault }) => {
                 self.stored = before;

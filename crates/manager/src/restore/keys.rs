@@ -7,6 +7,7 @@ use super::room::Evictions;
 use super::series::SplitRules;
 use super::{Existing, Restored, Route, require_database};
 use crate::client::{CallError, LinkedNode};
+use crate::definitions::Definitions;
 use crate::error::{Outcome, fail};
 use crate::timeouts::now_ms;
 use shoal_formats::dump_payload::PayloadWriter;
@@ -72,6 +73,7 @@ pub(super) struct Restoration<'a, 'b> {
     pub restored: Restored,
     /// The code of all function libraries. Every primary gets the same ones.
     pub libraries: BTreeSet<Vec<u8>>,
+    pub definitions: Definitions,
     pub split_rules: SplitRules,
     now_ms: u64,
 }
@@ -94,6 +96,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
             database: 0,
             restored,
             libraries,
+            definitions: Definitions::default(),
             split_rules: SplitRules::default(),
             now_ms,
         }
@@ -170,6 +173,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
                     self.send(&key, notes, end_ms.unwrap_or(u64::MAX), payload.finish())?;
                 }
             }
+            RdbEvent::Aux { .. } | RdbEvent::ModuleAux { .. } => self.definitions.see(&event),
             RdbEvent::Function(code) => {
                 self.libraries.insert(code.to_vec());
             }

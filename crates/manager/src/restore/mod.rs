@@ -8,6 +8,7 @@ mod division;
 mod files;
 mod filters;
 mod functions;
+mod indexes;
 mod keys;
 mod parts;
 mod room;
@@ -18,6 +19,7 @@ pub use functions::library_name;
 
 use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
+use crate::definitions::Definitions;
 use crate::error::{Outcome, fail};
 use crate::operator::log;
 use crate::{check, databases};
@@ -86,6 +88,8 @@ pub struct Copied {
     pub keys: u64,
     /// The code of the function libraries, which were not sent.
     pub libraries: BTreeSet<Vec<u8>>,
+    /// They were not sent either, and have the databases of the snapshots.
+    pub definitions: Definitions,
     pub warning: Option<String>,
 }
 
@@ -94,7 +98,7 @@ pub struct Destination {
     cluster: Cluster,
     context: Context,
     locate: Option<Locate>,
-    /// The fates of existing keys, and of other libraries with the same names.
+    /// The fates of existing keys, and of other libraries and search definitions with the same names.
     existing: (Existing, Existing),
     is_partial: bool,
     has_looked: bool,
@@ -157,9 +161,12 @@ impl Destination {
         if let Some(text) = look.split_rules.warning() {
             self.context.operator.warn(&text);
         }
-        let Restoration { seen, libraries, restored: Restored { expired, unserved, .. }, .. } = look;
+        let Restoration {
+            seen, libraries, definitions, restored: Restored { expired, unserved, .. }, ..
+        } = look;
         delivery.wake()?;
         refuse_other_libraries(delivery.cluster, &libraries, self.existing.1)?;
+        indexes::refuse_others(delivery.cluster, &definitions, self.existing.1)?;
         let mut arrivals: BTreeMap<String, Arrival> =
             seen.into_iter().map(|(address, seen)| (address.to_string(), seen)).collect();
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
@@ -192,6 +199,7 @@ impl Destination {
             keys: restoration.restored.keys,
             warning: restoration.split_rules.warning(),
             libraries: restoration.libraries,
+            definitions: restoration.definitions,
         })
     }
 
@@ -210,12 +218,13 @@ impl Destination {
                 announce(path);
                 restoration.read_snapshot(path)?;
             }
-            let Restoration { restored, libraries, .. } = restoration;
+            let Restoration { restored, libraries, definitions, .. } = restoration;
             let first = *first.get_or_insert(restored);
             delivery.look_again()?;
             evictions.check(delivery)?;
             if processes.is_subset(&delivery.processes()) {
                 let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
+                indexes::restore(delivery.cluster, &definitions, self.existing.1)?;
                 if let Some(address) = rewound.filter(|_| existing == Existing::Keep) {
                     fail!(
                         Node: "[ERR] {address} has restarted with the keys of its last snapshot. Keys that were missing before can \

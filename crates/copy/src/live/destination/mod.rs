@@ -15,6 +15,7 @@ mod splitting;
 pub(super) use foreign::{CLOSED_MIN_REPLICAS, MIN_REPLICAS};
 
 use super::batch::Step;
+use super::definitions;
 use super::feed::LEASE_S;
 use super::libraries;
 use super::position::{Place, Position};
@@ -50,6 +51,8 @@ pub(super) struct Destination {
     pub witnesses: BTreeSet<String>,
     /// The error of the last library that a primary has refused.
     pub refused_library: Option<String>,
+    /// The warnings about search definitions that were not copied.
+    pub lost_definitions: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,6 +163,7 @@ impl Destination {
             databases: 1,
             witnesses: BTreeSet::new(),
             refused_library: None,
+            lost_definitions: BTreeSet::new(),
         })
     }
 
@@ -202,7 +206,12 @@ impl Destination {
         } else if !change.steps.is_empty() {
             self.require_no_eviction()?;
         }
+        self.change_definitions(change.steps)?;
         let committed = self.apply(Some(change))?;
+        // One transaction can flush a database and then define an index.
+        if matches!(committed, Committed::Done { .. }) && change.steps.iter().any(Step::is_flush) {
+            self.change_definitions(change.steps)?;
+        }
         // Redis takes no library while it is closed.
         if self.is_foreign() && !change.record.is_closed() && matches!(committed, Committed::Done { .. }) {
             self.change_libraries(&libraries, change.record)?;
@@ -311,6 +320,11 @@ impl Destination {
         result
     }
 
+    fn change_definitions(&mut self, steps: &[Step]) -> Outcome {
+        self.lost_definitions.extend(definitions::apply(&mut self.side, steps, self.kind == Kind::Foreign)?);
+        Ok(())
+    }
+
     fn change_libraries(&mut self, steps: &[&Step], record: &CopyRecord) -> Outcome {
         for step in steps {
             if step.command.id == CommandId::FunctionFlush {
@@ -399,7 +413,7 @@ impl<'a> Change<'a> {
     }
 
     fn data_steps(&self) -> impl Iterator<Item = &'a Step> + use<'a> {
-        self.steps.iter().filter(|step| !step.is_of_library())
+        self.steps.iter().filter(|step| !step.is_of_library() && !step.is_of_definition())
     }
 }
 

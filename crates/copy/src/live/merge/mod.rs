@@ -498,7 +498,7 @@ impl Stream {
 fn add_steps(place: &mut Place, mut steps: Vec<Step>, batch: &mut Batch) {
     if place.is_of_cluster {
         // A node without slots deletes and loads libraries while it joins.
-        steps.retain(|step| !step.is_of_library() || !place.held.is_empty());
+        steps.retain(|step| !(step.is_of_library() || step.is_of_definition()) || !place.held.is_empty());
         place
             .arriving
             .extend(steps.iter().filter_map(|step| step.slot).filter(|slot| !place.held.contains(*slot)));

@@ -8,6 +8,7 @@ use shoal_backup::restore::{CutEvent, command_of};
 use shoal_backup::slots::{Holding, minus};
 use shoal_backup::{Error, ErrorKind};
 use shoal_formats::mark::StreamTimestamp;
+use shoal_manager::definitions;
 use shoal_protocol::command::Properties;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::request::Limits;
@@ -131,6 +132,11 @@ impl Sorter {
         }
         if is(0, "SFLUSH") || is(0, "CLUSTER") && is(1, "FLUSHSLOT") {
             return Err(Halt::Flushed("slots of the source were emptied".to_owned()));
+        }
+        if definitions::is_change(request.argument(0)) {
+            let step = |database| Step::of_definition(database, &Vec::from_iter(request.iter()));
+            self.unit.steps.extend(self.filter.database(self.database).map(step));
+            return Ok(());
         }
         let Some(command) = command_of(&request) else { return self.see_unknown(request) };
         match command.id {

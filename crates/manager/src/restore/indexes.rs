@@ -1,0 +1,77 @@
+//! Restores search definitions. One primary gets the commands, and passes them to its cluster.
+
+use super::Existing;
+use super::delivery::has_slots;
+use crate::client::{CallError, Cluster, LinkedNode};
+use crate::databases;
+use crate::definitions::{Catalogue, Definitions, RECORDS, Title, Words, describe, loss_text, title_of};
+use crate::error::{Outcome, fail};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Fails if [`restore`] would meet another definition with the same name.
+pub(super) fn refuse_others(cluster: &mut Cluster, saved: &Definitions, existing: Existing) -> Outcome {
+    let Some(member) = cluster.members.iter_mut().find(|member| has_slots(member)) else { return Ok(()) };
+    for (&database, catalogue) in &saved.0 {
+        if databases::has(member, database)? {
+            databases::in_each(member, &[database], |member| plan(member, catalogue, existing).map(drop))?;
+        }
+    }
+    Ok(())
+}
+
+/// Warns of each definition that the destination cannot take.
+pub(super) fn restore(cluster: &mut Cluster, saved: &Definitions, existing: Existing) -> Outcome {
+    let Some(member) = cluster.members.iter_mut().find(|member| has_slots(member)) else { return Ok(()) };
+    for (&database, catalogue) in &saved.0 {
+        let mut refused = BTreeMap::<Title, String>::new();
+        if databases::has(member, database)? {
+            databases::in_each(member, &[database], |member| {
+                for (title, words) in plan(member, catalogue, existing)? {
+                    match member.call(&words) {
+                        Ok(_) => {}
+                        Err(CallError::Refused(text)) => _ = refused.entry(title).or_insert(text),
+                        Err(error) => return Err(member.complain(&error)),
+                    }
+                }
+                Ok(())
+            })?;
+        } else {
+            refused.extend(
+                catalogue.titles().into_iter().map(|title| (title, "it lacks that database.".to_owned())),
+            );
+        }
+        let texts = refused.iter().map(|(title, reason)| loss_text(database, title, reason));
+        for text in texts.chain(catalogue.clone().take_unknown(database)) {
+            cluster.operator.warn(&text);
+        }
+    }
+    Ok(())
+}
+
+/// The commands for the selected database. Definitions that the backup lacks stay.
+fn plan(member: &mut LinkedNode, saved: &Catalogue, existing: Existing) -> Outcome<Vec<(Title, Words)>> {
+    let present = match member.call(&RECORDS) {
+        Ok(reply) => Catalogue::of_reply(&reply).unwrap_or_default(),
+        Err(CallError::Refused(_)) => Catalogue::default(),
+        Err(error) => return Err(member.complain(&error)),
+    };
+    let mut wanted = saved.clone();
+    wanted.take_unknown(member.database());
+    let mut taken = wanted.titles();
+    let differing = BTreeSet::from_iter(present.differences(&wanted).iter().map(title_of));
+    for title in &(&taken & &present.titles()) & &differing {
+        match existing {
+            Existing::Replace => {}
+            Existing::Keep => _ = taken.remove(&title),
+            Existing::Refuse => fail!(
+                "{} has another search {}. --replace overwrites it, and --keep-existing leaves it. \
+                 `--cluster restore` needs --cluster-replace.",
+                member.node.address(),
+                describe(member.database(), &title)
+            ),
+        }
+    }
+    wanted.0.retain(|name, _| taken.contains(&title_of(name)));
+    wanted.0.extend(present.0.clone().into_iter().filter(|(name, _)| !taken.contains(&title_of(name))));
+    Ok(present.commands_for(&wanted))
+}
