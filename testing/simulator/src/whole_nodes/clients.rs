@@ -12,6 +12,7 @@ use super::network::{Actor, Network, node_at};
 use super::ordering::{VISITORS, Visitors};
 use super::pipelines::{Load, PIPELINES, Pipeline};
 use super::plan::Settings;
+use super::search::{SEARCHERS, Searchers};
 use super::tellers::{TELLERS, Tellers};
 use super::watcher::GROUP;
 use shoal_node::testing::show;
@@ -49,6 +50,7 @@ pub(super) struct Clients {
     pub history: History,
     pub tellers: Tellers,
     pub visitors: Visitors,
+    pub searchers: Searchers,
     clients: Vec<Client>,
     pipelines: Vec<Pipeline>,
     keys: Vec<Key>,
@@ -132,6 +134,7 @@ impl Clients {
             history: History::default(),
             tellers: Tellers::new(),
             visitors: Visitors::default(),
+            searchers: Searchers::default(),
             clients: (0..Self::COUNT).map(client).collect(),
             pipelines: PIPELINES
                 .filter(|_| settings.forwards())
@@ -157,6 +160,7 @@ impl Clients {
             client.due_us = 0;
             network.wake(Actor::Client(index), 0);
         }
+        self.searchers.end_pauses(network);
         PIPELINES.take(self.pipelines.len()).for_each(|index| network.wake(Actor::Client(index), 0));
     }
 
@@ -180,6 +184,10 @@ impl Clients {
         let now_us = network.now_us();
         if index == VISITORS {
             return self.visitors.run(network, journal);
+        }
+        if SEARCHERS.contains(&index) {
+            let load = (&self.nodes[..], self.focus, now_us < self.hurry_until_us);
+            return self.searchers.run(index, load, network, journal);
         }
         if TELLERS.contains(&index) {
             return self.tellers.run(index, &self.nodes, network, journal);

@@ -43,6 +43,8 @@
 //!     holds for the requests that the node has confirmed to the closed connection.
 //! 14. In a settled cluster, a client that waits for lists of several shards gets a new element within 2 seconds.
 //! 15. The destination of a compaction rule between slots has the aggregates of its source, except after a takeover.
+//! 16. No search names a document twice. Outside of episodes with takeovers, it sees each document in a state that the
+//!     document has had during the search. At the end, searches equal a scan, and all nodes have the same catalogue.
 //!
 //! A time is calm unless it lies between the first fault of an episode and 2 seconds after the cluster has settled. With
 //! `cluster-forwarding-split yes`, rules 11 and 13 and the order of messages do not hold.
@@ -72,6 +74,7 @@ mod plan;
 #[cfg(test)]
 mod rule_tests;
 mod sabotage;
+mod search;
 mod sockets;
 #[cfg(test)]
 mod span_tests;

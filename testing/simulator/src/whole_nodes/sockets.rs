@@ -5,6 +5,7 @@ use super::heap::outside;
 use super::network::{Actor, Packet, Socket, node_at};
 use super::ordering::VISITORS;
 use super::pipelines::PIPELINES;
+use super::search::FORWARDED_SEARCHER;
 use super::tellers::FIRST_ORDINARY;
 use crate::addresses::address;
 use shoal_node::{ClientService, Handle, NodeLink, RequestStatus};
@@ -149,7 +150,10 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             _ => "10.0.1.1".into(),
         };
         let peer = self.host.network().peer_of(socket);
-        let is_forwarded = |index| index == VISITORS || (PIPELINES.start..FIRST_ORDINARY).contains(&index);
+        let is_forwarded = |index| {
+            [VISITORS, FORWARDED_SEARCHER].contains(&index)
+                || (PIPELINES.start..FIRST_ORDINARY).contains(&index)
+        };
         let forwards = matches!(peer, Actor::Client(index) if is_forwarded(index));
         let local_address = format!("{}:{}", address(self.host.node()), if forwards { 7379 } else { 6379 });
         Identity { address: format!("{host}:50000"), local_address, ..Identity::default() }

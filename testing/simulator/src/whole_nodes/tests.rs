@@ -80,6 +80,7 @@ fn keys_survive_failovers_restarts_and_moving_slots() {
     let names =
         ["promotions", "restarts", "atomic migrations", "failed migrations", "migrations by key", "ASK"];
     assert!(names.iter().all(|name| total[name] > 5), "the faults are too mild: {total}");
+    assert!(total["judged searches"] > total["failed searches"], "too few searches succeed: {total}");
     assert!(total["episodes"] > 2 * total["episodes with takeovers"], "too much may be lost: {total}");
 }
 

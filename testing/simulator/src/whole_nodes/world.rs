@@ -8,7 +8,8 @@ use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::operator::{Layout, Operator};
 use super::ordering::Rounds;
-use super::plan::{Durability, Episode, Fault, Plan, Step};
+use super::plan::{Durability, Episode, Fault, Plan, Step, Topology, Values};
+use super::search::Audit;
 use super::spans::{self, Spans};
 use super::tellers::Load;
 use super::users::Users;
@@ -30,6 +31,7 @@ pub(super) struct World {
     spans: Spans,
     rounds: Rounds,
     ballast: Ballast,
+    search: Audit,
     /// The layout and the time of the last settled cluster.
     layout: Layout,
     settled_us: u64,
@@ -58,6 +60,7 @@ impl World {
             spans: Spans::default(),
             rounds: Rounds::default(),
             ballast: Ballast::default(),
+            search: Audit::default(),
             layout: Layout::default(),
             settled_us: 0,
             lost: Vec::new(),
@@ -84,6 +87,7 @@ impl World {
         self.cluster.run_for(TIMEOUT_US)?;
         self.rounds.run_calm(&mut self.operator, &mut self.cluster, &self.layout)?;
         self.cluster.run_until(u64::MAX, |cluster| cluster.clients.are_pipelines_done().then_some(()));
+        self.cluster.run_until(u64::MAX, |cluster| cluster.clients.searchers.are_done().then_some(()));
         let mut counts = self.check_keys()?;
         self.spans.check(&mut self.cluster, &self.layout)?;
         let keys = self.keys_of_episodes();
@@ -92,12 +96,17 @@ impl World {
         if self.plan.settings.forwards() {
             self.check_forwarding_ports(counts.iter().sum())?;
         }
-        self.rounds.conclude(&mut self.cluster)
+        self.rounds.conclude(&mut self.cluster)?;
+        self.search.conclude(&mut self.operator, &mut self.cluster, &self.layout)
     }
 
-    /// The slots and the names of the keys of all banks and rounds.
+    /// The slots and the names of the keys of all banks, rounds and documents.
     fn keys_of_episodes(&self) -> Vec<(u16, String)> {
-        spans::bank_keys(&self.cluster).into_iter().chain(self.rounds.keys()).collect()
+        spans::bank_keys(&self.cluster)
+            .into_iter()
+            .chain(self.rounds.keys())
+            .chain(self.search.keys())
+            .collect()
     }
 
     /// Checks that each node counts and finds the keys of all shards.
@@ -149,6 +158,11 @@ impl World {
         if self.seed % 4 == 3 {
             self.ballast.add_modules(operator, cluster, layout.primary(shard), key)?;
             cluster.clients.visitors.uses_modules = true;
+            // The memory limit has no room for indexes.
+            if cluster.settings.topology == Topology::Cluster && cluster.settings.values != Values::NearLimit
+            {
+                self.search = Audit::begin(operator, cluster, &layout)?;
+            }
         }
         (self.layout, self.settled_us) = operator.settle(cluster)?;
         Ok(())
@@ -203,7 +217,7 @@ impl World {
 
     /// Runs the steps of the operator.
     fn give_orders(&mut self, episode: &Episode, slot: u16, begin_us: u64) -> Result<Option<Move>, String> {
-        let Self { cluster, operator, layout, users, .. } = self;
+        let Self { cluster, operator, layout, users, search, .. } = self;
         let mut moved = None;
         for (at_us, step) in &episode.steps {
             operator.wait_until(cluster, begin_us + at_us)?;
@@ -213,10 +227,13 @@ impl World {
                 }
                 Step::MoveSlot { to } if to != layout.owners[&slot] => {
                     operator.move_slot(cluster, layout, slot, to);
+                    search.record_atomic_move(cluster.network.now_us());
                     moved = Some(Move { slot, to, step: step.clone() });
                 }
                 Step::MoveKeys { to } | Step::OpenSlot { to } if to != layout.owners[&slot] => {
+                    let since_us = cluster.network.now_us();
                     operator.move_keys(cluster, layout, slot, to, matches!(step, Step::OpenSlot { .. }))?;
+                    search.record_move_by_key(since_us, cluster.network.now_us());
                     moved = Some(Move { slot, to, step: step.clone() });
                 }
                 Step::ExpectService => {
@@ -269,6 +286,7 @@ impl World {
         let may_lose_writes = !shards.is_empty() && self.plan.promise == Promise::Asynchronous;
         if may_lose_writes {
             self.spans.excuse(&self.cluster);
+            self.search.excuse(&mut self.operator, &mut self.cluster, &layout, self.settled_us)?;
         }
         let migration = moved.as_ref().map(|moved| (moved.slot, moved.to));
         let owners = self.layout.owners.iter().map(|(&slot, &shard)| (slot, shard)).chain(migration);
