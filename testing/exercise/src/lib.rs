@@ -13,8 +13,9 @@
 
 use shoal_protocol::quoting::split_arguments;
 
-const FILES: [(&str, &str); 3] = [
+const FILES: [(&str, &str); 4] = [
     ("json", include_str!("../families/json.txt")),
+    ("search", include_str!("../families/search.txt")),
     ("sketches", include_str!("../families/sketches.txt")),
     ("timeseries", include_str!("../families/timeseries.txt")),
 ];

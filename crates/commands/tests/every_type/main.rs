@@ -162,7 +162,8 @@ fn a_replica_with_other_settings_gets_the_same_data(family: &Family) {
         assert_same(&replica, &primary.fixture, &format!("the replica of seed {seed}"));
     }
     let own = COMMANDS.iter().filter(|row| row.family.is_some_and(|own| own.name == family.name));
-    for command in own.filter(|row| row.flags.contains(Flags::WRITE)) {
+    // The writes without keys concern search indexes, which are not values.
+    for command in own.filter(|row| row.flags.contains(Flags::WRITE) && !row.key_specs.is_empty()) {
         // The pieces for LOADCHUNK come from replies, so the tests of the family cover it.
         let is_covered = written.contains(command.name) || command.name.ends_with("loadchunk");
         assert!(is_covered, "no line of the exercise changes data with {}", command.name);
