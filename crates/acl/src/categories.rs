@@ -22,7 +22,7 @@ mod tests {
     #[test]
     fn categories_have_names() {
         let names: Vec<&str> = categories().map(|(_, name)| name).collect();
-        assert_eq!((names.len(), names[0], names[21]), (29, "@keyspace", "@scripting"));
+        assert_eq!((names.len(), names[0], names[21]), (30, "@keyspace", "@scripting"));
         assert_eq!(category_named(b"@Write"), Some(Categories::WRITE));
         assert_eq!(category_named(b"@all"), None, "this name means no single category");
     }

@@ -208,7 +208,7 @@ fn files_of_newer_servers_are_loaded_and_saved() {
         users.load("f", &text).unwrap();
         assert_eq!(users.lines().count(), 2);
         assert!(users.lines().next().unwrap().ends_with(rules.as_bytes()));
-        assert!(users.warnings().concat().ends_with("vadd @search"));
+        assert!(users.warnings().concat().ends_with("vadd"));
     }
     for rule in ["-flushal", "-@dangerus", "-config.set", "db=", "#comment"] {
         assert!(Users::default().load("f", format!("user a {rule}").as_bytes()).is_err(), "{rule}");
