@@ -1,4 +1,5 @@
-//! The lists of neighbours. Each link is in the lists of both its nodes.
+//! The lists of neighbours. Each link is in the lists of both its nodes. Lists are sorted, so a restored graph behaves like the
+//! saved one.
 //!
 //! ```text
 //!  row: [ count │ row of the next level │ owner │ neighbours … ]
@@ -67,7 +68,10 @@ impl Links {
     pub fn connect(&mut self, left: NodeId, right: NodeId, level: usize) {
         for (node, neighbour) in [(left, right), (right, left)] {
             let row = self.row_mut(node, level);
-            row[HEADER + row[COUNT] as usize] = neighbour;
+            let end = HEADER + row[COUNT] as usize;
+            let at = HEADER + row[HEADER..end].partition_point(|other| *other < neighbour);
+            row.copy_within(at..end, at + 1);
+            row[at] = neighbour;
             row[COUNT] += 1;
         }
     }
@@ -87,7 +91,8 @@ impl Links {
             let position = self.of(node, level).iter().position(|other| *other == neighbour);
             let row = self.row_mut(node, level);
             row[COUNT] -= 1;
-            row[HEADER + position.expect("links are mutual")] = row[HEADER + row[COUNT] as usize];
+            let at = HEADER + position.expect("links are mutual");
+            row.copy_within(at + 1.., at);
         }
     }
 

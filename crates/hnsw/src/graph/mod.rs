@@ -167,6 +167,18 @@ impl Graph {
         (0..self.level_count(node)).map(move |level| self.links.of(node, level))
     }
 
+    /// The node at which searches begin.
+    pub fn entry(&self) -> Option<NodeId> {
+        self.entry
+    }
+
+    /// Lets searches begin at a node, if it is on the top level.
+    pub fn prefer_entry(&mut self, node: NodeId) {
+        if self.level_count(node) > self.top_level() {
+            self.entry = Some(node);
+        }
+    }
+
     /// The level at which searches begin.
     pub fn top_level(&self) -> usize {
         self.entry.map_or(0, |entry| self.level(entry))
