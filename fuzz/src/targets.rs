@@ -40,6 +40,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "filter_chunks", run: shoal_sketches::fuzz_filter_chunks },
     Target { name: "series_chunk", run: shoal_timeseries::fuzz_series_chunk },
     Target { name: "series_join", run: shoal_timeseries::fuzz_series_join },
+    Target { name: "vector_filter", run: shoal_vectors::fuzz_vector_filter },
+    Target { name: "vector_set", run: crate::values::value },
     Target { name: "listpack", run: listpack::fuzz_listpack },
     Target { name: "intset", run: intsets },
     Target { name: "ziplist", run: ziplists },

@@ -199,7 +199,7 @@ proptest! {
 
 #[test]
 fn files_of_newer_servers_are_loaded_and_saved() {
-    let rules = "db=0,3 +@all -hotkeys +commandlog|get -vadd +json.get (resetchannels -@all +@search)";
+    let rules = "db=0,3 +@all -hotkeys +commandlog|get -ft.add +json.get (resetchannels -@all +@search)";
     for end in ["\n", "\r\n", "\r"] {
         let text =
             [b"# caf\xe9 \xd6\xd0", format!("{end}\t#user b{end}user a {rules} # it's -get{end}").as_bytes()]
@@ -208,7 +208,7 @@ fn files_of_newer_servers_are_loaded_and_saved() {
         users.load("f", &text).unwrap();
         assert_eq!(users.lines().count(), 2);
         assert!(users.lines().next().unwrap().ends_with(rules.as_bytes()));
-        assert!(users.warnings().concat().ends_with("vadd"));
+        assert!(users.warnings().concat().ends_with("ft.add"));
     }
     for rule in ["-flushal", "-@dangerus", "-config.set", "db=", "#comment"] {
         assert!(Users::default().load("f", format!("user a {rule}").as_bytes()).is_err(), "{rule}");

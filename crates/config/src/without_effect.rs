@@ -52,7 +52,7 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("tls-session-cache-size", "Clients keep their sessions themselves, in tickets."),
     ("ts-libmr-protocol", "Shards use ordinary commands."),
     ("ts-num-threads", "Long queries use the thread of all long reads."),
-    ("vset-force-single-threaded-execution", "Shoal has no vector sets."),
+    ("vset-force-single-threaded-execution", "Long searches use the thread of all long reads."),
     ("watchdog-period", "Use `latency-monitor-threshold`."),
 ];
 

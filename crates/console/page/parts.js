@@ -188,6 +188,7 @@ export const TYPE_TITLES = {
   'TopK-TYPE': 'top-k',
   'TDIS-TYPE': 't-digest',
   trietype0: 'suggestions',
+  vectorset: 'vector set',
 };
 /** @param {string} type */
 export const typeBadge = (type) =>

@@ -9,6 +9,8 @@
 //! | `syntax` | the arguments, see `syntax.rs` |
 //! | `subcommands` | instead of `handler`: rows with names such as `json.debug\|help` |
 //! | `tips`, `properties`, `targets`, `join`, `doc_flags` | optional, as in the other tables |
+//!
+//! A file can also have the `version` of its module, and `"has_category": false` if Redis has no ACL category for it.
 
 use crate::{list, number, strings, syntax, text};
 use serde_json::{Value, json};
@@ -17,6 +19,8 @@ use std::fs;
 
 /// The first version of Redis that has these commands built in.
 const SINCE: &str = "8.0.0";
+/// The version of most modules in Redis 8.8.
+const MODULE_VERSION: i64 = 80800;
 
 /// A file. Its name is that of the crate with the handlers.
 pub struct Family {
@@ -68,6 +72,8 @@ impl Family {
         row["subcommands"] = list(&short["subcommands"]).iter().map(|short| self.row(short)).collect();
         row["acl_categories"] = if flags.contains(&"admin") {
             json!(["@admin", "@dangerous", speed])
+        } else if self.json["has_category"] == false {
+            json!([access, speed])
         } else {
             json!([access, format!("@{category}"), speed])
         };
@@ -116,8 +122,9 @@ pub fn table(families: &[Family]) -> String {
     for (index, Family { name, json }) in families.iter().enumerate() {
         let _ = write!(
             out,
-            "Family {{ name: {name:?}, module: {:?}, library: {:?}, title: {:?}, feature: Features::of_family({index}), types: &[",
+            "Family {{ name: {name:?}, module: {:?}, version: {}, library: {:?}, title: {:?}, feature: Features::of_family({index}), types: &[",
             text(&json["module"]),
+            json["version"].as_i64().unwrap_or(MODULE_VERSION),
             text(&json["library"]),
             text(&json["title"]),
         );

@@ -4,9 +4,6 @@
 use crate::features::Features;
 use crate::value_types::ValueType;
 
-/// The version that MODULE LIST shows. It is that of Redis 8.8.
-pub const MODULE_VERSION: i64 = 80800;
-
 /// The commands and types of one module. Each has a file in `families/`.
 #[derive(Debug)]
 pub struct Family {
@@ -14,6 +11,8 @@ pub struct Family {
     pub name: &'static str,
     /// The name in MODULE LIST.
     pub module: &'static str,
+    /// The version in MODULE LIST.
+    pub version: i64,
     /// The name of the module's file in Redis, without `.so`.
     pub library: &'static str,
     /// The name in the manual and in messages.
@@ -34,8 +33,6 @@ impl Family {
 
 /// The word before the dot in the names of missing commands, and their feature.
 const PREFIXES: [(&str, &str); 3] = [("_ft", "search"), ("ft", "search"), ("search", "search")];
-const VECTOR_SET_COMMANDS: &str =
-    "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
 /// No command of a module has a longer name.
 const NAME_MAX_BYTES: usize = 64;
 
@@ -43,20 +40,15 @@ const NAME_MAX_BYTES: usize = 64;
 pub fn feature_of_command(name: &[u8]) -> Option<&'static str> {
     let name =
         std::str::from_utf8(name).ok().filter(|name| name.len() <= NAME_MAX_BYTES)?.to_ascii_lowercase();
-    let Some((prefix, own)) = name.split_once('.') else {
-        return VECTOR_SET_COMMANDS.split(' ').any(|known| known == name).then_some("vector sets");
-    };
+    let (prefix, own) = name.split_once('.')?;
     let is_name = own.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_|".contains(&byte));
     PREFIXES.iter().find(|(known, _)| is_name && *known == prefix).map(|(_, feature)| *feature)
 }
 
 /// The missing feature of a module's type, by the name that snapshots and TYPE have for it.
 pub fn feature_of_type(name: &str) -> Option<&'static str> {
-    Some(match name {
-        "vectorset" => "vector sets",
-        "bloomfltr" => "a Bloom filter of Valkey, which has other hash functions than those of Redis",
-        _ => return None,
-    })
+    (name == "bloomfltr")
+        .then_some("a Bloom filter of Valkey, which has other hash functions than those of Redis")
 }
 
 #[cfg(test)]
@@ -68,7 +60,6 @@ mod tests {
         let text = |name: &str| unknown_command(name.as_bytes(), &[b"k"]).to_string();
         let start = "ERR unknown command 'FT.search', with args beginning with: 'k' ";
         assert_eq!(text("FT.search"), format!("{start}(Shoal has no module for search)"));
-        assert!(text("VADD").ends_with("(Shoal has no module for vector sets)"));
         assert!(text("config.set").ends_with("'k' "));
     }
 }

@@ -543,7 +543,7 @@ mod tests {
             let expected = [
                 "> PING".to_owned(),
                 "> REPLCONF listening-port 7001 REPLCONF capa eof capa psync2 capa shoal-arrays \
-             capa shoal-json capa shoal-search capa shoal-sketches capa shoal-timeseries REPLCONF version 9.1.2"
+             capa shoal-json capa shoal-search capa shoal-sketches capa shoal-timeseries capa shoal-vectors REPLCONF version 9.1.2"
                     .to_owned(),
                 "> PSYNC ? -1".to_owned(),
                 format!(
@@ -629,7 +629,7 @@ mod tests {
         let expected = [
             "> PING",
             "> AUTH secret REPLCONF listening-port 7001 REPLCONF ip-address 10.0.0.1 REPLCONF capa eof capa psync2 capa shoal-arrays \
-             capa shoal-json capa shoal-search capa shoal-sketches capa shoal-timeseries \
+             capa shoal-json capa shoal-search capa shoal-sketches capa shoal-timeseries capa shoal-vectors \
              REPLCONF version 9.1.2",
             "> PSYNC ? -1",
         ];
@@ -649,7 +649,7 @@ mod tests {
         let announced = HandshakeSettings { has_dual_channel: true, ..settings() };
         let (outputs, rest) = run(announced, &[offer, &b"rest"[..]].concat(), 7);
         let capabilities = "REPLCONF capa eof capa psync2 capa shoal-arrays \
-             capa shoal-json capa shoal-search capa shoal-sketches capa shoal-timeseries capa dual-channel REPLCONF version 9.1.2";
+             capa shoal-json capa shoal-search capa shoal-sketches capa shoal-timeseries capa shoal-vectors capa dual-channel REPLCONF version 9.1.2";
         assert_eq!(outputs[1], format!("> REPLCONF listening-port 7001 {capabilities}"));
         assert_eq!(outputs[3..], ["DualChannel"]);
         assert_eq!(rest, b"rest");

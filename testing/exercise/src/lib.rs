@@ -18,6 +18,7 @@ const FILES: [(&str, &str); 4] = [
     ("search", include_str!("../families/search.txt")),
     ("sketches", include_str!("../families/sketches.txt")),
     ("timeseries", include_str!("../families/timeseries.txt")),
+    ("vectors", include_str!("../families/vectors.txt")),
 ];
 
 pub type Words = Vec<Vec<u8>>;

@@ -132,7 +132,7 @@ fn bad_lines_are_refused_with_their_number() {
         (
             "loadmodule /a/b.so",
             1,
-            "Shoal loads no modules, and has only these built in: rejson, redisearch, redisbloom, redistimeseries. Remove the loadmodule directive",
+            "Shoal loads no modules, and has only these built in: rejson, redisearch, redisbloom, redistimeseries, vset. Remove the loadmodule directive",
         ),
         ("sentinel monitor a b 1 2", 1, "sentinel directive while not in sentinel mode"),
         ("rename-command nonsense x", 1, "No such command in rename-command"),

@@ -95,6 +95,7 @@ impl Reader<'_, '_> {
             (None, "MBbloomCF") => Some(self.whole(&["CF.INFO"], PROPERTIES)?),
             (None, "CMSk-TYPE") => Some(self.whole(&["CMS.INFO"], PROPERTIES)?),
             (None, "TDIS-TYPE") => Some(self.whole(&["TDIGEST.INFO"], PROPERTIES)?),
+            (None, "vectorset") => Some(self.whole(&["VINFO"], PROPERTIES)?),
             (None, _) => None,
         };
         let slot = (!self.link.peer.slots.is_empty()).then(|| key_slot(self.key));

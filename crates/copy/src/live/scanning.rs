@@ -63,7 +63,7 @@ pub(super) struct Scanning {
     pass_began_ms: u64,
     /// The numbers of such calls at the last survey.
     flushes: u64,
-    sketch_writes: u64,
+    silent_writes: u64,
     library_changes: Option<u64>,
 }
 
@@ -178,7 +178,7 @@ fn lacks_events(source: &mut Side) -> Outcome<bool> {
 }
 
 /// The commands that change filters, sketches, vector sets and suggestions. They cause no events.
-fn sketch_write_names() -> Vec<&'static str> {
+fn silent_write_names() -> Vec<&'static str> {
     let is_wanted = |command: &&Command| {
         let is_silent = command.family.is_some_and(|family| matches!(family.module, "bf" | "vectorset"))
             || matches!(command.id, CommandId::FtSugadd | CommandId::FtSugdel);
@@ -223,7 +223,7 @@ impl Scanning {
             is_deaf,
             pass_began_ms,
             flushes,
-            sketch_writes: 0,
+            silent_writes: 0,
             library_changes: None,
         }
     }
@@ -237,8 +237,8 @@ impl Scanning {
     fn survey(&mut self, position: &mut Position, batch: &mut Batch) -> Flow {
         let present = self.sides[0].persist(|source| source.survey().and_then(|()| sizes(source)))?;
         self.is_deaf |= self.sides[0].persist(lacks_events)?;
-        let sketch_writes = self.sides[0].persist(|source| calls(source, &sketch_write_names()))?;
-        self.is_deaf |= std::mem::replace(&mut self.sketch_writes, sketch_writes) != sketch_writes;
+        let silent_writes = self.sides[0].persist(|source| calls(source, &silent_write_names()))?;
+        self.is_deaf |= std::mem::replace(&mut self.silent_writes, silent_writes) != silent_writes;
         let flushes = self.sides[0].persist(|source| calls(source, &FLUSHES))?;
         let library_changes =
             Some(self.sides[0].persist(|source| calls(source, &definition_change_names()))?);

@@ -155,7 +155,16 @@ fn tools_and_probes_know_the_types() {
     let server = Setup::shoal().conf("loadmodule /usr/lib/redis/modules/rejson.so").start();
     Writer::fill(&mut server.connect());
     let found = server.cli(&["--bigkeys"]);
-    for name in ["ReJSON-RL", "MBbloom--", "MBbloomCF", "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE", "TSDB-TYPE"] {
+    for name in [
+        "ReJSON-RL",
+        "MBbloom--",
+        "MBbloomCF",
+        "CMSk-TYPE",
+        "TopK-TYPE",
+        "TDIS-TYPE",
+        "TSDB-TYPE",
+        "vectorset",
+    ] {
         assert!(
             found.lines().any(|line| line.starts_with("Biggest") && line.contains(name)),
             "{name}: {found}"

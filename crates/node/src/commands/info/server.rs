@@ -6,7 +6,7 @@ use crate::cluster::Knowledge;
 use crate::dataset::Dataset;
 use crate::host::CertificateInfo;
 use shoal_cluster::view::{IdentityFacts, NodeFacts};
-use shoal_protocol::modules::{FAMILIES, Family, MODULE_VERSION};
+use shoal_protocol::modules::{FAMILIES, Family};
 use shoal_server_core::info::{Lines, Seconds, WaitingClients, cpu_info};
 use shoal_state_machine::Rng;
 use shoal_store::Database;
@@ -77,9 +77,8 @@ pub(super) fn engines(facts: &mut Facts<'_>, lines: &mut Lines) {
 }
 
 pub(super) fn modules(_: &mut Facts<'_>, lines: &mut Lines) {
-    for Family { module, .. } in &FAMILIES {
-        let text =
-            format!("name={module},ver={MODULE_VERSION},api=1,filters=0,usedby=[],using=[],options=[]");
+    for Family { module, version, .. } in &FAMILIES {
+        let text = format!("name={module},ver={version},api=1,filters=0,usedby=[],using=[],options=[]");
         lines.field("module", text.as_str());
     }
 }

@@ -222,7 +222,7 @@ fn a_backup_of_the_first_format_is_continued() {
 
 #[test]
 #[ignore = "needs Redis and Valkey"]
-fn redis_does_not_wait_for_a_backup_and_its_module_keys_are_reported() {
+fn redis_does_not_wait_for_a_backup_and_its_vector_sets_are_restored() {
     let (mut server, target) =
         (Setup::new(Kind::Redis8).conf("shutdown-timeout 3600").start(), Target::directory());
     call(&server, "VADD vectors VALUES 2 1 2 a");
@@ -230,9 +230,10 @@ fn redis_does_not_wait_for_a_backup_and_its_module_keys_are_reported() {
     server.connect().send_raw(b"SET last 1\r\nSHUTDOWN NOSAVE\r\n");
     server.wait_for_end();
     stop(follower);
-    target.refuse("backup verify TARGET", "the key vectors of a module");
+    target.run("backup verify TARGET");
     let other = Server::shoal("");
-    target.run(&format!("restore TARGET {} --match last", other.address()));
+    target.run(&format!("restore TARGET {}", other.address()));
+    assert_eq!(call(&other, "VSIM vectors VALUES 2 1 1"), "a");
     assert_eq!(call(&other, "GET last"), "1");
 }
 

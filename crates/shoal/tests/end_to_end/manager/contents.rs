@@ -33,30 +33,13 @@ fn missing_users_are_named_and_functions_move_with_slots() {
 
 #[test]
 #[ignore = "needs Redis"]
-fn values_that_shoal_cannot_hold_leave_no_slot_open() {
+fn vector_sets_move_from_redis() {
     let cluster = pair(Kind::Redis8);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
     assert_eq!(source.call(&["VADD", "{b}vectors", "VALUES", "1", "1", "x"]), "1");
-    assert_eq!(source.call(&["MSET", "b", "kept", "{b}2", "x"]), "OK");
-    let refuses = |command, words: &[&str], succeeds: bool| {
-        let (text, is_ok) = manage(&cluster, command, words);
-        assert!(is_ok == succeeds && text.contains("\"{b}vectors\" (vectorset, slot 3300)"), "{text}");
-        assert!(manage(&cluster, "check", &[]).1);
-        assert_eq!(source.call(&["GET", "b"]), "kept");
-    };
-    refuses("drain", &[&source.address()], false);
-    // If the target has most keys, a repair would usually give it the slot.
-    for moved in [&[][..], &["b", "{b}2"]] {
-        assert_eq!(target.call(&["CLUSTER", "SETSLOT", "3300", "IMPORTING", &cluster.id(0)]), "OK");
-        assert_eq!(source.call(&["CLUSTER", "SETSLOT", "3300", "MIGRATING", &cluster.id(1)]), "OK");
-        for key in moved {
-            assert_eq!(
-                source.call(&["MIGRATE", target.host(), &target.port().to_string(), key, "0", "20000"]),
-                "OK"
-            );
-        }
-        refuses("fix", &[], !moved.is_empty());
-    }
+    let (text, is_ok) = manage(&cluster, "drain", &[&source.address()]);
+    assert!(is_ok, "{text}");
+    assert_eq!(target.call(&["VSIM", "{b}vectors", "ELE", "x"]), "x");
 }
 
 /// The key `b` belongs to the first node, and `a` to the second.
