@@ -4,7 +4,7 @@
 use super::data_versions::{self, FIELD_COMMANDS, same_but};
 use super::generate::Reference;
 use super::peer::Answer;
-use super::users;
+use super::{users, vectors};
 use shoal_protocol::command::Command;
 use shoal_protocol::value::Value;
 
@@ -35,7 +35,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "random",
         peers: ALL,
-        commands: &["randomkey", "spop", "srandmember", "hrandfield", "zrandmember"],
+        commands: &["randomkey", "spop", "srandmember", "hrandfield", "zrandmember", "vrandmember"],
         accepts: same_shape,
     },
     Rule { name: "equal-distance", peers: ALL, commands: GEOGRAPHIC, accepts: same_in_any_order },
@@ -111,6 +111,8 @@ pub const RULES: &[Rule] = &[
         accepts: close_times,
     },
     Rule { name: "array-shape", peers: ALL, commands: &["arinfo"], accepts: same_array_facts },
+    Rule { name: "vector-graph", peers: ALL, commands: &["vsim", "vinfo"], accepts: vectors::nearly_equal },
+    Rule { name: "vector-graph", peers: ALL, commands: &["vlinks"], accepts: same_kind },
     Rule { name: "policies", peers: &[Reference::Redis8], commands: &["config"], accepts: more_policies },
     Rule { name: "memory", peers: ALL, commands: &["memory", "object"], accepts: both_positive },
     Rule { name: "identity", peers: ALL, commands: &["client"], accepts: same_kind },

@@ -22,6 +22,7 @@ mod shown;
 mod shrink;
 mod stream;
 mod users;
+mod vectors;
 mod waiter;
 
 use generate::Generator;

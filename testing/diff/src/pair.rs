@@ -519,6 +519,13 @@ impl Pair {
                         &[about("HPEXPIRETIME"), words(&["FIELDS", &fields.len().to_string()]), fields]
                             .concat(),
                     )?;
+                } else if is(b"vectorset") {
+                    let range = [about("VRANGE"), words(&["-", "+"])].concat();
+                    self.own_words(&range)?;
+                    for name in members(&self.peers[1].call(CONTROL, &range)) {
+                        self.own_words(&[about("VEMB"), vec![name.clone(), b"RAW".to_vec()]].concat())?;
+                        self.own_words(&[about("VGETATTR"), vec![name]].concat())?;
+                    }
                 } else if is(b"zset") {
                     self.own_words(&[about("ZRANGE"), words(&["0", "-1", "WITHSCORES"])].concat())?;
                 } else {

@@ -79,7 +79,8 @@ impl Streams {
 
 /// Whether Shoal replicates a command by other commands than Redis. `--exchange` shows that the effect is the same.
 pub fn has_own_form(words: &[Vec<u8>]) -> bool {
-    ["spop", "xreadgroup", "xclaim", "xautoclaim"].iter().any(|name| is_named(words, name))
+    // Redis does not replicate a VADD that changes an element.
+    ["spop", "xreadgroup", "xclaim", "xautoclaim", "vadd"].iter().any(|name| is_named(words, name))
 }
 
 /// Removes what has no effect on the data of a replica.

@@ -1,6 +1,6 @@
 //! Defines which commands are drawn, and how often.
 
-use super::Vocabulary;
+use super::{Vocabulary, vectors};
 use shoal_protocol::command::Command;
 
 /// A family of commands. It is a group of the command table, or a list.
@@ -156,7 +156,7 @@ const PUBSUB: &[(u64, &str)] = &[
 /// The family of scripts. It is drawn only if it is named, because nearly all of its commands are EVAL.
 pub const SCRIPT_FAMILY: &str = "script";
 
-/// Returns the named families. Without names, returns all families except that of scripts.
+/// Returns the named families. Without names, returns all families except those of scripts and vector sets.
 pub fn families(only: &[String], vocabulary: &Vocabulary) -> Vec<Family> {
     let tables = TABLE_GROUPS.iter().map(|&(name, weight)| Family {
         name,
@@ -171,11 +171,12 @@ pub fn families(only: &[String], vocabulary: &Vocabulary) -> Vec<Family> {
         list("connection", 2, CONNECTION),
         list("pubsub", 1, PUBSUB),
         list(SCRIPT_FAMILY, 8, SCRIPTS),
+        list(vectors::FAMILY, 12, vectors::COMMANDS),
     ];
     tables
         .chain(lists)
         .filter(|family| match only {
-            [] => family.name != SCRIPT_FAMILY,
+            [] => family.name != SCRIPT_FAMILY && family.name != vectors::FAMILY,
             only => only.iter().any(|name| name == family.name),
         })
         .filter(|family| !family.commands.is_empty())

@@ -12,6 +12,7 @@ mod scripts;
 mod special;
 mod users;
 mod values;
+mod vectors;
 mod vocabulary;
 
 use families::{BLOCKING, Family};
@@ -92,6 +93,7 @@ pub struct Choice {
     #[arg(long, value_enum, default_value_t)]
     pub peer: Reference,
     /// Draw only commands of these groups. The default is all groups, but `script` only with --forwarding.
+    /// The group `vectors` must be named, and needs `--peer redis8`.
     #[arg(long = "group", value_name = "G,G", value_delimiter = ',')]
     pub groups: Vec<String>,
     /// Do not draw these commands
@@ -235,7 +237,8 @@ impl Generator {
             }
             _ if self.newer_special(name, &mut words)
                 || self.special(name, &mut words)
-                || self.array_write(name, &mut words) =>
+                || self.array_write(name, &mut words)
+                || self.vector_command(name, &mut words) =>
             {
                 true
             }
