@@ -27,7 +27,7 @@ pub const COMMANDS: &[(u64, &str)] = &[
 const PATTERNS: &[&str] = &[
     "vadd $0 VALUES 5 $n $n $n $n $n $e |SETATTR,$a|SETATTR,$a ||||Q8|CAS|EF,50|EF,0|M,3|other",
     "vadd $1 REDUCE 4 VALUES 5 $n $n $n $n $n $e NOQUANT M 32 |SETATTR,$a",
-    "vadd $2 VALUES,2,$n,$n|FP32,abcdefgh|FP32,abc|VALUES,1,$n $e BIN|BIN|BIN|BIN,M,8|Q8",
+    "vadd $2 VALUES,2,$n,$n|FP32,abcAefgA|FP32,abc|VALUES,1,$n $e BIN|BIN|BIN|BIN,M,8|Q8",
     "vsim $0|$1 ELE,$e|VALUES,5,$n,$n,$n,$n,$n |WITHSCORES |WITHATTRIBS ||COUNT,3|COUNT,30|EPSILON,0.3 |TRUTH|NOTHREAD",
     "vsim $0|$1 ELE,$e COUNT 30 FILTER $f |TRUTH",
     "vsim $0|$1 ELE,$e|VALUES,1,$n|other,1 COUNT,0|EF,0|EPSILON,0|FILTER-EF,0|FILTER,(1|FILTER,1=1|COUNT",
