@@ -9,11 +9,14 @@ use crate::set::VectorSet;
 use shoal_hnsw::{Interrupted, NodeId, Searched, Vector};
 use std::cell::Cell;
 
+const DEFAULT_EF: usize = 100;
+/// Only passing elements count as candidates, so fewer give the same recall.
+const DEFAULT_FILTERED_EF: usize = 64;
 const SAMPLE_SIZE: usize = 128;
 /// 2⁶⁴ divided by the golden ratio. Its multiples spread evenly, also over attributes that repeat with a period.
 const SAMPLE_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 /// A walk costs about as much as a scan of this many vectors for each candidate.
-const DISTANCES_PER_CANDIDATE: usize = 16;
+const DISTANCES_PER_CANDIDATE: usize = 24;
 
 /// The nanoseconds of work that a command may still do on its thread.
 pub(crate) struct Budget(Cell<usize>);
@@ -38,7 +41,7 @@ impl Budget {
 pub(crate) struct Query<'a> {
     pub vector: Vector,
     pub count: usize,
-    pub ef: usize,
+    pub ef: Option<usize>,
     pub filter: Option<Filter<'a>>,
     pub filter_ef: usize,
     pub is_exact: bool,
@@ -49,7 +52,8 @@ impl Query<'_> {
     /// The budget is too small.
     pub fn run(&self, set: &VectorSet, budget: &Budget) -> Searched {
         let graph = set.graph();
-        let ef = if self.is_exact { usize::MAX } else { self.ef.max(self.count) };
+        let default_ef = if self.filter.is_some() { DEFAULT_FILTERED_EF } else { DEFAULT_EF };
+        let ef = if self.is_exact { usize::MAX } else { self.ef.unwrap_or(default_ef).max(self.count) };
         let Some(filter) = &self.filter else {
             budget.expect(ef.min(graph.len()) * graph.space().distance_ns())?;
             return graph.nearest(&self.vector, self.count, ef, None, &mut |work| budget.spend(work));

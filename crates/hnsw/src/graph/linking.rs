@@ -7,7 +7,6 @@
 
 use super::walk::{Ranked, Walk};
 use super::{Graph, LEVEL_MAX, NodeId, Predicate, State, WAITING};
-use shoal_store::module::prefetch;
 
 /// The approximate time of a step without distances.
 const STEP_NS: usize = 500;
@@ -206,10 +205,10 @@ impl Graph {
 
     /// The neighbours of a node, from the nearest.
     fn ranked_links(&self, node: NodeId, level: usize) -> Vec<Ranked> {
-        let neighbours = self.links.of(node, level);
-        neighbours.iter().for_each(|other| prefetch(&self.vectors.row(*other)[0]));
+        let (neighbours, mut distances) = (self.links.of(node, level), Vec::new());
+        self.measure(self.vectors.row(node), neighbours, &mut distances);
         let mut ranked: Vec<_> =
-            neighbours.iter().map(|other| Ranked::new(self.between(node, *other), *other)).collect();
+            neighbours.iter().zip(distances).map(|(other, distance)| Ranked::new(distance, *other)).collect();
         ranked.sort_unstable();
         ranked
     }

@@ -7,7 +7,7 @@ use crate::Vector;
 /// The number of distances between two reports of work.
 const BATCH_NODES: usize = 128;
 /// A walk takes about as long as a scan of this many nodes for each of its `ef` candidates.
-const SCANNED_PER_CANDIDATE: usize = 8;
+const SCANNED_PER_CANDIDATE: usize = 12;
 /// The candidates of the first walk of a range search, and the factor for each further walk.
 const RANGE_FIRST_EF: usize = 64;
 const RANGE_GROWTH: usize = 4;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 /// The number of vectors that load while a distance is computed.
 const VECTORS_AHEAD: usize = 2;
 /// The part of a vector that is prefetched. The processor continues by itself.
-const PREFETCH_BYTES_MAX: usize = 1024;
+const PREFETCH_BYTES_MAX: usize = 2048;
 /// A set of visited nodes with more words is kept for the next walk. A smaller one is quicker to allocate than to clean.
 const FRESH_WORDS_MAX: usize = 4096;
 /// The first capacity of the lists of a walk.
@@ -247,6 +247,8 @@ impl Graph {
     /// Replaces `distances` with those of some nodes.
     pub(super) fn measure(&self, query: &[u8], nodes: &[NodeId], distances: &mut Vec<f32>) {
         let load = |node: &NodeId| prefetch(&self.vectors.row(*node)[..query.len().min(PREFETCH_BYTES_MAX)]);
+        // One line of each vector lets the processor translate all addresses at once.
+        nodes.iter().for_each(|node| prefetch(&self.vectors.row(*node)[0]));
         nodes.iter().take(VECTORS_AHEAD).for_each(load);
         distances.clear();
         distances.extend(nodes.iter().enumerate().map(|(index, node)| {

@@ -12,7 +12,6 @@ use shoal_store::KeyContext;
 use shoal_store::long_read::{many_elements, sets_aside};
 
 const DEFAULT_COUNT: usize = 10;
-const DEFAULT_EF: usize = 100;
 /// The work that counts as one element of a long read.
 const ELEMENT_NS: usize = 200;
 
@@ -63,7 +62,7 @@ impl<'a> Request<'a> {
         let mut query = Query {
             vector,
             count: DEFAULT_COUNT,
-            ef: DEFAULT_EF,
+            ef: None,
             filter: None,
             filter_ef: usize::MAX,
             is_exact: false,
@@ -73,7 +72,7 @@ impl<'a> Request<'a> {
             if arguments.take_option("COUNT") {
                 query.count = take_in(&mut arguments, 1..=usize::MAX).ok_or("ERR invalid COUNT")?;
             } else if arguments.take_option("EF") {
-                query.ef = take_in(&mut arguments, EF_RANGE).ok_or("ERR invalid EF")?;
+                query.ef = Some(take_in(&mut arguments, EF_RANGE).ok_or("ERR invalid EF")?);
             } else if arguments.take_option("EPSILON") {
                 epsilon = arguments
                     .take_f64()
