@@ -204,7 +204,7 @@ impl Graph {
     }
 
     /// The neighbours of a node, from the nearest.
-    fn ranked_links(&self, node: NodeId, level: usize) -> Vec<Ranked> {
+    pub(super) fn ranked_links(&self, node: NodeId, level: usize) -> Vec<Ranked> {
         let (neighbours, mut distances) = (self.links.of(node, level), Vec::new());
         self.measure(self.vectors.row(node), neighbours, &mut distances);
         let mut ranked: Vec<_> =

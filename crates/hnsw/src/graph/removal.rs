@@ -1,10 +1,13 @@
 //! Removes nodes, and links their neighbours with each other.
 
+use super::walk::Ranked;
 use super::{Graph, NodeId, State};
 use crate::Vector;
 
 /// A repair compares each neighbour with at most this many later ones. It bounds the work for a large M.
 const REPAIR_WINDOW: usize = 32;
+/// The number of nearest neighbours that can take over the links of a removed node.
+const SUBSTITUTES: usize = 6;
 
 impl Graph {
     /// Removes a node. A later node gets its id and its memory. Returns false if it does not exist.
@@ -64,7 +67,9 @@ impl Graph {
     }
 
     fn detach(&mut self, node: NodeId) {
-        let levels: Vec<_> = (0..self.level_count(node)).map(|level| self.links.take(node, level)).collect();
+        let nearest_first = |level| self.ranked_links(node, level).iter().map(|link| link.node()).collect();
+        let levels: Vec<Vec<_>> = (0..self.level_count(node)).map(nearest_first).collect();
+        (0..levels.len()).for_each(|level| _ = self.links.take(node, level));
         self.set_state(node, State::Free);
         let Some(lowest) = levels.first() else { return };
         self.links.close(node, levels.len() - 1);
@@ -72,8 +77,10 @@ impl Graph {
         for (level, neighbours) in levels.iter().enumerate() {
             if let Some(heir) = heir.filter(|_| level == 0) {
                 neighbours.iter().for_each(|other| _ = self.links.try_connect(heir, *other, 0));
+            } else {
+                self.substitute(neighbours, level);
             }
-            self.repair(neighbours, level, heir.is_none());
+            self.reconnect(neighbours, level);
         }
         if self.entry == Some(node) {
             let highest = levels.iter().flatten().copied().max_by_key(|other| self.level(*other));
@@ -81,9 +88,19 @@ impl Graph {
         }
     }
 
-    /// Adds the shortest links that connect the former neighbours of a node (Kruskal's algorithm). With `refills`, nodes with
-    /// few links also get one for the link that they have lost.
-    fn repair(&mut self, nodes: &[NodeId], level: usize, refills: bool) {
+    /// Links each former neighbour of a node with one that was nearer to that node. So long links keep their direction.
+    fn substitute(&mut self, nearest_first: &[NodeId], level: usize) {
+        for (index, &node) in nearest_first.iter().enumerate().rev() {
+            let nearer = nearest_first[..index].iter().take(SUBSTITUTES);
+            let mut ranked: Vec<_> =
+                nearer.map(|other| Ranked::new(self.between(node, *other), *other)).collect();
+            ranked.sort_unstable();
+            _ = ranked.iter().any(|other| self.links.try_connect(node, other.node(), level));
+        }
+    }
+
+    /// Adds the shortest links that connect the former neighbours of a node (Kruskal's algorithm).
+    fn reconnect(&mut self, nodes: &[NodeId], level: usize) {
         let mut groups: Vec<usize> = (0..nodes.len()).collect();
         let mut pairs = Vec::new();
         for (left, &node) in nodes.iter().enumerate() {
@@ -91,22 +108,13 @@ impl Graph {
                 if self.links.of(node, level).contains(&other) {
                     merge(&mut groups, left, right);
                 } else {
-                    pairs.push((self.between(node, other), left, right));
+                    pairs.push((left, right));
                 }
             }
         }
-        pairs.sort_by(|left, right| left.0.total_cmp(&right.0));
-        let has_few =
-            |node: &NodeId| refills && 2 * self.links.room(*node, level) > self.links.capacity(level);
-        let mut wants: Vec<bool> = nodes.iter().map(has_few).collect();
-        for &(_, left, right) in &pairs {
-            let is_useful = groups[left] != groups[right] || wants[left] || wants[right];
-            if is_useful && self.links.try_connect(nodes[left], nodes[right], level) {
-                (wants[left], wants[right]) = (false, false);
-                merge(&mut groups, left, right);
-            }
-        }
-        for &(_, left, right) in &pairs {
+        pairs.retain(|&(left, right)| groups[left] != groups[right]);
+        pairs.sort_by_cached_key(|&(left, right)| Ranked::new(self.between(nodes[left], nodes[right]), 0));
+        for (left, right) in pairs {
             let (node, other) = (nodes[left], nodes[right]);
             if groups[left] != groups[right]
                 && (self.force_link(node, other, level) || self.force_link(other, node, level))
