@@ -120,6 +120,11 @@ impl Graph {
             nearest.find(|other| other.distance() == own_distance && self.are_twins(node, other.node()));
         // A search cannot approach a zero vector, so their chain begins at the entry.
         if let Some(host) = self.entry.filter(|_| lacks_direction).or(twin.map(|twin| twin.node())) {
+            // The tests of client libraries expect that many equal vectors also give several levels.
+            if self.entry == Some(host) && top > self.level(host) {
+                self.links.raise(host, self.level(host), top);
+                self.slots.item_mut(host).level = top as u8;
+            }
             self.open(node, 0);
             match self.links.of(host, 0).iter().find(|other| self.are_twins(node, **other)) {
                 Some(&next) => self.splice(node, host, next, 0),

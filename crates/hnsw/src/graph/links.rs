@@ -47,7 +47,12 @@ impl Links {
         while self.rows[0].len() <= node {
             self.rows[0].push();
         }
-        for level in 0..top {
+        self.raise(node, 0, top);
+    }
+
+    /// Gives a node empty lists above its old top level.
+    pub fn raise(&mut self, node: NodeId, old_top: usize, top: usize) {
+        for level in old_top..top {
             self.row_mut(node, level)[ABOVE] = self.rows[1].len();
             self.rows[1].push()[OWNER] = node;
         }

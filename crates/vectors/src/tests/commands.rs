@@ -65,6 +65,15 @@ fn elements_are_listed_and_the_key_ends_with_the_last() {
 }
 
 #[test]
+fn equal_vectors_are_all_found_and_give_several_levels() {
+    let mut fixture = fixture();
+    (0..100).for_each(|number| _ = call(&mut fixture, &format!("VADD k VALUES 2 1 1 elem{number} BIN M 8")));
+    assert_eq!(texts(&call(&mut fixture, "VSIM k ELE elem9 COUNT 7 EF 1")).len(), 7);
+    let info = fixture.run("VINFO k");
+    assert!(info.contains("+size :100 +max-level :") && !info.contains("+max-level :0"), "{info}");
+}
+
+#[test]
 fn errors_change_nothing() {
     let mut fixture = compass();
     fixture.options.value_max_bytes = 30;
