@@ -9,8 +9,13 @@ use shoal_store::module::Family;
 use shoal_store::{Database, StoreOptions};
 
 /// A new family needs only a place in this list.
-pub const FAMILIES: &[&Family] =
-    &[&shoal_json::FAMILY, &shoal_search::FAMILY, &shoal_sketches::FAMILY, &shoal_timeseries::FAMILY, &shoal_vectors::FAMILY];
+pub const FAMILIES: &[&Family] = &[
+    &shoal_json::FAMILY,
+    &shoal_search::FAMILY,
+    &shoal_sketches::FAMILY,
+    &shoal_timeseries::FAMILY,
+    &shoal_vectors::FAMILY,
+];
 
 /// One table for all, so that each command needs one indexed load.
 static HANDLERS: [Option<Handler>; CommandId::COUNT] = {

@@ -783,6 +783,8 @@ directives! {
     search_default_dialect: u32 = 1, "search-default-dialect", integer(1, 4), [NEWER];
     /// The scorer of a query without `SCORER`.
     search_default_scorer: String = "BM25STD".into(), "search-default-scorer", Kind::Text(checks::scorer), [NEWER];
+    /// Allows the newest features of search.
+    search_enable_unstable_features: bool = false, "search-enable-unstable-features", Kind::Bool, [HIDDEN];
     /// The highest `LIMIT` of `FT.AGGREGATE`. -1 means no limit.
     search_max_aggregate_results: i64 = 1 << 31, "search-max-aggregate-results", integer(-1, LONG), [NEWER];
     /// The most terms of one shard that a prefix, a wildcard or a fuzzy word can match. Redis has 200.

@@ -47,6 +47,7 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("repl-rdb-channel", "See `dual-channel-replication-enabled`."),
     ("replica-full-sync-buffer-limit", "`client-output-buffer-limit` applies."),
     ("replica-lazy-flush", "Another thread always frees the old data."),
+    ("search-enable-unstable-features", "All features of search are always available."),
     ("search-workers", "Long queries use the thread of all long reads."),
     ("tls-dh-params-file", "Key exchange always uses elliptic curves or ML-KEM."),
     ("tls-session-cache-size", "Clients keep their sessions themselves, in tickets."),

@@ -75,7 +75,7 @@ impl Record {
             _ => return None,
         };
         let (kind, _) = KINDS.into_iter().find(|(_, name)| *name == kind)?;
-        let version = number::<i64>(version)?.try_into().ok()?;
+        let version = number(version)?;
         Some(Self { name: Name::new(kind, owner, part), version, words })
     }
 }

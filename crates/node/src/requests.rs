@@ -171,6 +171,7 @@ pub(crate) fn may_use_fast_path(command: &Command) -> bool {
         // Rights and slots concern keys that these commands do not name.
         && !command.has(Properties::LABELLED)
         && !command.has(Properties::INDEXED)
+        && command.parent != Some(CommandId::FtShard)
         && !matches!(command.id, CommandId::Sort | CommandId::SortRo)
 }
 

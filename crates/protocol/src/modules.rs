@@ -31,8 +31,8 @@ impl Family {
     }
 }
 
-/// The word before the dot in the names of missing commands, and their feature.
-const PREFIXES: [(&str, &str); 3] = [("_ft", "search"), ("ft", "search"), ("search", "search")];
+/// The word before the dot in the names of missing commands.
+const PREFIXES: [&str; 3] = ["_ft", "ft", "search"];
 /// No command of a module has a longer name.
 const NAME_MAX_BYTES: usize = 64;
 
@@ -42,7 +42,14 @@ pub fn feature_of_command(name: &[u8]) -> Option<&'static str> {
         std::str::from_utf8(name).ok().filter(|name| name.len() <= NAME_MAX_BYTES)?.to_ascii_lowercase();
     let (prefix, own) = name.split_once('.')?;
     let is_name = own.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_|".contains(&byte));
-    PREFIXES.iter().find(|(known, _)| is_name && *known == prefix).map(|(_, feature)| *feature)
+    let (container, subcommand) = name.split_once('|').unzip();
+    let known = crate::Command::lookup(container.unwrap_or(&name).as_bytes());
+    let is_known = known.is_some_and(|known| {
+        subcommand
+            .is_none_or(|word| known.subcommand_count == 0 || known.subcommand(word.as_bytes()).is_some())
+    });
+    (is_name && PREFIXES.contains(&prefix) && !is_known)
+        .then_some("the obsolete and internal commands of search")
 }
 
 /// The missing feature of a module's type, by the name that snapshots and TYPE have for it.
@@ -58,8 +65,11 @@ mod tests {
     #[test]
     fn errors_name_the_missing_feature() {
         let text = |name: &str| unknown_command(name.as_bytes(), &[b"k"]).to_string();
-        let start = "ERR unknown command 'FT.search', with args beginning with: 'k' ";
-        assert_eq!(text("FT.search"), format!("{start}(Shoal has no module for search)"));
+        let start = "ERR unknown command 'FT.add', with args beginning with: 'k' ";
+        assert_eq!(
+            text("FT.add"),
+            format!("{start}(Shoal has no module for the obsolete and internal commands of search)")
+        );
         assert!(text("config.set").ends_with("'k' "));
     }
 }

@@ -24,7 +24,6 @@ pub struct Cursors(Arc<Mutex<BTreeMap<u64, Cursor>>>);
 #[derive(Debug)]
 pub(crate) struct Opening {
     pub index: Vec<u8>,
-    pub user: Vec<u8>,
     pub options: CursorOptions,
     pub seed: u64,
     /// The time of the last use.
@@ -45,20 +44,18 @@ impl Cursors {
     /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to later reads.
     ///
     /// # Errors
-    /// The user does not have this cursor on the index.
+    /// The index does not have this cursor.
     pub fn read(
         &self,
         index: &[u8],
         id: u64,
         count: Option<usize>,
-        user: &[u8],
         now_ms: u64,
         reply: &mut Reply,
     ) -> Outcome {
         let mut cursors = self.lock();
-        let found = cursors
-            .get_mut(&id)
-            .filter(|cursor| cursor.belongs_to(index, user) && !cursor.is_expired(now_ms));
+        let found =
+            cursors.get_mut(&id).filter(|cursor| cursor.belongs_to(index) && !cursor.is_expired(now_ms));
         let cursor = found.ok_or_else(|| format!("Cursor not found, id: {id}"))?;
         cursor.opening.now_ms = now_ms;
         if let Some(count @ 1..) = count {
@@ -76,9 +73,9 @@ impl Cursors {
     }
 
     /// # Errors
-    /// The user does not have this cursor on the index.
-    pub fn delete(&self, index: &[u8], id: u64, user: &[u8]) -> Outcome {
-        let removed = self.lock().extract_if(id..=id, |_, cursor| cursor.belongs_to(index, user)).next();
+    /// The index does not have this cursor.
+    pub fn delete(&self, index: &[u8], id: u64) -> Outcome {
+        let removed = self.lock().extract_if(id..=id, |_, cursor| cursor.belongs_to(index)).next();
         removed.map(drop).ok_or_else(|| "Cursor does not exist".into())
     }
 
@@ -144,8 +141,8 @@ impl Cursors {
 }
 
 impl Cursor {
-    fn belongs_to(&self, index: &[u8], user: &[u8]) -> bool {
-        self.opening.index == index && self.opening.user == user
+    fn belongs_to(&self, index: &[u8]) -> bool {
+        self.opening.index == index
     }
 
     fn is_expired(&self, now_ms: u64) -> bool {

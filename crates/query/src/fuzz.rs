@@ -107,7 +107,6 @@ fn plan(kind: Kind, words: &[&[u8]], is_resp3: bool) -> Result<Plan, ErrorReply>
         seed: 0,
         dictionary: &|name| Some(Arc::new([name.to_vec()].into())),
         cursors: &Cursors::default(),
-        user: b"",
         now_ms: 0,
     };
     Plan::new(kind, words, SUBJECT.clone(), &circumstances)

@@ -47,7 +47,6 @@ impl Plan {
                 round = if sums_statistics { Round::Statistics } else { round_after_statistics(&request) };
                 opening = listing.cursor.map(|options| Opening {
                     index: request.subject.name.clone(),
-                    user: circumstances.user.to_vec(),
                     options,
                     seed,
                     now_ms,

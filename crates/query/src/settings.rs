@@ -21,23 +21,7 @@ pub enum Kind {
 }
 
 /// The directives of the node that got the command. They also apply on the other shards.
-#[derive(Clone, Copy, Debug)]
-pub struct Settings {
-    pub dialect: u8,
-    pub min_prefix: usize,
-    pub max_expansions: usize,
-    pub max_search_results: usize,
-    pub max_aggregate_results: usize,
-    /// 0 means no limit.
-    pub timeout_ms: u64,
-    /// A gap in the results is a warning, not an error.
-    pub allows_partial: bool,
-    pub cursor_idle_ms: u64,
-    pub tanh_factor: f64,
-    pub default_scorer: &'static str,
-    /// The limit for the rows of one query, on each node.
-    pub memory_max_bytes: usize,
-}
+pub type Settings = shoal_protocol::module_defaults::SearchDefaults;
 
 /// The index that a command names.
 #[derive(Clone, Debug)]
@@ -60,7 +44,6 @@ pub struct Circumstances<'a> {
     pub seed: u64,
     pub dictionary: &'a dyn Fn(&[u8]) -> Option<Dictionary>,
     pub cursors: &'a Cursors,
-    pub user: &'a [u8],
     pub now_ms: u64,
 }
 
@@ -76,24 +59,6 @@ impl Kind {
         Self::TagValues,
         Self::SpellCheck,
     ];
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            dialect: 1,
-            min_prefix: 2,
-            max_expansions: 200,
-            max_search_results: 1_000_000,
-            max_aggregate_results: usize::MAX,
-            timeout_ms: 500,
-            allows_partial: false,
-            cursor_idle_ms: 300_000,
-            tanh_factor: 4.0,
-            default_scorer: "BM25STD",
-            memory_max_bytes: 256 << 20,
-        }
-    }
 }
 
 impl fmt::Debug for Circumstances<'_> {

@@ -149,12 +149,12 @@ mod cursors {
         // Some libraries repeat the MAXIDLE of the query here, and Redis ignores it.
         arguments.take_keyword("MAXIDLE").then(|| arguments.take()).transpose()?;
         arguments.finish()?;
-        cursors.read(&index, id, count, b"", context.now.unix_ms(), context.reply)
+        cursors.read(&index, id, count, context.now.unix_ms(), context.reply)
     }
 
     pub(super) fn delete(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
         let (cursors, index, id) = find(context, &mut arguments)?;
-        cursors.delete(&index, id, b"").map(|()| context.reply.ok())
+        cursors.delete(&index, id).map(|()| context.reply.ok())
     }
 
     pub(super) fn expire(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

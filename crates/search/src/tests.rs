@@ -1,1 +1,76 @@
+//! The commands and the upkeep, on the keys of one server.
 
+use crate::{Catalogue, DatabaseIndexes, FAMILY, upkeep};
+use shoal_store::module::Family;
+use shoal_store::testing::Fixture;
+use shoal_store::{Keyspace, Layout};
+
+static FAMILIES: &[&Family] = &[&FAMILY, &shoal_json::FAMILY];
+
+fn fixture(layout: Layout, lines: &str) -> Fixture {
+    let mut fixture = Fixture::with_families(FAMILIES);
+    fixture.keyspace = Keyspace::new(2, layout, fixture.keyspace.hasher());
+    run(&mut fixture, lines);
+    fixture
+}
+
+fn run(fixture: &mut Fixture, lines: &str) {
+    for line in lines.split("; ") {
+        let reply = fixture.run(line);
+        assert!(!reply.starts_with('-'), "{line}: {reply}");
+    }
+}
+
+#[test]
+fn an_index_follows_each_kind_of_change() {
+    for (lines, expected) in [
+        ("HSET d:2 t x; HSET e t x; HSET d:0 t x", r#"[:3, "d:1", "d:2", "d:0"]"#),
+        ("HSET d:1 t y", "[:0]"),
+        ("HDEL d:1 t", "[:0]"),
+        ("SET d:1 x", "[:0]"),
+        ("DEL d:1; JSON.SET d:1 $ 1", "[:0]"),
+        ("RENAME d:1 d:2", r#"[:1, "d:2"]"#),
+        ("RENAME d:1 e", "[:0]"),
+        ("MOVE d:1 1", "[:0]"),
+        ("COPY d:1 d:2", r#"[:2, "d:1", "d:2"]"#),
+        ("SWAPDB 0 1; SELECT 1; HSET d:2 t x", r#"[:2, "d:1", "d:2"]"#),
+        ("PEXPIRE d:1 5; FT.INFO i", "[:0]"),
+        ("PEXPIRE d:1 5; FT.INFO i; PERSIST d:1", r#"[:1, "d:1"]"#),
+        ("HPEXPIRE d:1 5 FIELDS 1 t; FT.INFO i", "[:0]"),
+        ("HPEXPIRE d:1 5 FIELDS 1 u; FT.INFO i", r#"[:1, "d:1"]"#),
+        ("FT.DROPINDEX i; FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG", "[:0]"),
+        ("FT.DROPINDEX i; FT.CREATE i SCHEMA u TAG; FT.ALTER i SCHEMA ADD t TAG", r#"[:1, "d:1"]"#),
+        ("FT.DROPINDEX i DD; FT.CREATE i SCHEMA t TAG", "[:0]"),
+        ("DEL d:1; FLUSHDB; FT.CREATE i SCHEMA t TAG", "[:0]"),
+    ] {
+        let mut fixture = fixture(Layout::Single, "HSET d:1 t x u y; FT.CREATE i PREFIX 1 d: SCHEMA t TAG");
+        run(&mut fixture, lines);
+        fixture.now_ms += 10;
+        assert_eq!(fixture.run("FT.SEARCH i @t:{x} NOCONTENT"), expected, "{lines}");
+        assert_eq!(upkeep::totals(&fixture.keyspace).indexes, 1, "{lines}");
+    }
+}
+
+#[test]
+fn records_give_the_same_catalogue_in_any_order() {
+    let (mut fixture, mut history) = (fixture(Layout::PerSlot, "FT.CREATE old SCHEMA t TEXT"), Vec::new());
+    let lines = "FT.ALIASADD a old; FT.SYNUPDATE old g x y; FT.DICTADD d x y; FT.DROPINDEX a; _FT._CREATEIFNX new SCHEMA t TEXT; \
+                 FT.ALIASADD a new; FT.SYNUPDATE a g z; FT.ALTER a SCHEMA ADD n NUMERIC; FT.DICTDEL d x";
+    for line in lines.split("; ") {
+        fixture.now_ms -= 1000;
+        run(&mut fixture, line);
+        history.extend(DatabaseIndexes::catalogue_of(fixture.keyspace.database(0)).records().cloned());
+    }
+    let (own, mut other) =
+        (DatabaseIndexes::catalogue_of(fixture.keyspace.database(0)), Catalogue::default());
+    history.iter().rev().for_each(|record| _ = other.merge(record));
+    assert_eq!(
+        (own.digest(), own.subject(b"a").unwrap().1),
+        (other.digest(), other.subject(b"new").unwrap().1)
+    );
+    fixture.check_all(&[
+        ("FT._LIST", r#"["new"]"#),
+        ("FT.DICTDUMP d", r#"["y"]"#),
+        ("FT.SYNDUMP a", r#"["z", ["g"]]"#),
+    ]);
+}

@@ -13,7 +13,7 @@
 
 use shoal_protocol::quoting::split_arguments;
 
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 5] = [
     ("json", include_str!("../families/json.txt")),
     ("search", include_str!("../families/search.txt")),
     ("sketches", include_str!("../families/sketches.txt")),

@@ -26,8 +26,7 @@ const REFUSED: [(&str, &str); 5] = [
         CONNECTS,
     ),
 ];
-const DELETING: &str =
-    "del unlink delex delifeq xgroup|destroy script|flush function|flush function|delete function|restore";
+const DELETING: &str = "del unlink delex delifeq ft.dropindex xgroup|destroy script|flush function|flush function|delete function|restore";
 /// The subcommands of administrative commands that only read.
 const READING: &str = "get list len log users getuser dryrun doctor graph histogram history latest replicas slaves \
                        count-failure-reports getslotmigrations";

@@ -16,6 +16,9 @@ const SAMPLES: usize = 64;
 /// The work for a matcher to jump to any id.
 const JUMP_NS: usize = 300;
 
+/// Among more documents with the distance of the last place, the choice is arbitrary.
+const TIES_MAX: usize = 1000;
+
 impl Reader<'_> {
     /// The `count` nearest documents that match, with their distances.
     pub(super) fn nearest(
@@ -29,7 +32,8 @@ impl Reader<'_> {
         let Some(field) = field.filter(|field| count > 0 && !field.graph.is_empty()) else {
             return Ok(BTreeMap::new());
         };
-        let mut wanted = count.min(field.graph.len());
+        // One more vector shows whether the last place has a tie.
+        let mut wanted = count.saturating_add(1).min(field.graph.len());
         let is_exact = |passing: usize| {
             probe.is_exact
                 || field.graph.prefers_exact(passing.min(field.graph.len()), probe.effort.max(wanted))
@@ -57,14 +61,18 @@ impl Reader<'_> {
             for near in &found {
                 budget.spend(ITEM_NS)?;
                 documents.entry(field.owners.at(near.node)).or_insert(near.distance);
-                if documents.len() == count {
-                    return Ok(documents);
-                }
             }
-            if found.len() < wanted || wanted >= field.graph.len() {
-                return Ok(documents);
+            let mut ranked = Vec::from_iter(documents);
+            let arrival = |id| (self.index.stamp(id), self.index.key(id));
+            ranked.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| arrival(a.0).cmp(&arrival(b.0))));
+            let last = ranked.get(count - 1).zip(found.last());
+            let is_clear = last.is_some_and(|(last, farthest)| {
+                last.1 < farthest.distance || ranked.len() - count >= TIES_MAX
+            });
+            if is_clear || found.len() < wanted || wanted >= field.graph.len() {
+                return Ok(ranked.into_iter().take(count).collect());
             }
-            // Several of the vectors belong to the same document.
+            // Several of the vectors belong to the same document, or have the same distance.
             wanted *= 2;
         }
     }

@@ -174,7 +174,10 @@ impl Node {
         {
             return Err(ErrorReply::new("ERR Replica can't interact with the keyspace"));
         }
-        if writes {
+        // A new shard of a closed destination needs the indexes of the others too.
+        if command.id == CommandId::FtShardMerge && session.choices.copy_token == 0 {
+            self.replication.check_writable(config)?;
+        } else if writes {
             self.replication.check_write(&self.base, session)?;
         }
         check_subscriber(session, command)?;

@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::spanning::search::{Ask, check_reach};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{CommandId, ErrorReply, errors};
-use shoal_search::{DatabaseIndexes, Role};
+use shoal_search::{Catalogue, DatabaseIndexes, Role};
 use shoal_server_core::{ClientKind, Session};
 
 const NESTED: ErrorReply = ErrorReply::new(
@@ -26,10 +26,16 @@ pub(super) fn prepare(
     if is_obeyed(session) || matches!(caller.source, Source::File) {
         return Ok(Scope::Here);
     }
+    if role.is_none() {
+        return check_reach(base, session, &Catalogue::default(), keys.command, keys.request)
+            .map(|()| Scope::Here);
+    }
     if base.is_cluster() && !matches!(role, Some(Role::Cursor)) {
         let view = base.view().filter(|view| view.is_ok || base.config().cluster_allow_reads_when_down);
         let view = view.ok_or(errors::CLUSTER_DOWN)?;
-        let has_all = view.migrating.is_empty()
+        // The coordinator is missing while it runs a span, whose writes the index has not seen.
+        let has_all = node.spanning.is_some()
+            && view.migrating.is_empty()
             && !base.pauses().holds_slots()
             && view.my_facts().is_some_and(|own| own.slots.len() == SLOT_COUNT);
         let is_direct = matches!(caller.source, Source::Connection);

@@ -29,7 +29,7 @@ pub(super) fn scope(
 ) -> Result<Scope, ErrorReply> {
     if keys.command.has(Properties::LABELLED) {
         prepare(node, caller, keys)
-    } else if keys.command.has(Properties::INDEXED) {
+    } else if keys.command.has(Properties::INDEXED) || keys.command.parent == Some(CommandId::FtShard) {
         super::indexed::prepare(node, caller, keys)
     } else {
         Ok(Scope::Here)

@@ -18,10 +18,13 @@ impl FullRules {
             routes.set(command, Some(route));
         }
         // Each node of a cluster asks the other shards itself.
-        let is_query =
-            |command: &Command| command.has(Properties::LABELLED) || command.has(Properties::INDEXED);
-        for command in COMMANDS.iter().filter(|command| is_cluster && is_query(command)) {
-            routes.set(command.id, Some(Route::Any));
+        for command in COMMANDS.iter().filter(|_| is_cluster) {
+            if command.has(Properties::LABELLED) || command.id == CommandId::FtList {
+                routes.set(command.id, Some(Route::Any));
+            } else if command.has(Properties::INDEXED) {
+                // The name of the index chooses the node, so a cursor is read where it was made.
+                routes.set(command.id, Some(Route::Key(1 + usize::from(command.parent.is_some()))));
+            }
         }
         Self(routes)
     }

@@ -68,7 +68,7 @@ mod tests {
             (RING, "tls = false\ntls_auth_clients = 'yes'", "'tls_auth_clients' has no effect"),
             (RING, "retry_ms = 5", "'retry_ms' has no effect"),
             (RING, "password = 'a'\nusers = ['default on nopass']", "'password' has no effect"),
-            (RING, "users = ['default on >a -ft.info']", "commands that Shoal lacks"),
+            (RING, "users = ['default on >a -ft.add']", "commands that Shoal lacks"),
             (RING, "users = ['anna on >a']", "have all rights"),
             (
                 OWN,

@@ -88,7 +88,8 @@ impl ProxyServer {
                 ));
             }
             let may_delete = command.flags.contains(shoal_protocol::command::Flags::WRITE);
-            if command.has(Properties::INDEXED)
+            if (command.has(Properties::INDEXED)
+                || command.parent == Some(shoal_protocol::CommandId::FtShard))
                 && !self.core.allows_prefixes(&session, (command, request), &[Vec::new()], may_delete)
             {
                 return Err(ErrorReply::new("NOPERM Through a proxy, search needs rights on all keys"));

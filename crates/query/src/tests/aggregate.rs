@@ -126,19 +126,19 @@ fn cursors() {
     let open = || world.run_on(Aggregate, "* LOAD 1 @__key WITHCURSOR COUNT 1 MAXIDLE 100.0", false);
     let id_in =
         |reply: String| reply.rsplit(':').next().unwrap().trim_end_matches(']').parse::<u64>().unwrap();
-    let read = |id, count, user: &[u8], now_ms| {
-        world.show(|reply| world.cursors.read(b"index", id, count, user, now_ms, reply))
+    let read = |id, count, index: &[u8], now_ms| {
+        world.show(|reply| world.cursors.read(index, id, count, now_ms, reply))
     };
     let id = id_in(open());
     assert_fits(&read(id, None, b"other", 0), "-Cursor not found..");
-    assert_eq!(read(id, None, b"user", 100), format!("[[:4 [__key c]] :{id}]"));
-    assert_eq!(read(id, Some(2), b"user", 200), "[[:4 [__key b] [__key a]] :0]");
-    assert!(world.cursors.delete(b"index", id, b"user").is_err());
+    assert_eq!(read(id, None, b"index", 100), format!("[[:4 [__key c]] :{id}]"));
+    assert_eq!(read(id, Some(2), b"index", 200), "[[:4 [__key b] [__key a]] :0]");
+    assert!(world.cursors.delete(b"index", id).is_err());
     let ids: Vec<_> = (0..CURSORS_PER_INDEX_MAX).map(|_| id_in(open())).collect();
     assert_fits(&open(), "-..Too many cursors..");
-    assert!(world.cursors.delete(b"other", ids[0], b"user").is_err());
-    assert!(world.cursors.delete(b"index", ids[0], b"user").is_ok());
-    assert_fits(&read(ids[1], None, b"user", 101), "-Cursor not found..");
+    assert!(world.cursors.delete(b"other", ids[0]).is_err());
+    assert!(world.cursors.delete(b"index", ids[0]).is_ok());
+    assert_fits(&read(ids[1], None, b"index", 101), "-Cursor not found..");
     assert_eq!((world.cursors.expire(100), world.cursors.expire(101)), (0, CURSORS_PER_INDEX_MAX - 1));
     open();
     world.cursors.drop_index(b"index");

@@ -86,7 +86,6 @@ impl World {
                 (name == b"words").then(|| Arc::new([b"rad".to_vec(), b"rod".to_vec()].into()))
             },
             cursors: &self.cursors,
-            user: b"user",
             now_ms: 0,
         };
         with_words(line, |words| Plan::new(kind, words, self.subject.clone(), &circumstances))

@@ -98,15 +98,10 @@ fn populate(rng: &mut Rng) -> (World, Vec<Document>) {
     let mut world =
         World::new(&if is_json { format!("ON JSON {schema}") } else { schema.replace("$.", "") }, &[]);
     let mut documents = Vec::new();
-    // The index chooses freely among equal distances at the end of KNN. So all distances differ.
-    let mut positions: Vec<_> = (48..88).collect();
     for key in (0..rng.usize(..40)).map(|number| format!("k{number}")) {
         let words: Vec<_> = (0..rng.usize(1..5)).map(|_| rng.choice(WORDS).unwrap()).collect();
-        let (group, number, position) = (
-            rng.u8(..4),
-            (rng.u8(..5) > 0).then(|| rng.i32(-3..9)),
-            positions.swap_remove(rng.usize(..positions.len())),
-        );
+        let (group, number, position) =
+            (rng.u8(..4), (rng.u8(..5) > 0).then(|| rng.i32(-3..9)), rng.i32(48..68));
         let text = words.join(" ");
         let line = if is_json {
             let number = number.map_or(String::new(), |number| format!(r#","n":{number}"#));

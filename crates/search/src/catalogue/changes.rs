@@ -65,7 +65,7 @@ impl Decision {
         if added > 0 && catalogue.live_len() + added > RECORDS_MAX {
             return Err(IS_FULL);
         }
-        let version = now_us.max(catalogue.highest_version + 1);
+        let version = now_us.max(catalogue.highest_version.saturating_add(1));
         let records = draft.changes.into_iter().map(|(name, words)| Record { name, version, words });
         Ok(Self { records: records.collect(), is_counted: matches!(id, FtDictadd | FtDictdel) })
     }

@@ -51,6 +51,20 @@ impl Role {
 }
 
 impl Reach {
+    /// The command whose rules apply too. A form for replicas must not be a way around them.
+    pub fn usual_form(id: CommandId) -> CommandId {
+        use CommandId::*;
+        match id {
+            FtAliasaddifnx => FtAliasadd,
+            FtAliasdelifx => FtAliasdel,
+            FtAlterifnx => FtAlter,
+            FtCreateifnx => FtCreate,
+            FtDropindexifx | FtShardChange | FtShardPurge => FtDropindex,
+            FtShardAsk => FtSearch,
+            _ => id,
+        }
+    }
+
     /// # Errors
     /// The error of the command, as far as it leaves the keys unknown.
     pub fn of(
@@ -62,6 +76,12 @@ impl Reach {
         let name = arguments.take_optional().unwrap_or_default();
         let of_index = |name| catalogue.subject(name).map(|(subject, _)| subject.definition.prefixes.clone());
         let prefixes = match id {
+            _ if id.row().parent == Some(FtShard) => {
+                return Ok(Self {
+                    prefixes: vec![Vec::new()],
+                    deletes: id.row().flags.contains(Flags::WRITE),
+                });
+            }
             FtList | FtDictadd | FtDictdel | FtDictdump => Vec::new(),
             FtCreate | FtCreateifnx => Definition::parse(&Vec::from_iter(arguments.rest()))?.prefixes,
             FtAliasadd | FtAliasaddifnx | FtAliasupdate => {

@@ -13,14 +13,14 @@ use shoal_store::snapshot::BadValue;
 
 /// The type of the keys that FT.SUGADD creates.
 pub static TYPE: ModuleType =
-    ModuleType { name: "trietype0", version: 1, readableversions: &[1, COUNTS_SINCE], load };
+    ModuleType { name: "trietype0", version: 1, readable_versions: &[1, COUNTS_SINCE], load };
 
 /// This version can have a count of documents in each entry, by the description of RediSearch's pull request 8142.
 const COUNTS_SINCE: u16 = 2;
 
 const BAD_SUGGESTION: BadValue = BadValue::Malformed("a suggestion has an invalid text, score or payload");
 
-fn load(_version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue> {
+fn load(version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue> {
     let mut dictionary = Dictionary::default();
     for _ in 0..fields.count()? {
         let text = fields.text()?.strip_suffix(&[0]).ok_or(BAD_SUGGESTION)?;

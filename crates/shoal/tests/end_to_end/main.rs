@@ -43,6 +43,7 @@ mod process;
 mod proxy;
 mod release;
 mod replication;
+mod search;
 mod sentinel;
 mod standalone;
 mod stored_data;

@@ -88,6 +88,16 @@ fn the_types_of_modules_open() {
 }
 
 #[test]
+fn search_indexes_and_vector_sets_open() {
+    let expected = fs::read_to_string(source("stored/format-20/search-answers.txt")).unwrap();
+    for lines in ["", "appendonly yes"] {
+        let mut server = server(&source("stored/format-20/search"), lines);
+        server.start();
+        assert_eq!(send(&server, &source("stored/search-questions.txt")), expected, "{lines}");
+    }
+}
+
+#[test]
 fn the_notes_of_a_compaction_rule_open() {
     let mut server = server(&source("stored/format-19/rule-notes"), "");
     server.start();

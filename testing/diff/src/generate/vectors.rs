@@ -59,8 +59,8 @@ impl Generator {
         if patterns.is_empty() {
             return false;
         }
-        for choices in self.one_of(&patterns).split(' ') {
-            for word in self.one_of(&Vec::from_iter(choices.split('|'))).split_terminator(',') {
+        for choices in self.word_among(&patterns).split(' ') {
+            for word in self.word_among(&Vec::from_iter(choices.split('|'))).split_terminator(',') {
                 words.push(self.vector_word(word).into_bytes());
             }
         }
@@ -76,9 +76,9 @@ impl Generator {
             b"$e" => format!("e{}", self.rng.below(ELEMENTS)),
             b"$a" => format!(
                 r#"{{"a":{},"{}":{}}}"#,
-                self.one_of(VALUES),
-                self.one_of(&["a", "b", "b"]),
-                self.one_of(VALUES)
+                self.word_among(VALUES),
+                self.word_among(&["a", "b", "b"]),
+                self.word_among(VALUES)
             ),
             b"$f" => self.vector_filter(FILTER_DEPTH),
             _ => word.to_owned(),
@@ -87,15 +87,15 @@ impl Generator {
 
     fn vector_filter(&mut self, depth: u32) -> String {
         if depth == 0 || self.rng.chance(1, 4) {
-            let constant = self.one_of(VALUES);
-            return self.one_of(&[".a", ".b", constant, constant]).to_owned();
+            let constant = self.word_among(VALUES);
+            return self.word_among(&[".a", ".b", constant, constant]).to_owned();
         }
         let [left, right] = [(); 2].map(|()| self.vector_filter(depth - 1));
-        let text = format!("{left} {} {right}", self.one_of(OPERATORS));
-        if self.rng.chance(1, 2) { text } else { format!("{}( {text} )", self.one_of(&["", "not "])) }
+        let text = format!("{left} {} {right}", self.word_among(OPERATORS));
+        if self.rng.chance(1, 2) { text } else { format!("{}( {text} )", self.word_among(&["", "not "])) }
     }
 
-    fn one_of<'a>(&mut self, choices: &[&'a str]) -> &'a str {
+    fn word_among<'a>(&mut self, choices: &[&'a str]) -> &'a str {
         choices[self.rng.index(choices.len())]
     }
 }

@@ -98,7 +98,7 @@ fn only_changes_of_data_are_copied() {
 #[test]
 fn a_command_that_cannot_be_copied_is_named() {
     for (stream, part) in
-        [("FT.SUGADD a x 1", "FT.SUGADD of the source. It belongs to a module"), ("EVAL x 0", "its scripts")]
+        [("FT.ADD a x 1", "FT.ADD of the source. It belongs to a module"), ("EVAL x 0", "its scripts")]
     {
         assert!(merged(false, &[stream]).contains(part), "{stream}");
     }

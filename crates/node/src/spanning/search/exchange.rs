@@ -30,7 +30,7 @@ pub(super) struct Primary {
 
 pub(super) struct Exchange {
     reading: Calls<Primary>,
-    writing: Calls<()>,
+    writing: Calls<Primary>,
     /// The records of each node. `None` if they are those of `catalogue`.
     found: Vec<(Primary, Option<BTreeSet<Record>>)>,
     /// The catalogue of this node, and then the common one.
@@ -92,7 +92,7 @@ impl Exchange {
     pub fn spread(&mut self, line: &mut Line<'_, '_>, records: &BTreeSet<Record>) {
         let words = merge_words(records, true);
         for (node, _) in self.found.iter().filter(|_| !records.is_empty()) {
-            self.writing.send(line, node.peer, &words, REPLY_MS, ());
+            self.writing.send(line, node.peer, &words, REPLY_MS, *node);
         }
     }
 
@@ -104,17 +104,17 @@ impl Exchange {
                 Some(ref reply) if let Some(records) = records_in(reply) => {
                     self.found.push((node, Some(records)))
                 }
-                _ if node.has_slots => {
-                    self.lacks_shard = true;
-                    self.refusal = self.refusal.take().or(reply.filter(|reply| !is_passing(reply)));
-                }
-                _ => {}
+                _ => self.record_failure(node, reply),
             }
             if self.reading.is_empty() {
                 self.correct(line);
             }
         }
-        while self.writing.next(line).is_some() {}
+        while let Some((node, reply)) = self.writing.next(line) {
+            if reply.as_ref().is_none_or(|reply| reply.starts_with(b"-")) {
+                self.record_failure(node, reply);
+            }
+        }
         self.reading.is_empty() && self.writing.is_empty()
     }
 
@@ -126,6 +126,11 @@ impl Exchange {
     pub fn cancel(&mut self, line: &mut Line<'_, '_>) {
         self.reading.cancel(line);
         self.writing.cancel(line);
+    }
+
+    fn record_failure(&mut self, node: Primary, reply: Option<Vec<u8>>) {
+        self.lacks_shard |= node.has_slots;
+        self.refusal = self.refusal.take().or(reply.filter(|reply| node.has_slots && !is_passing(reply)));
     }
 
     fn correct(&mut self, line: &mut Line<'_, '_>) {
@@ -146,7 +151,7 @@ impl Exchange {
             };
             let missing = Vec::from_iter(self.catalogue.records().filter(|record| !known.contains(record)));
             if !missing.is_empty() {
-                self.writing.send(line, node.peer, &merge_words(missing, false), REPLY_MS, ());
+                self.writing.send(line, node.peer, &merge_words(missing, false), REPLY_MS, *node);
             }
         }
     }

@@ -103,7 +103,12 @@ pub(crate) fn check_reach(
     }
     let reach = Reach::of(catalogue, command.id, Arguments::of(command, request))?;
     base.core()
-        .allows_prefixes(session, (command, &request), &reach.prefixes, reach.deletes)
+        .allows_prefixes(
+            session,
+            (Reach::usual_form(command.id).row(), &request),
+            &reach.prefixes,
+            reach.deletes,
+        )
         .then_some(())
         .ok_or(FORBIDDEN)
 }

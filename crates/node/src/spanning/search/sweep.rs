@@ -32,7 +32,7 @@ impl Sweep {
     pub fn new(head: Vec<Vec<u8>>, timeout_ms: u64, allows_gaps: bool) -> Self {
         Self {
             head,
-            timeout_ms: if timeout_ms == 0 { DAY_MS } else { timeout_ms.min(DAY_MS) },
+            timeout_ms,
             allows_gaps,
             calls: Calls::new(),
             missing: vec![Share::of(SlotSet::full())],
@@ -78,7 +78,9 @@ impl Sweep {
 
     /// The node can wait for a first scan, then for its thread, and then compute.
     fn ask(&mut self, line: &mut Line<'_, '_>, peer: Peer, share: Share) {
-        let limit_ms = 3 * self.timeout_ms + failover_ms(line.below);
+        let limit_ms = 2 * bounded_ms(line.below.config().search_timeout_ms)
+            + bounded_ms(self.timeout_ms)
+            + failover_ms(line.below);
         self.calls.send(line, peer, &share.words(&self.head), limit_ms, share);
     }
 
@@ -114,4 +116,8 @@ impl Sweep {
         self.missing.extend((!slots.is_empty()).then_some(Share { slots, ..share }));
         Ok(())
     }
+}
+
+fn bounded_ms(timeout_ms: u64) -> u64 {
+    if timeout_ms == 0 { DAY_MS } else { timeout_ms.min(DAY_MS) }
 }

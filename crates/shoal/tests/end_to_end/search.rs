@@ -1,0 +1,200 @@
+//! Search indexes, together with the other features.
+
+mod carrying;
+
+use crate::proxy::pool::{Program, Proxy};
+use crate::support::driver::Driver;
+use crate::support::lines::{Forwarded, call, requests};
+use crate::support::{Cluster, Connection, Kind, LATER, Server, wait_for};
+use std::thread;
+
+const CREATE: &str = "FT.CREATE shop ON JSON PREFIX 1 item: SCHEMA $.text AS text TEXT $.n AS n NUMERIC \
+                      $.v AS v VECTOR HNSW 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2";
+const COUNT: &str = "FT.SEARCH shop * LIMIT 0 0";
+const QUERIES: &str = "FT.SEARCH shop w1|w2 WITHSCORES SORTBY n; FT.AGGREGATE shop * GROUPBY 0 REDUCE SUM 1 @n; \
+                       FT.SEARCH shop *=>[KNN~3~@v~$v~EF_RUNTIME~300] PARAMS 2 v !! SORTBY n DIALECT 2";
+
+fn fill(connection: &mut Connection, count: usize) {
+    let item = |n| {
+        format!(
+            r#"JSON.SET item:{n} $ {{"text":"w{}~w{}","n":{n},"v":[{},{}]}}"#,
+            n % 7,
+            n % 5,
+            n % 20,
+            n / 20 % 100
+        )
+    };
+    let replies = connection.pipeline(&requests(&Vec::from_iter((0..count).map(item)).join("; ")));
+    assert!(replies.iter().all(|reply| reply == "OK"), "{replies:?}");
+}
+
+fn answers(server: &Server) -> Vec<String> {
+    server.connect().pipeline(&requests(QUERIES))
+}
+
+fn shop(server: &Server) -> Vec<String> {
+    assert_eq!(call(server, CREATE), "OK");
+    fill(&mut server.connect(), 200);
+    let answers = answers(server);
+    assert!(answers[1].ends_with("19900") && answers[2].starts_with("3\nitem:"), "{answers:?}");
+    answers
+}
+
+fn shards(primaries: usize, replicas: usize, lines: &str) -> Forwarded {
+    let nodes = Forwarded::start(primaries, replicas, lines);
+    assert_eq!(nodes.call(CREATE), "OK");
+    fill(&mut nodes.connect(), 200);
+    nodes
+}
+
+#[test]
+fn replicas_and_restarts_keep_the_indexes() {
+    for lines in ["save 900 1", "appendonly yes\naof-use-rdb-preamble no"] {
+        let mut primary = Server::shoal(&format!("repl-diskless-sync-delay 0\n{lines}"));
+        let expected = shop(&primary);
+        let replica = Server::shoal(&format!("replicaof 127.0.0.1 {}", primary.port()));
+        replica.wait_until_it_follows(&primary);
+        call(&primary, "BGREWRITEAOF; SELECT 3; FT.CREATE late SCHEMA t TAG; HSET a t x; WAIT 1 0");
+        primary.wait_for_info("persistence", "aof_rewrite_in_progress", "0");
+        primary.stop();
+        primary.start();
+        for server in [&primary, &replica] {
+            wait_for("the same answers", LATER, || answers(server) == expected);
+            assert_eq!(call(server, "SELECT 3; FT.SEARCH late @t:{x} NOCONTENT"), "1\na");
+        }
+    }
+}
+
+#[test]
+fn a_query_waits_for_the_first_scan_and_shows_one_moment() {
+    let server = Server::shoal("reply-slice-size 1\nsearch-timeout 0");
+    fill(&mut server.connect(), 3000);
+    let early = call(&server, &format!("MULTI; {CREATE}; {COUNT}; EXEC"));
+    assert!(early.contains("search-on-timeout"), "{early}");
+    let lines = format!("{COUNT}; FT.SEARCH shop @n:[5~5] RETURN 1 text; DEL item:5; {COUNT}");
+    assert_eq!(server.connect().pipeline(&requests(&lines)), ["3000", "1\nitem:5\ntext\nw5 w0", "1", "2999"]);
+}
+
+#[test]
+fn each_node_answers_like_one_server_while_slots_move() {
+    let (expected, nodes) = (shop(&Server::shoal("")), shards(3, 1, ""));
+    let cluster = &nodes.cluster;
+    assert_eq!(nodes.connect().pipeline(&requests(QUERIES)), expected);
+    for driver in [Driver::OURS, Driver::REDIS_CLI] {
+        let (address, from, to) = (nodes.address(), cluster.id(0), cluster.id(1));
+        let mover = thread::spawn(move || {
+            driver.manage(
+                "reshard",
+                &[
+                    &address,
+                    "--cluster-from",
+                    &from,
+                    "--cluster-to",
+                    &to,
+                    "--cluster-slots",
+                    "300",
+                    "--cluster-yes",
+                ],
+            );
+        });
+        wait_for("the end of the move", LATER * 4, || {
+            cluster.nodes.iter().for_each(|node| assert_eq!(answers(node), expected));
+            mover.is_finished()
+        });
+        mover.join().unwrap();
+        cluster.wait_until_settled();
+    }
+    assert_eq!(nodes.call("SET other 1; FT.DROPINDEX shop DD; DBSIZE"), "1");
+}
+
+#[test]
+fn a_half_moved_slot_counts_each_document_once() {
+    let nodes = shards(2, 0, "");
+    let (cluster, [source, target]) = (&nodes.cluster, [0, 1].map(|index| &nodes.cluster.nodes[index]));
+    nodes.call("JSON.MSET item:{b}1 $ {} item:{b}2 $ {} item:{b}3 $ {}");
+    call(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {}", cluster.id(0)));
+    call(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {}", cluster.id(1)));
+    for rest in ["item:{b}1 0 5000", "item:{b}2 0 5000 COPY"] {
+        assert_eq!(call(source, &format!("MIGRATE 127.0.0.1 {} {rest}", target.port())), "OK");
+        assert_eq!([call(source, COUNT), call(target, COUNT)], ["203", "203"]);
+    }
+}
+
+#[test]
+fn a_new_or_flushed_node_gets_the_indexes() {
+    let (nodes, late) = (shards(2, 0, ""), Cluster::setup(Kind::Shoal).start());
+    let [first, second] = [0, 1].map(|index| &nodes.cluster.nodes[index]);
+    call(first, &format!("CLUSTER MEET 127.0.0.1 {} {}", late.port(), late.bus_port()));
+    late.wait_for_info("search", "search_number_of_indexes", "1");
+    call(first, "FLUSHALL");
+    wait_for("the documents of the other shard", LATER, || call(first, COUNT) == call(second, "DBSIZE"));
+    assert_eq!(nodes.call(&format!("FLUSHALL; {CREATE}")), "OK");
+}
+
+#[test]
+fn a_missing_shard_is_an_error_unless_partial_results_are_wanted() {
+    let mut nodes = shards(3, 0, "cluster-require-full-coverage no");
+    let lost: usize = call(&nodes.cluster.nodes[2], "DBSIZE").parse().unwrap();
+    nodes.cluster.nodes[2].kill();
+    let node = &nodes.cluster.nodes[0];
+    assert!(node.cli(&["FT.SEARCH", "shop", "*"]).contains("CLUSTERDOWN"));
+    assert_eq!(call(node, &format!("FT.CONFIG SET ON_TIMEOUT return; {COUNT}")), (200 - lost).to_string());
+}
+
+#[test]
+fn a_user_needs_rights_on_the_prefixes() {
+    let (server, nodes) = (Server::shoal(""), shards(2, 0, ""));
+    shop(&server);
+    for server in [&server, &nodes.cluster.nodes[0]] {
+        for (rules, line, start) in [
+            ("%R~it* +@search", COUNT, "200"),
+            ("~item:1* +@all", COUNT, "NOPERM"),
+            ("~item: +@all", "FT.INFO shop", "NOPERM"),
+            ("~other* +@all", "FT.CURSOR READ shop 1", "NOPERM"),
+            ("~other* +@all", "FT._SHARD PURGE shop 0 0-16383 0", "NOPERM"),
+            ("~item:* +@all", "FT.CREATE all SCHEMA t TEXT", "NOPERM"),
+            ("%R~* +@all", "FT.DROPINDEX shop DD", "NOPERM"),
+            ("~* +@all -@search", COUNT, "NOPERM"),
+            ("~* +@all -ft.dropindex", "_FT.DROPINDEX shop", "NOPERM"),
+            ("~* +@all -ft.dropindex", "FT._DROPINDEXIFX shop", "NOPERM"),
+        ] {
+            let words = Vec::from_iter("ACL SETUSER u reset on nopass".split(' ').chain(rules.split(' ')));
+            assert_eq!(server.call(&words), "OK");
+            let reply = call(server, &format!("AUTH u x; {line}"));
+            assert!(reply.starts_with(start), "{rules}, {line}: {reply}");
+        }
+    }
+}
+
+#[test]
+fn a_proxy_reads_a_cursor_at_the_node_that_has_it() {
+    let nodes = shards(3, 0, "");
+    let proxy = Proxy::start(Program::Shoal, 1, |ports| {
+        format!(
+            "[pools.a]\nlisten = \"127.0.0.1:{}\"\ncluster = [{:?}]\n",
+            ports[0].number(),
+            nodes.address()
+        )
+    });
+    let ask = |lines: &str| proxy.connect().pipeline(&requests(lines)).pop().unwrap();
+    wait_for("the proxy knows the cluster", LATER, || ask(COUNT) == "200");
+    let first = ask("FT.AGGREGATE shop * SORTBY 1 @n MAX 20 WITHCURSOR COUNT 1");
+    let id = first.lines().last().unwrap();
+    for n in 1..10 {
+        assert!(ask(&format!("FT.CURSOR READ shop {id}")).ends_with(&format!("n\n{n}\n{id}")));
+    }
+}
+
+#[test]
+fn evicted_documents_leave_the_index() {
+    let server = Server::shoal("maxmemory-policy allkeys-random");
+    shop(&server);
+    let used_bytes: usize = server.info("memory", "used_memory").unwrap().parse().unwrap();
+    fill(&mut server.connect(), 3000);
+    call(&server, &format!("CONFIG SET maxmemory {}", used_bytes / 2));
+    let replies = call(&server, &format!("MULTI; {COUNT}; DBSIZE; EXEC"));
+    assert!(
+        replies.split_once('\n').is_some_and(|(found, keys)| found == keys && keys != "3000"),
+        "{replies}"
+    );
+}
