@@ -2,6 +2,7 @@
 
 use shoal_client::io_error_text;
 use shoal_formats::rdb::{RdbCopier, RdbEvent, RdbWriter, common_version};
+use shoal_manager::definitions::Definitions;
 use shoal_manager::restore::read_events;
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -14,20 +15,21 @@ use std::path::PathBuf;
 /// A part is damaged, or the system reports an error.
 pub(super) fn merge(parts: &[PathBuf], mut output: impl Write) -> Result<(), String> {
     let mut common = 0;
-    let mut libraries = Vec::new();
+    let (mut libraries, mut definitions) = (Vec::new(), Definitions::default());
     for (index, part) in parts.iter().enumerate() {
         read_events::<String>(part, None, |event| {
             match event {
                 RdbEvent::Begin { version } => common = common_version(common, version),
                 RdbEvent::Function(code) if index == 0 => libraries.push(code.to_vec()),
                 RdbEvent::SelectDatabase(_) => return Ok(ControlFlow::Break(())),
-                _ => {}
+                _ => definitions.see(&event),
             }
             Ok(ControlFlow::Continue(()))
         })?;
     }
     let mut writer = RdbWriter::new(common, true, true);
     libraries.iter().for_each(|code| writer.function(code));
+    definitions.write(&mut writer);
     let mut copier = RdbCopier::new(writer, |bytes| {
         output.write_all(bytes).and_then(|()| output.flush()).map_err(|error| io_error_text(&error))
     });
