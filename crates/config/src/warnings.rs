@@ -108,7 +108,7 @@ mod tests {
         for (text, expected) in [
             ("aclfile empty", "all rights without a password"),
             ("vm-enabled yes", "vm-enabled has no effect"),
-            ("rename-command VSIM \"\"", "Shoal lacks"),
+            ("rename-command FT.ADD \"\"", "Shoal lacks"),
             ("cluster-slot-stats-enabled cpu net", "uses \"yes\""),
             ("user default on nopass\nrequirepass a", "NO PASSWORD"),
             ("user default on >b\nrequirepass a", "cannot log in"),

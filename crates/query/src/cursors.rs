@@ -10,7 +10,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) const CURSORS_PER_INDEX_MAX: usize = 128;
 const CURSORS_MAX: usize = 4096;
-const CURSORS_MAX_BYTES: usize = 1 << 30;
 /// A read ends with the row that reaches this size, because it runs on the executor.
 const READ_MAX_BYTES: usize = 4 << 20;
 /// JavaScript and Lua keep such ids exactly, also as text.
@@ -21,10 +20,12 @@ const ID_MAX: u64 = 1 << 46;
 pub struct Cursors(Arc<Mutex<BTreeMap<u64, Cursor>>>);
 
 /// The owner and the options of a cursor.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Opening {
     pub index: Vec<u8>,
     pub options: CursorOptions,
+    /// The limit for all cursors together.
+    pub all_max_bytes: usize,
     pub seed: u64,
     /// The time of the last use.
     pub now_ms: u64,
@@ -104,13 +105,27 @@ impl Cursors {
         warnings: BTreeSet<String>,
         reply: &mut Reply,
     ) -> Outcome {
-        let (total, size_bytes) = (table.total, table.size_bytes() + shape.name_bytes());
-        let rows = table.rows.into_iter();
-        let mut cursor =
-            Cursor { opening, rows, size_bytes, total, shape: shape.clone(), warnings: warnings.clone() };
+        let (total, mut cursor) = (table.total, Cursor::new(opening, table, &shape, &warnings));
         let rows = cursor.next_rows();
         let id = if cursor.rows.len() == 0 { 0 } else { self.insert(cursor)? };
         Rows { total, rows: &rows, shape: &shape, warnings: &warnings }.write_with_cursor(id, reply);
+        Ok(())
+    }
+
+    /// Keeps the rows of both parts of FT.HYBRID, and replies with their ids.
+    pub(crate) fn open_pair(
+        &self,
+        opening: &Opening,
+        tables: Vec<Table>,
+        shape: &Shape,
+        warnings: &BTreeSet<String>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let ids =
+            tables.into_iter().map(|table| self.insert(Cursor::new(opening.clone(), table, shape, warnings)));
+        let ids = ids.collect::<Result<Vec<_>, _>>()?;
+        reply.map(ids.len());
+        ["SEARCH", "VSIM"].into_iter().zip(ids).for_each(|(name, id)| reply.field(name).integer(id as i64));
         Ok(())
     }
 
@@ -122,7 +137,7 @@ impl Cursors {
             return Err("SEARCH_LIMIT_OVER Too many cursors allocated for index. Read them to the end, or use FT.CURSOR DEL".into());
         }
         if cursors.values().chain([&cursor]).map(|cursor| cursor.size_bytes).sum::<usize>()
-            > CURSORS_MAX_BYTES
+            > cursor.opening.all_max_bytes
         {
             return Err("SEARCH_LIMIT_OVER The open cursors need too much memory. Read them to the end, or use FT.CURSOR DEL".into());
         }
@@ -141,6 +156,18 @@ impl Cursors {
 }
 
 impl Cursor {
+    fn new(opening: Opening, table: Table, shape: &Shape, warnings: &BTreeSet<String>) -> Self {
+        let (total, size_bytes) = (table.total, table.size_bytes() + shape.name_bytes());
+        Self {
+            opening,
+            rows: table.rows.into_iter(),
+            size_bytes,
+            total,
+            shape: shape.clone(),
+            warnings: warnings.clone(),
+        }
+    }
+
     fn belongs_to(&self, index: &[u8]) -> bool {
         self.opening.index == index
     }

@@ -48,6 +48,7 @@ impl Plan {
                 opening = listing.cursor.map(|options| Opening {
                     index: request.subject.name.clone(),
                     options,
+                    all_max_bytes: settings.memory_max_bytes,
                     seed,
                     now_ms,
                 });
@@ -161,15 +162,27 @@ impl Plan {
         let profile = (request.header.kind == Kind::Profile).then(|| Profile::of(listing, &contents));
         let meter = &mut self.meter();
         let mut tables = self.join(contents, meter)?;
+        let opening = self
+            .opening
+            .map(|early| Opening { now_ms: early.now_ms.saturating_add(elapsed_us / 1000), ..early });
         let mut table = match &listing.fusion {
+            Some(fusion) if let Some(opening) = &opening => {
+                // Each cursor has the ranking without the other list.
+                let alone = |(place, table)| {
+                    let mut pair = vec![Table::default(), Table::default()];
+                    pair[place] = table;
+                    fusion.apply(pair, meter)
+                };
+                let tables = tables.into_iter().enumerate().map(alone).collect::<Result<_, _>>()?;
+                return self.cursors.open_pair(opening, tables, &listing.shape, &self.warnings, reply);
+            }
             Some(fusion) => fusion.apply(tables, meter)?,
             None => tables.pop().unwrap_or_default(),
         };
         if let Some(markup) = &listing.markup {
             markup.apply(&mut table.rows, listing, &request.subject.definition, meter)?;
         }
-        if let Some(mut opening) = self.opening {
-            opening.now_ms = opening.now_ms.saturating_add(elapsed_us / 1000);
+        if let Some(opening) = opening {
             return self.cursors.open(opening, table, listing.shape.clone(), self.warnings, reply);
         }
         // The reply repeats the names in each row.

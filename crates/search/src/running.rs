@@ -14,6 +14,7 @@ use shoal_query::{
     Answer, Circumstances, Condition, Cursors, Documents, Kind, Need, Plan, Question, Stop, Task,
 };
 use shoal_state_machine::Now;
+use shoal_store::account::Claim;
 use shoal_store::database::Moment;
 use shoal_store::long_read::{self, Job, Pending, Progress};
 use shoal_store::{Database, Entry, KeyContext, Keyspace};
@@ -77,6 +78,8 @@ struct Parcel {
     output: OutputBuffer,
     outcome: Outcome,
     elsewhere_us: u64,
+    /// The memory of the rows is not data.
+    rows: Claim,
 }
 
 struct Values<'a>(&'a Database, Option<&'a Moment>);
@@ -104,7 +107,8 @@ impl Asker {
 /// Writes the reply, or leaves it to a long read. The catalogue has the definition of the index.
 pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope, goal: Goal) -> Outcome {
     let (now, slice_bytes, reply) = (context.now, context.access.slice_bytes, &mut *context.reply);
-    let room_bytes = context.options.search.memory_max_bytes;
+    let (room_bytes, account) =
+        (context.options.search.memory_max_bytes, context.keyspace.view_memory().clone());
     let rest = context.keyspace.with_indexes(
         context.database_index,
         |indexes: &mut DatabaseIndexes, indexing, keys| {
@@ -123,13 +127,18 @@ pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope,
                 Ok(()) => Ok(None),
                 Err(Stop::Error(error)) => Err(error),
                 Err(Stop::Exhausted) => {
-                    let moment = indexing.begin_moment(index.definition().prefixes.clone(), room_bytes);
+                    let moment = indexing.begin_moment(
+                        index.definition().prefixes.clone(),
+                        room_bytes,
+                        account.claim(0),
+                    );
                     let parcel = Parcel {
                         run,
                         index: index.clone(),
                         output: OutputBuffer::new(),
                         outcome: Ok(()),
                         elsewhere_us: 0,
+                        rows: account.claim(0),
                     };
                     Ok(Some(LongRun { moment, parcel: Some(Box::new(parcel)), pending: None }))
                 }
@@ -283,7 +292,7 @@ impl Parcel {
             databases.find(|database| database.indexing().is_some_and(|indexing| indexing.keeps(moment)));
         let budget = &mut Budget::of_ns(LOAD_SLICE_US as usize * 1000);
         let result = self.run.load(&self.index, &Values(own.ok_or(MOMENT_LOST)?, Some(moment)), budget);
-        self.run.account(result, LOAD_SLICE_US)
+        self.end_step(result, LOAD_SLICE_US)
     }
 
     fn compute(&mut self, is_resp3: bool, elapsed_us: &mut dyn FnMut() -> Option<u64>) -> Outcome {
@@ -293,6 +302,14 @@ impl Parcel {
         let result = self.run.compute(&self.index, &mut Budget::renewed_by(&mut has_time), reply);
         let spent_us = elapsed_us().unwrap_or(0);
         self.elsewhere_us += spent_us;
+        self.end_step(result, spent_us)
+    }
+
+    fn end_step(&mut self, result: Result<(), Stop>, spent_us: u64) -> Outcome {
+        self.rows.raise_to(match &self.run.phase {
+            Phase::Computing(task) | Phase::Loading(task) => task.size_bytes(),
+            _ => self.output.own_bytes(),
+        });
         self.run.account(result, spent_us)
     }
 }

@@ -24,22 +24,22 @@ fn run(fixture: &mut Fixture, lines: &str) {
 #[test]
 fn an_index_follows_each_kind_of_change() {
     for (lines, expected) in [
-        ("HSET d:2 t x; HSET e t x; HSET d:0 t x", r#"[:3, "d:1", "d:2", "d:0"]"#),
+        ("HSET d:2 t x; HSET e t x; HSET d:0 t x", r#"[:3 "d:1" "d:2" "d:0"]"#),
         ("HSET d:1 t y", "[:0]"),
         ("HDEL d:1 t", "[:0]"),
         ("SET d:1 x", "[:0]"),
         ("DEL d:1; JSON.SET d:1 $ 1", "[:0]"),
-        ("RENAME d:1 d:2", r#"[:1, "d:2"]"#),
+        ("RENAME d:1 d:2", r#"[:1 "d:2"]"#),
         ("RENAME d:1 e", "[:0]"),
         ("MOVE d:1 1", "[:0]"),
-        ("COPY d:1 d:2", r#"[:2, "d:1", "d:2"]"#),
-        ("SWAPDB 0 1; SELECT 1; HSET d:2 t x", r#"[:2, "d:1", "d:2"]"#),
+        ("COPY d:1 d:2", r#"[:2 "d:1" "d:2"]"#),
+        ("SWAPDB 0 1; SELECT 1; HSET d:2 t x", r#"[:2 "d:1" "d:2"]"#),
         ("PEXPIRE d:1 5; FT.INFO i", "[:0]"),
-        ("PEXPIRE d:1 5; FT.INFO i; PERSIST d:1", r#"[:1, "d:1"]"#),
+        ("PEXPIRE d:1 5; FT.INFO i; PERSIST d:1", r#"[:1 "d:1"]"#),
         ("HPEXPIRE d:1 5 FIELDS 1 t; FT.INFO i", "[:0]"),
-        ("HPEXPIRE d:1 5 FIELDS 1 u; FT.INFO i", r#"[:1, "d:1"]"#),
+        ("HPEXPIRE d:1 5 FIELDS 1 u; FT.INFO i", r#"[:1 "d:1"]"#),
         ("FT.DROPINDEX i; FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG", "[:0]"),
-        ("FT.DROPINDEX i; FT.CREATE i SCHEMA u TAG; FT.ALTER i SCHEMA ADD t TAG", r#"[:1, "d:1"]"#),
+        ("FT.DROPINDEX i; FT.CREATE i SCHEMA u TAG; FT.ALTER i SCHEMA ADD t TAG", r#"[:1 "d:1"]"#),
         ("FT.DROPINDEX i DD; FT.CREATE i SCHEMA t TAG", "[:0]"),
         ("DEL d:1; FLUSHDB; FT.CREATE i SCHEMA t TAG", "[:0]"),
     ] {
@@ -71,6 +71,6 @@ fn records_give_the_same_catalogue_in_any_order() {
     fixture.check_all(&[
         ("FT._LIST", r#"["new"]"#),
         ("FT.DICTDUMP d", r#"["y"]"#),
-        ("FT.SYNDUMP a", r#"["z", ["g"]]"#),
+        ("FT.SYNDUMP a", r#"["z" ["g"]]"#),
     ]);
 }

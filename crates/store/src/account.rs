@@ -244,7 +244,7 @@ impl Claim {
     }
 
     #[inline]
-    pub(crate) fn raise_to(&self, bytes: usize) {
+    pub fn raise_to(&self, bytes: usize) {
         if bytes > self.bytes.load(Ordering::Relaxed) {
             let before = self.bytes.fetch_max(bytes, Ordering::Relaxed);
             self.account.0.bytes.fetch_add(bytes.saturating_sub(before), Ordering::AcqRel);

@@ -26,6 +26,7 @@ use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, is_timed_hash, use
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
+use crate::sharing::Since;
 use crate::table::{DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Collection;
 use labels::Labels;
@@ -187,7 +188,8 @@ impl Database {
         let mut indexing = self.indexing.take().unwrap_or_default();
         let mut indexes = indexing.indexes.take().unwrap_or_else(|| Box::<T>::default());
         let own = (&mut *indexes as &mut dyn Any).downcast_mut().expect("one crate has indexes");
-        let result = run(own, &mut indexing, self);
+        let (since, result) = (Since::now(), run(own, &mut indexing, self));
+        indexing.charge(since.left_bytes());
         indexing.indexes = Some(indexes);
         self.indexing = Some(indexing);
         result

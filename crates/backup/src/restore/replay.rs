@@ -335,7 +335,7 @@ mod tests {
             .filter(is_missing)
             .map(|command| command.name)
             .collect();
-        // The stream has other commands instead of MIGRATE. The others have their own code.
-        assert_eq!(names, ["cluster|flushslot", "migrate", "restore-asking", "trimslots"]);
+        // The stream has other commands instead of MIGRATE and PURGE. The others have their own code.
+        assert_eq!(names, ["cluster|flushslot", "migrate", "restore-asking", "trimslots", "ft._shard|purge"]);
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn rate(text: &[u8]) -> Result<(), &'static str> {
 pub(super) fn scorer(text: &[u8]) -> Result<(), &'static str> {
     crate::module_defaults::scorer_named(&String::from_utf8_lossy(text))
         .map(drop)
-        .ok_or("Invalid default scorer value")
+        .ok_or("argument must be the name of a scorer, such as BM25STD or TFIDF")
 }
 
 pub(super) fn difference(text: &[u8]) -> Result<(), &'static str> {

@@ -249,7 +249,7 @@ fn every_directive_overrides_an_included_value() {
         let other =
             ["1", "2", "yes", "no", "10", "11", "1 1", "1 2 3", "normal 1 1 1", "a", "{port}", "K", "50"]
                 .iter()
-                .chain(&["1024", "1048577", "10.0.0.1", "::1", "7.2.4", "0.5", "avg:1M:1d"])
+                .chain(&["1024", "1048577", "10.0.0.1", "::1", "7.2.4", "0.5", "avg:1M:1d", "TFIDF"])
                 .chain(words)
                 .find_map(|value| {
                     let included = format!("{} \"{value}\"", row.name);

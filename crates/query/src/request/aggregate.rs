@@ -161,7 +161,7 @@ impl<'a> Clauses<'a> {
     }
 }
 
-fn take_cursor(words: &mut Words<'_>, options: &Options<'_>) -> Result<CursorOptions, ErrorReply> {
+pub fn take_cursor(words: &mut Words<'_>, options: &Options<'_>) -> Result<CursorOptions, ErrorReply> {
     if options.header.kind == Kind::Profile {
         return Err("SEARCH_PARSE_ARGS FT.PROFILE does not support cursor".into());
     }

@@ -1,6 +1,6 @@
 //! Reads FT.HYBRID. Its two selections have the same slots, so that their rows can merge.
 
-use super::aggregate::Clauses;
+use super::aggregate::{Clauses, take_cursor};
 use super::layout::Layout;
 use super::options::Options;
 use super::words::{OUT_OF_BOUNDS, Words, string};
@@ -51,10 +51,12 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
         window: DEFAULT_WINDOW,
         alias: None,
     };
-    let mut clauses = Clauses::default();
+    let (mut clauses, mut cursor) = (Clauses::default(), None);
     while !words.is_empty() {
         if words.keyword("COMBINE") {
             combination.take(&mut words)?;
+        } else if words.keyword("WITHCURSOR") {
+            cursor = Some(take_cursor(&mut words, options)?);
         } else if !words.keyword("NOSORT") {
             clauses.take(&mut words, options)?;
         }
@@ -87,6 +89,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let by_vector = selection(query, Origin::Distance(0), Page::lowest(vector_slot, count));
     let mut listing = Listing::new(by_text, Shape { properties: Some(layout.shown), ..Shape::default() });
     listing.selections.push(by_vector);
+    listing.cursor = cursor;
     listing.fusion =
         Some(Fusion { method: combination.method, is_euclidean, text_slot, vector_slot, score_slot, steps });
     Ok(listing)

@@ -143,6 +143,11 @@ impl Task {
         Ok(())
     }
 
+    /// The memory of the rows so far.
+    pub fn size_bytes(&self) -> usize {
+        self.meter.used_bytes()
+    }
+
     /// The result, after [`Need::Nothing`].
     pub fn into_answer(mut self) -> Answer {
         let rows: usize = self.tables.iter().map(|table| table.rows.len()).sum();

@@ -122,7 +122,8 @@ fn a_half_moved_slot_counts_each_document_once() {
 
 #[test]
 fn a_new_or_flushed_node_gets_the_indexes() {
-    let (nodes, late) = (shards(2, 0, ""), Cluster::setup(Kind::Shoal).start());
+    let (nodes, alone) = (shards(2, 0, ""), Cluster::start(vec![Cluster::setup(Kind::Shoal)]));
+    let late = &alone.nodes[0];
     let [first, second] = [0, 1].map(|index| &nodes.cluster.nodes[index]);
     call(first, &format!("CLUSTER MEET 127.0.0.1 {} {}", late.port(), late.bus_port()));
     late.wait_for_info("search", "search_number_of_indexes", "1");

@@ -1,5 +1,6 @@
 //! The seam for search. A database holds its indexes without knowing them, and notes the documents that change.
 
+use crate::account::Claim;
 use crate::entry::{Entry, Value};
 use crate::table::Item;
 use shoal_formats::catalogue::Stored;
@@ -50,6 +51,9 @@ pub struct Moment(Arc<Mutex<OldValues>>);
 struct OldValues {
     entries: BTreeMap<Box<[u8]>, Entry>,
     room_bytes: usize,
+    /// It covers these values, and the parts of indexes that are left to the query.
+    claim: Claim,
+    claimed_bytes: usize,
 }
 
 impl Indexing {
@@ -70,8 +74,9 @@ impl Indexing {
     }
 
     /// Begins to keep old values. The moment is lost if they exceed `room_bytes`, and after a flush.
-    pub fn begin_moment(&mut self, prefixes: Vec<Vec<u8>>, room_bytes: usize) -> Moment {
-        let old = Arc::new(Mutex::new(OldValues { entries: BTreeMap::new(), room_bytes }));
+    pub fn begin_moment(&mut self, prefixes: Vec<Vec<u8>>, room_bytes: usize, claim: Claim) -> Moment {
+        let old =
+            Arc::new(Mutex::new(OldValues { entries: BTreeMap::new(), room_bytes, claim, claimed_bytes: 0 }));
         self.moments.retain(|(_, other)| other.strong_count() > 0);
         self.moments.push((Prefixes::new(prefixes), Arc::downgrade(&old)));
         Moment(old)
@@ -79,6 +84,13 @@ impl Indexing {
 
     pub fn keeps(&self, moment: &Moment) -> bool {
         self.moments.iter().any(|(_, old)| old.as_ptr() == Arc::as_ptr(&moment.0))
+    }
+
+    /// Counts the parts that changes of the indexes have left to the newest query. They must not cause evictions.
+    pub(super) fn charge(&self, left_bytes: usize) {
+        if let Some(newest) = self.moments.iter().rev().find_map(|(_, old)| old.upgrade()) {
+            lock(&newest).charge(left_bytes);
+        }
     }
 
     /// Notes a value that arrives.
@@ -114,10 +126,17 @@ impl Moment {
 }
 
 impl OldValues {
+    fn charge(&mut self, bytes: usize) {
+        self.claimed_bytes += bytes;
+        self.claim.raise_to(self.claimed_bytes);
+    }
+
     /// Returns false if the room is used up.
     fn keep(&mut self, entry: &Entry) -> bool {
         if !self.entries.contains_key(entry.key()) {
-            self.room_bytes = self.room_bytes.saturating_sub(entry.size_bytes(SAMPLES));
+            let bytes = entry.size_bytes(SAMPLES);
+            self.room_bytes = self.room_bytes.saturating_sub(bytes);
+            self.charge(bytes);
             self.entries.insert(entry.key().into(), entry.copied(entry.key()));
         }
         self.room_bytes > 0

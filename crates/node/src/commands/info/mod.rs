@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(standard.len(), 14);
         assert_eq!(titles(&mut fixture, "INFO default"), standard);
         assert_eq!(titles(&mut fixture, "INFO default commandstats").len(), 15);
-        assert_eq!(titles(&mut fixture, "INFO all").len(), 17);
+        assert_eq!(titles(&mut fixture, "INFO all").len(), 18);
     }
 
     #[test]
