@@ -18,15 +18,7 @@ mod checks;
 
 pub(crate) use checks::address;
 pub use checks::parse_version;
-
-/// The largest value of C's `int`.
-const INT: i128 = i32::MAX as i128;
-/// The largest value of C's `unsigned int`.
-const UNSIGNED: i128 = u32::MAX as i128;
-/// The largest value of C's `long`.
-const LONG: i128 = i64::MAX as i128;
-/// The largest value of C's `unsigned long long`.
-const UNSIGNED_LONG: i128 = u64::MAX as i128;
+use checks::{INT, LONG, UNSIGNED, UNSIGNED_LONG};
 
 /// The description of one directive.
 pub struct Directive {

@@ -28,6 +28,8 @@ pub struct Index {
     /// Each record has the stamp, and then the stream of the words.
     pub(crate) keys: Names,
     stamp_bases: Paged<u64>,
+    /// The time of the last synonyms that skipped the existing documents.
+    synonyms_since: u64,
     pub(crate) scores: Paged<Option<f32>>,
     pub(crate) payloads: Blobs,
     /// The expiry of each key, and the first one of its fields.
@@ -58,6 +60,7 @@ impl Index {
             schema: Schema::of(&definition).into(),
             keys: Names::default(),
             stamp_bases: Paged::default(),
+            synonyms_since: 0,
             scores: Paged::default(),
             payloads: Blobs::default(),
             expiries: Numbers::default(),
@@ -96,6 +99,7 @@ impl Index {
             return work_ns;
         }
         let (id, stamp) = match self.keys.find(key) {
+            Some(id) if (1..self.synonyms_since).contains(&self.stamp(id)) => (id, stamp),
             Some(id) => (id, self.stamp(id)),
             None => {
                 self.failures.remove(key);
@@ -114,6 +118,11 @@ impl Index {
         self.keys.remove(id);
         self.count_slot(key, -1);
         work_ns
+    }
+
+    /// Lets older documents get a new stamp with their next change, so that synonyms from this time apply to them.
+    pub fn renew_stamps_before(&mut self, stamp: u64) {
+        self.synonyms_since = self.synonyms_since.max(stamp);
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {

@@ -122,7 +122,13 @@ pub fn fold(text: &str) -> String {
     if text.is_ascii() {
         text.to_ascii_lowercase()
     } else {
-        text.chars().flat_map(char::to_lowercase).collect()
+        // These letters would differ from the lower case of their other forms.
+        let usual = |letter| match letter {
+            'ς' => 'σ',
+            'İ' => 'i',
+            _ => letter,
+        };
+        text.chars().map(usual).flat_map(char::to_lowercase).collect()
     }
 }
 

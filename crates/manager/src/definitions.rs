@@ -191,7 +191,7 @@ impl Catalogue {
                 }
             }
             "DICTADD" => {
-                rest.iter().for_each(|word| self.set(Name::new(Kind::Word, owner, word), Vec::new()))
+                rest.iter().for_each(|word| self.set(Name::new(Kind::Word, owner, word), Vec::new()));
             }
             "DICTDEL" => rest.iter().for_each(|word| _ = self.0.remove(&Name::new(Kind::Word, owner, word))),
             _ => {}
@@ -250,10 +250,10 @@ impl Catalogue {
                 }
                 (Kind::Alias, _, Some(new)) => add(&name, "FT.ALIASUPDATE", new),
                 (Kind::Synonym, _, Some(groups)) => {
-                    groups.into_iter().for_each(|group| list("FT.SYNUPDATE", vec![group]))
+                    groups.into_iter().for_each(|group| list("FT.SYNUPDATE", vec![group]));
                 }
                 (Kind::Word, _, new) => {
-                    list(if new.is_some() { "FT.DICTADD" } else { "FT.DICTDEL" }, Vec::new())
+                    list(if new.is_some() { "FT.DICTADD" } else { "FT.DICTDEL" }, Vec::new());
                 }
                 (_, _, None) => {}
             }

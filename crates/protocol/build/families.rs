@@ -5,6 +5,7 @@
 //! | `name`, `summary`, `complexity`, `arity`, `flags` | as in COMMAND INFO and COMMAND DOCS |
 //! | `handler` | the path in the module `commands` of the family's crate, or of `node` if it begins with that name |
 //! | `category` | the ACL category without `@`, if it is not the name of the family |
+//! | `is_dangerous` | optional; the command is also in `@dangerous` |
 //! | `keys` | the flags of the key at place 1, such as `"RW update"`; or a list of `{flags, first, last, step}` and `{flags, count_at}` |
 //! | `syntax` | the arguments, see `syntax.rs` |
 //! | `subcommands` | instead of `handler`: rows with names such as `json.debug\|help` |
@@ -72,6 +73,8 @@ impl Family {
         row["subcommands"] = list(&short["subcommands"]).iter().map(|short| self.row(short)).collect();
         row["acl_categories"] = if flags.contains(&"admin") {
             json!(["@admin", "@dangerous", speed])
+        } else if short["is_dangerous"] == true {
+            json!([access, format!("@{category}"), "@dangerous", speed])
         } else if self.json["has_category"] == false {
             json!([access, speed])
         } else {

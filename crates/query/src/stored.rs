@@ -76,7 +76,10 @@ impl Part {
             (Self::Field { name, is_numeric }, StoredValue::Hash(hash)) => {
                 let Some(element) = hash.live(now_ms).value(name) else { return Ok(Value::Missing) };
                 let number = if *is_numeric { element.with_text(parse_f64) } else { None };
-                number.map_or_else(|| Value::Text(element.to_vec()), Value::Number)
+                number.map_or_else(
+                    || Value::Text(element.to_vec()),
+                    |number| with_digits(number, element.to_vec()),
+                )
             }
             (Self::Hash { payload }, StoredValue::Hash(hash)) => {
                 Value::Fields(read_hash(hash, payload.as_deref(), now_ms))
@@ -123,7 +126,10 @@ fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> 
     path.for_each_match(root, |node| nodes.push(node))?;
     let Some(&first) = nodes.first() else { return Ok(Value::Missing) };
     if format == Format::FirstMatch {
-        return Ok(scalar(first));
+        return Ok(match scalar(first) {
+            Value::Number(number) => with_digits(number, first.to_text()),
+            other => other,
+        });
     }
     let used_bytes = meter.used_bytes();
     let mut matches = Vec::new();
@@ -147,6 +153,16 @@ fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> 
         _ => scalar(first),
     };
     Ok(Value::Matches(Box::new((plain, shown))))
+}
+
+/// A reply must not round a stored number.
+fn with_digits(number: f64, text: Vec<u8>) -> Value {
+    let plain = Value::Number(number);
+    if text.len() > crate::value::DIGITS {
+        Value::Matches(Box::new((plain, Value::Text(text))))
+    } else {
+        plain
+    }
 }
 
 fn scalar(node: Node<'_>) -> Value {

@@ -6,7 +6,7 @@ use shoal_protocol::number::{DoubleText, parse_f64};
 use std::cmp::Ordering;
 
 /// Redis prints fractions with this precision.
-const DIGITS: usize = 12;
+pub const DIGITS: usize = 12;
 
 #[derive(Clone, Debug, Default)]
 pub enum Value {

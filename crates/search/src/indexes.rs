@@ -4,6 +4,7 @@ use crate::catalogue::Catalogue;
 use crate::live::LiveIndex;
 use shoal_formats::catalogue::{Kind, Record, Stored};
 use shoal_index::{Budget, Index};
+use shoal_protocol::number::parse_i64;
 use shoal_query::Cursors;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::database::{FrozenIndexes, Indexes, Indexing};
@@ -119,6 +120,14 @@ impl DatabaseIndexes {
                 self.has_work = true;
             }
         }
+        for record in records.iter().filter(|record| record.name.kind == Kind::Synonym) {
+            let since_us =
+                record.words.iter().flatten().skip(1).step_by(2).filter_map(|since| parse_i64(since)).max();
+            self.live
+                .get_mut(&record.name.owner)
+                .into_iter()
+                .for_each(|live| live.see_synonym(since_us.unwrap_or(0).unsigned_abs()));
+        }
         indexing
             .watch(self.live.values().flat_map(|live| live.index().definition().prefixes.clone()).collect());
         as_garbage(dropped)
@@ -142,7 +151,8 @@ impl DatabaseIndexes {
                 || self.live.values_mut().any(|live| live.link(budget).is_err()));
     }
 
-    pub(crate) fn tick(&mut self, now: Now) {
+    pub(crate) fn tick(&mut self, now: Now, is_leading: bool) {
+        self.live.values_mut().filter(|_| !is_leading).for_each(|live| live.keep_alive(now));
         self.cursors.expire(now.unix_ms());
         self.flushed.retain(|_, until| *until.get_or_insert(now.monotonic.plus_ms(FLUSH_MS)) > now.monotonic);
     }
@@ -171,7 +181,7 @@ impl FrozenIndexes for Frozen {
         self.catalogue.records().for_each(|record| write(Stored::Record(record.clone())));
         for (name, index) in &self.indexes {
             index.save_graphs(&mut |piece| {
-                write(Stored::Graph { index: name.clone(), piece: piece.to_vec() })
+                write(Stored::Graph { index: name.clone(), piece: piece.to_vec() });
             });
         }
     }

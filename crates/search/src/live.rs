@@ -7,6 +7,7 @@ use shoal_query::{Condition, Filter};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::table::Item;
 use shoal_store::{Database, Entry, Layout, Value};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The keys that a scan visits between two looks at its budget.
@@ -19,6 +20,11 @@ const SCAN_STAMP: u64 = 0;
 pub(crate) struct LiveIndex {
     index: Index,
     filter: Option<Filter>,
+    /// The hashes with expiring fields, by key and by time. The filter must then judge them again.
+    due_times: BTreeMap<Vec<u8>, u64>,
+    due_keys: BTreeSet<(u64, Vec<u8>)>,
+    /// A scan or a move of slots can have added documents that SKIPINITIALSCAN had left out.
+    has_uninvited: bool,
     scan: Option<Scan>,
     uses: u64,
     used_at: Monotonic,
@@ -34,8 +40,19 @@ struct Scan {
 impl LiveIndex {
     pub fn new(definition: Arc<Definition>, keys: &Database, now: Now) -> Self {
         let filter = Filter::of(&definition).ok().flatten();
-        let index = Index::new(definition, keys.layout() == Layout::PerSlot);
-        Self { index, filter, scan: None, uses: 0, used_at: now.monotonic }
+        let has_slots = keys.layout() == Layout::PerSlot;
+        let (index, due_times, due_keys) =
+            (Index::new(definition, has_slots), BTreeMap::new(), BTreeSet::new());
+        Self {
+            index,
+            filter,
+            due_times,
+            due_keys,
+            has_uninvited: has_slots,
+            scan: None,
+            uses: 0,
+            used_at: now.monotonic,
+        }
     }
 
     pub fn index(&self) -> &Index {
@@ -64,6 +81,20 @@ impl LiveIndex {
 
     pub fn begin_scan(&mut self) {
         self.scan = Some(Scan::default());
+        self.has_uninvited |= self.index.definition().skips_initial_scan;
+    }
+
+    /// Whether the index has only documents that its user has meant.
+    pub fn owns_documents(&self) -> bool {
+        !(self.has_uninvited && self.index.definition().skips_initial_scan)
+    }
+
+    pub fn see_synonym(&mut self, since_us: u64) {
+        self.index.renew_stamps_before(since_us);
+    }
+
+    pub fn keep_alive(&mut self, now: Now) {
+        self.used_at = now.monotonic;
     }
 
     pub fn is_scanning(&self) -> bool {
@@ -83,13 +114,16 @@ impl LiveIndex {
         self.used_at = now.monotonic;
         match keys.find(key) {
             Some(found) => self.update(&keys.entry(found), now, stamp),
-            None => self.index.remove(key),
+            None => {
+                self.set_due(key, None);
+                self.index.remove(key)
+            }
         }
     }
 
     /// Must precede each query.
     pub fn prepare(&mut self, keys: &Database, now: Now) -> Condition {
-        while let Some(key) = self.index.next_due_key(now.unix_ms()) {
+        while let Some(key) = self.next_due_key(now.unix_ms()) {
             self.refresh(keys, &key, now, SCAN_STAMP);
         }
         (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
@@ -126,7 +160,24 @@ impl LiveIndex {
         if self.index.has_work() { Err(Exhausted) } else { budget.spend(0) }
     }
 
+    fn next_due_key(&self, now_ms: u64) -> Option<Vec<u8>> {
+        let of_filter = self.due_keys.first().filter(|(at_ms, _)| *at_ms <= now_ms);
+        of_filter.map(|(_, key)| key.clone()).or_else(|| self.index.next_due_key(now_ms))
+    }
+
+    fn set_due(&mut self, key: &[u8], at_ms: Option<u64>) {
+        if let Some((key, old_ms)) = self.due_times.remove_entry(key) {
+            self.due_keys.remove(&(old_ms, key));
+        }
+        self.due_times.extend(at_ms.map(|at_ms| (key.to_vec(), at_ms)));
+        self.due_keys.extend(at_ms.map(|at_ms| (at_ms, key.to_vec())));
+    }
+
     fn update(&mut self, entry: &Entry, now: Now, stamp: u64) -> usize {
+        self.set_due(
+            entry.key(),
+            self.filter.as_ref().and_then(|_| next_field_expiry_ms(entry, now.unix_ms())),
+        );
         let has_type = match self.index.definition().source {
             Source::Hash => matches!(entry.value(), Value::Hash(_)),
             Source::Json => entry.value().module::<Document>().is_some(),
@@ -137,4 +188,14 @@ impl LiveIndex {
             self.index.remove(entry.key())
         }
     }
+}
+
+fn next_field_expiry_ms(entry: &Entry, now_ms: u64) -> Option<u64> {
+    let Value::Hash(hash) = entry.value() else { return None };
+    Some(hash.first_expiry_ms()?).filter(|at_ms| *at_ms > now_ms).or_else(|| {
+        hash.iter()
+            .filter_map(|(name, _)| name.with_text(|name| hash.expiry_ms(name)))
+            .filter(|at_ms| *at_ms > now_ms)
+            .min()
+    })
 }

@@ -36,8 +36,11 @@ pub fn answer(
 }
 
 /// Deletes the documents of an index in some slots.
-pub fn purge(context: &mut KeyContext<'_, '_>, subject: &Subject, slots: &SlotSet) {
-    delete_documents(context, &subject.name, |key| slots.contains(key_slot(key)));
+///
+/// # Errors
+/// The index can have documents that its user has not meant.
+pub fn purge(context: &mut KeyContext<'_, '_>, subject: &Subject, slots: &SlotSet) -> Outcome {
+    delete_documents(context, &subject.name, |key| slots.contains(key_slot(key)))
 }
 
 pub(crate) fn records(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -53,9 +56,10 @@ pub(crate) fn records(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
 pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let age = arguments.take_choice([("NEW", Age::New), ("OLD", Age::Old)]).ok_or(errors::SYNTAX)?;
     let records: Option<Vec<_>> = arguments.rest().map(Record::decode).collect();
-    let mut records = records.ok_or(ErrorReply::new("ERR A record of the catalogue is invalid"))?;
-    if let Some(indexes) = DatabaseIndexes::of(context.database()).filter(|_| !context.access.from_primary) {
-        records.retain(|record| !indexes.was_just_flushed(record));
+    let records = records.ok_or(ErrorReply::new("ERR A record of the catalogue is invalid"))?;
+    let indexes = DatabaseIndexes::of(context.database()).filter(|_| !context.access.from_primary);
+    if indexes.is_some_and(|indexes| records.iter().any(|record| indexes.was_just_flushed(record))) {
+        return Err(ErrorReply::new("TRYAGAIN A flush has just removed these records"));
     }
     apply(context, records, age);
     context.reply.ok();

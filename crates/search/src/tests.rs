@@ -41,6 +41,11 @@ fn an_index_follows_each_kind_of_change() {
         ("FT.DROPINDEX i; FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG", "[:0]"),
         ("FT.DROPINDEX i; FT.CREATE i SCHEMA u TAG; FT.ALTER i SCHEMA ADD t TAG", r#"[:1 "d:1"]"#),
         ("FT.DROPINDEX i DD; FT.CREATE i SCHEMA t TAG", "[:0]"),
+        ("FT.DROPINDEX i; HPEXPIRE d:1 5 FIELDS 1 u; FT.CREATE i FILTER exists(@u) SCHEMA t TAG", "[:0]"),
+        (
+            "FT.DROPINDEX i; HPEXPIRE d:1 5 FIELDS 1 u; FT.CREATE i FILTER !exists(@u) SCHEMA t TAG",
+            r#"[:1 "d:1"]"#,
+        ),
         ("DEL d:1; FLUSHDB; FT.CREATE i SCHEMA t TAG", "[:0]"),
     ] {
         let mut fixture = fixture(Layout::Single, "HSET d:1 t x u y; FT.CREATE i PREFIX 1 d: SCHEMA t TAG");
@@ -73,4 +78,52 @@ fn records_give_the_same_catalogue_in_any_order() {
         ("FT.DICTDUMP d", r#"["y"]"#),
         ("FT.SYNDUMP a", r#"["z" ["g"]]"#),
     ]);
+}
+
+#[test]
+fn synonyms_without_a_scan_apply_after_the_next_change() {
+    let mut fixture =
+        fixture(Layout::Single, "FT.CREATE i SCHEMA t TEXT; HSET a t bike; HSET b t ΟΔΟΣ; FT.INFO i");
+    fixture.now_ms += 1;
+    run(&mut fixture, "FT.SYNUPDATE i g SKIPINITIALSCAN οδος road; HSET a t ΟΔΟΣ");
+    fixture.check("FT.SEARCH i road NOCONTENT", r#"[:1 "a"]"#);
+}
+
+#[test]
+fn stored_numbers_keep_their_digits() {
+    let mut fixture =
+        fixture(Layout::Single, "FT.CREATE h SCHEMA n NUMERIC; FT.CREATE j ON JSON SCHEMA $[0] AS n NUMERIC");
+    for number in ["1700000000.123456", "232787661235170481"] {
+        run(&mut fixture, &format!("HSET a n {number}; JSON.SET b $ [{number}]"));
+        for line in ["FT.SEARCH ? * RETURN 1 n", "FT.AGGREGATE ? * LOAD 1 @n FILTER @n>9"] {
+            assert!(
+                ["h", "j"].iter().all(|index| fixture.run(&line.replace('?', index)).contains(number)),
+                "{line}"
+            );
+        }
+    }
+}
+
+#[test]
+fn skipped_keys_are_not_deleted_after_a_restart() {
+    let first = fixture(Layout::Single, "FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG");
+    let mut restarted = fixture(Layout::Single, "HSET old t x");
+    restarted.run_words(&crate::shard::merge_words(
+        DatabaseIndexes::catalogue_of(first.keyspace.database(0)).records(),
+        false,
+    ));
+    assert!(restarted.run("FT.DROPINDEX i DD").contains("SKIPINITIALSCAN"));
+    restarted.check_all(&[("FT.DROPINDEX i", "+OK"), ("EXISTS old", ":1")]);
+}
+
+#[test]
+fn the_idle_time_of_an_index_begins_when_its_node_leads() {
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i TEMPORARY 5 SCHEMA t TAG");
+    for (passed_ms, is_leading, expected) in [(9000, false, false), (4000, true, false), (1000, true, true)] {
+        fixture.now_ms += passed_ms;
+        let now = fixture.now();
+        upkeep::tick(&mut (&mut fixture.keyspace).into(), now, is_leading);
+        let indexes = DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap();
+        assert_eq!(indexes.iter().all(|(_, live)| live.is_overdue(now)), expected);
+    }
 }

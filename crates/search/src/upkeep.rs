@@ -42,16 +42,20 @@ pub fn work(keys: &mut Keys<'_>, now: Now, may_continue: &mut dyn FnMut() -> boo
     for_each(keys, |indexes, _, database| indexes.work(database, now, &mut budget));
 }
 
-pub fn tick(keys: &mut Keys<'_>, now: Now) {
-    for_each(keys, |indexes, _, _| indexes.tick(now));
+/// Only the leading node sees the use of a TEMPORARY index. So the idle time begins again when another node takes over.
+pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
+    for_each(keys, |indexes, _, _| indexes.tick(now, is_leading));
 }
 
-/// Drops the TEMPORARY indexes that were not used for their time. Their documents stay.
-pub fn drop_overdue(context: &mut KeyContext<'_, '_>) {
+/// Drops the TEMPORARY indexes that were not used for their time. Their documents stay. Returns their names.
+pub fn drop_overdue(context: &mut KeyContext<'_, '_>) -> Vec<Vec<u8>> {
+    let mut names = Vec::new();
     for number in context.keyspace.indexed().to_vec() {
         context.database_index = number;
         let indexes = DatabaseIndexes::of(context.database()).into_iter().flat_map(DatabaseIndexes::iter);
-        let overdue = indexes.filter(|(_, live)| live.is_overdue(context.now));
+        let overdue = indexes
+            .filter(|(_, live)| live.is_overdue(context.now))
+            .inspect(|(name, _)| names.push(name.to_vec()));
         let drop = |name: &[u8]| OwnedRequest::new([CommandId::FtDropindex.row().name.as_bytes(), name]);
         let records = overdue
             .flat_map(|(name, _)| decide(context.database(), &drop(name), context.now))
@@ -61,6 +65,7 @@ pub fn drop_overdue(context: &mut KeyContext<'_, '_>) {
             context.effects.propagate_deletion(number, request);
         }
     }
+    names
 }
 
 /// Creates the indexes of a snapshot, after its keys. Returns the warnings.

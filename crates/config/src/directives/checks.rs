@@ -5,6 +5,15 @@ use shoal_protocol::number::parse_f64;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+/// The largest value of C's `int`.
+pub(super) const INT: i128 = i32::MAX as i128;
+/// The largest value of C's `unsigned int`.
+pub(super) const UNSIGNED: i128 = u32::MAX as i128;
+/// The largest value of C's `long`.
+pub(super) const LONG: i128 = i64::MAX as i128;
+/// The largest value of C's `unsigned long long`.
+pub(super) const UNSIGNED_LONG: i128 = u64::MAX as i128;
+
 /// The maximum size of an announced host name or node name. It includes the NUL byte at the end, which the bus sends too.
 const HOST_NAME_SIZE: usize = 256;
 

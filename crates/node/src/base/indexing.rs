@@ -42,11 +42,18 @@ impl Indexer {
         if below.keys().indexed().is_empty() {
             return;
         }
-        upkeep::tick(&mut below.base.dataset_mut().keys_and_options().0, below.now);
         let may_write =
             !below.is_replica() && !below.is_loading() && !below.pauses().holds_data() && !below.takes_copy();
-        if may_write && below.view().map_or(!below.is_cluster(), |view| view.owns(0)) {
-            below.base.change(below.now, Cause::Server, None, upkeep::drop_overdue);
+        let is_leading =
+            may_write && below.view().map_or(!below.is_cluster(), |view| view.is_ok && view.owns(0));
+        upkeep::tick(&mut below.base.dataset_mut().keys_and_options().0, below.now, is_leading);
+        if is_leading {
+            for name in below.base.change(below.now, Cause::Server, None, upkeep::drop_overdue) {
+                below.warn(&format!(
+                    "The TEMPORARY index '{}' was not used for its time, and is dropped.",
+                    name.escape_ascii()
+                ));
+            }
         }
     }
 

@@ -53,7 +53,7 @@ pub(super) fn purge(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     let subject = take_subject(context, &mut arguments)?;
     let coverage = cover(context, &subject, &Share::take(arguments)?, Hold::Writes)?;
     with_keys(context, coverage, |keys, slots| {
-        shard::purge(keys, &subject, &slots);
+        shard::purge(keys, &subject, &slots)?;
         keys.reply.bulk(b"");
         Ok(())
     })

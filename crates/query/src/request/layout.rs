@@ -91,11 +91,7 @@ impl<'a> Layout<'a> {
 
     /// The origin of a value as the document has it.
     pub fn exact_origin(&self, name: &[u8]) -> Origin {
-        let is_hash = self.definition.source == Source::Hash;
         match self.definition.field_named(name) {
-            Some(field) if is_hash && self.definition.fields[field].kind == Kind::Numeric => {
-                Origin::Column(field)
-            }
             None if name == KEY_NAME => Origin::Key,
             _ => Origin::Stored(self.part(name)),
         }

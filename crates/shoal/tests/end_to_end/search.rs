@@ -127,7 +127,7 @@ fn a_new_or_flushed_node_gets_the_indexes() {
     let [first, second] = [0, 1].map(|index| &nodes.cluster.nodes[index]);
     call(first, &format!("CLUSTER MEET 127.0.0.1 {} {}", late.port(), late.bus_port()));
     late.wait_for_info("search", "search_number_of_indexes", "1");
-    call(first, "FLUSHALL");
+    assert!(call(first, "FLUSHALL; FT.CREATE shop SCHEMA other TAG").contains("already exists"));
     wait_for("the documents of the other shard", LATER, || call(first, COUNT) == call(second, "DBSIZE"));
     assert_eq!(nodes.call(&format!("FLUSHALL; {CREATE}")), "OK");
 }
@@ -155,6 +155,7 @@ fn a_user_needs_rights_on_the_prefixes() {
             ("~other* +@all", "FT._SHARD PURGE shop 0 0-16383 0", "NOPERM"),
             ("~item:* +@all", "FT.CREATE all SCHEMA t TEXT", "NOPERM"),
             ("%R~* +@all", "FT.DROPINDEX shop DD", "NOPERM"),
+            ("~* +@all -@dangerous", "FT.DROPINDEX shop", "NOPERM"),
             ("~* +@all -@search", COUNT, "NOPERM"),
             ("~* +@all -ft.dropindex", "_FT.DROPINDEX shop", "NOPERM"),
             ("~* +@all -ft.dropindex", "FT._DROPINDEXIFX shop", "NOPERM"),

@@ -362,7 +362,7 @@ impl Target {
             }
             CheckedRecord::Version(version) => loaded.version = version,
             CheckedRecord::Aux(name, value) if let Some(stored) = Stored::from_aux(&name, &value) => {
-                loaded.search.push(stored)
+                loaded.search.push(stored);
             }
             CheckedRecord::Aux(name, value) if loaded.aux.len() < AUX_MAX => {
                 loaded.aux.push((name.into(), value.into()));
@@ -381,7 +381,7 @@ impl Target {
             }
             CheckedRecord::Function(code) => loaded.functions.push(code),
             CheckedRecord::RedisIndexes(indexes) if !indexes.is_empty() => {
-                loaded.redis_indexes = indexes.into()
+                loaded.redis_indexes = indexes.into();
             }
             CheckedRecord::Module(id)
                 if loaded.modules.len() < MODULES_MAX && !loaded.modules.contains(&id) =>

@@ -102,7 +102,7 @@ impl Exchange {
             match reply {
                 Some(reply) if is_null(&reply) => self.found.push((node, None)),
                 Some(ref reply) if let Some(records) = records_in(reply) => {
-                    self.found.push((node, Some(records)))
+                    self.found.push((node, Some(records)));
                 }
                 _ => self.record_failure(node, reply),
             }

@@ -267,9 +267,9 @@ impl Search {
         };
         let (job, pending) = Job::new(|_| join().unwrap_or_else(|error| Joined::Reply(error_reply(&error))));
         if is_small {
-            job.run(|| 0)
+            job.run(|| 0);
         } else {
-            below.host.process().run_aside(job)
+            below.host.process().run_aside(job);
         }
         Phase::Joining(pending)
     }

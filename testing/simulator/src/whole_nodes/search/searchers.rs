@@ -101,7 +101,7 @@ impl Searchers {
             }
             match reply.as_ref().and_then(|reply| request.redirected(reply)) {
                 Some(next) if next.redirections <= REDIRECTIONS_MAX => {
-                    client.send(next, &self.model, network)
+                    client.send(next, &self.model, network);
                 }
                 Some(_) => {}
                 None => request.record(reply, now_us, &mut self.model, journal),
@@ -161,7 +161,7 @@ impl Request {
         let (period, is_refused) = (self.begin_us..=now_us, begins(&REFUSALS));
         match (self.work, reply.filter(|_| !is_refused && !begins(&DOUBTS))) {
             (Work::Query(query), Some(reply)) => {
-                model.answers.push(Answer { query, node: self.node, period, reply })
+                model.answers.push(Answer { query, node: self.node, period, reply });
             }
             (Work::Query(_), None) => journal.count("failed searches", 1),
             (Work::Write { .. }, None) if is_refused => {}
