@@ -790,5 +790,5 @@ directives! {
     /// The time that a query may compute on a shard, or wait for a first scan, in milliseconds. 0 means no limit. Redis has 500.
     search_timeout_ms: u64 = 10_000, "search-timeout", integer(0, LONG), [NEWER];
     /// The threads for queries.
-    search_workers: u32 = 0, "search-workers", integer(0, 8192), [NEWER];
+    search_workers: u32 = 0, "search-workers", integer(0, 8192), [HIDDEN];
 }
