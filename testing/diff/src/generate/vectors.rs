@@ -25,7 +25,8 @@ pub const COMMANDS: &[(u64, &str)] = &[
 
 /// `|` separates choices, and `,` the words of a choice. `$0` to `$2` are keys. The other words with `$` are random values.
 const PATTERNS: &[&str] = &[
-    "vadd $0 VALUES 5 $n $n $n $n $n $e |SETATTR,$a|SETATTR,$a ||||Q8|CAS|EF,50|EF,0|M,3|other",
+    // VINFO of Redis 8.8 does not count the attributes that came together with CAS.
+    "vadd $0 VALUES 5 $n $n $n $n $n $e |CAS|SETATTR,$a|SETATTR,$a|SETATTR,$a ||||Q8|EF,50|EF,0|M,3|other",
     "vadd $1 REDUCE 4 VALUES 5 $n $n $n $n $n $e NOQUANT M 32 |SETATTR,$a",
     "vadd $2 VALUES,2,$n,$n|FP32,abcAefgA|FP32,abc|VALUES,1,$n $e BIN|BIN|BIN|BIN,M,8|Q8",
     "vsim $0|$1 ELE,$e|VALUES,5,$n,$n,$n,$n,$n |WITHSCORES |WITHATTRIBS ||COUNT,3|COUNT,30|EPSILON,0.3 |TRUTH|NOTHREAD",
