@@ -5,12 +5,14 @@ use crate::document::{Document, Schema, Values};
 use crate::failures::Failures;
 use crate::fields::text::Texts;
 use crate::fields::{FieldIndex, Structure, key_number};
+use crate::key_order::compare_keys;
 use crate::saved::Saved;
 use crate::storage::{Blobs, Counts, Names, Numbers, Paged, varint};
 use shoal_protocol::SlotSet;
 use shoal_protocol::slot::key_slot;
 use shoal_store::Entry;
 use shoal_store::table::Item;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// The documents of such a group store their stamps as distances from one base.
@@ -30,6 +32,7 @@ pub struct Index {
     stamp_bases: Paged<u64>,
     /// The time of the last synonyms that skipped the existing documents.
     synonyms_since: u64,
+    is_ranked_by_key: bool,
     pub(crate) scores: Paged<Option<f32>>,
     pub(crate) payloads: Blobs,
     /// The expiry of each key, and the first one of its fields.
@@ -61,6 +64,7 @@ impl Index {
             keys: Names::default(),
             stamp_bases: Paged::default(),
             synonyms_since: 0,
+            is_ranked_by_key: false,
             scores: Paged::default(),
             payloads: Blobs::default(),
             expiries: Numbers::default(),
@@ -125,6 +129,11 @@ impl Index {
         self.synonyms_since = self.synonyms_since.max(stamp);
     }
 
+    /// Chooses whether only the keys order equal matches. By default, the stamps come first.
+    pub fn rank_by_key(&mut self, is_ranked_by_key: bool) {
+        self.is_ranked_by_key = is_ranked_by_key;
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         self.keys.find(key).is_some()
     }
@@ -164,6 +173,18 @@ impl Index {
         let Some(code) = record(&self.keys, id).0.checked_sub(1) else { return 0 };
         let (base, distance) = (self.stamp_bases.at(id / STAMP_GROUP), (code >> 1) as u64);
         if code & 1 == 1 { base - distance } else { base + distance }
+    }
+
+    /// The stamp, or 0 if the index ranks by key.
+    pub fn arrival(&self, id: DocumentId) -> u64 {
+        if self.is_ranked_by_key { 0 } else { self.stamp(id) }
+    }
+
+    /// Orders equal matches by arrival, and then by key.
+    pub fn break_tie(&self, left: DocumentId, right: DocumentId) -> Ordering {
+        self.arrival(left)
+            .cmp(&self.arrival(right))
+            .then_with(|| compare_keys(self.key(left), self.key(right)))
     }
 
     pub fn has_column(&self, field: usize) -> bool {

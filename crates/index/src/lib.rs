@@ -7,7 +7,7 @@
 //! | `document`, `fields` | the values of a key; the structures for each type of field |
 //! | `index`, `failures`, `saved` | the changes of an index; documents with bad values; graphs in snapshots |
 //! | `language`, `pattern` | words, stems and sounds; wildcards and similar words |
-//! | `query`, `search` | the query language; matches and scores |
+//! | `query`, `search`, `key_order` | the query language; matches and scores; the order of equal matches |
 
 mod budget;
 pub mod definition;
@@ -17,6 +17,7 @@ mod failures;
 mod fields;
 mod fuzz;
 mod index;
+mod key_order;
 mod language;
 mod pattern;
 mod query;
@@ -31,6 +32,7 @@ pub use definition::Definition;
 pub use failures::Failure;
 pub use fuzz::{fuzz_definition, fuzz_graph, fuzz_query};
 pub use index::{Cell, DocumentId, Index};
+pub use key_order::compare_keys;
 pub use language::fold;
 pub use pattern::edit_distance;
 pub use query::{Outline, Query, QueryOptions, Synonyms};

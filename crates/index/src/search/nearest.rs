@@ -63,8 +63,7 @@ impl Reader<'_> {
                 documents.entry(field.owners.at(near.node)).or_insert(near.distance);
             }
             let mut ranked = Vec::from_iter(documents);
-            let arrival = |id| (self.index.stamp(id), self.index.key(id));
-            ranked.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| arrival(a.0).cmp(&arrival(b.0))));
+            ranked.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| self.index.break_tie(a.0, b.0)));
             let last = ranked.get(count - 1).zip(found.last());
             let is_clear = last.is_some_and(|(last, farthest)| {
                 last.1 < farthest.distance || ranked.len() - count >= TIES_MAX

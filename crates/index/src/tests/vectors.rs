@@ -102,3 +102,14 @@ fn a_document_has_the_distance_of_its_nearest_vector() {
     );
     check(&index, &options([0; 5]), "blob size (5) does not match <- *=>[KNN 1 @v $p]");
 }
+
+#[test]
+fn equal_distances_are_ordered_by_arrival_or_by_key() {
+    let mut index = index("SCHEMA v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2", &[]);
+    for (stamp, key) in (1..).zip(["11", "10", "9"]) {
+        index.update(&hash_entry(key.as_bytes(), &[("v", b"a")]), 0, stamp);
+    }
+    check(&index, &options("a"), "11 <- *=>[KNN 1 @v $p]");
+    index.rank_by_key(true);
+    check(&index, &options("a"), "9 <- *=>[KNN 1 @v $p]");
+}

@@ -131,7 +131,7 @@ impl Row {
                 return order;
             }
         }
-        (self.stamp, &self.key).cmp(&(other.stamp, &other.key))
+        self.stamp.cmp(&other.stamp).then_with(|| shoal_index::compare_keys(&self.key, &other.key))
     }
 
     /// Visits the properties that have a value. They hide the fields of a whole hash that have their names.

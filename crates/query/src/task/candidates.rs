@@ -75,7 +75,7 @@ impl Candidates {
         let id = candidate.id;
         Some(Row {
             id,
-            stamp: context.index.stamp(id),
+            stamp: context.index.arrival(id),
             key: context.index.key(id).to_vec(),
             values: values.collect(),
         })
@@ -94,11 +94,7 @@ impl Candidates {
                 return order;
             }
         }
-        let index = context.index;
-        index
-            .stamp(left.id)
-            .cmp(&index.stamp(right.id))
-            .then_with(|| index.key(left.id).cmp(index.key(right.id)))
+        context.index.break_tie(left.id, right.id)
     }
 
     #[inline]
