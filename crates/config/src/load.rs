@@ -308,6 +308,13 @@ impl Loader<'_> {
                 self.config.file.warnings.push(warning);
                 Ok(())
             }
+            // Each release of Redis adds some of these for its internal tuning.
+            (_, [_]) if name.starts_with(b"search-") => {
+                let warning =
+                    format!("{} has no effect. The search of Shoal does not have it.", name.escape_ascii());
+                self.config.file.warnings.push(warning);
+                Ok(())
+            }
             _ => Err("Bad directive or wrong number of arguments".into()),
         }
     }

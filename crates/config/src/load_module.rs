@@ -66,6 +66,8 @@ mod tests {
         assert_eq!((filters.bloom_error_rate, filters.cuckoo_bucket_size), (0.5, 4));
         assert_eq!(series.duplicate_policy, "last");
         assert_eq!(config.file.warnings, ["The argument OSS_GLOBAL_PASSWORD of loadmodule has no effect."]);
+        config.load(b"search-fork-gc-run-interval 30", Mode::Server, &mut NoFiles).unwrap();
+        assert!(config.file.warnings[1].starts_with("search-fork-gc-run-interval has no effect"));
         for wrong in ["loadmodule rejson.so/redisgraph.so", "loadmodule redisbloom.so ERROR_RATE 2"] {
             assert!(config.load(wrong.as_bytes(), Mode::Server, &mut NoFiles).is_err(), "{wrong}");
         }
