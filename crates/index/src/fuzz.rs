@@ -75,7 +75,7 @@ pub fn fuzz_graph(data: &[u8]) {
         damaged[at] = byte;
     }
     let mut index = adopt(damaged);
-    SAMPLE.for_each_key(&mut |key| _ = index.remove(key));
+    SAMPLE.keys_from(0).for_each(|(_, key)| _ = index.remove(key));
 }
 
 /// Returns the number of matches.

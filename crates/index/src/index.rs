@@ -19,6 +19,9 @@ use std::sync::Arc;
 const STAMP_GROUP: u32 = 64;
 const KEY_NS: usize = 1000;
 
+/// The expiry of a retired document.
+const RETIRED_MS: u64 = 1;
+
 /// A new document gets the lowest free id.
 pub type DocumentId = u32;
 
@@ -152,8 +155,25 @@ impl Index {
         self.table_bytes() + self.texts.size_bytes() + fields_bytes + self.saved.size_bytes()
     }
 
-    pub fn for_each_key(&self, visit: &mut dyn FnMut(&[u8])) {
-        self.keys.by_id().filter(|(id, _)| self.keys.has(*id)).for_each(|(_, key)| visit(key));
+    /// The documents that are not retired. Those before the id come last.
+    pub fn keys_from(&self, first: DocumentId) -> impl Iterator<Item = (DocumentId, &[u8])> {
+        let end = self.keys.end();
+        let is_present =
+            |id: &DocumentId| self.expiries.of(*id).next() != Some(RETIRED_MS) && self.keys.has(*id);
+        (first..end).chain(0..first.min(end)).filter(is_present).map(|id| (id, self.key(id)))
+    }
+
+    /// Hides a document, which is much faster than its removal.
+    pub fn retire(&mut self, key: &[u8]) {
+        self.failures.remove(key);
+        if let Some(id) = self.keys.find(key) {
+            self.expiries.set(id, &[RETIRED_MS]);
+        }
+    }
+
+    /// A document that waits for its removal.
+    pub fn next_retired_key(&self) -> Option<Vec<u8>> {
+        self.expiries.ids_in(0..RETIRED_MS + 1).next().map(|id| self.key(id).to_vec())
     }
 
     /// A hash with an indexed field that has expired. It stays due until it is updated or removed.

@@ -103,7 +103,7 @@ impl Service for Node {
 
     fn has_more(&self) -> bool {
         self.expiry.has_work()
-            || shoal_search::upkeep::has_work(self.keyspace())
+            || self.indexer.has_work(&self.base)
             || self.eviction.has_work()
             || self.defragmentation.has_work()
             || self.base.snapshots().has_work()

@@ -132,7 +132,7 @@ wire_struct!(Answer { content, warnings, work_ns });
 wire_struct!(Terms { documents, lists });
 wire_struct!(Table { total, rows });
 wire_struct!(Statistics { documents, total_length, frequencies });
-wire_struct!(Condition { scanned, uses });
+wire_struct!(Condition { scanned, lacks_memory, uses });
 wire_struct!(Failure { key, field, reason });
 wire_struct!(Header { kind, settings, is_resp3, is_alone, seed });
 wire_struct!(Facts {

@@ -1,21 +1,18 @@
 //! The handlers for a server that has all keys.
 
-use crate::catalogue::{Decision, Reach, Role};
+use crate::catalogue::{Decision, Role};
 use crate::indexes::{Age, DatabaseIndexes};
+use crate::purge::delete_slice;
 use crate::running::{self, Asker, Goal};
 use crate::shard;
 use crate::suggestions::{ft_sugadd, ft_sugdel, ft_sugget, ft_suglen};
 use shoal_formats::catalogue::Record;
-use shoal_index::{Budget, Scope};
-use shoal_protocol::{Arguments, CommandId, ErrorReply, Outcome, OwnedRequest};
+use shoal_index::Scope;
+use shoal_protocol::{Arguments, CommandId, Outcome, OwnedRequest};
+use shoal_store::KeyContext;
 use shoal_store::commands::Handler;
-use shoal_store::{Change, KeyContext};
 
 pub(crate) const HANDLERS: [Option<Handler>; CommandId::COUNT] = shoal_protocol::handlers!(search);
-
-const UNINVITED: ErrorReply = ErrorReply::new(
-    "ERR After a restart or in a cluster, DD could delete the keys that SKIPINITIALSCAN has left out. Drop the index without DD",
-);
 
 /// A handler does not get its command, so each of these names it.
 macro_rules! by_role {
@@ -77,8 +74,8 @@ fn run(context: &mut KeyContext<'_, '_>, id: CommandId, arguments: Arguments<'_>
         }
         Some(Role::Change) => {
             let decision = Decision::new(&catalogue, id, arguments, context.now.unix_us)?;
-            if Reach::of(&catalogue, id, arguments).is_ok_and(|reach| reach.deletes) {
-                delete_documents(context, catalogue.resolve(name)?, |_| true)?;
+            if catalogue.purges(id, arguments) {
+                while !delete_slice(context, name, |_| true)? {}
             }
             // A second owner would make the change copy the catalogue.
             drop(catalogue);
@@ -115,32 +112,6 @@ pub(crate) fn merge(
     records.first()?;
     context.effects.propagate_always();
     Some(OwnedRequest::new(shard::merge_words(&records, age == Age::New)))
-}
-
-pub(crate) fn delete_documents(
-    context: &mut KeyContext<'_, '_>,
-    name: &[u8],
-    is_meant: impl Fn(&[u8]) -> bool,
-) -> Outcome {
-    let (now, mut doomed) = (context.now, Vec::new());
-    context.keyspace.with_indexes(
-        context.database_index,
-        |indexes: &mut DatabaseIndexes, indexing, keys| {
-            indexes.catch_up(indexing, keys, now);
-            let live = indexes.live_mut(name).filter(|live| live.owns_documents()).ok_or(UNINVITED)?;
-            _ = live.continue_scan(keys, now, &mut Budget::unlimited());
-            live.prepare(keys, now);
-            live.index().for_each_key(&mut |key| doomed.extend(is_meant(key).then(|| key.to_vec())));
-            Outcome::Ok(())
-        },
-    )?;
-    for key in doomed {
-        if let Some(found) = context.find_for_write(&key) {
-            context.remove(found, &key, Change::DELETION);
-            context.propagate_instead([b"DEL", &key[..]]);
-        }
-    }
-    Ok(())
 }
 
 mod cursors {

@@ -2,6 +2,7 @@
 
 use crate::catalogue::Catalogue;
 use crate::live::LiveIndex;
+use crate::room::Room;
 use shoal_formats::catalogue::{Kind, Record, Stored};
 use shoal_index::{Budget, Index};
 use shoal_protocol::number::parse_i64;
@@ -15,8 +16,8 @@ use std::sync::Arc;
 
 /// The time in which a client must flush all shards to drop their indexes.
 const FLUSH_MS: u64 = 5000;
-/// The first slice of a scan runs at once. So a small database is complete even inside a transaction.
-const FIRST_SCAN_NS: usize = 1_000_000;
+/// The upkeep that a command does at once. So a small database has a complete index even inside a transaction.
+pub(crate) const SLICE_NS: usize = 1_000_000;
 
 #[derive(Debug, Default)]
 pub struct DatabaseIndexes {
@@ -26,7 +27,9 @@ pub struct DatabaseIndexes {
     /// The versions that a flush has removed, and the time until which other shards cannot bring them back.
     flushed: BTreeMap<u64, Option<Monotonic>>,
     last_stamp: u64,
-    /// A scan or a graph may be unfinished.
+    /// Only the leading node learns about each use of a TEMPORARY index. So idle times begin again when it takes over.
+    leads_since: Monotonic,
+    /// A scan, a removal or a graph may be unfinished.
     has_work: bool,
 }
 
@@ -57,13 +60,19 @@ impl DatabaseIndexes {
         &self.cursors
     }
 
-    /// Whether the index with this name or alias is in its first scan.
-    pub fn is_scanning(&self, name: &[u8]) -> bool {
-        self.has_work
-            && self
-                .catalogue
-                .resolve(name)
-                .is_ok_and(|name| self.live.get(name).is_some_and(LiveIndex::is_scanning))
+    /// The names of the TEMPORARY indexes with queries or changes since this time.
+    pub fn temporaries_used_since(&self, since: Monotonic) -> impl Iterator<Item = &Vec<u8>> {
+        self.iter().filter(move |(_, live)| live.is_temporary_and_used_since(since)).map(|(name, _)| name)
+    }
+
+    pub(crate) fn overdue(&self, now: Now) -> impl Iterator<Item = &Vec<u8>> {
+        self.iter().filter(move |(_, live)| live.is_overdue(now, self.leads_since)).map(|(name, _)| name)
+    }
+
+    /// A copy with only one index, which shares its pages.
+    pub(crate) fn copy_for(&self, name: &[u8]) -> Self {
+        let live = self.live.get(name).map(|live| (name.to_vec(), live.clone()));
+        Self { catalogue: self.catalogue.clone(), live: live.into_iter().collect(), ..Self::default() }
     }
 
     pub(crate) fn catalogue(&self) -> &Catalogue {
@@ -78,8 +87,9 @@ impl DatabaseIndexes {
         self.live.iter()
     }
 
+    /// The index with this name or alias.
     pub(crate) fn live_mut(&mut self, name: &[u8]) -> Option<&mut LiveIndex> {
-        self.live.get_mut(name)
+        self.live.get_mut(self.catalogue.resolve(name).ok()?)
     }
 
     pub(crate) fn was_just_flushed(&self, record: &Record) -> bool {
@@ -100,7 +110,7 @@ impl DatabaseIndexes {
         if keys.layout() == Layout::Single {
             catalogue.keep_deletions(0);
         }
-        let (mut dropped, mut budget) = (Vec::new(), Budget::of_ns(FIRST_SCAN_NS));
+        let (mut dropped, mut budget) = (Vec::new(), Budget::of_ns(SLICE_NS));
         for name in
             records.iter().filter(|record| record.name.kind == Kind::Index).map(|record| &record.name.owner)
         {
@@ -115,7 +125,7 @@ impl DatabaseIndexes {
                 .entry(name.clone())
                 .or_insert_with(|| LiveIndex::new(definition.clone(), keys, now));
             if age == Age::Old || !definition.skips_initial_scan {
-                live.begin_scan();
+                live.begin_scan(age);
                 _ = live.continue_scan(keys, now, &mut budget);
                 self.has_work = true;
             }
@@ -135,24 +145,65 @@ impl DatabaseIndexes {
 
     /// Indexes the keys that have changed.
     pub(crate) fn catch_up(&mut self, indexing: &mut Indexing, keys: &Database, now: Now) {
+        self.catch_up_within(indexing, keys, now, SLICE_NS);
+    }
+
+    /// After this much work for removals, it only retires deleted keys. Each other change removes a retired document, so
+    /// these cannot pile up.
+    pub(crate) fn catch_up_within(
+        &mut self,
+        indexing: &mut Indexing,
+        keys: &Database,
+        now: Now,
+        mut left_ns: usize,
+    ) {
         for key in indexing.take_changes() {
             self.last_stamp = now.unix_us.max(self.last_stamp + 1);
+            let exists = keys.find(&key).is_some();
             for live in self.live.values_mut().filter(|live| live.index().definition().covers(&key)) {
-                live.refresh(keys, &key, now, self.last_stamp);
+                if exists {
+                    live.refresh(keys, &key, now, self.last_stamp);
+                    live.remove_retired();
+                } else if left_ns > 0 {
+                    left_ns = left_ns.saturating_sub(live.refresh(keys, &key, now, self.last_stamp));
+                } else {
+                    live.retire(&key, now);
+                    self.has_work = true;
+                }
                 self.has_work |= live.index().has_work();
             }
         }
     }
 
-    /// Continues all scans, and then the graphs. Queries wait only for the scans.
-    pub(crate) fn work(&mut self, keys: &Database, now: Now, budget: &mut Budget<'_>) {
-        self.has_work = self.has_work
-            && (self.live.values_mut().any(|live| live.continue_scan(keys, now, budget).is_err())
-                || self.live.values_mut().any(|live| live.link(budget).is_err()));
+    /// Continues all scans, and then the other work. Returns the indexes whose scans now pause for lack of memory.
+    pub(crate) fn work(
+        &mut self,
+        keys: &Database,
+        now: Now,
+        room: Room,
+        budget: &mut Budget<'_>,
+    ) -> Vec<Vec<u8>> {
+        if !self.has_work {
+            return Vec::new();
+        }
+        let paused = self
+            .live
+            .iter_mut()
+            .filter_map(|(name, live)| live.fit_into(room).then(|| name.clone()))
+            .collect();
+        self.has_work = self
+            .live
+            .values_mut()
+            .any(|live| !live.lacks_memory() && live.continue_scan(keys, now, budget).is_err())
+            || self.live.values_mut().any(|live| live.work(budget).is_err());
+        paused
     }
 
     pub(crate) fn tick(&mut self, now: Now, is_leading: bool) {
-        self.live.values_mut().filter(|_| !is_leading).for_each(|live| live.keep_alive(now));
+        if !is_leading {
+            self.leads_since = now.monotonic;
+        }
+        self.has_work |= self.live.values().any(LiveIndex::lacks_memory);
         self.cursors.expire(now.unix_ms());
         self.flushed.retain(|_, until| *until.get_or_insert(now.monotonic.plus_ms(FLUSH_MS)) > now.monotonic);
     }

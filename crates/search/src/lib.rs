@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `catalogue` | the definitions, and the commands that read and change them |
 //! | `indexes`, `live` | all indexes of a database; one index that follows the keys |
-//! | `upkeep` | the work between commands |
+//! | `upkeep`, `room`, `purge` | the work between commands; its memory; the deletion of all documents |
+//! | `tentative` | the view of a transaction across shards |
 //! | `running` | a query on this shard, at once or as a long read |
 //! | `commands`, `shard` | the handlers for clients, and for other nodes |
 //! | `suggestions` | the type of FT.SUGADD |
@@ -13,16 +14,22 @@ mod catalogue;
 mod commands;
 mod indexes;
 mod live;
+mod purge;
+mod room;
 mod running;
 pub mod shard;
 mod suggestions;
+mod tentative;
 #[cfg(test)]
 mod tests;
 pub mod upkeep;
 
-pub use catalogue::{Catalogue, Reach, Role};
+pub use catalogue::{Catalogue, Decision, Reach, Role};
 pub use indexes::DatabaseIndexes;
+pub use purge::delete_slice;
+pub use room::Room;
 pub use running::Asker;
+pub use tentative::Tentative;
 
 use shoal_store::module::Family;
 

@@ -1,7 +1,9 @@
 //! One index that follows the keys of its database.
 
+use crate::indexes::Age;
+use crate::room::Room;
 use shoal_index::definition::Source;
-use shoal_index::{Budget, Definition, Exhausted, Index};
+use shoal_index::{Budget, Definition, DocumentId, Exhausted, Index};
 use shoal_json::Document;
 use shoal_query::{Condition, Filter};
 use shoal_state_machine::{Monotonic, Now};
@@ -14,9 +16,9 @@ use std::sync::Arc;
 const SCAN_STEP_KEYS: usize = 8;
 const VISIT_NS: usize = 100;
 /// The documents that a scan finds come before all others, in the order of their keys.
-const SCAN_STAMP: u64 = 0;
+pub(crate) const SCAN_STAMP: u64 = 0;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LiveIndex {
     index: Index,
     filter: Option<Filter>,
@@ -28,30 +30,42 @@ pub(crate) struct LiveIndex {
     scan: Option<Scan>,
     uses: u64,
     used_at: Monotonic,
+    pub purge: Purge,
 }
 
+/// The progress of `FT.DROPINDEX … DD`.
 #[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Purge {
+    pub next: DocumentId,
+    pub slices: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
 struct Scan {
     /// A slot, and a cursor of its table.
     place: (u16, u64),
     visited_keys: usize,
+    age: Age,
+    lacks_memory: bool,
 }
 
 impl LiveIndex {
     pub fn new(definition: Arc<Definition>, keys: &Database, now: Now) -> Self {
         let filter = Filter::of(&definition).ok().flatten();
         let has_slots = keys.layout() == Layout::PerSlot;
-        let (index, due_times, due_keys) =
-            (Index::new(definition, has_slots), BTreeMap::new(), BTreeSet::new());
+        let mut index = Index::new(definition, has_slots);
+        // The times of arrival change when slots move, so pages of results would overlap.
+        index.rank_by_key(has_slots);
         Self {
             index,
             filter,
-            due_times,
-            due_keys,
+            due_times: BTreeMap::new(),
+            due_keys: BTreeSet::new(),
             has_uninvited: has_slots,
             scan: None,
             uses: 0,
             used_at: now.monotonic,
+            purge: Purge::default(),
         }
     }
 
@@ -79,8 +93,8 @@ impl LiveIndex {
         self.index.load_graph(piece);
     }
 
-    pub fn begin_scan(&mut self) {
-        self.scan = Some(Scan::default());
+    pub fn begin_scan(&mut self, age: Age) {
+        self.scan = Some(Scan { place: (0, 0), visited_keys: 0, age, lacks_memory: false });
         self.has_uninvited |= self.index.definition().skips_initial_scan;
     }
 
@@ -101,12 +115,27 @@ impl LiveIndex {
         self.scan.is_some()
     }
 
+    pub fn lacks_memory(&self) -> bool {
+        self.scan.is_some_and(|scan| scan.lacks_memory)
+    }
+
+    /// Pauses or resumes the scan. Returns true if a pause begins.
+    pub fn fit_into(&mut self, room: Room) -> bool {
+        let Some(scan) = &mut self.scan else { return false };
+        let lacks_memory = !room.allows_scan(scan.age, self.index.size_bytes());
+        !std::mem::replace(&mut scan.lacks_memory, lacks_memory) && lacks_memory
+    }
+
+    pub fn is_temporary_and_used_since(&self, since: Monotonic) -> bool {
+        self.index.definition().temporary_s.is_some() && self.used_at >= since
+    }
+
     /// Whether a TEMPORARY index was not used for its time.
-    pub fn is_overdue(&self, now: Now) -> bool {
+    pub fn is_overdue(&self, now: Now, leads_since: Monotonic) -> bool {
         self.index
             .definition()
             .temporary_s
-            .is_some_and(|limit_s| now.monotonic.ms_since(self.used_at) / 1000 >= limit_s)
+            .is_some_and(|limit_s| now.monotonic.ms_since(self.used_at.max(leads_since)) / 1000 >= limit_s)
     }
 
     /// Reads the present value of a key. Returns the work in nanoseconds.
@@ -121,14 +150,37 @@ impl LiveIndex {
         }
     }
 
+    /// Hides a deleted key, and leaves its removal to [`Self::work`].
+    pub fn retire(&mut self, key: &[u8], now: Now) {
+        self.keep_alive(now);
+        self.set_due(key, None);
+        self.index.retire(key);
+    }
+
+    /// Removes one retired document, if there is any. Returns the work in nanoseconds.
+    pub fn remove_retired(&mut self) -> Option<usize> {
+        self.index.next_retired_key().map(|key| self.index.remove(&key))
+    }
+
+    /// Reads the hashes again whose fields have expired.
+    pub fn refresh_due(
+        &mut self,
+        keys: &Database,
+        now: Now,
+        budget: &mut Budget<'_>,
+    ) -> Result<(), Exhausted> {
+        while let Some(key) = self.next_due_key(now.unix_ms()) {
+            budget.spend(self.refresh(keys, &key, now, SCAN_STAMP))?;
+        }
+        Ok(())
+    }
+
     /// Must precede each query.
     pub fn prepare(&mut self, keys: &Database, now: Now) -> Condition {
-        while let Some(key) = self.next_due_key(now.unix_ms()) {
-            self.refresh(keys, &key, now, SCAN_STAMP);
-        }
+        _ = self.refresh_due(keys, now, &mut Budget::unlimited());
         (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
         let share = |scan: Scan| (scan.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
-        Condition { scanned: self.scan.map(share), uses: self.uses }
+        Condition { scanned: self.scan.map(share), lacks_memory: self.lacks_memory(), uses: self.uses }
     }
 
     pub fn continue_scan(
@@ -137,7 +189,7 @@ impl LiveIndex {
         now: Now,
         budget: &mut Budget<'_>,
     ) -> Result<(), Exhausted> {
-        while let Some(Scan { place, mut visited_keys }) = self.scan {
+        while let Some(scan @ Scan { place, mut visited_keys, .. }) = self.scan {
             let mut work_ns = VISIT_NS;
             let next = keys.scan_with_hidden(place, SCAN_STEP_KEYS, |entry| {
                 visited_keys += 1;
@@ -146,14 +198,20 @@ impl LiveIndex {
                     work_ns += self.update(entry, now, SCAN_STAMP);
                 }
             });
-            self.scan = next.map(|place| Scan { place, visited_keys });
+            self.scan = next.map(|place| Scan { place, visited_keys, ..scan });
             budget.spend(work_ns)?;
         }
         Ok(())
     }
 
-    /// Links vectors. The scan must have ended.
-    pub fn link(&mut self, budget: &mut Budget<'_>) -> Result<(), Exhausted> {
+    /// Removes retired documents. Links vectors too, if the scan has ended.
+    pub fn work(&mut self, budget: &mut Budget<'_>) -> Result<(), Exhausted> {
+        while let Some(work_ns) = self.remove_retired() {
+            budget.spend(work_ns)?;
+        }
+        if self.is_scanning() {
+            return Ok(());
+        }
         if self.index.has_work() {
             self.index.work(budget);
         }

@@ -46,7 +46,7 @@ pub(crate) enum Goal {
     Answer { question: Question, timeout_ms: u64 },
 }
 
-struct Run {
+pub(crate) struct Run {
     plan: Option<Box<Plan>>,
     phase: Phase,
     scope: Scope,
@@ -116,11 +116,11 @@ pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope,
             let live = indexes.live_mut(name).expect("each definition has an index");
             let (mut run, index) = (Run::new(goal, scope, live.prepare(keys, now))?, live.index());
             if slice_bytes == 0 {
-                return run.finish_here(index, keys, reply).map(|()| None);
+                return run.finish_here(index, &Values(keys, None), reply).map(|()| None);
             }
             match run.advance(
                 index,
-                keys,
+                &Values(keys, None),
                 &mut Budget::of_ns(slice_bytes.saturating_mul(FIRST_NS_PER_BYTE)),
                 reply,
             ) {
@@ -150,7 +150,7 @@ pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope,
 }
 
 impl Run {
-    fn new(goal: Goal, scope: Scope, condition: Condition) -> Result<Self, ErrorReply> {
+    pub fn new(goal: Goal, scope: Scope, condition: Condition) -> Result<Self, ErrorReply> {
         let (timeout_ms, plan, phase) = match goal {
             Goal::Reply(plan) => (plan.timeout_ms(), Some(plan), Phase::Planning),
             Goal::Answer { question, timeout_ms } => {
@@ -162,11 +162,11 @@ impl Run {
     }
 
     /// A transaction or script cannot wait, so the estimated work replaces the clock.
-    fn finish_here(&mut self, index: &Index, keys: &Database, reply: &mut Reply<'_>) -> Outcome {
+    pub fn finish_here(&mut self, index: &Index, values: &dyn Documents, reply: &mut Reply<'_>) -> Outcome {
         loop {
             match self.advance(
                 index,
-                keys,
+                values,
                 &mut Budget::of_ns(self.timeout_us.saturating_mul(1000) as usize),
                 reply,
             ) {
@@ -180,12 +180,12 @@ impl Run {
     fn advance(
         &mut self,
         index: &Index,
-        keys: &Database,
+        values: &dyn Documents,
         budget: &mut Budget<'_>,
         reply: &mut Reply<'_>,
     ) -> Result<(), Stop> {
         while !matches!(self.phase, Phase::Ended) {
-            self.load(index, &Values(keys, None), budget)?;
+            self.load(index, values, budget)?;
             self.compute(index, budget, reply)?;
         }
         Ok(())
@@ -224,7 +224,7 @@ impl Run {
         Task::new(question, self.scope.clone(), self.condition).map(Phase::Computing)
     }
 
-    fn load(&mut self, index: &Index, values: &Values<'_>, budget: &mut Budget<'_>) -> Result<(), Stop> {
+    fn load(&mut self, index: &Index, values: &dyn Documents, budget: &mut Budget<'_>) -> Result<(), Stop> {
         let Phase::Loading(task) = &mut self.phase else { return Ok(()) };
         task.load(index, values, budget)?;
         if let Phase::Loading(task) = std::mem::replace(&mut self.phase, Phase::Ended) {

@@ -1,13 +1,12 @@
 //! `FT._SHARD`: the requests of other nodes. The node chooses the slots for ASK and PURGE, and begins their replies.
 
-use crate::catalogue::Decision;
-use crate::commands::{apply, delete_documents};
+use crate::catalogue::{Catalogue, Decision};
+use crate::commands::apply;
 use crate::indexes::{Age, DatabaseIndexes};
 use crate::running::{self, Goal};
 use shoal_formats::catalogue::Record;
 use shoal_index::Scope;
-use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, SlotSet, errors};
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply, SlotSet, errors};
 use shoal_query::{Question, Subject};
 use shoal_store::KeyContext;
 use std::sync::Arc;
@@ -35,28 +34,46 @@ pub fn answer(
     running::begin(context, &subject.name, scope, goal)
 }
 
-/// Deletes the documents of an index in some slots.
+/// The reply to RECORDS.
 ///
 /// # Errors
-/// The index can have documents that its user has not meant.
-pub fn purge(context: &mut KeyContext<'_, '_>, subject: &Subject, slots: &SlotSet) -> Outcome {
-    delete_documents(context, &subject.name, |key| slots.contains(key_slot(key)))
+/// The digest is not a number.
+pub fn write_records(catalogue: &Catalogue, mut arguments: Arguments<'_>, reply: &mut Reply<'_>) -> Outcome {
+    if !arguments.is_empty() && arguments.take_i64()?.cast_unsigned() == catalogue.digest() {
+        reply.null();
+    } else {
+        reply.bulks(catalogue.records().map(Record::encode));
+    }
+    Ok(())
 }
 
-pub(crate) fn records(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-    let catalogue = DatabaseIndexes::catalogue_of(context.database());
-    if !arguments.is_empty() && arguments.take_i64()?.cast_unsigned() == catalogue.digest() {
-        context.reply.null();
-    } else {
-        context.reply.bulks(catalogue.records().map(Record::encode));
-    }
+/// The records of MERGE.
+///
+/// # Errors
+/// One of them is invalid.
+pub fn take_records(arguments: Arguments<'_>) -> Result<Vec<Record>, ErrorReply> {
+    let records: Option<Vec<_>> = arguments.rest().map(Record::decode).collect();
+    records.ok_or(ErrorReply::new("ERR A record of the catalogue is invalid"))
+}
+
+pub(crate) fn records(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    write_records(&DatabaseIndexes::catalogue_of(context.database()), arguments, context.reply)
+}
+
+pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    let now = context.now;
+    context.keyspace.with_indexes(context.database_index, |indexes: &mut DatabaseIndexes, _, _| {
+        for name in arguments.rest() {
+            indexes.live_mut(name).into_iter().for_each(|live| live.keep_alive(now));
+        }
+    });
+    context.reply.ok();
     Ok(())
 }
 
 pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let age = arguments.take_choice([("NEW", Age::New), ("OLD", Age::Old)]).ok_or(errors::SYNTAX)?;
-    let records: Option<Vec<_>> = arguments.rest().map(Record::decode).collect();
-    let records = records.ok_or(ErrorReply::new("ERR A record of the catalogue is invalid"))?;
+    let records = take_records(arguments)?;
     let indexes = DatabaseIndexes::of(context.database()).filter(|_| !context.access.from_primary);
     if indexes.is_some_and(|indexes| records.iter().any(|record| indexes.was_just_flushed(record))) {
         return Err(ErrorReply::new("TRYAGAIN A flush has just removed these records"));

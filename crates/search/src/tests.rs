@@ -1,6 +1,6 @@
 //! The commands and the upkeep, on the keys of one server.
 
-use crate::{Catalogue, DatabaseIndexes, FAMILY, upkeep};
+use crate::{Catalogue, DatabaseIndexes, FAMILY, Room, upkeep};
 use shoal_store::module::Family;
 use shoal_store::testing::Fixture;
 use shoal_store::{Keyspace, Layout};
@@ -124,6 +124,31 @@ fn the_idle_time_of_an_index_begins_when_its_node_leads() {
         let now = fixture.now();
         upkeep::tick(&mut (&mut fixture.keyspace).into(), now, is_leading);
         let indexes = DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap();
-        assert_eq!(indexes.iter().all(|(_, live)| live.is_overdue(now)), expected);
+        assert_eq!(indexes.overdue(now).count() == 1, expected);
     }
+}
+
+#[test]
+fn many_deleted_documents_are_hidden_at_once_and_removed_later() {
+    let keys = Vec::from_iter((0..3000).map(|n| format!("d{n}")));
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG");
+    keys.iter().for_each(|key| run(&mut fixture, &format!("HSET {key} t x")));
+    run(&mut fixture, &format!("FT.INFO i; DEL {}; FT.INFO i; HSET d2999 t y", keys.join(" ")));
+    fixture.check_all(&[("FT.SEARCH i * NOCONTENT", r#"[:1 "d2999"]"#), ("FT.TAGVALS i t", r#"["y"]"#)]);
+    assert!(upkeep::totals(&fixture.keyspace).documents > 1);
+    let (now, room) = (fixture.now(), Room { used_bytes: 0, limit_bytes: u64::MAX, refuses_writes: true });
+    upkeep::work(&mut (&mut fixture.keyspace).into(), now, room, &mut || true);
+    assert_eq!(upkeep::totals(&fixture.keyspace).documents, 1);
+}
+
+#[test]
+fn many_expired_fields_delay_a_query_for_several_slices() {
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG");
+    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x u y; HPEXPIRE d{n} 5 FIELDS 1 t")));
+    fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:3000]");
+    fixture.now_ms += 10;
+    let now = fixture.now();
+    let delays = (0..100).map_while(|_| upkeep::prepare(&mut (&mut fixture.keyspace).into(), 0, b"i", now));
+    assert!((2..100).contains(&delays.count()));
+    fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:0]");
 }

@@ -2,7 +2,8 @@
 
 use crate::catalogue::Decision;
 use crate::commands::merge;
-use crate::indexes::{Age, DatabaseIndexes};
+use crate::indexes::{Age, DatabaseIndexes, SLICE_NS};
+use crate::room::Room;
 use shoal_formats::catalogue::{Record, Stored};
 use shoal_index::Budget;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, errors};
@@ -23,6 +24,13 @@ pub struct Totals {
     pub size_bytes: usize,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delay {
+    Scan,
+    /// Further calls of [`prepare`] end it.
+    ExpiredFields,
+}
+
 #[inline]
 pub fn has_work(keys: &Keyspace) -> bool {
     keys.indexed().iter().map(|&number| keys.database(number)).any(|database| {
@@ -31,18 +39,38 @@ pub fn has_work(keys: &Keyspace) -> bool {
     })
 }
 
-/// Indexes the keys that have changed.
-pub fn catch_up(keys: &mut Keys<'_>, now: Now) {
-    for_each(keys, |indexes, indexing, database| indexes.catch_up(indexing, database, now));
+/// Indexes the keys that have changed. With `frees_at_once`, no removal is postponed.
+pub fn catch_up(keys: &mut Keys<'_>, now: Now, frees_at_once: bool) {
+    let removals_ns = if frees_at_once { usize::MAX } else { SLICE_NS };
+    for_each(keys, |indexes, indexing, database| {
+        indexes.catch_up_within(indexing, database, now, removals_ns)
+    });
 }
 
-/// Continues scans and graphs while `may_continue` returns true.
-pub fn work(keys: &mut Keys<'_>, now: Now, may_continue: &mut dyn FnMut() -> bool) {
-    let mut budget = Budget::renewed_by(may_continue);
-    for_each(keys, |indexes, _, database| indexes.work(database, now, &mut budget));
+/// Continues scans and graphs while `may_continue` returns true. Returns the indexes whose scans now pause for lack of memory.
+pub fn work(
+    keys: &mut Keys<'_>,
+    now: Now,
+    room: Room,
+    may_continue: &mut dyn FnMut() -> bool,
+) -> Vec<Vec<u8>> {
+    let (mut budget, mut paused) = (Budget::renewed_by(may_continue), Vec::new());
+    for_each(keys, |indexes, _, database| paused.extend(indexes.work(database, now, room, &mut budget)));
+    paused
 }
 
-/// Only the leading node sees the use of a TEMPORARY index. So the idle time begins again when another node takes over.
+/// Does a slice of the work that must precede a query. Returns the reason why the query should wait.
+pub fn prepare(keys: &mut Keys<'_>, database: usize, name: &[u8], now: Now) -> Option<Delay> {
+    keys.database(database).indexes()?;
+    keys.with_indexes(database, |indexes: &mut DatabaseIndexes, _, keys| {
+        let live = indexes.live_mut(name).filter(|live| !live.lacks_memory())?;
+        if live.is_scanning() {
+            return Some(Delay::Scan);
+        }
+        live.refresh_due(keys, now, &mut Budget::of_ns(SLICE_NS)).is_err().then_some(Delay::ExpiredFields)
+    })
+}
+
 pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
     for_each(keys, |indexes, _, _| indexes.tick(now, is_leading));
 }
@@ -52,15 +80,12 @@ pub fn drop_overdue(context: &mut KeyContext<'_, '_>) -> Vec<Vec<u8>> {
     let mut names = Vec::new();
     for number in context.keyspace.indexed().to_vec() {
         context.database_index = number;
-        let indexes = DatabaseIndexes::of(context.database()).into_iter().flat_map(DatabaseIndexes::iter);
-        let overdue = indexes
-            .filter(|(_, live)| live.is_overdue(context.now))
-            .inspect(|(name, _)| names.push(name.to_vec()));
+        let indexes = DatabaseIndexes::of(context.database()).into_iter();
+        let overdue =
+            indexes.flat_map(|own| own.overdue(context.now)).inspect(|name| names.push(name.to_vec()));
         let drop = |name: &[u8]| OwnedRequest::new([CommandId::FtDropindex.row().name.as_bytes(), name]);
-        let records = overdue
-            .flat_map(|(name, _)| decide(context.database(), &drop(name), context.now))
-            .flatten()
-            .collect();
+        let records =
+            overdue.flat_map(|name| decide(context.database(), &drop(name), context.now)).flatten().collect();
         if let Some(request) = merge(context, records, Age::New) {
             context.effects.propagate_deletion(number, request);
         }

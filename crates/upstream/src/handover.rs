@@ -8,6 +8,7 @@ use crate::link_choice::lose_watch;
 use crate::replies::Answer;
 use crate::retries::Exchange;
 use crate::state::State;
+use shoal_protocol::command::Properties;
 use shoal_protocol::join::Targets;
 use shoal_protocol::{Command, CommandId, errors};
 use shoal_server_core::ClientCore;
@@ -20,6 +21,7 @@ pub const MISSING_SCRIPT: &[u8] = b"!8\r\nNOSCRIPT\r\n";
 pub(crate) fn needs_owner(command: &Command) -> bool {
     use CommandId as Id;
     matches!(command.targets, Targets::Database(_) | Targets::Cursor)
+        || command.has(Properties::INDEXED)
         || matches!(command.id, Id::Select | Id::Info | Id::ClientId | Id::ClientGetname | Id::ClientSetname)
         || matches!(command.id, Id::ClientInfo | Id::ClientSetinfo | Id::AclWhoami | Id::Role | Id::Lastsave)
         || matches!(command.id, Id::SlowlogGet | Id::SlowlogLen | Id::SlowlogReset | Id::Wait | Id::Waitaof)

@@ -1,11 +1,19 @@
-//! Gives the search indexes their time, and lets queries wait for a first scan.
+//! Gives the search indexes their time, and lets commands wait for long work.
 
 use super::{Base, Below, Cause};
-use shoal_search::{DatabaseIndexes, upkeep};
-use shoal_server_core::Session;
-use shoal_state_machine::Monotonic;
+use shoal_protocol::ErrorReply;
+use shoal_search::upkeep::{self, Delay};
+use shoal_search::{DatabaseIndexes, Room, delete_slice};
+use shoal_server_core::{Handle, Session};
+use shoal_state_machine::{Monotonic, Now};
+use shoal_store::context::Evicts;
 use std::collections::BTreeMap;
 
+pub(crate) const OTHER_INDEX: ErrorReply = ErrorReply::new(
+    "ERR The index has changed while its documents were deleted. Check it, and drop it again",
+);
+/// The pause after which a deletion counts as given up.
+const PURGE_IDLE_MS: u64 = 60_000;
 const SLICE_US: u64 = 500;
 /// The bound of a slice whose clock stands still.
 const INSTALMENTS_MAX: usize = 16;
@@ -14,23 +22,44 @@ const INSTALMENTS_MAX: usize = 16;
 pub(crate) struct Indexer {
     /// The ids of the clients whose query is deferred, with the beginning of the wait. The list ends with the last scan.
     waiting: BTreeMap<u64, Monotonic>,
+    /// The ids of the clients that delete documents, with the digest of the index and the time of the last slice.
+    purging: BTreeMap<u64, (u64, Monotonic)>,
+    /// A deferred command continues its work in the next turn.
+    must_resume: bool,
 }
 
 impl Indexer {
     #[inline]
+    pub fn has_work(&self, base: &Base) -> bool {
+        self.must_resume || upkeep::has_work(base.keys())
+    }
+
+    #[inline]
     pub fn run_slice(&mut self, below: &mut Below<'_>) {
-        if upkeep::has_work(below.keys()) {
+        if self.has_work(below) {
             self.work(below);
         }
     }
 
     fn work(&mut self, below: &mut Below<'_>) {
-        let (keys, _) = &mut below.base.dataset_mut().keys_and_options();
-        upkeep::catch_up(keys, below.now);
+        let is_replica = below.is_replica();
+        let (keys, options) = &mut below.base.dataset_mut().keys_and_options();
+        let evicts = !is_replica && options.evicts != Evicts::Nothing;
+        let (used_bytes, limit_bytes) = (options.memory.counted_bytes(), options.value_max_bytes);
+        let room = Room { used_bytes, limit_bytes, refuses_writes: !is_replica && !evicts };
+        // Retired documents would cause further evictions.
+        upkeep::catch_up(keys, below.now, evicts && room.is_exceeded());
         let (until_us, mut instalments) = (below.host.stopwatch_us() + SLICE_US, 0..INSTALMENTS_MAX);
-        upkeep::work(keys, below.now, &mut || {
-            instalments.next().is_some() && below.host.stopwatch_us() < until_us
-        });
+        let mut has_time = || instalments.next().is_some() && below.host.stopwatch_us() < until_us;
+        for name in upkeep::work(keys, below.now, room, &mut has_time) {
+            below.warn(&format!(
+                "The search index '{}' does not fit into the memory, so its scan pauses. Raise maxmemory, delete keys, or drop the index.",
+                name.escape_ascii()
+            ));
+        }
+        if std::mem::take(&mut self.must_resume) {
+            below.resume_deferred();
+        }
         self.release_after_scans(below);
     }
 
@@ -42,6 +71,7 @@ impl Indexer {
         if below.keys().indexed().is_empty() {
             return;
         }
+        self.purging.retain(|_, (_, at)| below.now.monotonic.ms_since(*at) < PURGE_IDLE_MS);
         let may_write =
             !below.is_replica() && !below.is_loading() && !below.pauses().holds_data() && !below.takes_copy();
         let is_leading =
@@ -57,15 +87,43 @@ impl Indexer {
         }
     }
 
-    /// Whether a query must wait for the first scan of its index. After `search-timeout`, it runs and reports the gap.
-    pub fn must_wait(&mut self, base: &Base, now: Monotonic, session: &Session, index: &[u8]) -> bool {
-        let settings = base.dataset().options().search;
-        let indexes = DatabaseIndexes::of(base.keys().database(session.database));
-        let since = self.waiting.remove(&session.id).unwrap_or(now);
-        let waits = indexes.is_some_and(|indexes| indexes.is_scanning(index))
-            && (settings.timeout_ms == 0 || now.ms_since(since) < settings.timeout_ms);
-        self.waiting.extend(waits.then_some((session.id, since)));
-        waits
+    /// Whether a query must wait for one of these indexes. After `search-timeout`, it runs and reports an unfinished scan.
+    pub fn must_wait(&mut self, base: &mut Base, now: Now, session: &Session, indexes: &[&[u8]]) -> bool {
+        let (keys, options) = &mut base.dataset_mut().keys_and_options();
+        let since = self.waiting.remove(&session.id).unwrap_or(now.monotonic);
+        let has_time =
+            options.search.timeout_ms == 0 || now.monotonic.ms_since(since) < options.search.timeout_ms;
+        match indexes.iter().find_map(|name| upkeep::prepare(keys, session.database, name, now)) {
+            Some(Delay::Scan) if has_time => _ = self.waiting.insert(session.id, since),
+            Some(Delay::ExpiredFields) => self.must_resume = true,
+            _ => return false,
+        }
+        true
+    }
+
+    /// Deletes a slice of the documents of an index. Returns true if the command must wait for further slices.
+    ///
+    /// # Errors
+    /// The name has another meaning than at the last slice, or the index does not own its documents.
+    pub fn purge(
+        &mut self,
+        base: &mut Base,
+        now: Now,
+        own: (Handle, &mut Session),
+        name: &[u8],
+    ) -> Result<bool, ErrorReply> {
+        let (id, database) = (own.1.id, own.1.database);
+        let (_, digest) = DatabaseIndexes::catalogue_of(base.keys().database(database)).subject(name)?;
+        if self.purging.remove(&id).is_some_and(|(earlier, _)| earlier != digest) {
+            return Err(OTHER_INDEX);
+        }
+        let is_complete = base.change(now, Cause::Server, Some(own), |context| {
+            context.database_index = database;
+            delete_slice(context, name, |_| true)
+        })?;
+        self.purging.extend((!is_complete).then_some((id, (digest, now.monotonic))));
+        self.must_resume |= !is_complete;
+        Ok(!is_complete)
     }
 
     fn release_after_scans(&mut self, base: &mut Base) {

@@ -27,6 +27,7 @@ mod replication;
 mod running;
 mod scripting;
 mod search;
+mod search_steps;
 mod shared;
 mod slot_deletion;
 mod slot_migration;

@@ -3,11 +3,12 @@
 use super::config;
 use crate::base::{Base, Hold};
 use crate::context::NodeContext;
-use crate::spanning::search::{Ask, Coverage, OTHER_DEFINITION, Share};
+use crate::spanning::search::{Ask, Coverage, PURGED, Share, UNFINISHED, take_subject};
 use shoal_config::OLD_SEARCH_NAMES;
+use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, SlotSet, errors};
 use shoal_query::Subject;
-use shoal_search::{DatabaseIndexes, shard};
+use shoal_search::{DatabaseIndexes, delete_slice, shard};
 use shoal_spanning::Peer;
 use shoal_store::KeyContext;
 use shoal_store::table::Item;
@@ -41,7 +42,7 @@ pub(super) fn config_set(context: &mut NodeContext<'_>, mut arguments: Arguments
 }
 
 pub(super) fn ask(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let subject = take_subject(context, &mut arguments)?;
+    let subject = subject_of(context, &mut arguments)?;
     let (ask, share) = (Ask::take(&mut arguments)?, Share::take(arguments)?);
     let coverage = cover(context, &subject, &share, Hold::All)?;
     with_keys(context, coverage, |keys, slots| {
@@ -50,20 +51,17 @@ pub(super) fn ask(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -
 }
 
 pub(super) fn purge(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let subject = take_subject(context, &mut arguments)?;
+    let subject = subject_of(context, &mut arguments)?;
     let coverage = cover(context, &subject, &Share::take(arguments)?, Hold::Writes)?;
     with_keys(context, coverage, |keys, slots| {
-        shard::purge(keys, &subject, &slots)?;
-        keys.reply.bulk(b"");
+        let is_complete = delete_slice(keys, &subject.name, |key| slots.contains(key_slot(key)))?;
+        keys.reply.output().extend(if is_complete { PURGED } else { UNFINISHED });
         Ok(())
     })
 }
 
-fn take_subject(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Result<Subject, ErrorReply> {
-    let (name, digest) = (arguments.take()?, arguments.take_i64()?.cast_unsigned());
-    let found =
-        DatabaseIndexes::catalogue_of(context.keys().database(context.session.database)).subject(name);
-    found.ok().filter(|(_, own)| *own == digest).map(|(subject, _)| subject).ok_or(OTHER_DEFINITION)
+fn subject_of(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Result<Subject, ErrorReply> {
+    take_subject(&DatabaseIndexes::catalogue_of(context.keys().database(context.session.database)), arguments)
 }
 
 /// Chooses the slots that this node serves now. `stop` is the smallest hold that excludes a slot.

@@ -128,6 +128,9 @@ fn prefetch(base: &mut Base, steps: &[SlotCommand]) {
 
 fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Result<Vec<u8>, ErrorReply> {
     let command = check_step(context, id, &step)?;
+    if command.parent == Some(CommandId::FtShard) {
+        return super::search_steps::run(context, id, command, step);
+    }
     let (connection, access) = (context.handle.0, private_access(context.session));
     let is_valid = step.database < context.keys().database_count();
     let hasher = context.keys().hasher();
@@ -311,7 +314,8 @@ fn check_step(
         || matches!(command.id, CommandId::MemoryUsage | CommandId::Clusterscan);
     let has_its_slot =
         !is_split && first.is_some_and(|slot| branch.slots().contains(slot)) || uses_all_keys(command);
-    if !(is_for_data && has_its_slot || command.id == CommandId::Spublish) {
+    let is_for_search = command.parent == Some(CommandId::FtShard) && step.kind == StepKind::Usual;
+    if !(is_for_data && has_its_slot || is_for_search || command.id == CommandId::Spublish) {
         return Err(UNSUITABLE);
     }
     let needs_memory = match step.memory {

@@ -2,15 +2,18 @@
 
 use super::running::run_transaction;
 use super::trials::give_back;
+use crate::clients::is_obeyed;
 use crate::cluster::{OrderKind, selected_by};
 use crate::context::NodeContext;
 use crate::scripts::Rest;
+use crate::spanning::search::needs_all_shards;
 use shoal_acl::User;
 use shoal_commands::may_need_partners;
 use shoal_protocol::command::Properties;
 use shoal_protocol::partners::NEEDS_PARTNERS;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OwnedRequest, errors};
 use shoal_server_core::{Close, Restriction, Transaction};
+use shoal_spanning::plans::uses_all_keys;
 use shoal_upstream::CROSS_SHARD;
 use std::sync::Arc;
 
@@ -60,8 +63,10 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
         context.reply().null_array();
         return Ok(());
     }
-    if needs_partners(context, &transaction) {
-        return hand_over(context, transaction, was_watching);
+    let is_plain = || !was_watching && is_plain(&transaction);
+    if needs_partners(context, &transaction) || searches_all_shards(context, &transaction) && is_plain() {
+        let is_plain = is_plain();
+        return hand_over(context, transaction, is_plain);
     }
     let has_script = || transaction.queue.iter().any(|(command, _)| command.has(Properties::SCRIPT));
     if context.session.takes_trials() && has_script() {
@@ -95,13 +100,25 @@ fn needs_partners(context: &NodeContext<'_>, transaction: &Transaction) -> bool 
         && transaction.queue.iter().any(has_links)
 }
 
+fn searches_all_shards(context: &NodeContext<'_>, transaction: &Transaction) -> bool {
+    !is_obeyed(context.session)
+        && transaction.queue.iter().any(|(command, _)| needs_all_shards(&context.node.base, command))
+}
+
+/// Whether a transaction has the same meaning as a span. There, FLUSHALL and similar commands concern all shards, also in scripts.
+fn is_plain(transaction: &Transaction) -> bool {
+    let is_for_node = |command: &Command| {
+        command.family.is_none() && uses_all_keys(command) || command.has(Properties::SCRIPT)
+    };
+    transaction.restriction.is_none() && !transaction.queue.iter().any(|(command, _)| is_for_node(command))
+}
+
 /// Lets a transaction run as a span. Only a forwarding node can carry watches and restrictions into one.
-fn hand_over(context: &mut NodeContext<'_>, transaction: Transaction, was_watching: bool) -> Outcome {
+fn hand_over(context: &mut NodeContext<'_>, transaction: Transaction, is_plain: bool) -> Outcome {
     if context.session.takes_trials() {
         give_back(context, CROSS_SHARD);
         return Ok(());
     }
-    let is_plain = !was_watching && transaction.restriction.is_none();
     let spanning = context.node.spanning.as_mut().filter(|_| is_plain).ok_or(NEEDS_PARTNERS)?;
     let requests = transaction.queue.into_iter().map(|(command, request)| (command, request.into()));
     spanning.order_for(context.handle, context.session, OrderKind::Transaction, requests.collect());

@@ -3,13 +3,17 @@
 use super::footprint::{Footprint, Use};
 use super::patches::{Patches, Twins};
 use shoal_commands::unnamed_keys;
+use shoal_formats::catalogue::Record;
 use shoal_protocol::command::Properties;
 use shoal_protocol::encoded::{array_reply, bulk_reply, error, integer_reply};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::partners::Partners;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use shoal_protocol::{Arguments, Command, CommandId, OutputBuffer, Reply, Request, SlotCursor, errors, keys};
+use shoal_protocol::{
+    Arguments, Command, CommandId, OutputBuffer, Reply, Request, SlotCursor, SlotSet, errors, keys,
+};
+use shoal_search::Tentative;
 use shoal_spanning::plans::integer;
 use shoal_spanning::{SlotCommand, Words};
 use shoal_state_machine::{Monotonic, Now, Rng};
@@ -41,6 +45,8 @@ struct Copies {
     /// From the first SCAN of a database on: the names of its copies, in the order of their slots.
     by_slot: BTreeMap<usize, BTreeSet<(u16, Vec<u8>)>>,
     patches: Patches,
+    /// The changes of the search catalogue, by database.
+    records: BTreeMap<usize, Vec<Record>>,
 }
 
 /// The things that a handler needs beside its keys.
@@ -109,8 +115,10 @@ impl Workspace {
             deletions.map(|(database, request)| SlotCommand::of(database, request)).collect();
         if effects.dirty > 0 {
             match command.id {
-                CommandId::Flushall => copies.is_flushed.fill(true),
-                CommandId::Flushdb => copies.is_flushed[step.database] = true,
+                CommandId::Flushall => {
+                    (0..source.database_count()).for_each(|database| copies.see_flush(database))
+                }
+                CommandId::Flushdb => copies.see_flush(step.database),
                 _ => {}
             }
             match effects.propagation {
@@ -121,6 +129,28 @@ impl Workspace {
             }
         }
         (reply, steps)
+    }
+
+    /// Adds changes of the search catalogue, and returns the view of the indexes.
+    pub fn indexes(
+        &mut self,
+        source: &Keyspace,
+        database: usize,
+        slots: SlotSet,
+        new: Vec<Record>,
+    ) -> Tentative<'_> {
+        let copies = self.copies.get_or_insert_with(|| Box::new(Copies::new(source)));
+        let records = copies.records.entry(database).or_default();
+        records.extend(new);
+        Tentative {
+            database,
+            now: self.began,
+            slots: slots.into(),
+            records,
+            copies: copies.keys.database(database),
+            names: &copies.names[database],
+            is_flushed: copies.is_flushed[database],
+        }
     }
 
     /// The value that the transaction sees for a key. It shares its parts with the original.
@@ -281,6 +311,11 @@ impl Copies {
         concerned
     }
 
+    fn see_flush(&mut self, database: usize) {
+        self.is_flushed[database] = true;
+        self.records.remove(&database);
+    }
+
     fn new(source: &Keyspace) -> Self {
         let count = source.database_count();
         Self {
@@ -289,6 +324,7 @@ impl Copies {
             is_flushed: vec![false; count],
             by_slot: BTreeMap::new(),
             patches: Patches::default(),
+            records: BTreeMap::new(),
         }
     }
 

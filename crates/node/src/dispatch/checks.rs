@@ -99,8 +99,7 @@ impl Node {
         }) || self.base.is_script_running() && session.kind == ClientKind::Import
             || command.id == CommandId::Migrate && waits_for_name(host, session, keys.request)
             || pauses.holds_slots() && is_held(&self.base, session, keys, flags)
-            || indexed::awaited_index(session, keys)
-                .is_some_and(|index| self.indexer.must_wait(&self.base, now.monotonic, session, index));
+            || indexed::must_wait(self, now, (handle, session), keys)?;
         Ok(if must_wait {
             Admission::Defer
         } else if self.base.budget().pace.is_ahead(now.monotonic, session)
@@ -129,7 +128,7 @@ impl Node {
         self.base.core().check_login(session, flags)?;
         check_protected(self.config(), session, command)?;
         self.base.core_mut().check_rights(now, session, command, &keys.request)?;
-        let lacks_memory = is_out_of_memory && wants_memory(session, command, flags);
+        let lacks_memory = is_out_of_memory && wants_memory(session, keys, flags);
         match session.kind {
             ClientKind::Import if lacks_memory => return Err(errors::OUT_OF_MEMORY.into()),
             ClientKind::Primary | ClientKind::Import => return Ok(()),
@@ -358,7 +357,13 @@ fn is_held(base: &Base, session: &Session, keys: &RequestKeys<'_>, flags: Flags)
 }
 
 /// Whether a command is refused while the memory is full. Queued commands count for the limits of clients.
-fn wants_memory(session: &Session, command: &Command, flags: Flags) -> bool {
+fn wants_memory(session: &Session, keys: &RequestKeys<'_>, flags: Flags) -> bool {
+    let command = keys.command;
+    // Another node asks for a change in the name of its client.
+    let inner =
+        (command.id == CommandId::FtShardChange).then(|| Command::lookup(keys.request.argument(2))).flatten();
     let queued = session.transaction.as_ref().filter(|_| command.id == CommandId::Exec);
-    queued.map_or(flags, |queued| queued.any_flags).contains(Flags::DENYOOM)
+    queued
+        .map_or(inner.map_or(flags, |inner| inner.flags), |queued| queued.any_flags)
+        .contains(Flags::DENYOOM)
 }

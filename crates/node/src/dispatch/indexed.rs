@@ -5,14 +5,15 @@ use crate::clients::is_obeyed;
 use crate::cluster::{OrderKind, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::node::Node;
-use crate::spanning::search::{Ask, check_reach};
-use shoal_protocol::slot::SLOT_COUNT;
-use shoal_protocol::{CommandId, ErrorReply, errors};
+use crate::spanning::search::{Ask, check_reach, needs_all_shards};
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Request, errors};
 use shoal_search::{Catalogue, DatabaseIndexes, Role};
-use shoal_server_core::{ClientKind, Session};
+use shoal_server_core::{ClientKind, Handle, Session};
+use shoal_spanning::plans::uses_indexes;
+use shoal_state_machine::Now;
 
 const NESTED: ErrorReply = ErrorReply::new(
-    "ERR In a cluster, this search command cannot be a part of a transaction or script. Send it alone",
+    "ERR On this port, search across shards cannot be a part of this transaction or script. The forwarding port allows it",
 );
 
 /// # Errors
@@ -30,24 +31,14 @@ pub(super) fn prepare(
         return check_reach(base, session, &Catalogue::default(), keys.command, keys.request)
             .map(|()| Scope::Here);
     }
-    if base.is_cluster() && !matches!(role, Some(Role::Cursor)) {
-        let view = base.view().filter(|view| view.is_ok || base.config().cluster_allow_reads_when_down);
-        let view = view.ok_or(errors::CLUSTER_DOWN)?;
-        // The coordinator is missing while it runs a span, whose writes the index has not seen.
-        let has_all = node.spanning.is_some()
-            && view.migrating.is_empty()
-            && !base.pauses().holds_slots()
-            && view.my_facts().is_some_and(|own| own.slots.len() == SLOT_COUNT);
-        let is_direct = matches!(caller.source, Source::Connection);
-        // New primaries must get a change too, and the undo of a trial would miss it.
-        if !has_all || matches!(role, Some(Role::Change)) {
-            let spanning = node.spanning.as_mut().filter(|_| is_direct).ok_or(NESTED)?;
-            spanning.order_for(
-                caller.handle,
-                session,
-                OrderKind::Search,
-                vec![(keys.command, keys.request.into())],
-            );
+    if base.is_cluster() && uses_indexes(keys.command) {
+        base.view()
+            .filter(|view| view.is_ok || base.config().cluster_allow_reads_when_down)
+            .ok_or(errors::CLUSTER_DOWN)?;
+        if needs_all_shards(base, keys.command) {
+            let spanning = node.spanning.as_mut().filter(|_| matches!(caller.source, Source::Connection));
+            let requests = vec![(keys.command, keys.request.into())];
+            spanning.ok_or(NESTED)?.order_for(caller.handle, session, OrderKind::Search, requests);
             return Ok(Scope::AllShards);
         }
     }
@@ -55,12 +46,54 @@ pub(super) fn prepare(
     check_reach(base, session, &catalogue, keys.command, keys.request).map(|()| Scope::Here)
 }
 
-/// The index whose first scan a request should await.
+/// Whether a request must wait for long work on an index. Each call does a slice of that work.
+///
+/// # Errors
+/// The documents of an index may not be deleted.
 #[inline]
-pub(super) fn awaited_index<'r>(session: &Session, keys: &RequestKeys<'r>) -> Option<&'r [u8]> {
-    keys.command.family.filter(|_| session.transaction.is_none() && session.kind == ClientKind::Normal)?;
-    if keys.command.id == CommandId::FtShardAsk {
-        return Ask::awaited_index(keys.request);
+pub(super) fn must_wait(
+    node: &mut Node,
+    now: Now,
+    own: (Handle, &mut Session),
+    keys: &RequestKeys<'_>,
+) -> Result<bool, ErrorReply> {
+    let may_search = keys.command.family.is_some() || keys.command.id == CommandId::Exec;
+    if may_search && own.1.kind == ClientKind::Normal && !node.keyspace().indexed().is_empty() {
+        work_for(node, now, own, keys)
+    } else {
+        Ok(false)
     }
-    Role::of(keys.command)?.needs_all_documents().then(|| keys.request.argument(1))
+}
+
+fn work_for(
+    node: &mut Node,
+    now: Now,
+    (handle, session): (Handle, &mut Session),
+    keys: &RequestKeys<'_>,
+) -> Result<bool, ErrorReply> {
+    let (Node { base, indexer, .. }, command, request) = (node, keys.command, keys.request);
+    let awaited = match &session.transaction {
+        Some(transaction) if command.id == CommandId::Exec => transaction
+            .queue
+            .iter()
+            .filter_map(|(command, request)| awaited_index(command, request.as_request()))
+            .collect(),
+        Some(_) => Vec::new(),
+        None if command.id == CommandId::FtDropindex && !base.is_cluster() => {
+            let catalogue = DatabaseIndexes::catalogue_of(base.keys().database(session.database));
+            return Ok(catalogue.purges(command.id, Arguments::of(command, request))
+                && check_reach(base, session, &catalogue, command, request).is_ok()
+                && indexer.purge(base, now, (handle, session), request.argument(1))?);
+        }
+        None => Vec::from_iter(awaited_index(command, request)),
+    };
+    Ok(!awaited.is_empty() && indexer.must_wait(base, now, session, &awaited))
+}
+
+/// The index that must be complete for a request.
+fn awaited_index<'r>(command: &Command, request: Request<'r>) -> Option<&'r [u8]> {
+    if command.id == CommandId::FtShardAsk {
+        return Ask::awaited_index(request);
+    }
+    Role::of(command)?.needs_all_documents().then(|| request.argument(1))
 }

@@ -51,7 +51,9 @@ pub(super) fn must_wait(
             for (command, request) in session.transaction.iter().flat_map(|transaction| &transaction.queue) {
                 add_taken_slots(&mut slots, base.dataset(), now, command, &request.as_request());
                 // EXEC cannot wait after a trial, because it has ended its watch.
-                if command.has(Properties::SCRIPT) && !session.takes_trials() {
+                if command.has(Properties::SCRIPT) && !session.takes_trials()
+                    || command.has(Properties::INDEXED)
+                {
                     slots = SlotRanges::all();
                 }
             }

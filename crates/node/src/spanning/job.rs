@@ -308,6 +308,7 @@ impl Job {
             is_full: self.lessons.full.contains(&order.client),
             expects_partners: self.lessons.expects_partners || matches!(order.origin, Origin::Blocked),
             guesses,
+            catalogue: None,
         })
     }
 

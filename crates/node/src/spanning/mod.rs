@@ -9,6 +9,7 @@
 //! Each node of a cluster has this part, because a participant needs the links for its recoveries.
 
 mod batches;
+mod calls;
 mod carrier;
 mod errands;
 mod finding;

@@ -16,12 +16,14 @@ use shoal_protocol::encoded::array_reply;
 use shoal_protocol::partners::Partners;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request, SlotRanges, keys};
+use shoal_search::Catalogue;
 use shoal_server_core::Session;
 use shoal_spanning::plans::{self, Next, Plan, Retry, Scratch, Scratched, Wait};
 use shoal_spanning::{Call, SlotCommand};
 use shoal_state_machine::Now;
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
+use std::sync::Arc;
 
 /// From this size on, a value costs more to move than a further round trip. Tests lower it with `reply-slice-size`.
 const LARGE_OPERAND_BYTES: u64 = 16 * 1024;
@@ -79,6 +81,8 @@ pub(super) struct Client {
     pub guesses: Guesses,
     /// They replace those of this node.
     pub libraries: Option<Codes>,
+    /// The catalogue of this node when the present search command began.
+    pub catalogue: Option<Arc<Catalogue>>,
 }
 
 /// The things that commands and scripts leave for the end.
@@ -301,7 +305,7 @@ impl Program {
     /// Returns the next calls of an item, and whether they are its last ones.
     fn follow_plan(&mut self, below: &mut Below<'_>, index: usize) -> Option<(Vec<Call>, bool)> {
         let Item::Data(plan) = &mut self.items[index] else { return None };
-        let next = next_of(below, &self.client, plan);
+        let next = next_of(below, &mut self.client, plan);
         self.results.retry = plan.take_retry();
         self.moved_bytes = self.moved_bytes.max(plan.moved_bytes());
         match next {
@@ -355,7 +359,10 @@ pub(super) fn check_labelled(
     ))
 }
 
-pub(super) fn next_of(below: &mut Below<'_>, client: &Client, plan: &mut Plan) -> Next {
+pub(super) fn next_of(below: &mut Below<'_>, client: &mut Client, plan: &mut Plan) -> Next {
+    if plans::uses_indexes(plan.request().0) {
+        return super::search::nested::next(below, client, plan);
+    }
     let view = below.view().cloned();
     let large_bytes =
         all_keep_order(below).then(|| below.config().reply_slice_size_bytes.min(LARGE_OPERAND_BYTES));

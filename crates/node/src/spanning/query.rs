@@ -4,13 +4,12 @@
 //! Each primary says which slots its reply covers. Slots can move between two replies. So the query is repeated if a slot is
 //! missing, or moves key by key. A key that one round has missed has arrived before the next one.
 
+use super::calls::{Calls, DAY_MS, Line, is_failing};
 use super::carrier::failover_ms;
 use super::error_reply;
-use super::links::{LinkId, Links, Owner};
+use super::links::{Links, Owner};
 use crate::base::{Base, Below};
 use crate::cluster::Order;
-use shoal_cluster::NodeFlags;
-use shoal_cluster::view::NodeFacts;
 use shoal_protocol::encoded::integer;
 use shoal_protocol::join::series;
 use shoal_protocol::scanner::{bulk, elements};
@@ -32,17 +31,11 @@ const SHARD_MISSING: ErrorReply = ErrorReply::new(
 const STRANGE_REPLY: ErrorReply = ErrorReply::new("ERR A query across shards needs Shoal on all primaries");
 
 pub(super) struct Query {
-    asked: Vec<Asked>,
+    asked: Calls<()>,
     present: Round,
     earlier: Option<Round>,
     failing_since: Option<Monotonic>,
     next_round_at: Monotonic,
-}
-
-struct Asked {
-    peer: Peer,
-    link: LinkId,
-    has_selected: bool,
 }
 
 #[derive(Default)]
@@ -55,7 +48,7 @@ struct Round {
 impl Query {
     pub fn new(now: Monotonic) -> Self {
         Self {
-            asked: Vec::new(),
+            asked: Calls::new(),
             present: Round::default(),
             earlier: None,
             failing_since: None,
@@ -71,33 +64,27 @@ impl Query {
         owner: Owner,
         order: &Order,
     ) -> Option<Vec<u8>> {
-        let ended = match order.session(below) {
-            Some(_) => self.follow(below, links, owner, order).unwrap_or_else(Some),
-            None => Some(Vec::new()),
-        };
-        if ended.is_some() {
-            self.asked.drain(..).for_each(|asked| links.close(below, asked.link));
-        }
-        ended
+        let database = order.session(below).map(|session| session.database);
+        let line = &mut Line { below, links, owner, database: database.unwrap_or(0) };
+        let ended =
+            if database.is_some() { self.follow(line, order).unwrap_or_else(Some) } else { Some(Vec::new()) };
+        ended.inspect(|_| self.asked.cancel(line))
     }
 
     /// The error is an encoded reply.
-    fn follow(
-        &mut self,
-        below: &mut Below<'_>,
-        links: &mut Links,
-        owner: Owner,
-        order: &Order,
-    ) -> Result<Option<Vec<u8>>, Vec<u8>> {
-        let now = below.now.monotonic;
+    fn follow(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<Option<Vec<u8>>, Vec<u8>> {
+        let now = line.below.now.monotonic;
         loop {
             if self.asked.is_empty() {
                 if now < self.next_round_at {
                     return Ok(None);
                 }
-                self.ask(below, links, owner, order);
+                self.ask(line, order);
             }
-            self.receive(below, links, owner)?;
+            while let Some(((), reply)) = self.asked.next(line) {
+                reply.map(|reply| self.present.add(&reply)).transpose()?;
+            }
+            let below = &*line.below;
             if !self.asked.is_empty() {
                 return Ok(None);
             }
@@ -119,48 +106,29 @@ impl Query {
     }
 
     /// Begins a round, unless a shard is known to have no working primary.
-    fn ask(&mut self, below: &mut Below<'_>, links: &mut Links, owner: Owner, order: &Order) {
-        let (Some(view), Some(session)) = (below.view().cloned(), order.session(below)) else { return };
+    fn ask(&mut self, line: &mut Line<'_, '_>, order: &Order) {
+        let (Some(view), Some(&Session { is_resp3, .. })) =
+            (line.below.view().cloned(), order.session(line.below))
+        else {
+            return;
+        };
         let owners = view.nodes.iter().filter(|node| !node.slots.is_empty());
         if owners.clone().any(is_failing) {
             return;
         }
-        let (database, is_resp3) = (session.database.to_string(), session.is_resp3);
         let words = series::part_words(&Vec::from_iter(order.requests[0].1.iter()));
         for node in owners {
             let peer = Peer(*node.id.as_bytes());
-            let link = links.take(below, peer);
-            links.send_words(below, link, None, &["CLIENT", "CAPA", "shard"]);
+            let link = line.links.take(line.below, peer);
+            line.links.send_words(line.below, link, None, &["CLIENT", "CAPA", "shard"]);
             if is_resp3 {
-                links.send_words(below, link, None, &["HELLO", "3"]);
+                line.links.send_words(line.below, link, None, &["HELLO", "3"]);
             }
-            links.send_words(below, link, Some(owner), &["SELECT", &database]);
-            links.send_words(below, link, Some(owner), &words);
+            self.asked.send_on(line, (peer, link), &words, DAY_MS, ());
             if is_resp3 {
-                links.send_words(below, link, None, &["HELLO", "2"]);
-            }
-            self.asked.push(Asked { peer, link, has_selected: false });
-        }
-    }
-
-    /// Takes the replies, and gives up the primaries that have failed. The error is that of a shard.
-    fn receive(&mut self, below: &mut Below<'_>, links: &mut Links, owner: Owner) -> Result<(), Vec<u8>> {
-        let mut index = 0;
-        while let Some(asked) = self.asked.get_mut(index) {
-            let node = below.view().and_then(|view| view.node_by_name(&asked.peer.0));
-            match links.receive(asked.link, owner) {
-                Ok(None) if node.is_some_and(|node| !is_failing(node)) => index += 1,
-                Ok(Some(reply)) if !asked.has_selected && !reply.starts_with(b"-") => {
-                    asked.has_selected = true;
-                }
-                Ok(Some(reply)) => {
-                    links.release(below.now.monotonic, self.asked.swap_remove(index).link);
-                    self.present.add(&reply)?;
-                }
-                _ => links.close(below, self.asked.swap_remove(index).link),
+                line.links.send_words(line.below, link, None, &["HELLO", "2"]);
             }
         }
-        Ok(())
     }
 }
 
@@ -201,10 +169,6 @@ pub(crate) fn begin_shard_reply(base: &Base, reply: &mut Reply<'_>) {
     reply.array(3);
     reply.bulk(slots.with_commas().as_bytes());
     reply.integer(view.map_or(0, |view| view.migrating.len() + view.importing.len()) as i64);
-}
-
-pub(super) fn is_failing(node: &NodeFacts) -> bool {
-    node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED)
 }
 
 fn covers_all(base: &Base, rounds: &[&Round]) -> bool {

@@ -50,7 +50,7 @@ pub fn describe_index(
             Tree::List(words.iter().map(|word| Tree::Bulk(word.clone().into())).collect()),
         ));
     }
-    pairs.extend(failures(definition, &facts));
+    pairs.extend(failures(definition, &facts, condition));
     let is_vamana =
         |field: &&Field| matches!(&field.kind, Kind::Vector(vectors) if vectors.algorithm == VAMANA);
     let note = |field: &Field| format!("The {VAMANA} field {} uses HNSW", field.name);
@@ -85,6 +85,7 @@ fn add_facts(contents: Vec<Content>, fields: usize) -> Result<(Facts, Condition)
         }
         sum.failed.extend(facts.failed);
         whole.uses = whole.uses.max(condition.uses);
+        whole.lacks_memory |= condition.lacks_memory;
         whole.scanned = whole.scanned.into_iter().chain(condition.scanned).reduce(f64::min);
     }
     sum.failed.truncate(NAMED_FAILURES_MAX);
@@ -215,9 +216,12 @@ fn activity(condition: Condition, (all_cursors, own_cursors): (usize, usize)) ->
     ]
 }
 
-fn failures(definition: &Definition, facts: &Facts) -> Pairs {
+fn failures(definition: &Definition, facts: &Facts, condition: Condition) -> Pairs {
     let mut errors = last_error(facts.failures, facts.failed.first());
-    errors.push(("background indexing status", Tree::word("OK")));
+    errors.push((
+        "background indexing status",
+        Tree::word(if condition.lacks_memory { "OOM failure" } else { "OK" }),
+    ));
     let fields =
         definition.fields.iter().zip(&facts.field_failures).enumerate().map(|(position, (field, count))| {
             let errors = last_error(*count, facts.failed.iter().find(|failure| failure.field == position));

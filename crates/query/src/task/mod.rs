@@ -16,6 +16,9 @@ use shoal_store::Entry;
 pub const TIMEOUT_ERROR: ErrorReply = ErrorReply::new(
     "SEARCH_TIMEOUT Timeout limit was reached. Raise TIMEOUT or search-timeout, or allow partial results with search-on-timeout return",
 );
+const NO_MEMORY_ERROR: ErrorReply = ErrorReply::new(
+    "OOM The index is incomplete, because it does not fit into the memory. Raise maxmemory, delete keys, or drop the index",
+);
 const EXPANSION_ERROR: ErrorReply = ErrorReply::new(
     "SEARCH_LIMIT_OVER Max prefix expansions limit was reached. Use a longer pattern, raise search-max-prefix-expansions, or allow partial results with search-on-timeout return",
 );
@@ -32,6 +35,8 @@ const DICTIONARY_NS: usize = 10_000_000;
 pub struct Condition {
     /// The progress of an unfinished first scan, from 0 to 1.
     pub scanned: Option<f64>,
+    /// That scan waits for free memory.
+    pub lacks_memory: bool,
     pub uses: u64,
 }
 
@@ -80,6 +85,9 @@ impl Task {
         let mut answer = Answer::default();
         if let Some(share) = condition.scanned.filter(|_| !matches!(question.request.command, Command::Info))
         {
+            if !settings.allows_partial && condition.lacks_memory {
+                return Err(NO_MEMORY_ERROR);
+            }
             if !settings.allows_partial {
                 return Err(ErrorReply::from(format!(
                     "SEARCH_INDEX_NOT_READY The index is still being built ({} %). Retry when FT.INFO shows indexing 0, or allow partial results with search-on-timeout return",

@@ -17,7 +17,7 @@ const IS_FULL: ErrorReply =
 
 /// The result of a change that has not been made yet.
 #[derive(Debug)]
-pub(crate) struct Decision {
+pub struct Decision {
     pub records: Vec<Record>,
     /// The reply is the number of records, and not OK.
     is_counted: bool,
@@ -29,6 +29,8 @@ struct Draft<'a> {
 }
 
 impl Decision {
+    /// # Errors
+    /// The error of the command.
     pub fn new(
         catalogue: &Catalogue,
         id: CommandId,

@@ -4,13 +4,13 @@ mod changes;
 mod lists;
 mod roles;
 
-pub(crate) use changes::Decision;
+pub use changes::Decision;
 pub use roles::{Reach, Role};
 
 use shoal_formats::catalogue::{Kind, Name, Record};
 use shoal_index::{Definition, Synonyms};
-use shoal_protocol::ErrorReply;
 use shoal_protocol::number::parse_i64;
+use shoal_protocol::{Arguments, CommandId, ErrorReply};
 use shoal_query::{Dictionary, Subject};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,6 +89,13 @@ impl Catalogue {
         });
         subject
             .ok_or_else(|| ErrorReply::with_words("ERR The index {} needs a newer release of Shoal", &[own]))
+    }
+
+    /// Whether a request deletes the documents of an index.
+    pub fn purges(&self, id: CommandId, mut arguments: Arguments<'_>) -> bool {
+        matches!(id, CommandId::FtDropindex | CommandId::FtDropindexifx)
+            && arguments.take().is_ok_and(|name| self.subject(name).is_ok())
+            && changes::deletes_documents(arguments).is_ok_and(|deletes| deletes)
     }
 
     /// The name of the index with this name or alias.

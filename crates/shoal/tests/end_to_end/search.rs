@@ -12,7 +12,8 @@ const CREATE: &str = "FT.CREATE shop ON JSON PREFIX 1 item: SCHEMA $.text AS tex
                       $.v AS v VECTOR HNSW 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2";
 const COUNT: &str = "FT.SEARCH shop * LIMIT 0 0";
 const QUERIES: &str = "FT.SEARCH shop w1|w2 WITHSCORES SORTBY n; FT.AGGREGATE shop * GROUPBY 0 REDUCE SUM 1 @n; \
-                       FT.SEARCH shop *=>[KNN~3~@v~$v~EF_RUNTIME~300] PARAMS 2 v !! SORTBY n DIALECT 2";
+                       FT.SEARCH shop *=>[KNN~3~@v~$v~EF_RUNTIME~300] PARAMS 2 v !! SORTBY n DIALECT 2; \
+                       FT.SEARCH shop * NOCONTENT LIMIT 150 10";
 
 fn fill(connection: &mut Connection, count: usize) {
     let item = |n| {
@@ -71,6 +72,7 @@ fn a_query_waits_for_the_first_scan_and_shows_one_moment() {
     fill(&mut server.connect(), 3000);
     let early = call(&server, &format!("MULTI; {CREATE}; {COUNT}; EXEC"));
     assert!(early.contains("search-on-timeout"), "{early}");
+    assert_eq!(call(&server, &format!("MULTI; {COUNT}; EXEC")), "3000");
     let lines = format!("{COUNT}; FT.SEARCH shop @n:[5~5] RETURN 1 text; DEL item:5; {COUNT}");
     assert_eq!(server.connect().pipeline(&requests(&lines)), ["3000", "1\nitem:5\ntext\nw5 w0", "1", "2999"]);
 }
@@ -199,4 +201,78 @@ fn evicted_documents_leave_the_index() {
         replies.split_once('\n').is_some_and(|(found, keys)| found == keys && keys != "3000"),
         "{replies}"
     );
+}
+
+#[test]
+fn transactions_and_scripts_search_all_shards_and_see_their_own_changes() {
+    let (server, nodes) = (Server::shoal(""), shards(3, 1, ""));
+    shop(&server);
+    for lines in [
+        QUERIES,
+        &format!("DEL item:1; JSON.SET item:2 $.n 900; RENAME item:3 item:300; {QUERIES}; {COUNT}"),
+        "FT.SEARCH shop (; FT.INFO none; FT.CREATE shop SCHEMA t TAG; FT.ALIASADD s shop; FT.SEARCH s @n:[4~4]",
+        "EVAL redis.call('DEL','item:4')return~redis.call('FT.SEARCH','s','@n:[4~5]') 0",
+        "SELECT 0; SET other 1; FT.DROPINDEX shop DD; DBSIZE; FT._LIST",
+        "HSET a t x; FT.CREATE i SCHEMA t TAG; HSET b t x; FT.SEARCH i @t:{x}",
+        "FT.DICTADD d x; FLUSHALL; FT.DICTDUMP d; HSET c u y; FT.CREATE i SCHEMA u TAG; FT.SEARCH i @u:{y}",
+    ] {
+        let lines = requests(&format!("MULTI; {lines}; EXEC; FT._LIST; FT.SEARCH i *; {COUNT}"));
+        assert_eq!(nodes.connect().pipeline(&lines), server.connect().pipeline(&lines));
+    }
+    assert_eq!(nodes.call("EVAL return~redis.call('FT.SEARCH','i','*') 1 a"), "1\nc\nu\ny");
+    for node in &nodes.cluster.nodes {
+        node.wait_for_info("search", "search_number_of_indexes", "1");
+        assert_eq!(call(node, "MULTI; FT.SEARCH i * NOCONTENT; EXEC"), "1\nc");
+    }
+    let of_one_shard = call(&nodes.cluster.nodes[0], "MULTI; FLUSHALL; FT._LIST; EXEC");
+    assert!(of_one_shard.contains("forwarding port") && nodes.call("EXISTS c") == "1", "{of_one_shard}");
+}
+
+#[test]
+fn many_documents_are_deleted_in_slices() {
+    let server = Server::shoal("repl-diskless-sync-delay 0");
+    call(&server, &format!("SET other 1; {CREATE}"));
+    fill(&mut server.connect(), 2000);
+    let replica = Server::shoal(&format!("replicaof 127.0.0.1 {}", server.port()));
+    replica.wait_until_it_follows(&server);
+    assert_eq!(call(&server, "FT.DROPINDEX shop DD; WAIT 1 0; DBSIZE"), "1");
+    assert_eq!(call(&replica, "DBSIZE"), "1");
+    let nodes = shards(2, 0, "");
+    fill(&mut nodes.connect(), 2000);
+    assert_eq!(nodes.call("SET other 1; FT.DROPINDEX shop DD; DBSIZE"), "1");
+}
+
+#[test]
+fn a_first_scan_pauses_before_the_memory_is_full() {
+    let server = Server::shoal("");
+    let text = |n: usize| String::from_iter((0..40).map(|word| format!("t{n}x{word},")));
+    call(&server, &Vec::from_iter((0..2000).map(|n| format!("HSET d{n} t {}", text(n)))).join("; "));
+    let used_bytes: usize = server.info("memory", "used_memory").unwrap().parse().unwrap();
+    call(&server, &format!("CONFIG SET maxmemory {}", used_bytes + used_bytes / 8));
+    let refusal = call(&server, &format!("FT.CREATE shop SCHEMA t TAG t AS u TAG; {COUNT}"));
+    assert!(
+        refusal.contains("does not fit") && call(&server, "FT.INFO shop").contains("OOM failure"),
+        "{refusal}"
+    );
+    assert_eq!(call(&server, "SET a 1"), "OK");
+    call(&server, "CONFIG SET maxmemory 0");
+    wait_for("the end of the scan", LATER, || call(&server, COUNT) == "2000");
+}
+
+#[test]
+fn a_full_cluster_refuses_new_indexes_and_drops_old_ones() {
+    let nodes = shards(2, 0, "");
+    nodes.cluster.nodes.iter().for_each(|node| _ = call(node, "CONFIG SET maxmemory 1"));
+    for lines in ["FT.CREATE i SCHEMA t TAG", "MULTI; FT.CREATE i SCHEMA t TAG; EXEC"] {
+        assert!(nodes.connect().pipeline(&requests(lines)).concat().contains("OOM"), "{lines}");
+    }
+    assert_eq!(nodes.call("FT.DROPINDEX shop"), "OK");
+}
+
+#[test]
+fn writes_at_any_shard_keep_a_temporary_index() {
+    let nodes = Forwarded::start(2, 0, "");
+    nodes.call("FT.CREATE used TEMPORARY 2 PREFIX 1 a SCHEMA t TAG; FT.CREATE idle TEMPORARY 3 PREFIX 1 b SCHEMA t TAG");
+    wait_for("the end of the idle index", LATER, || !nodes.call("HINCRBY a t 1; FT._LIST").contains("idle"));
+    assert_eq!(nodes.call("FT._LIST"), "used");
 }

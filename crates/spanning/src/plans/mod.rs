@@ -120,7 +120,12 @@ type Planned = Result<Vec<u8>, Stop>;
 
 /// Whether a command concerns all keys of a database.
 pub fn uses_all_keys(command: &Command) -> bool {
-    matches!(command.targets, Targets::Database(_) | Targets::Cursor)
+    matches!(command.targets, Targets::Database(_) | Targets::Cursor) || uses_indexes(command)
+}
+
+/// Whether a command needs the search indexes of all shards. The node plans its rounds instead of [`Plan::next`].
+pub fn uses_indexes(command: &Command) -> bool {
+    command.has(Properties::INDEXED) && command.parent.is_none()
 }
 
 /// Whether a command may leave something for the commit.
@@ -208,6 +213,15 @@ impl Plan {
                 Next::Calls { calls, is_last: true }
             }
         }
+    }
+
+    pub fn request(&self) -> (&'static Command, &SlotCommand) {
+        (self.command, &self.step)
+    }
+
+    /// The replies of each round so far.
+    pub fn rounds(&self) -> &[Vec<Vec<u8>>] {
+        &self.rounds
     }
 
     /// Takes the replies to the last [`Next::Calls`].

@@ -16,7 +16,7 @@ pub struct MemoryGauge {
 }
 
 impl MemoryGauge {
-    pub(super) fn counted_bytes(self) -> u64 {
+    pub fn counted_bytes(self) -> u64 {
         (self.process_bytes)().saturating_sub(self.uncounted_bytes)
     }
 }

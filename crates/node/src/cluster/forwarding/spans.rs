@@ -16,6 +16,7 @@ use shoal_protocol::{Command, CommandId, Request, RequestReader, SlotRanges, key
 use shoal_server_core::{ClientCore, Handle, RequestStatus, Session};
 use shoal_spanning::Words;
 use shoal_spanning::plans::reads_other_keys;
+use shoal_spanning::plans::uses_indexes;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::replies::Answer;
 use shoal_upstream::{
@@ -453,7 +454,7 @@ fn kind_for_all_shards(base: &Base, command: &Command) -> Option<OrderKind> {
         (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),
         (CommandId::Randomkey, _) => None,
         _ if command.has(Properties::LABELLED) => Some(OrderKind::Query),
-        _ if command.has(Properties::INDEXED) && command.parent.is_none() => Some(OrderKind::Search),
+        _ if uses_indexes(command) => Some(OrderKind::Search),
         (_, Targets::Database(_)) if !base.config().cluster_forwarding_split && all_keep_order(base) => {
             Some(OrderKind::Command)
         }

@@ -1,15 +1,16 @@
 //! Makes the catalogues of some primaries equal. It reads all, and then sends each the records that it lacks.
 
-use super::calls::{Calls, Line, is_passing};
+use super::messages::records_unless;
+use super::touches::Touches;
 use crate::base::{Base, Below};
+use crate::spanning::calls::{Calls, Line, is_failing, is_passing};
 use crate::spanning::links::{Links, Owner};
 use crate::spanning::myself;
-use crate::spanning::query::is_failing;
 use shoal_cluster::NodeFlags;
 use shoal_formats::catalogue::Record;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::scanner::{bulk, elements};
-use shoal_search::shard::{COMMAND, merge_words};
+use shoal_search::shard::merge_words;
 use shoal_search::{Catalogue, DatabaseIndexes};
 use shoal_spanning::Peer;
 use shoal_state_machine::Monotonic;
@@ -48,6 +49,7 @@ pub(in crate::spanning) struct Comparisons {
     /// The time of the last exchange for each node and database.
     compared_at: BTreeMap<(Peer, usize), Monotonic>,
     repeat_at: Monotonic,
+    touches: Touches,
 }
 
 pub(super) fn primaries(base: &Base) -> Vec<Primary> {
@@ -70,8 +72,7 @@ pub(super) fn records_in(reply: &[u8]) -> Option<BTreeSet<Record>> {
 impl Exchange {
     pub fn begin(line: &mut Line<'_, '_>, nodes: &[Primary]) -> Self {
         let catalogue = DatabaseIndexes::catalogue_of(line.below.keys().database(line.database));
-        let words =
-            [COMMAND, b"RECORDS", catalogue.digest().cast_signed().to_string().as_bytes()].map(Vec::from);
+        let words = records_unless(&catalogue);
         let mut reading = Calls::new();
         for node in nodes.iter().filter(|node| !node.is_failing) {
             reading.send(line, node.peer, &words, REPLY_MS, *node);
@@ -160,6 +161,7 @@ impl Exchange {
 impl Comparisons {
     pub fn tick(&mut self, below: &mut Below<'_>, links: &mut Links) {
         self.advance(below, links);
+        self.touches.tick(below, links);
         if self.running.is_some() || below.keys().indexed().is_empty() || below.is_loading() {
             return;
         }

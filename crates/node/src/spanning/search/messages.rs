@@ -8,11 +8,16 @@
 
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::{Arguments, ErrorReply, Reply, Request, SlotRanges, SlotSet, errors};
+use shoal_query::Subject;
+use shoal_search::Catalogue;
 use shoal_search::shard::COMMAND;
 use shoal_spanning::Peer;
 use std::collections::BTreeMap;
 
-pub(crate) const OTHER_DEFINITION: ErrorReply =
+/// The answers to PURGE. After the second one, the request is repeated.
+pub(crate) const PURGED: &[u8] = b"$0\r\n\r\n";
+pub(crate) const UNFINISHED: &[u8] = b"+MORE\r\n";
+pub(super) const OTHER_DEFINITION: ErrorReply =
     ErrorReply::new("TRYAGAIN The shards have different definitions of this index");
 
 /// The documents for which a node is asked.
@@ -47,6 +52,25 @@ pub(super) fn head(index: &[u8], digest: u64, ask: Option<Ask<'_>>) -> Vec<Vec<u
             .flat_map(|ask| [number(ask.timeout_ms), number(ask.awaits_scan.into()), ask.question.into()]),
     );
     words
+}
+
+/// The request RECORDS of a node with this catalogue.
+pub(super) fn records_unless(known: &Catalogue) -> Vec<Vec<u8>> {
+    vec![COMMAND.into(), b"RECORDS".into(), number(known.digest())]
+}
+
+/// Reads the index and its digest.
+pub(crate) fn take_subject(
+    catalogue: &Catalogue,
+    arguments: &mut Arguments<'_>,
+) -> Result<Subject, ErrorReply> {
+    let (name, digest) = (arguments.take()?, arguments.take_i64()?.cast_unsigned());
+    catalogue
+        .subject(name)
+        .ok()
+        .filter(|(_, own)| *own == digest)
+        .map(|(subject, _)| subject)
+        .ok_or(OTHER_DEFINITION)
 }
 
 impl<'a> Ask<'a> {

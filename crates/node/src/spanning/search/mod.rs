@@ -5,20 +5,21 @@
 //!  change:  exchange ─▶ (sweep that deletes) ─▶ the owner of the first slot decides ─▶ spread
 //! ```
 
-mod calls;
 mod exchange;
 mod messages;
+pub(super) mod nested;
 mod sweep;
+mod touches;
 
 pub(super) use exchange::Comparisons;
-pub(crate) use messages::{Ask, Coverage, OTHER_DEFINITION, Share};
+pub(crate) use messages::{Ask, Coverage, PURGED, Share, UNFINISHED, take_subject};
 
+use super::calls::{Calls, Line, is_passing};
 use super::carrier::failover_ms;
 use super::error_reply;
 use super::links::{Links, Owner};
-use crate::base::{Base, Below};
+use crate::base::{Base, Below, OTHER_INDEX};
 use crate::cluster::Order;
-use calls::{Calls, Line, is_passing};
 use exchange::{Exchange, primaries, records_in};
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
@@ -27,7 +28,8 @@ use shoal_query::{Answer, Kind, Plan};
 use shoal_search::{Asker, Catalogue, DatabaseIndexes, Reach, Role, shard};
 use shoal_server_core::Session;
 use shoal_spanning::ALIVE_MS;
-use shoal_state_machine::Monotonic;
+use shoal_spanning::plans::uses_indexes;
+use shoal_state_machine::{Monotonic, Now};
 use shoal_store::long_read::{Job, Pending};
 use sweep::Sweep;
 
@@ -53,7 +55,7 @@ pub(super) struct Search {
     is_resp3: bool,
     began_at: Monotonic,
     retries: Retries,
-    /// The digest of the index that the plan knows.
+    /// The digest of the index that the plan knows, or whose documents are deleted.
     digest: u64,
     phase: Phase,
 }
@@ -111,6 +113,16 @@ pub(crate) fn check_reach(
         )
         .then_some(())
         .ok_or(FORBIDDEN)
+}
+
+/// Whether this node cannot run a search command alone.
+pub(crate) fn needs_all_shards(base: &Base, command: &Command) -> bool {
+    let Some(view) = base.view().filter(|_| uses_indexes(command)) else { return false };
+    // New primaries must get a change too.
+    matches!(Role::of(command), Some(Role::Change))
+        || !view.migrating.is_empty()
+        || base.pauses().holds_slots()
+        || view.my_facts().is_none_or(|own| own.slots.len() < SLOT_COUNT)
 }
 
 impl Search {
@@ -191,7 +203,7 @@ impl Search {
                 (Role::Change, Some(refusal)) => return Err(refusal_of(refusal)),
                 _ if !exchange.has_source => Phase::Pausing,
                 (Role::Change, _) if exchange.lacks_shard => Phase::Pausing,
-                (Role::Change, _) => begin_change(line, order, exchange)?,
+                (Role::Change, _) => self.begin_change(line, order, exchange)?,
                 _ => self.read(line.below, order, &exchange.take_catalogue())?,
             },
             Phase::Asking(sweep, mut plan) => {
@@ -222,12 +234,7 @@ impl Search {
                 .map(Phase::Ended);
         };
         self.digest = catalogue.subject(request.argument(1))?.1;
-        let (seed, now) = (below.rng().next_u64(), below.now);
-        let (mut keys, options) = below.dataset_mut().keys_and_options();
-        let cursors =
-            keys.with_indexes(self.database, |indexes: &mut DatabaseIndexes, _, _| indexes.cursors().clone());
-        let asker =
-            Asker { settings: options.search, is_resp3: self.is_resp3, is_alone: false, seed, now, cursors };
+        let asker = asker(below, below.now, self.database, self.is_resp3);
         let plan = asker.plan(catalogue, kind, Arguments::of(command, request))?;
         Ok(self.ask(below, order, Box::new(plan)))
     }
@@ -274,6 +281,24 @@ impl Search {
         Phase::Joining(pending)
     }
 
+    fn begin_change(
+        &mut self,
+        line: &mut Line<'_, '_>,
+        order: &Order,
+        mut exchange: Exchange,
+    ) -> Result<Phase, ErrorReply> {
+        let catalogue = exchange.take_catalogue();
+        let (command, request) = checked_request(line.below, order, &catalogue)?;
+        if !catalogue.purges(command.id, Arguments::of(command, request)) {
+            return Ok(ask_leader(line, order, exchange));
+        }
+        let (_, digest) = catalogue.subject(request.argument(1))?;
+        if ![0, digest].contains(&std::mem::replace(&mut self.digest, digest)) {
+            return Err(OTHER_INDEX);
+        }
+        Ok(Phase::Purging(Sweep::new(messages::head(request.argument(1), digest, None), 0, false), exchange))
+    }
+
     /// Takes the reply to CHANGE. Returns true if no node needs its records.
     fn spread(&mut self, line: &mut Line<'_, '_>, reply: &[u8]) -> Result<bool, Failure> {
         let phase = std::mem::replace(&mut self.phase, Phase::Pausing);
@@ -289,14 +314,12 @@ impl Search {
     }
 }
 
-fn begin_change(line: &mut Line<'_, '_>, order: &Order, mut exchange: Exchange) -> Result<Phase, ErrorReply> {
-    let catalogue = exchange.take_catalogue();
-    let (command, request) = checked_request(line.below, order, &catalogue)?;
-    if !Reach::of(&catalogue, command.id, Arguments::of(command, request)).is_ok_and(|reach| reach.deletes) {
-        return Ok(ask_leader(line, order, exchange));
-    }
-    let head = messages::head(request.argument(1), catalogue.subject(request.argument(1))?.1, None);
-    Ok(Phase::Purging(Sweep::new(head, 0, false), exchange))
+fn asker(below: &mut Below<'_>, now: Now, database: usize, is_resp3: bool) -> Asker {
+    let seed = below.rng().next_u64();
+    let (mut keys, options) = below.dataset_mut().keys_and_options();
+    let cursors =
+        keys.with_indexes(database, |indexes: &mut DatabaseIndexes, _, _| indexes.cursors().clone());
+    Asker { settings: options.search, is_resp3, is_alone: false, seed, now, cursors }
 }
 
 fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange) -> Phase {

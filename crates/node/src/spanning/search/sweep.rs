@@ -3,24 +3,20 @@
 //! A primary answers for those of the wanted slots that it serves. The other slots are asked again at their next owner. While a
 //! slot moves key by key, its source answers first and names its keys. The target then answers for all other keys.
 
-use super::calls::{Calls, Line, is_passing};
-use super::messages::{Coverage, OTHER_DEFINITION, Share};
+use super::messages::{Coverage, OTHER_DEFINITION, Share, UNFINISHED};
 use super::{Failure, Retries, STRANGE_REPLY};
+use crate::spanning::calls::{Calls, DAY_MS, Line, is_failing, is_passing};
 use crate::spanning::carrier::failover_ms;
 use crate::spanning::error_reply;
-use crate::spanning::query::is_failing;
 use shoal_protocol::SlotSet;
 use shoal_protocol::scanner::bulk;
 use shoal_spanning::Peer;
-
-/// The time for the reply to a query without a timeout.
-const DAY_MS: u64 = 86_400_000;
 
 pub(super) struct Sweep {
     head: Vec<Vec<u8>>,
     timeout_ms: u64,
     allows_gaps: bool,
-    calls: Calls<Share>,
+    calls: Calls<(Peer, Share)>,
     /// The shares that their owners must still answer.
     missing: Vec<Share>,
     pub retries: Retries,
@@ -44,8 +40,8 @@ impl Sweep {
 
     /// Returns true at the end.
     pub fn advance(&mut self, line: &mut Line<'_, '_>) -> Result<bool, Failure> {
-        while let Some((share, reply)) = self.calls.next(line) {
-            self.take(line, share, reply)?;
+        while let Some(((peer, share), reply)) = self.calls.next(line) {
+            self.take(line, peer, share, reply)?;
         }
         if self.calls.is_empty() && !self.missing.is_empty() && self.retries.is_due(line.below)? {
             std::mem::take(&mut self.missing).into_iter().for_each(|share| self.ask_owners(line, share));
@@ -81,7 +77,7 @@ impl Sweep {
         let limit_ms = 2 * bounded_ms(line.below.config().search_timeout_ms)
             + bounded_ms(self.timeout_ms)
             + failover_ms(line.below);
-        self.calls.send(line, peer, &share.words(&self.head), limit_ms, share);
+        self.calls.send(line, peer, &share.words(&self.head), limit_ms, (peer, share));
     }
 
     fn lose(&mut self, share: Share) {
@@ -89,7 +85,13 @@ impl Sweep {
         self.missing.extend((!self.allows_gaps).then_some(share));
     }
 
-    fn take(&mut self, line: &mut Line<'_, '_>, share: Share, reply: Option<Vec<u8>>) -> Result<(), Failure> {
+    fn take(
+        &mut self,
+        line: &mut Line<'_, '_>,
+        peer: Peer,
+        share: Share,
+        reply: Option<Vec<u8>>,
+    ) -> Result<(), Failure> {
         let reply = match reply {
             Some(reply) if reply == error_reply(&OTHER_DEFINITION) => return Err(Failure::OtherDefinition),
             Some(reply) if !is_passing(&reply) => reply,
@@ -101,6 +103,11 @@ impl Sweep {
         let (coverage, answer) = Coverage::read(&reply).ok_or_else(|| Failure::of_shard(&reply))?;
         if answer.starts_with(b"-") {
             return Err(Failure::Reply(answer.to_vec()));
+        }
+        if answer == UNFINISHED {
+            self.retries = Retries::default();
+            self.ask(line, peer, share);
+            return Ok(());
         }
         if !coverage.slots.is_empty() {
             self.answers.push(bulk(answer).ok_or(STRANGE_REPLY)?.to_vec());

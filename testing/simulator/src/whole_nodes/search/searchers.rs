@@ -35,6 +35,8 @@ struct Searcher {
     caller: Caller,
     database: usize,
     request: Option<Request>,
+    /// The number of replies before that of the work.
+    skipped: usize,
     /// The end of the pause, or the time limit of the request.
     due_us: u64,
 }
@@ -44,9 +46,16 @@ struct Request {
     work: Work,
     node: usize,
     begin_us: u64,
-    /// The next reply belongs to ASKING.
-    is_asking: bool,
+    frame: Frame,
     redirections: u32,
+}
+
+/// The commands around the work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Frame {
+    None,
+    Asking,
+    Transaction,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +70,7 @@ impl Searchers {
             caller: Caller::new(Actor::Client(index)),
             database,
             request: None,
+            skipped: 0,
             due_us: 0,
         };
         let indexes = SEARCHERS.filter(|&index| forwards || index != FORWARDED_SEARCHER);
@@ -108,7 +118,10 @@ impl Searchers {
             }
         } else if let Some(slot) = focus.filter(|_| now_us >= client.due_us) {
             let (work, node) = (Work::draw(&self.model, slot, network), pick(&mut network.rng, nodes));
-            let request = Request { work, node, begin_us: now_us, is_asking: false, redirections: 0 };
+            let is_nested =
+                index == FORWARDED_SEARCHER && matches!(work, Work::Query(_)) && network.rng.chance(1, 2);
+            let frame = if is_nested { Frame::Transaction } else { Frame::None };
+            let request = Request { work, node, begin_us: now_us, frame, redirections: 0 };
             client.send(request, &self.model, network);
         } else {
             return;
@@ -120,14 +133,19 @@ impl Searchers {
 impl Searcher {
     fn send(&mut self, request: Request, model: &Model, network: &mut Network) {
         let mut bytes = Vec::new();
-        if request.is_asking {
-            encode_request(&["ASKING"], &mut bytes);
-        }
+        let (before, after) = match request.frame {
+            Frame::None => (None, None),
+            Frame::Asking => (Some("ASKING"), None),
+            Frame::Transaction => (Some("MULTI"), Some("EXEC")),
+        };
+        self.skipped = before.iter().chain(&after).count();
+        before.iter().for_each(|name| encode_request(&[name], &mut bytes));
         let words = match request.work {
             Work::Write { key, state } => model.keys[key].write(state),
             Work::Query(query) => query.words(),
         };
         encode_request(&words, &mut bytes);
+        after.iter().for_each(|name| encode_request(&[name], &mut bytes));
         self.caller.open(network, request.node);
         self.caller.select(network, request.node, self.database);
         self.caller.send_bytes(network, request.node, bytes);
@@ -135,11 +153,14 @@ impl Searcher {
     }
 
     fn receive(&mut self, network: &mut Network) -> Result<Option<Value>, Broken> {
-        let request = self.request.as_mut().ok_or(Broken)?;
+        let request = self.request.ok_or(Broken)?;
         loop {
-            let reply = self.caller.receive(network, request.node)?;
-            if reply.is_none() || !std::mem::take(&mut request.is_asking) {
-                return Ok(reply);
+            match self.caller.receive(network, request.node)? {
+                Some(_) if self.skipped > 0 => self.skipped -= 1,
+                Some(Value::Array(mut replies)) if request.frame == Frame::Transaction => {
+                    return Ok(replies.pop());
+                }
+                reply => return Ok(reply),
             }
         }
     }
@@ -152,7 +173,8 @@ impl Request {
         let is_asking = text.starts_with("ASK ");
         let address = text.split(' ').nth(2).filter(|_| is_asking || text.starts_with("MOVED "))?;
         let node = address.split(':').next().and_then(node_at).unwrap_or(self.node);
-        Some(Self { node, is_asking, redirections: self.redirections + 1, ..self })
+        let frame = if is_asking { Frame::Asking } else { Frame::None };
+        Some(Self { node, frame, redirections: self.redirections + 1, ..self })
     }
 
     fn record(self, reply: Option<Value>, now_us: u64, model: &mut Model, journal: &mut Journal) {
@@ -161,6 +183,7 @@ impl Request {
         let (period, is_refused) = (self.begin_us..=now_us, begins(&REFUSALS));
         match (self.work, reply.filter(|_| !is_refused && !begins(&DOUBTS))) {
             (Work::Query(query), Some(reply)) => {
+                journal.count("searches in transactions", (self.frame == Frame::Transaction).into());
                 model.answers.push(Answer { query, node: self.node, period, reply });
             }
             (Work::Query(_), None) => journal.count("failed searches", 1),

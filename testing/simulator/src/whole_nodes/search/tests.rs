@@ -11,6 +11,7 @@ use shoal_protocol::value::Value;
 fn short_and_long_searches_are_exact_while_the_cluster_changes() {
     for (step, name) in [
         (Step::MoveSlot { to: 1 }, "searches in atomic migrations"),
+        (Step::MoveSlot { to: 1 }, "searches in transactions"),
         (Step::MoveKeys { to: 1 }, "searches in migrations by key"),
         (Step::Command(Who { shard: 0, rank: 1 }, "CLUSTER FAILOVER"), "promotions"),
     ] {

@@ -1,10 +1,14 @@
 //! Requests to several primaries, each on its own connection.
 
+use super::links::{LinkId, Links, Owner};
 use crate::base::Below;
-use crate::spanning::links::{LinkId, Links, Owner};
-use crate::spanning::query::is_failing;
+use shoal_cluster::NodeFlags;
+use shoal_cluster::view::NodeFacts;
 use shoal_spanning::Peer;
 use shoal_state_machine::Monotonic;
+
+/// The time for the reply to a query without a timeout.
+pub(super) const DAY_MS: u64 = 86_400_000;
 
 /// The means to reach other nodes for one database.
 pub(super) struct Line<'a, 'b> {
@@ -15,6 +19,7 @@ pub(super) struct Line<'a, 'b> {
 }
 
 /// The requests without a reply. Each has a note of the caller.
+#[derive(Default)]
 pub(super) struct Calls<T>(Vec<Call<T>>);
 
 struct Call<T> {
@@ -35,7 +40,20 @@ impl<T> Calls<T> {
     }
 
     pub fn send(&mut self, line: &mut Line<'_, '_>, peer: Peer, words: &[Vec<u8>], limit_ms: u64, note: T) {
-        let (link, owner) = (line.links.take(line.below, peer), Some(line.owner));
+        let link = line.links.take(line.below, peer);
+        self.send_on(line, (peer, link), words, limit_ms, note);
+    }
+
+    /// Uses a connection that the caller has taken and prepared.
+    pub fn send_on(
+        &mut self,
+        line: &mut Line<'_, '_>,
+        (peer, link): (Peer, LinkId),
+        words: &[impl AsRef<[u8]>],
+        limit_ms: u64,
+        note: T,
+    ) {
+        let owner = Some(line.owner);
         line.links.send_words(line.below, link, owner, &["SELECT", &line.database.to_string()]);
         line.links.send_words(line.below, link, owner, words);
         let deadline = line.below.now.monotonic.plus_ms(limit_ms);
@@ -67,6 +85,10 @@ impl<T> Calls<T> {
     pub fn cancel(&mut self, line: &mut Line<'_, '_>) {
         self.0.drain(..).for_each(|call| line.links.close(line.below, call.link));
     }
+}
+
+pub(super) fn is_failing(node: &NodeFacts) -> bool {
+    node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED)
 }
 
 /// Whether a later attempt can succeed after this reply, which says that the request has not run.

@@ -1,0 +1,56 @@
+//! The forms of `FT._SHARD` as steps of a transaction across shards. They see its uncommitted changes.
+
+use crate::context::NodeContext;
+use crate::dataset::Use;
+use crate::spanning::search::{Ask, take_subject};
+use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Reply, errors};
+use shoal_search::shard;
+use shoal_search::upkeep::{self, Delay};
+use shoal_spanning::{Refusal, SlotCommand, SpanId};
+
+const NOT_READY: ErrorReply = ErrorReply::new("TRYAGAIN The index is still being built");
+
+/// Returns the reply of the step.
+///
+/// # Errors
+/// The attempt must end. A later one can find the right definition, and a complete index.
+pub(super) fn run(
+    context: &mut NodeContext<'_>,
+    id: SpanId,
+    command: &'static Command,
+    step: SlotCommand,
+) -> Result<Vec<u8>, ErrorReply> {
+    let (spans, keys, _) = context.node.base.dataset_mut().spans_and_keys();
+    if step.database >= keys.database_count() {
+        return Err(errors::DB_OUT_OF_RANGE);
+    }
+    let (request, is_merge) = (step.words.request(), command.id == CommandId::FtShardMerge);
+    let records = if is_merge { shard::take_records(Arguments::new(request, 3))? } else { Vec::new() };
+    let branch = spans.branch(context.handle.0, id)?;
+    let slots = branch.slots().to_set();
+    let work = branch.work().ok_or(Refusal::Lost)?;
+    work.footprint.add_all(Use::Read);
+    let indexes = work.indexes(keys, step.database, slots, records);
+    let (mut output, mut arguments) = (OutputBuffer::new(), Arguments::of(command, request));
+    let (catalogue, reply) = (indexes.catalogue(keys), &mut Reply::new(&mut output, false));
+    let outcome = match command.id {
+        CommandId::FtShardRecords => shard::write_records(&catalogue, arguments, reply),
+        CommandId::FtShardPurge => {
+            indexes.list_documents(keys, &take_subject(&catalogue, &mut arguments)?, reply)
+        }
+        CommandId::FtShardAsk => {
+            let (subject, ask) = (take_subject(&catalogue, &mut arguments)?, Ask::take(&mut arguments)?);
+            let delay = upkeep::prepare(&mut (&mut *keys).into(), step.database, &subject.name, indexes.now);
+            if ask.awaits_scan && delay == Some(Delay::Scan) {
+                return Err(NOT_READY);
+            }
+            indexes.answer(keys, &subject, (ask.question, ask.timeout_ms), reply)
+        }
+        _ => is_merge.then(|| reply.ok()).ok_or(errors::SYNTAX),
+    };
+    if let Err(error) = outcome {
+        reply.error(&error);
+    }
+    branch.add_run(Vec::from_iter(is_merge.then_some(step)))?;
+    Ok(output.to_vec())
+}
