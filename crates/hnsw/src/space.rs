@@ -1,7 +1,11 @@
 //! The kinds of vectors, their bytes and their distances.
 //!
-//! A *row* has the elements of a vector in little-endian order, and then an `f32`, the scale. Inner products are multiplied by
-//! the scales of both rows. So the cosine needs no normalised elements.
+//! A *row* has the elements of a vector in little-endian order, and then an `f32`, the scale. The scale is the inverse of the
+//! length, so the cosine needs no normalised elements. A row of [`Element::Q8`] has its range before the scale.
+//!
+//! A query ranks nodes by their *distance*. Links are chosen by the *gap* of two nodes. The two differ only for the inner product.
+//! There the few longest vectors are the nearest of all others, and have no room for all these links. So the gap is the
+//! Euclidean one after the mapping x → x / |x|² (Zhou et al., "Möbius Transformation for Fast Inner Product Search on Graph", 2019).
 
 use crate::kernels::{Kernel, portable};
 use xxhash_rust::xxh3::xxh3_64;
@@ -9,6 +13,9 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The most elements of a vector. The sums of the integer kernels cannot overflow with this many.
 pub const DIMENSION_MAX: usize = 65_536;
 const SCALE_BYTES: usize = size_of::<f32>();
+const RANGE_BYTES: usize = size_of::<f32>();
+/// With a product of scales outside this range, a sum in `f32` can overflow or become 0.
+const ORDINARY_SCALES: std::ops::Range<f64> = 1e-30..1e30;
 /// The largest element of [`Element::Q8`].
 const Q8_MAX: f32 = 127.0;
 
@@ -58,7 +65,7 @@ impl Vector {
 
     /// The range of a vector of [`Element::Q8`].
     pub fn range(&self) -> f32 {
-        split(&self.0).1
+        split(&self.0).0.last_chunk().map_or(1.0, |range| f32::from_le_bytes(*range))
     }
 }
 
@@ -69,6 +76,8 @@ pub struct Space {
     metric: Metric,
     dimension: u32,
     kernel: Kernel,
+    /// The sum of the squared differences.
+    squares: Kernel,
 }
 
 impl Space {
@@ -79,8 +88,8 @@ impl Space {
             Element::Bin => Metric::Cosine,
             _ => metric,
         };
-        let space =
-            Self { element, metric, dimension: dimension as u32, kernel: Kernel::new(element, metric) };
+        let (kernel, squares) = (Kernel::new(element, metric), Kernel::new(element, Metric::L2));
+        let space = Self { element, metric, dimension: dimension as u32, kernel, squares };
         (1..=DIMENSION_MAX).contains(&dimension).then_some(space)
     }
 
@@ -134,7 +143,9 @@ impl Space {
             Element::Q8 => {
                 // The kernels negate elements, and -128 has no opposite.
                 row.iter_mut().for_each(|byte| *byte += u8::from(*byte == 0x80));
-                range
+                let length = self.kernel.run(&row, &row).sqrt() * f64::from(range.abs() / Q8_MAX);
+                row.extend_from_slice(&range.to_le_bytes());
+                if range.is_finite() { inverse_or_zero(length) } else { f32::NAN }
             }
             Element::Bin => {
                 (self.dimension()..8 * bytes.len()).for_each(|bit| row[bit / 8] &= !(1 << (bit % 8)));
@@ -188,7 +199,7 @@ impl Space {
 
     /// The little-endian elements of a vector.
     pub fn to_bytes(&self, vector: &Vector) -> Vec<u8> {
-        split(&vector.0).0.to_vec()
+        vector.0[..self.vector_bytes()].to_vec()
     }
 
     /// The numbers that a vector represents. A bit is 1 or -1.
@@ -202,7 +213,7 @@ impl Space {
     }
 
     pub(crate) fn row_bytes(&self) -> usize {
-        self.vector_bytes() + SCALE_BYTES
+        self.vector_bytes() + SCALE_BYTES + if self.element == Element::Q8 { RANGE_BYTES } else { 0 }
     }
 
     /// Whether all rows have the same distance from this one.
@@ -214,16 +225,53 @@ impl Space {
     #[inline]
     pub(crate) fn between(&self, left: &[u8], right: &[u8]) -> f32 {
         let ((left, left_scale), (right, right_scale)) = (split(left), split(right));
-        let sum = self.kernel.run(left, right);
+        let sum = || self.kernel.run(left, right);
         let scale = f64::from(left_scale) * f64::from(right_scale);
         let distance = match (self.element, self.metric) {
-            (Element::Q8, _) => 1.0 - (sum * (scale * (1.0 / f64::from(Q8_MAX * Q8_MAX)))) as f32,
-            (Element::Bin, _) => 2.0 * sum as f32 / self.dimension as f32,
-            (_, Metric::L2) => sum as f32,
-            (_, Metric::InnerProduct) => (1.0 - sum) as f32,
-            (_, Metric::Cosine) => (1.0 - (sum * scale) as f32).clamp(0.0, 2.0),
+            (Element::Q8, _) => 1.0 - self.quantised_product(left, right) as f32,
+            (Element::Bin, _) => 2.0 * sum() as f32 / self.dimension as f32,
+            (_, Metric::L2) => sum() as f32,
+            (_, Metric::InnerProduct) => (1.0 - sum()) as f32,
+            (_, Metric::Cosine) => {
+                let sum = if ORDINARY_SCALES.contains(&scale) {
+                    sum()
+                } else {
+                    self.wide_product(left, right, scale)
+                };
+                (1.0 - (sum * scale) as f32).clamp(0.0, 2.0)
+            }
         };
         if distance < f32::INFINITY { distance } else { f32::INFINITY }
+    }
+
+    /// The gap of two rows. It is never negative or NaN. For vectors of length 1, it equals the distance.
+    #[inline]
+    pub(crate) fn gap(&self, left: &[u8], right: &[u8]) -> f32 {
+        if self.metric != Metric::InnerProduct {
+            return self.between(left, right);
+        }
+        let ((left, left_scale), (right, right_scale)) = (split(left), split(right));
+        let (left_square, right_square) = (f64::from(left_scale).powi(2), f64::from(right_scale).powi(2));
+        let factor = left_square * right_square;
+        let gap = if self.element == Element::Q8 {
+            0.5 * (left_square + right_square) - factor * self.quantised_product(left, right)
+        } else {
+            0.5 * factor * self.squares.run(left, right)
+        };
+        if factor > 0.0 { gap.abs() as f32 } else { f32::INFINITY }
+    }
+
+    /// The inner product of elements that are followed by their ranges.
+    #[inline(always)]
+    fn quantised_product(&self, left: &[u8], right: &[u8]) -> f64 {
+        let ((left, left_range), (right, right_range)) = (split(left), split(right));
+        let ranges = f64::from(left_range) * f64::from(right_range);
+        self.kernel.run(left, right) * (ranges * (1.0 / f64::from(Q8_MAX * Q8_MAX)))
+    }
+
+    #[cold]
+    fn wide_product(&self, left: &[u8], right: &[u8], scale: f64) -> f64 {
+        if scale == 0.0 { 0.0 } else { Kernel::wide(self.element, self.metric).run(left, right) }
     }
 
     /// Returns NaN if a number is not finite. The sum uses no kernel, so that all processors give the same fingerprint.
@@ -231,8 +279,7 @@ impl Space {
         if !numbers.iter().all(|number| number.is_finite()) {
             return f32::NAN;
         }
-        let inverse = numbers.iter().map(|number| number * number).sum::<f64>().sqrt().recip() as f32;
-        if inverse.is_finite() { inverse } else { 0.0 }
+        inverse_or_zero(numbers.iter().map(|number| number * number).sum::<f64>().sqrt())
     }
 
     fn decode(&self, bytes: &[u8], range: f32) -> Vec<f64> {
@@ -258,6 +305,11 @@ impl Space {
 fn split(row: &[u8]) -> (&[u8], f32) {
     let (elements, scale) = row.split_last_chunk().expect("each row has a scale");
     (elements, f32::from_le_bytes(*scale))
+}
+
+fn inverse_or_zero(length: f64) -> f32 {
+    let inverse = length.recip() as f32;
+    if inverse.is_finite() { inverse } else { 0.0 }
 }
 
 /// Drops the low bits of a number. Ties round to the even result.

@@ -5,7 +5,7 @@
 //! Nodes with equal vectors (*twins*) would fill each other's lists. Only the first one gets normal links. The others form a
 //! chain on level 0 that begins at the first.
 
-use super::walk::{Ranked, Walk};
+use super::walk::{Ranked, Target, Walk};
 use super::{Graph, LEVEL_MAX, NodeId, Predicate, State, WAITING};
 
 /// The approximate time of a step without distances.
@@ -114,7 +114,7 @@ impl Graph {
         let lacks_direction = self.space.lacks_direction(self.vectors.row(node));
         let top = if lacks_direction { 0 } else { self.level(node) };
         let (levels, distances) = self.candidates(node, top, None);
-        let own_distance = self.between(node, node);
+        let own_distance = self.gap(node, node);
         let mut nearest = levels.iter().take(1).flatten();
         let twin =
             nearest.find(|other| other.distance() == own_distance && self.are_twins(node, other.node()));
@@ -159,11 +159,11 @@ impl Graph {
     /// Returns the nearest nodes on each level up to `top` that exists, and the number of distances.
     fn candidates(&self, node: NodeId, top: usize, predicate: Predicate<'_>) -> (Vec<Vec<Ranked>>, usize) {
         let Some(entry) = self.entry else { return (Vec::new(), 0) };
-        let (row, top) = (self.vectors.row(node), top.min(self.top_level()));
+        let (target, top) = (Target::Node(self.vectors.row(node)), top.min(self.top_level()));
         let (mut levels, mut distances) = (vec![Vec::new(); top + 1], 0);
-        let mut start = self.descend(row, entry, top);
+        let mut start = self.descend(target, entry, top);
         for level in (0..=top).rev() {
-            let mut walk = Walk::new(self, row, self.ef_construction.max(self.m()), 0, predicate);
+            let mut walk = Walk::new(self, target, self.ef_construction.max(self.m()), 0, predicate);
             walk.begin([start, entry]);
             while let Some(count) = walk.step(level) {
                 distances += count;
@@ -184,7 +184,7 @@ impl Graph {
             }
             let (other, distance) = (candidate.node(), candidate.distance());
             let above = if chosen.len() < wanted / 4 { f32::MIN } else { distance };
-            if chosen.iter().all(|near| self.between(other, *near) >= distance)
+            if chosen.iter().all(|near| self.gap(other, *near) >= distance)
                 && self.make_room(other, level, above)
                 && self.links.try_connect(node, other, level)
             {
@@ -211,7 +211,7 @@ impl Graph {
     /// The neighbours of a node, from the nearest.
     pub(super) fn ranked_links(&self, node: NodeId, level: usize) -> Vec<Ranked> {
         let (neighbours, mut distances) = (self.links.of(node, level), Vec::new());
-        self.measure(self.vectors.row(node), neighbours, &mut distances);
+        self.measure(Target::Node(self.vectors.row(node)), neighbours, &mut distances);
         let mut ranked: Vec<_> =
             neighbours.iter().zip(distances).map(|(other, distance)| Ranked::new(distance, *other)).collect();
         ranked.sort_unstable();

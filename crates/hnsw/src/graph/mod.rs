@@ -254,8 +254,8 @@ impl Graph {
         }
     }
 
-    fn between(&self, left: NodeId, right: NodeId) -> f32 {
-        self.space.between(self.vectors.row(left), self.vectors.row(right))
+    fn gap(&self, left: NodeId, right: NodeId) -> f32 {
+        self.space.gap(self.vectors.row(left), self.vectors.row(right))
     }
 
     /// Whether two nodes have the same vector.

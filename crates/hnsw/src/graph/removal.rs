@@ -93,7 +93,7 @@ impl Graph {
         for (index, &node) in nearest_first.iter().enumerate().rev() {
             let nearer = nearest_first[..index].iter().take(SUBSTITUTES);
             let mut ranked: Vec<_> =
-                nearer.map(|other| Ranked::new(self.between(node, *other), *other)).collect();
+                nearer.map(|other| Ranked::new(self.gap(node, *other), *other)).collect();
             ranked.sort_unstable();
             _ = ranked.iter().any(|other| self.links.try_connect(node, other.node(), level));
         }
@@ -113,7 +113,7 @@ impl Graph {
             }
         }
         pairs.retain(|&(left, right)| groups[left] != groups[right]);
-        pairs.sort_by_cached_key(|&(left, right)| Ranked::new(self.between(nodes[left], nodes[right]), 0));
+        pairs.sort_by_cached_key(|&(left, right)| Ranked::new(self.gap(nodes[left], nodes[right]), 0));
         for (left, right) in pairs {
             let (node, other) = (nodes[left], nodes[right]);
             if groups[left] != groups[right]

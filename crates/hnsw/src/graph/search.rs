@@ -1,6 +1,6 @@
 //! The searches. All return their nodes from the nearest, and equal distances by ascending id.
 
-use super::walk::{Best, Ranked, Walk};
+use super::walk::{Best, Ranked, Target, Walk};
 use super::{Graph, NodeId, WAITING};
 use crate::Vector;
 
@@ -50,8 +50,8 @@ impl Graph {
         let Some(entry) = self.entry.filter(|_| count > 0 && !self.prefers_exact(self.len(), ef)) else {
             return self.exact(query, count, predicate, spend);
         };
-        let mut walk = Walk::new(self, &query.0, ef, count, predicate);
-        walk.begin([self.descend(&query.0, entry, 0), entry]);
+        let mut walk = Walk::new(self, Target::Query(&query.0), ef, count, predicate);
+        walk.begin([self.descend(Target::Query(&query.0), entry, 0), entry]);
         let mut unreported = 0;
         while let Some(distances) = walk.step(0) {
             unreported += 1 + distances;
@@ -154,7 +154,7 @@ impl Graph {
             }
             self.report(batch.len(), spend)?;
             batch.retain(|node| self.contains(*node) && predicate.is_none_or(|passes| passes(*node)));
-            self.measure(&query.0, &batch, &mut distances);
+            self.measure(Target::Query(&query.0), &batch, &mut distances);
             for (&node, &distance) in batch.iter().zip(&distances) {
                 if distance <= radius && best.admits(distance) {
                     best.push(Ranked::new(distance, node));

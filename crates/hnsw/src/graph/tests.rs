@@ -158,3 +158,47 @@ fn random_saved_links_give_a_valid_graph() {
     link_all(&mut graph);
     check(&graph);
 }
+
+/// Links vectors in the given order.
+fn build(element: Element, metric: Metric, vectors: &[[f64; 8]]) -> Graph {
+    let mut graph = Graph::new(Space::new(element, metric, 8).unwrap(), 8, 20);
+    for (numbers, seed) in vectors.iter().zip(0..) {
+        graph.add(&graph.space.from_numbers(numbers).unwrap(), seed);
+        link_all(&mut graph);
+    }
+    check(&graph);
+    graph
+}
+
+fn around(centre: f64, width: f64, rng: &mut Rng) -> [f64; 8] {
+    [(); 8].map(|()| centre + width * (rng.f64() - 0.5))
+}
+
+#[test]
+fn the_inner_product_finds_vectors_of_unequal_length() {
+    for element in [Element::F32, Element::Q8] {
+        let rng = &mut Rng::with_seed(7);
+        let vectors = Vec::from_iter((0..400).map(|_| {
+            let length = 1.0 / (0.01 + rng.f64());
+            around(0.2 * length, length, rng)
+        }));
+        check_recall(&build(element, Metric::InnerProduct, &vectors), None, rng);
+    }
+}
+
+#[test]
+fn almost_equal_vectors_do_not_hide_the_others() {
+    let rng = &mut Rng::with_seed(7);
+    let vectors = Vec::from_iter((0..400).map(|index| around(0.0, [1e-4, 1.0][index % 2], rng)));
+    check_recall(&build(Element::F32, Metric::L2, &vectors), None, rng);
+}
+
+#[test]
+fn the_cosine_does_not_depend_on_the_length() {
+    let space = Space::new(Element::F32, Metric::Cosine, 32).unwrap();
+    for unit in [1e-30, 1e-22, 1e20, 1e30] {
+        let [left, right] =
+            [[3.0 * unit, 4.0 * unit], [0.0, unit]].map(|pair| space.from_numbers(&pair.repeat(16)).unwrap());
+        assert!((space.distance(&left, &right) - 0.2).abs() < 1e-6, "{unit}");
+    }
+}

@@ -1,4 +1,7 @@
 //! The best-first walk on one level. Searches and the linking of nodes spend most of their time here.
+//!
+//! Nodes that are much nearer to each other than to the target form a *crowd*. Examples are the embeddings of almost equal texts.
+//! A large crowd would displace all other candidates, and the walk would end in it. So crowds have a separate list.
 
 use super::{Graph, NodeId, Predicate};
 use shoal_store::module::prefetch;
@@ -14,10 +17,27 @@ const PREFETCH_BYTES_MAX: usize = 2048;
 const FRESH_WORDS_MAX: usize = 4096;
 /// The first capacity of the lists of a walk.
 const RESERVED_NODES: usize = 256;
+/// The largest gap inside a crowd, as a share of its gap from the target.
+const CROWD_SHARE: f32 = 0.02;
 
 thread_local! {
     /// Words without set bits.
     static SPARE_WORDS: Cell<Vec<u64>> = const { Cell::new(Vec::new()) };
+}
+
+/// The row that a walk approaches.
+#[derive(Clone, Copy)]
+pub(super) enum Target<'a> {
+    Query(&'a [u8]),
+    /// The distances of this walk are gaps.
+    Node(&'a [u8]),
+}
+
+impl<'a> Target<'a> {
+    fn row(self) -> &'a [u8] {
+        let (Self::Query(row) | Self::Node(row)) = self;
+        row
+    }
 }
 
 /// A distance and a node in one integer, which sorts by the distance first.
@@ -128,10 +148,12 @@ impl Drop for Visited {
 
 pub(super) struct Walk<'a> {
     graph: &'a Graph,
-    query: &'a [u8],
+    target: Target<'a>,
     predicate: Predicate<'a>,
     pub visited: Visited,
     pub best: Best,
+    /// Further results, which were reached from another node of their crowd.
+    crowded: Best,
     /// The nodes whose neighbours are not visited yet.
     frontier: BinaryHeap<Reverse<Ranked>>,
     /// Further results, by the bits of their distance. Twins in `best` would displace the nodes that lead to nearer ones.
@@ -144,17 +166,18 @@ impl<'a> Walk<'a> {
     /// Prepares a walk to the `ef` nearest nodes. It also collects up to `twins_max` twins of each.
     pub fn new(
         graph: &'a Graph,
-        query: &'a [u8],
+        target: Target<'a>,
         ef: usize,
         twins_max: usize,
         predicate: Predicate<'a>,
     ) -> Self {
         Self {
             graph,
-            query,
+            target,
             predicate,
             visited: Visited::new(graph.id_limit()),
             best: Best::new(ef),
+            crowded: Best::new(ef),
             frontier: BinaryHeap::with_capacity(RESERVED_NODES),
             twins: BTreeMap::new(),
             twins_max,
@@ -180,12 +203,14 @@ impl<'a> Walk<'a> {
 
     /// Whether the walk has found fewer nodes than it wants.
     pub fn is_short(&self) -> bool {
-        self.best.bound.is_none() && self.twins.values().all(|twins| twins.len() < self.twins_max)
+        self.best.bound.or(self.crowded.bound).is_none()
+            && self.twins.values().all(|twins| twins.len() < self.twins_max)
     }
 
     /// The results, from the nearest.
     pub fn finish(self) -> Vec<Ranked> {
         let mut found = self.best.into_vec();
+        found.extend(self.crowded.into_vec());
         found.extend(self.twins.into_values().flatten());
         found.sort_unstable();
         found
@@ -194,7 +219,7 @@ impl<'a> Walk<'a> {
     #[inline]
     fn visit(&mut self, nodes: &[NodeId], origin: Option<Ranked>) -> usize {
         let fresh = self.visited.add(nodes);
-        self.graph.measure(self.query, fresh, &mut self.distances);
+        self.graph.measure(self.target, fresh, &mut self.distances);
         for (&node, &distance) in fresh.iter().zip(&self.distances) {
             let ranked = Ranked::new(distance, node);
             let passes = || self.predicate.is_none_or(|passes| passes(node));
@@ -211,10 +236,16 @@ impl<'a> Walk<'a> {
                     self.frontier.push(Reverse(ranked));
                 }
             } else if self.best.admits(distance) {
-                self.frontier.push(Reverse(ranked));
-                if passes() {
-                    self.best.push(ranked);
+                let is_crowded =
+                    origin.is_some_and(|origin| self.graph.are_crowded(self.target, origin, ranked));
+                let beats_crowds = self.crowded.admits(distance);
+                if (beats_crowds || !is_crowded) && passes() {
+                    let list = if is_crowded { &mut self.crowded } else { &mut self.best };
+                    list.push(ranked);
+                } else if !beats_crowds {
+                    continue;
                 }
+                self.frontier.push(Reverse(ranked));
             }
         }
         fresh.len()
@@ -223,14 +254,14 @@ impl<'a> Walk<'a> {
 
 impl Graph {
     /// Follows the nearest neighbour on each level above `level`.
-    pub(super) fn descend(&self, query: &[u8], entry: NodeId, level: usize) -> NodeId {
+    pub(super) fn descend(&self, target: Target<'_>, entry: NodeId, level: usize) -> NodeId {
         let mut distances = Vec::new();
-        self.measure(query, &[entry], &mut distances);
+        self.measure(target, &[entry], &mut distances);
         let mut nearest = Ranked::new(distances[0], entry);
         let mut current = self.level(entry);
         while current > level {
             let neighbours = self.links.of(nearest.node(), current);
-            self.measure(query, neighbours, &mut distances);
+            self.measure(target, neighbours, &mut distances);
             match neighbours
                 .iter()
                 .zip(&distances)
@@ -244,9 +275,18 @@ impl Graph {
         nearest.node()
     }
 
+    /// Whether two nodes are much nearer to each other than to the target. The first test is quick, and refuses most pairs.
+    #[inline]
+    fn are_crowded(&self, target: Target<'_>, left: Ranked, right: Ranked) -> bool {
+        (left.distance() - right.distance()).abs() < CROWD_SHARE * left.distance().abs()
+            && self.gap(left.node(), right.node())
+                < CROWD_SHARE * self.space.gap(target.row(), self.vectors.row(left.node()))
+    }
+
     /// Replaces `distances` with those of some nodes.
-    pub(super) fn measure(&self, query: &[u8], nodes: &[NodeId], distances: &mut Vec<f32>) {
-        let load = |node: &NodeId| prefetch(&self.vectors.row(*node)[..query.len().min(PREFETCH_BYTES_MAX)]);
+    pub(super) fn measure(&self, target: Target<'_>, nodes: &[NodeId], distances: &mut Vec<f32>) {
+        let row = target.row();
+        let load = |node: &NodeId| prefetch(&self.vectors.row(*node)[..row.len().min(PREFETCH_BYTES_MAX)]);
         // One line of each vector lets the processor translate all addresses at once.
         nodes.iter().for_each(|node| prefetch(&self.vectors.row(*node)[0]));
         nodes.iter().take(VECTORS_AHEAD).for_each(load);
@@ -255,7 +295,10 @@ impl Graph {
             if let Some(ahead) = nodes.get(index + VECTORS_AHEAD) {
                 load(ahead);
             }
-            self.space.between(query, self.vectors.row(*node))
+            match target {
+                Target::Query(_) => self.space.between(row, self.vectors.row(*node)),
+                Target::Node(_) => self.space.gap(row, self.vectors.row(*node)),
+            }
         }));
     }
 }

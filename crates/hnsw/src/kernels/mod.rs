@@ -103,6 +103,11 @@ impl Kernel {
         Self(best.unwrap_or(&portable::PORTABLE).sum(element, metric))
     }
 
+    /// A slow sum that computes with 64 bits.
+    pub fn wide(element: Element, metric: Metric) -> Self {
+        Self(portable::PORTABLE.sum(element, metric))
+    }
+
     #[inline(always)]
     pub fn run(self, left: &[u8], right: &[u8]) -> f64 {
         // SAFETY: the version of this sum is available.
