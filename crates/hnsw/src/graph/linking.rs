@@ -103,6 +103,14 @@ impl Graph {
         self.links.open(node, top);
     }
 
+    /// Gives a node the levels up to `top` that it lacks.
+    pub(super) fn raise(&mut self, node: NodeId, top: usize) {
+        if top > self.level(node) {
+            self.links.raise(node, self.level(node), top);
+            self.slots.item_mut(node).level = top as u8;
+        }
+    }
+
     fn offer_entry(&mut self, node: NodeId) {
         if self.entry.is_none() || self.level(node) > self.top_level() {
             self.entry = Some(node);
@@ -121,9 +129,8 @@ impl Graph {
         // A search cannot approach a zero vector, so their chain begins at the entry.
         if let Some(host) = self.entry.filter(|_| lacks_direction).or(twin.map(|twin| twin.node())) {
             // The tests of client libraries expect that many equal vectors also give several levels.
-            if self.entry == Some(host) && top > self.level(host) {
-                self.links.raise(host, self.level(host), top);
-                self.slots.item_mut(host).level = top as u8;
+            if self.entry == Some(host) {
+                self.raise(host, top);
             }
             self.open(node, 0);
             match self.links.of(host, 0).iter().find(|other| self.are_twins(node, **other)) {

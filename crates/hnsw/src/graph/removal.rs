@@ -75,8 +75,10 @@ impl Graph {
         self.links.close(node, levels.len() - 1);
         let heir = lowest.iter().copied().find(|other| self.are_twins(node, *other));
         for (level, neighbours) in levels.iter().enumerate() {
-            if let Some(heir) = heir.filter(|_| level == 0) {
-                neighbours.iter().for_each(|other| _ = self.links.try_connect(heir, *other, 0));
+            if let Some(heir) = heir {
+                // A twin has only level 0. Without this, the higher levels would end with the originals.
+                self.raise(heir, level);
+                neighbours.iter().for_each(|other| _ = self.links.try_connect(heir, *other, level));
             } else {
                 self.substitute(neighbours, level);
             }

@@ -202,3 +202,15 @@ fn the_cosine_does_not_depend_on_the_length() {
         assert!((space.distance(&left, &right) - 0.2).abs() < 1e-6, "{unit}");
     }
 }
+
+#[test]
+fn copies_keep_the_levels_of_removed_originals() {
+    let rng = &mut Rng::with_seed(7);
+    let vectors = Vec::from_iter((0..200).map(|_| around(0.0, 1.0, rng)));
+    let mut graph = build(Element::F32, Metric::L2, &vectors.repeat(2));
+    let upper_lists = graph.links.rows[1].len();
+    (0..200).for_each(|node| _ = graph.remove(node));
+    assert_eq!(graph.links.rows[1].len(), upper_lists);
+    check(&graph);
+    check_recall(&graph, None, rng);
+}
