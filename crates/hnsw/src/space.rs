@@ -16,6 +16,8 @@ const SCALE_BYTES: usize = size_of::<f32>();
 const RANGE_BYTES: usize = size_of::<f32>();
 /// With a product of scales outside this range, a sum in `f32` can overflow or become 0.
 const ORDINARY_SCALES: std::ops::Range<f64> = 1e-30..1e30;
+/// Lengths that differ by at most this share count as equal. It allows for the rounding of normalised vectors.
+const LENGTH_TOLERANCE: f32 = 0.02;
 /// The largest element of [`Element::Q8`].
 const Q8_MAX: f32 = 127.0;
 
@@ -219,6 +221,17 @@ impl Space {
     /// Whether all rows have the same distance from this one.
     pub(crate) fn lacks_direction(&self, row: &[u8]) -> bool {
         self.metric != Metric::L2 && split(row).1 == 0.0
+    }
+
+    /// Whether the metric ranks one of two rows higher because of its length.
+    pub(crate) fn favours_longer(&self, left: &[u8], right: &[u8]) -> bool {
+        let (left, right) = (split(left).1, split(right).1);
+        self.metric == Metric::InnerProduct && (left - right).abs() > LENGTH_TOLERANCE * left
+    }
+
+    /// The cosine of two rows, if the metric is the inner product.
+    pub(crate) fn cosine(&self, left: &[u8], right: &[u8]) -> f32 {
+        (1.0 - self.between(left, right)) * split(left).1 * split(right).1
     }
 
     /// The distance of two rows.

@@ -184,6 +184,11 @@ impl Graph {
     /// Links a node with near candidates in different directions. A candidate is skipped if a chosen one is nearer to it.
     fn choose(&mut self, node: NodeId, level: usize, candidates: &[Ranked]) {
         let wanted = self.m().min(self.links.room(node, level));
+        // A long vector has small gaps in all directions, and is often full. So unequal lengths need milder rules.
+        let has_unequal_lengths = candidates
+            .iter()
+            .take(wanted)
+            .any(|other| self.space.favours_longer(self.vectors.row(node), self.vectors.row(other.node())));
         let mut chosen = Vec::with_capacity(wanted);
         for candidate in candidates {
             if chosen.len() == wanted {
@@ -191,15 +196,21 @@ impl Graph {
             }
             let (other, distance) = (candidate.node(), candidate.distance());
             let above = if chosen.len() < wanted / 4 { f32::MIN } else { distance };
-            if chosen.iter().all(|near| self.gap(other, *near) >= distance)
+            let cosine = |from| self.space.cosine(self.vectors.row(from), self.vectors.row(other));
+            let hides = |near: &NodeId| {
+                self.gap(other, *near) < distance && (!has_unequal_lengths || cosine(*near) > cosine(node))
+            };
+            if !chosen.iter().any(hides)
                 && self.make_room(other, level, above)
                 && self.links.try_connect(node, other, level)
             {
                 chosen.push(other);
             }
         }
-        for candidate in candidates.iter().take(wanted) {
-            if chosen.len() < wanted / 2 && self.links.try_connect(node, candidate.node(), level) {
+        let (tries, links_min) =
+            if has_unequal_lengths { (candidates.len(), wanted) } else { (wanted, wanted / 2) };
+        for candidate in candidates.iter().take(tries) {
+            if chosen.len() < links_min && self.links.try_connect(node, candidate.node(), level) {
                 chosen.push(candidate.node());
             }
         }
