@@ -19,7 +19,7 @@ pub(crate) fn similar(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     let key = arguments.take()?;
     let budget = Budget::new(many_elements(context).saturating_mul(ELEMENT_NS));
     let answered = read_set(context, key, |set, reply| {
-        let vector = take_query(set, &mut arguments)?;
+        let Some(vector) = take_query(set, &mut arguments, &budget)? else { return Ok(Err(Interrupted)) };
         Request::parse(vector, arguments).map(|request| request.answer(set, &budget, reply))
     })?;
     match answered.transpose()? {
@@ -32,7 +32,12 @@ pub(crate) fn similar(context: &mut KeyContext<'_, '_>, mut arguments: Arguments
     Ok(())
 }
 
-fn take_query(set: &VectorSet, arguments: &mut Arguments<'_>) -> Result<Vector, ErrorReply> {
+/// Returns `None` if the budget is too small for the projection.
+fn take_query(
+    set: &VectorSet,
+    arguments: &mut Arguments<'_>,
+    budget: &Budget,
+) -> Result<Option<Vector>, ErrorReply> {
     let numbers = if arguments.take_keyword("ELE") {
         set.numbers(set.find(arguments.take()?).ok_or("ERR element not found in set")?)
     } else {
@@ -40,13 +45,16 @@ fn take_query(set: &VectorSet, arguments: &mut Arguments<'_>) -> Result<Vector, 
         let fits = numbers.len() == set.space().dimension();
         match set.projection() {
             Some(projection) if !fits || numbers.len() == projection.inputs() => {
+                if !budget.spend(projection.apply_ns()) {
+                    return Ok(None);
+                }
                 project(projection, &numbers)?
             }
             _ if fits => numbers,
             _ => return Err(wrong_dimension(set, numbers.len())),
         }
     };
-    Ok(Normalised::new(set.space(), &numbers).ok_or(BAD_VECTOR)?.vector)
+    Ok(Some(Normalised::new(set.space(), &numbers).ok_or(BAD_VECTOR)?.vector))
 }
 
 struct Request<'a> {

@@ -24,6 +24,8 @@ pub(crate) const DEFAULT_EF_CONSTRUCTION: usize = 200;
 /// Larger values of M and EF are accepted, but work like these. They bound the time of a write.
 const USED_M_MAX: usize = 128;
 const USED_EF_MAX: usize = 4096;
+/// Below this length, the squares of the numbers lose digits in an `f32`.
+const PRECISE_NORM_MIN: f32 = 1e-16;
 
 /// A vector of length 1 or 0, and its original length.
 pub(crate) struct Normalised {
@@ -38,7 +40,7 @@ impl Normalised {
         let (groups, rest) = numbers.as_chunks::<4>();
         let sums = groups.iter().map(|group| group.iter().map(|number| number * number).sum());
         let mut norm = sums.chain(rest.iter().map(|number| number * number)).sum::<f32>().sqrt();
-        if !norm.is_normal() {
+        if !(PRECISE_NORM_MIN..f32::INFINITY).contains(&norm) {
             norm = numbers.iter().map(|number| f64::from(*number) * f64::from(*number)).sum::<f64>().sqrt()
                 as f32;
         }

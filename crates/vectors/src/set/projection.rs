@@ -2,6 +2,8 @@
 
 use shoal_hnsw::Rows;
 
+const WEIGHTS_PER_NS: usize = 2;
+
 /// One row of weights for each number of the input. So the sums use vector instructions, and still have a fixed order.
 #[derive(Clone, Debug)]
 pub(crate) struct Projection(pub(super) Rows<f32>);
@@ -28,6 +30,11 @@ impl Projection {
 
     pub fn inputs(&self) -> usize {
         self.0.len() as usize
+    }
+
+    /// The approximate time of [`Projection::apply`].
+    pub fn apply_ns(&self) -> usize {
+        self.inputs() * self.0.row(0).len() / WEIGHTS_PER_NS
     }
 
     pub fn apply(&self, numbers: &[f32]) -> Vec<f32> {

@@ -123,3 +123,19 @@ fn a_payload_of_redis_has_the_same_data_as_its_commands() {
     assert_eq!(keyspace_digest(&loaded.keyspace), keyspace_digest(&built.keyspace));
     loaded.check("VSIM k VALUES 3 3 -2 1", r#"["b" "a" "c"]"#);
 }
+
+#[test]
+fn a_large_projection_of_a_query_is_set_aside() {
+    let (mut fixture, vector) = (fixture(), format!("VALUES 256{}", " 1".repeat(256)));
+    call(&mut fixture, &format!("VADD k REDUCE 256 {vector} a"));
+    fixture.access.slice_bytes = 512;
+    for (query, is_long) in [("ELE a", false), (&vector, true)] {
+        let reply = fixture.run_unchecked(&OwnedRequest::new(format!("VSIM k {query}").split(' ')));
+        assert_eq!(reply.is_empty(), is_long);
+    }
+}
+
+#[test]
+fn a_tiny_vector_is_normalised() {
+    fixture().check_all(&[("VADD k VALUES 2 3e-23 0 a", ":1"), ("VSIM k ELE a WITHSCORES", r#"["a" "1"]"#)]);
+}
