@@ -123,6 +123,10 @@ impl Index {
         let Some(id) = self.keys.find(key) else { return KEY_NS };
         let work_ns = self.write(id, key, &Document::default(), 0);
         self.keys.remove(id);
+        let group = id / STAMP_GROUP;
+        if !(0..STAMP_GROUP).any(|member| self.keys.has(group * STAMP_GROUP + member)) {
+            self.stamp_bases.set(group, 0);
+        }
         self.count_slot(key, -1);
         work_ns
     }

@@ -52,6 +52,7 @@ impl VectorField {
                 // The repair compares the pairs of neighbours.
                 distances += self.graph.links(node).map(|level| level.len().pow(2) / 2).sum::<usize>();
                 self.graph.remove(node);
+                self.owners.set(node, 0);
             }
         }
         let mut nodes = Vec::new();

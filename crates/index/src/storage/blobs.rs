@@ -1,6 +1,6 @@
 //! Byte strings by id. The short strings of a page share one block without gaps.
 
-use super::paged::Pages;
+use super::paged::{Pages, Vacancy};
 use super::{fit, part_bytes, slice_bytes};
 use shoal_store::sharing::{Contents, Part};
 use std::ops::Range;
@@ -89,6 +89,12 @@ impl Page {
 impl Default for Page {
     fn default() -> Self {
         Self { ends: [0; PAGE_LENGTH], short: Vec::new(), long: Vec::new() }
+    }
+}
+
+impl Vacancy for Page {
+    fn is_vacant(&self) -> bool {
+        self.short.is_empty() && self.long.is_empty()
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod blobs;
 mod dictionary;
+mod ids;
 mod names;
 mod numbers;
 mod paged;

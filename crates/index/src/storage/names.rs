@@ -1,5 +1,6 @@
 //! An ordered set of names. Each name has a small id and a record of bytes.
 
+use super::ids::Ids;
 use super::{Blobs, Tree, varint};
 use std::cmp::Ordering;
 
@@ -8,8 +9,7 @@ pub struct Names<H: Hint = ()> {
     /// Each entry has the name, and then the record.
     entries: Blobs,
     by_name: Tree<(H, u32)>,
-    free: Tree<u32>,
-    end: u32,
+    ids: Ids,
 }
 
 /// A part of a name that the tree keeps. It takes memory, and saves cache misses.
@@ -29,16 +29,16 @@ impl Hint for u32 {
 
 impl<H: Hint> Names<H> {
     pub fn len(&self) -> usize {
-        self.end as usize - self.free.len()
+        self.ids.used
     }
 
     /// All ids are lower than this one.
     pub fn end(&self) -> u32 {
-        self.end
+        self.ids.end
     }
 
     pub fn size_bytes(&self) -> usize {
-        self.entries.size_bytes() + self.by_name.size_bytes() + self.free.size_bytes()
+        self.entries.size_bytes() + self.by_name.size_bytes() + self.ids.size_bytes()
     }
 
     #[inline]
@@ -66,7 +66,7 @@ impl<H: Hint> Names<H> {
 
     /// All ids with their names. A free id has the empty name.
     pub fn by_id(&self) -> impl Iterator<Item = (u32, &[u8])> {
-        (0..self.end).map(|id| (id, self.name(id)))
+        (0..self.end()).map(|id| (id, self.name(id)))
     }
 
     /// The ids and names with this prefix, in the order of the names.
@@ -78,12 +78,7 @@ impl<H: Hint> Names<H> {
 
     /// Gives the lowest free id to a new name.
     pub fn add(&mut self, name: &[u8]) -> u32 {
-        let id = self.free.first(|_| false).map_or(self.end, |item| item.0);
-        if id == self.end {
-            self.end += 1;
-        } else {
-            self.free.remove(id);
-        }
+        let id = self.ids.acquire();
         self.entries.set(id, &begin_entry(name, &[]));
         self.by_name.change(&order(&self.entries, name), Some(((H::of(name), id), ())));
         id
@@ -101,7 +96,7 @@ impl<H: Hint> Names<H> {
         let name = split(&self.entries, id).0;
         self.by_name.change(&order(&self.entries, name), None);
         self.entries.set(id, &[]);
-        self.free.insert(id, ());
+        self.ids.release(id);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Arrays by id. A page exists only after one of its values was set.
+//! Arrays by id. A page exists only while one of its values is set.
 
 use super::{fit, part_bytes, slice_bytes};
 use shoal_store::sharing::{Contents, Part};
@@ -27,7 +27,12 @@ pub struct Counts {
     excess: Paged<u32>,
 }
 
-impl<P: Contents + Default> Pages<P> {
+/// A page that can be dropped when it has no values.
+pub(super) trait Vacancy {
+    fn is_vacant(&self) -> bool;
+}
+
+impl<P: Contents + Default + Vacancy> Pages<P> {
     #[inline]
     pub fn page(&self, number: usize) -> Option<&P> {
         self.groups.get(number / GROUP_PAGES)?.0.get(number % GROUP_PAGES)?.as_deref()
@@ -44,7 +49,16 @@ impl<P: Contents + Default> Pages<P> {
         self.size_bytes -= place.as_deref().map_or(0, P::clone_bytes);
         let page = place.get_or_insert_default().edit();
         edit(page);
-        self.size_bytes += page.clone_bytes() + group.clone_bytes();
+        if page.is_vacant() {
+            *place = None;
+            group.trim(Option::is_some);
+        } else {
+            self.size_bytes += page.clone_bytes();
+        }
+        self.size_bytes += group.clone_bytes();
+        while let Some(group) = self.groups.pop_if(|group| group.is_vacant()) {
+            self.size_bytes -= group.clone_bytes();
+        }
     }
 }
 
@@ -55,6 +69,19 @@ impl<T: Default> Page<T> {
             self.0.resize_with(at + 1, T::default);
         }
         &mut self.0[at]
+    }
+
+    /// Removes the unused places at the end.
+    fn trim(&mut self, is_used: impl Fn(&T) -> bool) {
+        let length = self.0.iter().rposition(is_used).map_or(0, |last| last + 1);
+        self.0.truncate(length);
+        fit(&mut self.0, length);
+    }
+}
+
+impl<T> Vacancy for Page<T> {
+    fn is_vacant(&self) -> bool {
+        self.0.is_empty()
     }
 }
 
@@ -77,6 +104,7 @@ impl<T: Copy + Default + PartialEq> Paged<T> {
         if self.at(id) != value {
             self.0.edit(id as usize / Self::PAGE_LENGTH, |page| {
                 *page.place(id as usize % Self::PAGE_LENGTH) = value;
+                page.trim(|value| *value != T::default());
             });
         }
     }

@@ -166,8 +166,8 @@ impl<K: Copy, V: Value> Node<K, V> {
             let left = children[at].node.edit();
             *bytes -= left.clone_bytes() + right.clone_bytes();
             match (&mut *left, right.edit()) {
-                (Self::Leaf(left), Self::Leaf(right)) => left.append(right),
-                (Self::Branch(left), Self::Branch(right)) => left.append(right),
+                (Self::Leaf(left), Self::Leaf(right)) => append(left, right),
+                (Self::Branch(left), Self::Branch(right)) => append(left, right),
                 _ => unreachable!("all leaves have the same depth"),
             }
             *bytes += left.clone_bytes();
@@ -175,6 +175,7 @@ impl<K: Copy, V: Value> Node<K, V> {
         if let Some(right) = children[at].node.edit().split(bytes).and_then(Child::of) {
             children.insert(at + 1, right);
         }
+        fit(children, children.len());
         let child = &mut children[at];
         (child.last, child.count) = (child.node.last().unwrap_or(child.last), child.node.count());
     }
@@ -237,4 +238,9 @@ impl<K: Copy, V: Value> Contents for Node<K, V> {
             Self::Branch(children) => part_bytes::<Self>() + slice_bytes(children),
         }
     }
+}
+
+fn append<T>(left: &mut Vec<T>, right: &mut Vec<T>) {
+    fit(left, left.len() + right.len());
+    left.append(right);
 }

@@ -78,6 +78,24 @@ fn updates_keep_the_memory_and_copy_little() {
     assert!(["walk", "*", "-walk", "*zz", "%zz%", "@n:[0 inf]"].into_iter().all(|text| work(text).is_err()));
 }
 
+#[test]
+fn removed_documents_return_their_memory() {
+    let mut index = index(SCHEMA, &[]);
+    let empty_bytes = index.size_bytes();
+    for key in 0..3000 {
+        put(&mut index, key, &format!("t0=walks w{key}ing;a=x,{key};n={key}"));
+    }
+    let full_bytes = index.size_bytes();
+    let mut keys = Vec::from_iter(0..2999);
+    Rng::with_seed(1).shuffle(&mut keys);
+    for key in keys {
+        index.remove(key.to_string().as_bytes());
+    }
+    assert!(index.size_bytes() < full_bytes / 15, "{} of {full_bytes}", index.size_bytes());
+    index.remove(b"2999");
+    assert_eq!((index.size_bytes(), index.keys.end()), (empty_bytes, 0));
+}
+
 fn change(index: &mut Index, documents: &mut Documents, removals_percent: u8, rng: &mut Rng) {
     let key = rng.u32(..KEYS);
     let old = documents.remove(&key.to_string());
