@@ -19,7 +19,6 @@ use crate::storage::Dictionary;
 use crate::{Budget, DocumentId, Exhausted, Failure, Index, Query, fold};
 use build::Builder;
 use matcher::Matcher;
-use score::Scoring;
 use shoal_protocol::SlotSet;
 use shoal_protocol::slot::key_slot;
 use std::collections::BTreeMap;
@@ -181,14 +180,24 @@ impl Reader<'_> {
 
     /// The reply of EXPLAINSCORE for a match.
     pub fn explain_score(&self, query: &Query, scores: Scores, id: DocumentId) -> Explanation {
-        let explain = |budget: &mut Budget| {
-            let mut builder = Builder::new(self, query, scores);
-            let mut root = builder.build(&query.root, budget).ok()?;
-            root.seek(id, budget).ok().filter(|found| *found == id)?;
-            Scoring::explain(&builder.scoring?, &root, id, budget).ok()
-        };
-        explain(&mut Budget::unlimited())
-            .unwrap_or_else(|| Explanation { text: "No score".into(), parts: Vec::new() })
+        self.explain_score_within(query, scores, id, &mut Budget::unlimited()).unwrap_or_default()
+    }
+
+    /// Like [`Reader::explain_score`]. Each call expands the patterns again, which can take long.
+    pub fn explain_score_within(
+        &self,
+        query: &Query,
+        scores: Scores,
+        id: DocumentId,
+        budget: &mut Budget,
+    ) -> Result<Explanation, Exhausted> {
+        let mut builder = Builder::new(self, query, scores);
+        let mut root = builder.build(&query.root, budget)?;
+        let is_match = root.seek(id, budget)? == id;
+        match builder.scoring {
+            Some(scoring) if is_match => scoring.explain(&root, id, budget),
+            _ => Ok(Explanation { text: "No score".into(), parts: Vec::new() }),
+        }
     }
 
     /// The ordered tags of a field.

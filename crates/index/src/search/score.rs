@@ -162,6 +162,7 @@ impl<'a> Scoring<'a> {
 
     fn explain_clause(&self, clause: &Matcher, id: u32) -> Explanation {
         let (sum, weight) = (self.sum(clause, self.norm(clause.index, id)), clause.weight);
+        let clause = self.only_alternative(clause).unwrap_or(clause);
         let parts: Vec<_> = clause.matching().map(|child| self.explain_clause(child, id)).collect();
         let Some((frequency, rarity)) = self.factors(clause) else {
             let text = if parts.is_empty() {
@@ -189,6 +190,14 @@ impl<'a> Scoring<'a> {
             "*".into()
         };
         Explanation { text: format!("{name}: ({sum:.2} = Weight {weight:.2} * {formula})"), parts }
+    }
+
+    /// The single matching child of a union. A shard without the other terms has only this child in its tree.
+    fn only_alternative<'m>(&self, clause: &'m Matcher<'m>) -> Option<&'m Matcher<'m>> {
+        let is_needless = matches!(clause.operator, Operator::Any(_))
+            && !self.query.scorer.has_penalty()
+            && clause.matching().count() == 1;
+        clause.matching().next().filter(|child| is_needless && child.weight == 1.0)
     }
 
     /// The part of the formula that depends on the size of the document.

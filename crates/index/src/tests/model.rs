@@ -96,6 +96,22 @@ fn removed_documents_return_their_memory() {
     assert_eq!((index.size_bytes(), index.keys.end()), (empty_bytes, 0));
 }
 
+#[test]
+fn an_explanation_does_not_depend_on_other_documents() {
+    let indexes = [index(SCHEMA, &["t0=walk;a=x"]), index(SCHEMA, &["t0=walk;a=x", "t0=walks moon;a=y"])];
+    let statistics = Statistics { documents: 2, total_length: 9, ..Statistics::default() };
+    for text in ["walk", "wal* @a:{x|y}", "(walk|moon)=>{$weight: 2}|walks", "(walk @a:{x})|moon"] {
+        for scorer in ["BM25STD", "TFIDF", "DISMAX"] {
+            let options = QueryOptions { scorer: Some(scorer.into()), ..options("") };
+            let [alone, among_others] = indexes.each_ref().map(|index| {
+                let reader = index.reader(&Scope::default(), &mut Budget::unlimited()).unwrap();
+                reader.explain_score(&parse(index, text, &options).unwrap(), Scores::From(&statistics), 0)
+            });
+            assert_eq!(alone, among_others, "{text} with {scorer}");
+        }
+    }
+}
+
 fn change(index: &mut Index, documents: &mut Documents, removals_percent: u8, rng: &mut Rng) {
     let key = rng.u32(..KEYS);
     let old = documents.remove(&key.to_string());
