@@ -7,7 +7,7 @@
 
 use crate::definition::{Definition, Kind};
 use crate::language::{self, Language, StopWords};
-use crate::storage::{Counts, Dictionary, FieldMask, Paged, Posting, varint};
+use crate::storage::{Counts, Dictionary, FieldMask, Paged, Posting, packed};
 
 /// The distance between two values of a JSON array, as in Redis.
 const VALUE_GAP: u32 = 100;
@@ -109,7 +109,7 @@ impl Texts {
         let mut old = tokens(old).peekable();
         for (field, text) in values {
             if *field > 0 || !stream.is_empty() {
-                stream.extend([0, *field]);
+                stream.extend([0, u32::from(*field)]);
             }
             while old.next_if(|token| token.field < *field).is_some() {}
             let words =
@@ -118,10 +118,10 @@ impl Texts {
                 // An unchanged field needs no search in the dictionary.
                 let known = old.next_if(|token| token.field == *field).map(|token| token.word);
                 let known = known.filter(|id| self.words.names.name(*id) == word.as_bytes());
-                varint::push(&mut stream, known.unwrap_or_else(|| self.words.intern(word.as_bytes())) + 1);
+                stream.push(known.unwrap_or_else(|| self.words.intern(word.as_bytes())) + 1);
             }
         }
-        stream
+        packed::encode(&stream)
     }
 
     /// Changes the postings that differ between two streams of a document. Returns the work in nanoseconds.
@@ -195,15 +195,16 @@ fn peak(words: &[Posting]) -> u32 {
     words.iter().map(|word| word.frequency).max().unwrap_or(0)
 }
 
-pub fn tokens(mut stream: &[u8]) -> impl Iterator<Item = Token> {
+pub fn tokens(stream: &[u8]) -> impl Iterator<Item = Token> {
+    let mut numbers = packed::decode(stream);
     let (mut position, mut field) = (0_u32, 0);
     std::iter::from_fn(move || {
         loop {
-            if let Some(word) = (varint::take(&mut stream)? as u32).checked_sub(1) {
+            if let Some(word) = numbers.next()?.checked_sub(1) {
                 position = position.saturating_add(1);
                 return Some(Token { word, position, field });
             }
-            let next = *stream.split_off_first()?;
+            let next = numbers.next()? as u8;
             position = position.saturating_add(if next == field { VALUE_GAP } else { 0 });
             field = next;
         }

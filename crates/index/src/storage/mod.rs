@@ -5,6 +5,7 @@ mod dictionary;
 mod ids;
 mod names;
 mod numbers;
+pub mod packed;
 mod paged;
 mod postings;
 mod tree;

@@ -1,8 +1,12 @@
 //! Blocks of postings, ordered by id.
 //!
 //! A posting is twice the distance from the id before it. An odd number means that a frequency and fields follow. Otherwise both are 1.
+//! The first fields share one number with the frequency. If their bits are all 0, the whole mask follows.
 
 use super::varint;
+
+const SHORT_MASK_BITS: u32 = 3;
+const SHORT_MASK_MAX: u64 = (1 << SHORT_MASK_BITS) - 1;
 
 /// One bit for each TEXT field.
 pub type FieldMask = u128;
@@ -26,15 +30,23 @@ impl Posting {
         if head & 1 == 0 {
             return Some(Self::new(id, 1));
         }
-        Some(Self { id, frequency: varint::take(bytes)? as u32, fields: varint::take_wide(bytes)? })
+        let details = varint::take(bytes)?;
+        let fields = match details & SHORT_MASK_MAX {
+            0 => varint::take_wide(bytes)?,
+            short => short.into(),
+        };
+        Some(Self { id, frequency: (details >> SHORT_MASK_BITS) as u32, fields })
     }
 
     fn push(self, bytes: &mut Vec<u8>, previous: &mut u32) {
         let has_details = (self.frequency, self.fields) != (1, 1);
         varint::push(bytes, u64::from(self.id - *previous) << 1 | u64::from(has_details));
         if has_details {
-            varint::push(bytes, self.frequency);
-            varint::push(bytes, self.fields);
+            let short_mask = if self.fields <= SHORT_MASK_MAX.into() { self.fields as u64 } else { 0 };
+            varint::push(bytes, u64::from(self.frequency) << SHORT_MASK_BITS | short_mask);
+            if short_mask == 0 {
+                varint::push(bytes, self.fields);
+            }
         }
         *previous = self.id;
     }

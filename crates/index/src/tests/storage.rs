@@ -1,7 +1,7 @@
 //! Compares the collections with those of the standard library, at sizes that split and join their parts.
 
 use super::seeds;
-use crate::storage::{Dictionary, END, Posting, Tree};
+use crate::storage::{Blobs, Dictionary, END, Posting, Tree, packed};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[test]
@@ -55,5 +55,30 @@ fn postings_equal_an_ordered_map() {
                 assert!(cursor.ids().eq(from(0).map(|posting| posting.id)));
             }
         }
+    }
+}
+
+#[test]
+fn blobs_equal_a_list() {
+    for mut rng in seeds(2) {
+        let (mut blobs, mut list) = (Blobs::default(), vec![Vec::new(); 200]);
+        for length_max in [3, 40, 700, 320, 1] {
+            for _ in 0..1000 {
+                let id = rng.usize(..list.len());
+                list[id] = vec![rng.u8(..); rng.usize(..=length_max)];
+                blobs.set(id as u32, &list[id]);
+            }
+            assert!((0..).zip(&list).all(|(id, bytes)| blobs.at(id) == bytes));
+        }
+        (0..200).for_each(|id| blobs.set(id, &[]));
+        assert_eq!(blobs.size_bytes(), 0);
+    }
+}
+
+#[test]
+fn packed_numbers_keep_their_values() {
+    for mut rng in seeds(200) {
+        let numbers: Vec<_> = (0..rng.u8(..12)).map(|_| rng.u32(..) >> rng.u8(..32)).collect();
+        assert_eq!(Vec::from_iter(packed::decode(&packed::encode(&numbers))), numbers);
     }
 }
