@@ -36,4 +36,4 @@ pub use key_order::compare_keys;
 pub use language::fold;
 pub use pattern::edit_distance;
 pub use query::{Outline, Query, QueryOptions, Synonyms};
-pub use search::{Explanation, Facts, Hit, Reader, Scope, Scores, Searched, Statistics};
+pub use search::{Best, Explanation, Facts, Hit, Reader, Scope, Scores, Searched, Statistics};

@@ -59,6 +59,10 @@ impl TextRules {
         rules
     }
 
+    pub fn field_count(&self) -> usize {
+        self.weights.len()
+    }
+
     /// The different words of a stream, ordered by their ids.
     fn summary(&self, stream: &[u8]) -> Vec<Posting> {
         let posting = |token: Token| Posting {

@@ -22,6 +22,8 @@ pub struct Builder<'a> {
     pub scoring: Option<Scoring<'a>>,
     /// The terms that were counted in this index.
     pub frequencies: BTreeMap<Vec<u8>, u64>,
+    /// Whether `frequencies` must also have the terms whose numbers the index stores.
+    pub lists_all_terms: bool,
     pub has_cut_expansion: bool,
     expansions: usize,
 }
@@ -39,6 +41,7 @@ impl<'a> Builder<'a> {
             scores,
             scoring,
             frequencies: BTreeMap::new(),
+            lists_all_terms: false,
             has_cut_expansion: false,
             expansions: 0,
         }
@@ -139,19 +142,28 @@ impl<'a> Builder<'a> {
         budget: &mut Budget,
     ) -> Work<Operator<'a>> {
         budget.spend(LOOKUP_NS)?;
-        if let Some(scoring) = self.scoring.as_ref().filter(|_| self.query.scorer.uses_statistics()) {
-            let name = [term.sign, " ", term.text].concat().into_bytes();
-            let known =
-                if let Scores::From(all) = self.scores { &all.frequencies } else { &self.frequencies };
-            let documents = match known.get(&name) {
-                Some(documents) => *documents,
-                None => term.count(budget)?.saturating_sub(self.reader.count_hidden(term.clone(), budget)?),
-            };
-            self.frequencies.extend((documents > 0).then_some((name, documents)));
-            term.rarity = scoring.rarity(documents);
+        if let Some(scoring) = self.scoring.filter(|_| self.query.scorer.uses_statistics()) {
+            term.rarity = scoring.rarity(self.documents_with(&term, budget)?);
         }
         term.fields = fields;
         Ok(Operator::Term(term))
+    }
+
+    fn documents_with(&mut self, term: &TermMatcher<'a>, budget: &mut Budget) -> Work<u64> {
+        if let (Some(documents), Scores::Local) = (term.documents, self.scores)
+            && self.reader.hidden.is_empty()
+            && !self.lists_all_terms
+        {
+            return Ok(documents);
+        }
+        let name = [term.sign, " ", term.text].concat().into_bytes();
+        let known = if let Scores::From(all) = self.scores { &all.frequencies } else { &self.frequencies };
+        if let Some(documents) = known.get(&name) {
+            return Ok(*documents);
+        }
+        let documents = term.count(budget)?.saturating_sub(self.reader.count_hidden(term.clone(), budget)?);
+        self.frequencies.extend((documents > 0).then_some((name, documents)));
+        Ok(documents)
     }
 
     fn tags(&mut self, field: usize, tags: &[Tag], budget: &mut Budget) -> Work<Operator<'a>> {

@@ -147,6 +147,11 @@ impl<'a> Intersection<'a> {
         Self { children, order, nearness }
     }
 
+    /// The children, unless their positions matter.
+    pub fn unpositioned_children(&self) -> Option<&[Matcher<'a>]> {
+        (self.nearness == Nearness::default()).then_some(&self.children)
+    }
+
     fn seek(&mut self, index: &Index, id: u32, budget: &mut Budget) -> Work<u32> {
         for at in &self.order {
             let next = self.children[*at].seek(id, budget)?;

@@ -1,14 +1,17 @@
 //! Answers queries. A query becomes a tree of *matchers*, which move through the ids together.
 
+mod best;
 mod build;
 mod filter;
 mod matcher;
 mod nearest;
 mod positions;
 mod score;
+mod sieve;
 mod sweep;
 mod term;
 
+pub use best::Best;
 pub use score::Explanation;
 pub(crate) use score::Scorer;
 
@@ -131,6 +134,7 @@ impl Index {
 impl Reader<'_> {
     pub fn statistics(&self, query: &Query, budget: &mut Budget) -> Result<Statistics, Exhausted> {
         let mut builder = Builder::new(self, query, Scores::Local);
+        builder.lists_all_terms = true;
         builder.build(&query.root, budget)?;
         Ok(Statistics {
             documents: self.documents(),
@@ -144,6 +148,18 @@ impl Reader<'_> {
         &self,
         query: &Query,
         scores: Scores,
+        budget: &mut Budget,
+        visit: &mut dyn FnMut(Hit),
+    ) -> Result<Searched, Exhausted> {
+        self.search_best(query, scores, None, budget, visit)
+    }
+
+    /// Like [`Reader::search`], but it can omit matches whose scores are below the best ones.
+    pub fn search_best(
+        &self,
+        query: &Query,
+        scores: Scores,
+        best: Option<&mut Best>,
         budget: &mut Budget,
         visit: &mut dyn FnMut(Hit),
     ) -> Result<Searched, Exhausted> {
@@ -166,6 +182,12 @@ impl Reader<'_> {
                 root.seek(id, budget)?;
                 report(&root, id, distance, budget)?;
             }
+        } else if let Some((best, scoring)) = best.zip(builder.scoring)
+            && matches!(query.scorer, Scorer::Bm25 | Scorer::Bm25Normalised)
+            && query.distance_names().is_empty()
+            && let Some(sieve) = sieve::Sieve::of(&root, self, scoring)
+        {
+            sieve.run(best, budget, visit)?;
         } else if let Some(scoring) = &builder.scoring
             && query.scorer.is_standard()
             && query.distance_names().is_empty()

@@ -34,6 +34,7 @@ pub struct Explanation {
 }
 
 /// A scorer with the statistics of all documents.
+#[derive(Clone, Copy)]
 pub struct Scoring<'a> {
     query: &'a Query,
     documents: f64,
@@ -118,6 +119,12 @@ impl<'a> Scoring<'a> {
     #[inline]
     pub fn standard_term(&self, index: &Index, id: u32, frequency: u32, rarity: f64) -> f64 {
         saturated(frequency.into(), rarity, self.standard_norm(index, id))
+    }
+
+    /// The highest share that a term with this frequency can have. The document then has no other word.
+    #[inline]
+    pub fn standard_term_max(&self, frequency: u32, rarity: f64) -> f64 {
+        saturated(frequency.into(), rarity, self.norm_line.0 + self.norm_line.1 * f64::from(frequency))
     }
 
     /// The score of BM25STD for the sum of all terms.
@@ -262,6 +269,6 @@ fn without_nan(score: f64) -> f64 {
 }
 
 #[inline]
-fn document_score(index: &Index, id: u32) -> f64 {
+pub fn document_score(index: &Index, id: u32) -> f64 {
     index.scores.at(id).unwrap_or(index.definition().score as f32).into()
 }

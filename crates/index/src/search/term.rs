@@ -16,7 +16,7 @@ pub struct TermMatcher<'a> {
     pub text: &'a str,
     /// The fields that the query searches, and those in which the term can exist.
     pub fields: FieldMask,
-    possible_fields: FieldMask,
+    pub possible_fields: FieldMask,
     /// The number of documents, with the hidden ones. It is unknown for synonyms.
     pub documents: Option<u64>,
     /// The inverse document frequency.
@@ -88,7 +88,7 @@ impl<'a> TermMatcher<'a> {
     }
 
     pub fn postings(&self) -> usize {
-        self.words.iter().map(|word| self.index.texts.words.count(word.cursor.term) as usize).sum()
+        self.words.iter().map(|word| word.cursor.count() as usize).sum()
     }
 
     /// The number of documents with the term, including the hidden ones.
@@ -129,6 +129,10 @@ impl<'a> TermMatcher<'a> {
     /// Whether the words count in all documents.
     pub fn is_unconditional(&self) -> bool {
         self.words.iter().all(|word| matches!(word.condition, Condition::Always))
+    }
+
+    pub fn cursors(&self) -> impl Iterator<Item = &Cursor<'a>> {
+        self.words.iter().map(|word| &word.cursor)
     }
 
     /// Visits the postings of an unconditional term: the id, the frequency, and whether a searched field has the word.

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //!  blocks   (term, highest id) ──▶ block     (term, highest id) ──▶ block
-//!  names    term ──▶ name, number of postings, tail
+//!  names    term ──▶ name, number of postings, whether it has blocks, tail
 //! ```
 //!
 //! The tail is the block of the ids above all other blocks. Most terms have only a tail.
 
 use super::postings::{self, Posting};
 use super::{END, Names, Tree, varint};
+use shoal_store::module::prefetch;
 use std::ops::Range;
 
 /// A longer tail becomes a block. With a usual last posting, it fits into 128 bytes.
@@ -34,6 +35,18 @@ pub struct Cursor<'a> {
     target: u32,
     rest: &'a [u8],
     highest: u32,
+    /// The items of the tree after the present block, as far as they are in its leaf.
+    following: &'a [BlockItem],
+    record: Record<'a>,
+}
+
+type BlockItem = ((u32, u32), Box<[u8]>);
+
+#[derive(Clone, Copy, Debug)]
+struct Record<'a> {
+    count: u32,
+    has_blocks: bool,
+    tail: &'a [u8],
 }
 
 impl Dictionary {
@@ -47,24 +60,35 @@ impl Dictionary {
     }
 
     pub fn count(&self, term: u32) -> u64 {
-        self.count_and_tail(term).0
+        self.record(term).count.into()
     }
 
     pub fn cursor(&self, term: u32) -> Cursor<'_> {
-        Cursor { dictionary: self, term, posting: Posting::new(END, 0), target: END, rest: &[], highest: END }
+        Cursor {
+            dictionary: self,
+            term,
+            posting: Posting::new(END, 0),
+            target: END,
+            rest: &[],
+            highest: END,
+            following: &[],
+            record: self.record(term),
+        }
     }
 
     /// Adds or replaces a posting. The frequency 0 removes it, and a term without postings is removed too.
     pub fn set(&mut self, term: u32, posting: Posting) {
-        let (count, tail) = self.count_and_tail(term);
-        let is_in_tail = postings::decode(tail).next().is_some_and(|first| first.id <= posting.id);
+        let Record { count, mut has_blocks, tail } = self.record(term);
+        let is_in_tail =
+            !has_blocks || postings::decode(tail).next().is_some_and(|first| first.id <= posting.id);
         let (mut highest, block) = if is_in_tail { (END, tail) } else { self.block(term, posting.id) };
         let (mut block, was_present) = postings::with_posting(block, posting);
         let (added, removed) = (u64::from(posting.frequency > 0), u64::from(was_present));
-        let count = count + added - removed;
+        let count = u64::from(count) + added - removed;
         self.records = self.records + added - removed;
         if highest != END && block.len() < BLOCK_MIN_BYTES {
             self.blocks.remove((term, highest));
+            has_blocks = self.block(term, 0).0 != END;
             let next = self.block(term, highest);
             (highest, block) =
                 (next.0, postings::encode(postings::decode(&block).chain(postings::decode(next.1))));
@@ -76,15 +100,16 @@ impl Dictionary {
                 block = postings::encode(postings::decode(&block).skip(half));
             }
             self.blocks.insert((term, highest), block[..].into());
-            block = self.count_and_tail(term).1.to_vec();
+            block = self.record(term).tail.to_vec();
         } else if block.len() > TAIL_MAX_BYTES {
             self.add_block(term, &block);
             block.clear();
+            has_blocks = true;
         }
         if count == 0 {
             self.names.remove(term);
         } else {
-            self.names.set_record(term, count.into(), &block);
+            self.names.set_record(term, u128::from(count) << 1 | u128::from(has_blocks), &block);
         }
     }
 
@@ -94,21 +119,22 @@ impl Dictionary {
         }
     }
 
-    fn count_and_tail(&self, term: u32) -> (u64, &[u8]) {
-        let mut record = self.names.record(term);
-        (varint::take(&mut record).unwrap_or(0), record)
+    fn record(&self, term: u32) -> Record<'_> {
+        let mut tail = self.names.record(term);
+        let head = varint::take(&mut tail).unwrap_or(0);
+        Record { count: (head >> 1) as u32, has_blocks: head & 1 == 1, tail }
     }
 
     /// The block to which an id belongs, and the highest id that it can have.
     fn block(&self, term: u32, id: u32) -> (u32, &[u8]) {
         match self.blocks.first(|key| *key < (term, id)) {
             Some(((owner, highest), block)) if *owner == term => (*highest, block),
-            _ => (END, self.count_and_tail(term).1),
+            _ => (END, self.record(term).tail),
         }
     }
 }
 
-impl Cursor<'_> {
+impl<'a> Cursor<'a> {
     /// Returns the first id at or after the target, or [`END`].
     #[inline]
     pub fn seek(&mut self, target: u32) -> u32 {
@@ -121,20 +147,36 @@ impl Cursor<'_> {
     fn move_to(&mut self, target: u32) {
         let (mut rest, mut previous) = (self.rest, self.posting.id);
         if target < self.target || target > self.highest {
-            ((self.highest, rest), previous) = (self.dictionary.block(self.term, target), 0);
+            (rest, previous) = (self.enter_block(target), 0);
         }
         self.posting = loop {
             match Posting::take(&mut rest, previous) {
                 Some(posting) if posting.id >= target => break posting,
                 Some(posting) => previous = posting.id,
                 None if self.highest == END => break Posting::new(END, 0),
-                None => {
-                    ((self.highest, rest), previous) =
-                        (self.dictionary.block(self.term, self.highest + 1), 0);
-                }
+                None => (rest, previous) = (self.enter_block(self.highest + 1), 0),
             }
         };
         (self.rest, self.target) = (rest, target);
+    }
+
+    /// Returns the block to which an id belongs.
+    fn enter_block(&mut self, id: u32) -> &'a [u8] {
+        let wanted = (self.term, id);
+        let is_next = id > self.highest && self.following.first().is_some_and(|item| item.0 >= wanted);
+        if self.record.has_blocks && !is_next {
+            self.following = self.dictionary.blocks.rest_of_leaf(|key| *key < wanted).unwrap_or_default();
+        }
+        let is_own = |item: &&BlockItem| item.0.0 == self.term;
+        let Some(((_, highest), block)) = self.following.split_off_first().filter(is_own) else {
+            self.highest = END;
+            return self.record.tail;
+        };
+        if let Some((_, next)) = self.following.first().filter(is_own) {
+            prefetch(&**next);
+        }
+        self.highest = *highest;
+        block
     }
 
     /// Visits the postings in a range of ids.
@@ -154,7 +196,7 @@ impl Cursor<'_> {
     }
 
     pub fn count(&self) -> u64 {
-        self.dictionary.count(self.term)
+        self.record.count.into()
     }
 
     pub fn ids(mut self) -> impl Iterator<Item = u32> {

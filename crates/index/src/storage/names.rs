@@ -21,9 +21,24 @@ impl Hint for () {
     fn of(_: &[u8]) {}
 }
 
+/// The first bits of a code that keeps the order. Small letters take five bits, up to the first other byte.
 impl Hint for u32 {
     fn of(name: &[u8]) -> Self {
-        Self::from_be_bytes(std::array::from_fn(|at| name.get(at).copied().unwrap_or(0)))
+        const LETTER_BITS: u32 = 5;
+        const BELOW_LETTERS: u8 = 0;
+        const ABOVE_LETTERS: u8 = 27;
+        let (mut code, mut free_bits) = (0, u128::BITS);
+        let mut push = |value: u8, bits| {
+            free_bits -= bits;
+            code |= u128::from(value) << free_bits;
+        };
+        let mut bytes = name.iter().copied().take(Self::BITS.div_ceil(LETTER_BITS) as usize).peekable();
+        while let Some(letter) = bytes.next_if(u8::is_ascii_lowercase) {
+            push(letter - b'a' + 1, LETTER_BITS);
+        }
+        push(if bytes.peek() > Some(&b'z') { ABOVE_LETTERS } else { BELOW_LETTERS }, LETTER_BITS);
+        bytes.for_each(|byte| push(byte, u8::BITS));
+        (code >> (u128::BITS - Self::BITS)) as Self
     }
 }
 

@@ -78,10 +78,15 @@ impl<K: Copy + Ord, V: Value> Tree<K, V> {
 
     /// The first item that is not before the wanted place.
     pub fn first(&self, is_before: impl Fn(&K) -> bool) -> Option<&(K, V)> {
+        self.rest_of_leaf(is_before)?.first()
+    }
+
+    /// The item of [`Tree::first`], and the items after it in the same leaf.
+    pub fn rest_of_leaf(&self, is_before: impl Fn(&K) -> bool) -> Option<&[(K, V)]> {
         let mut node = self.root.as_deref()?;
         loop {
             match node {
-                Node::Leaf(items) => return items.get(items.partition_point(|item| is_before(&item.0))),
+                Node::Leaf(items) => return items.get(items.partition_point(|item| is_before(&item.0))..),
                 Node::Branch(children) => {
                     node = &children.get(children.partition_point(|child| is_before(&child.last)))?.node;
                 }

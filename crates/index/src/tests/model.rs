@@ -1,7 +1,7 @@
 //! Compares random queries with a plain scan, while documents change.
 
 use super::*;
-use crate::Statistics;
+use crate::{Best, Statistics};
 use shoal_protocol::SlotSet;
 use shoal_protocol::slot::key_slot;
 use shoal_store::geohash::Point;
@@ -110,6 +110,51 @@ fn an_explanation_does_not_depend_on_other_documents() {
             assert_eq!(alone, among_others, "{text} with {scorer}");
         }
     }
+}
+
+#[test]
+fn the_best_matches_equal_those_of_a_full_search() {
+    let (budget, mut omitted) = (&mut Budget::unlimited(), 0);
+    for mut rng in seeds(4) {
+        let mut index = index("SCORE_FIELD s SCHEMA t0 TEXT WEIGHT 3 t1 TEXT NOSTEM t2 TEXT", &[]);
+        for key in 0..300 {
+            let [t0, t1, t2] =
+                [(); 3].map(|()| Vec::from_iter((0..rng.u8(..3)).map(|_| pick(&mut rng, &WORDS))).join(" "));
+            put(
+                &mut index,
+                key,
+                &format!("t0={t0};t1={t1};t2={t2};s={}", pick(&mut rng, &[1.0, 1.0, 0.9, 0.0])),
+            );
+        }
+        let skipped_keys = (0..20).map(|_| rng.u32(..300).to_string().into()).collect();
+        let reader = index.reader(&Scope { skipped_keys, ..Scope::default() }, budget).unwrap();
+        for _ in 0..100 {
+            let (text, count) = (few_words(&mut rng), rng.usize(..30));
+            let query = parse(&index, &text, &options("")).unwrap();
+            let mut best = Best::new(count);
+            let [all, chosen] = [None, Some(&mut best)].map(|best| {
+                let mut found = Vec::new();
+                reader
+                    .search_best(&query, Scores::Local, best, budget, &mut |hit| {
+                        found.push((hit.score, hit.id));
+                    })
+                    .unwrap();
+                found.sort_by(|left, right| right.partial_cmp(left).unwrap());
+                found
+            });
+            assert_eq!(all.len() as u64, chosen.len() as u64 + best.omitted(), "{text}");
+            assert!(all.iter().take(count).eq(chosen.iter().take(count)), "{text}");
+            omitted += best.omitted();
+        }
+    }
+    assert!(omitted > 10_000, "{omitted}");
+}
+
+fn few_words(rng: &mut Rng) -> String {
+    let forms = ["#", "#", "#", "#*", "(@t0:#)", "(@t1:#)", "(#|moon)", "(#)=>{$weight: 0.3}"];
+    let words: Vec<_> =
+        (0..rng.u8(1..4)).map(|_| pick(rng, &forms).replace('#', pick(rng, &WORDS))).collect();
+    format!("({})=>{{$weight: {}}}", words.join(pick(rng, &[" ", "|"])), pick(rng, &[1.0, 1.0, 1.7, 0.0]))
 }
 
 fn change(index: &mut Index, documents: &mut Documents, removals_percent: u8, rng: &mut Rng) {

@@ -1,7 +1,7 @@
 //! Compares the collections with those of the standard library, at sizes that split and join their parts.
 
 use super::seeds;
-use crate::storage::{Blobs, Dictionary, END, Posting, Tree, packed};
+use crate::storage::{Blobs, Dictionary, END, Names, Posting, Tree, packed};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[test]
@@ -80,5 +80,27 @@ fn packed_numbers_keep_their_values() {
     for mut rng in seeds(200) {
         let numbers: Vec<_> = (0..rng.u8(..12)).map(|_| rng.u32(..) >> rng.u8(..32)).collect();
         assert_eq!(Vec::from_iter(packed::decode(&packed::encode(&numbers))), numbers);
+    }
+}
+
+#[test]
+fn names_keep_their_order_and_get_the_lowest_free_id() {
+    for mut rng in seeds(2) {
+        let (mut names, mut map) = (Names::<u32>::default(), BTreeMap::new());
+        let mut free = BTreeSet::from_iter(0..3000);
+        for _ in 0..3000 {
+            let mut name = vec![b'm'; rng.usize(..8)];
+            name.extend((0..rng.u8(..4)).filter_map(|_| rng.choice(*b"\0`az{\xff")));
+            assert_eq!(names.find(&name), map.get(&name).copied());
+            if let Some(id) = map.remove(&name) {
+                names.remove(id);
+                free.insert(id);
+            } else {
+                let id = names.add(&name);
+                assert_eq!(Some(id), free.pop_first());
+                map.insert(name, id);
+            }
+        }
+        assert!(names.with_prefix(b"").map(|(id, _)| id).eq(map.into_values()));
     }
 }

@@ -3,7 +3,7 @@
 use super::run::Context;
 use crate::pipeline::{Origin, Page, Row, Top};
 use crate::value::{Value, compare_numbers};
-use shoal_index::{Budget, Cell, DocumentId, Exhausted, Searched};
+use shoal_index::{Best, Budget, Cell, DocumentId, Exhausted, Searched};
 use std::cmp::Ordering;
 
 #[derive(Debug, Default)]
@@ -41,7 +41,9 @@ impl Candidates {
         });
         // A match below the score of a loser needs no comparison with the heap.
         let mut losing_score = f64::NEG_INFINITY;
-        let searched = reader.search(query, context.scores(), budget, &mut |hit| {
+        // A division can make different scores equal, and the index would not know about those ties.
+        let mut best = (is_by_score && context.question.score_divisor == 1.0).then(|| Best::new(capacity));
+        let searched = reader.search_best(query, context.scores(), best.as_mut(), budget, &mut |hit| {
             self.total += 1;
             let score = hit.score / context.question.score_divisor;
             if score < losing_score || capacity == 0 {
@@ -60,6 +62,7 @@ impl Candidates {
                 losing_score = loser.score;
             }
         });
+        self.total += best.map_or(0, |best| best.omitted());
         self.list = top.into_items();
         searched
     }
