@@ -12,10 +12,10 @@ use super::{END, Names, Tree, varint};
 use shoal_store::module::prefetch;
 use std::ops::Range;
 
-/// A longer tail becomes a block. With a usual last posting, it fits into 128 bytes.
-const TAIL_MAX_BYTES: usize = 124;
+/// A longer tail becomes a block. With a usual last posting, it fits into 160 bytes.
+const TAIL_MAX_BYTES: usize = 156;
 const BLOCK_MIN_BYTES: usize = 40;
-const BLOCK_MAX_BYTES: usize = 192;
+const BLOCK_MAX_BYTES: usize = 224;
 
 #[derive(Clone, Debug, Default)]
 pub struct Dictionary {

@@ -7,7 +7,7 @@ use shoal_store::sharing::{Contents, Part};
 use std::cmp::Ordering;
 use std::ops::Range;
 
-const NODE_MAX_BYTES: usize = 1024;
+const NODE_MAX_BYTES: usize = 2048;
 
 #[derive(Clone, Debug, Default)]
 pub struct Tree<K: Copy, V: Value = ()> {

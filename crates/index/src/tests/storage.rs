@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 fn a_tree_equals_an_ordered_set() {
     for mut rng in seeds(2) {
         // Wide keys give a deep tree.
-        let (mut tree, mut set) = (Tree::<[u128; 4]>::default(), BTreeSet::new());
+        let (mut tree, mut set) = (Tree::<[u128; 8]>::default(), BTreeSet::new());
         for inserts_percent in [90, 50, 10, 70] {
             let (view, old) = (tree.clone(), set.clone());
             for _ in 0..2000 {
-                let key = [rng.u128(..2000); 4];
+                let key = [rng.u128(..2000); 8];
                 if rng.u8(..100) < inserts_percent {
                     tree.insert(key, ());
                     set.insert(key);
