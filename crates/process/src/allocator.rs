@@ -40,11 +40,12 @@ const UNTOLD_MAX_BYTES: i64 = 2 * 1024;
 
 /// The shared counter of allocated bytes.
 static USED_BYTES: AtomicI64 = AtomicI64::new(0);
-/// The part of them that a thread has allocated since its [`count_apart`].
+/// The part of them that threads have allocated since their [`count_apart`].
 static APART_BYTES: AtomicI64 = AtomicI64::new(0);
 
 thread_local! {
-    static COUNTS_APART: Cell<bool> = const { Cell::new(false) };
+    /// The share of this thread in [`APART_BYTES`], while it counts.
+    static OWN_APART_BYTES: Cell<Option<i64>> = const { Cell::new(None) };
     /// The bytes of this thread that are not yet in the shared counter. The value needs no destructor, so it is usable while a
     /// thread starts or ends.
     static UNTOLD_BYTES: Cell<i64> = const { Cell::new(0) };
@@ -57,10 +58,9 @@ pub fn used_bytes() -> u64 {
     u64::try_from(used).unwrap_or(0)
 }
 
-/// Begins or ends a second count of what the calling thread allocates. Only one thread may use it.
+/// Begins or ends a second count of what the calling thread allocates.
 pub fn count_apart(is_on: bool) {
-    COUNTS_APART.set(is_on);
-    APART_BYTES.store(0, Ordering::Relaxed);
+    APART_BYTES.fetch_sub(OWN_APART_BYTES.replace(is_on.then_some(0)).unwrap_or(0), Ordering::Relaxed);
 }
 
 /// The result of the second count, or 0.
@@ -100,7 +100,8 @@ fn count(bytes: i64) {
 #[inline(never)]
 fn tell(bytes: i64) {
     // The second count is never too low for a reader that looks at it before and after the first.
-    let apart = if COUNTS_APART.try_with(Cell::get) == Ok(true) { bytes } else { 0 };
+    let counts = OWN_APART_BYTES.try_with(|own| own.replace(own.get().map(|sum| sum + bytes)).is_some());
+    let apart = if counts == Ok(true) { bytes } else { 0 };
     if apart > 0 {
         APART_BYTES.fetch_add(apart, Ordering::Relaxed);
     }

@@ -6,7 +6,7 @@ use crate::bus::BusHandle;
 use crate::disk::{self, SharedDisk};
 use crate::exchange::Exchanges;
 use crate::process_stats;
-use crate::reading_thread::ReadingThread;
+use crate::reading_threads::ReadingThreads;
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::SnapshotWriter;
 use crate::snapshot_thread::SnapshotThread;
@@ -46,7 +46,7 @@ pub struct ShellHost {
     pub heap: Option<&'static dyn Heap>,
     pub recent_stats: process_stats::RecentStats,
     pub freeing: BackgroundFree,
-    pub reading: ReadingThread,
+    pub reading: ReadingThreads,
     pub snapshots: SnapshotWriter,
     pub received_snapshot: ReceivedSnapshot,
     pub spool: SpoolThread,

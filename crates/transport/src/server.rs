@@ -10,7 +10,7 @@ use crate::background_free::BackgroundFree;
 use crate::bus::BusHandle;
 use crate::disk::SharedDisk;
 use crate::host::{ShellHost, Tick};
-use crate::reading_thread::{ReadingThread, ThreadMemory};
+use crate::reading_threads::{ReadingThreads, ThreadMemory};
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SnapshotWriter};
 use crate::spool_thread::SpoolThread;
@@ -117,7 +117,7 @@ impl Server {
             heap: settings.heap,
             recent_stats: Default::default(),
             freeing: BackgroundFree::start(),
-            reading: ReadingThread::new(Arc::clone(&waker), settings.thread_memory),
+            reading: ReadingThreads::new(Arc::clone(&waker), settings.thread_memory),
             received_snapshot: ReceivedSnapshot::new(Arc::clone(&disk), file_name.clone()),
             spool: SpoolThread::new(Arc::clone(&waker)),
             snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone(), waker),
