@@ -13,6 +13,8 @@ pub const RECORDS: [&str; 2] = ["FT._SHARD", "RECORDS"];
 /// The maximum number of terms in one command.
 const TERMS_MAX: usize = 1000;
 const SKIP: &str = "SKIPINITIALSCAN";
+/// The destination indexes the skipped keys too. With this option of Shoal, `FT.DROPINDEX … DD` cannot delete them.
+pub(crate) const KEEP: &str = "_KEEPDOCS";
 /// The second word of a field in a schema.
 const FIELD_WORDS: [&str; 7] = ["AS", "TEXT", "TAG", "NUMERIC", "GEO", "GEOSHAPE", "VECTOR"];
 /// The beginnings of the commands that change definitions, after `FT.` and without underscores.
@@ -277,6 +279,8 @@ impl Catalogue {
         let mut at = 0;
         while let Some(word) = words.get(at).filter(|word| name.kind == Kind::Index && !is(word, "SCHEMA")) {
             if is(word, SKIP) {
+                words[at] = KEEP.into();
+            } else if is(word, "_SKIPLATERSCAN") {
                 words.remove(at);
             } else if is(word, "PREFIX") || is(word, "STOPWORDS") {
                 let count =

@@ -1,14 +1,16 @@
 //! The indexes of one database. They always agree with its catalogue.
 
 use crate::catalogue::Catalogue;
-use crate::live::LiveIndex;
+use crate::live::{LiveIndex, SCAN_STAMP};
 use crate::room::Room;
+use crate::routes::Routes;
 use shoal_formats::catalogue::{Kind, Record, Stored};
-use shoal_index::{Budget, Index};
+use shoal_index::{Budget, Exhausted, Index};
 use shoal_protocol::number::parse_i64;
 use shoal_query::Cursors;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::database::{FrozenIndexes, Indexes, Indexing};
+use shoal_store::table::Item;
 use shoal_store::{Database, Layout, Removed};
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -23,6 +25,7 @@ pub(crate) const SLICE_NS: usize = 1_000_000;
 pub struct DatabaseIndexes {
     catalogue: Arc<Catalogue>,
     live: BTreeMap<Vec<u8>, LiveIndex>,
+    routes: Routes,
     cursors: Cursors,
     /// The versions that a flush has removed, and the time until which other shards cannot bring them back.
     flushed: BTreeMap<u64, Option<Monotonic>>,
@@ -115,18 +118,27 @@ impl DatabaseIndexes {
             records.iter().filter(|record| record.name.kind == Kind::Index).map(|record| &record.name.owner)
         {
             let definition = catalogue.definition(name);
+            let mut old_fields = self.live.get(name).map(|live| live.index().definition().fields.len());
             if self.live.get_mut(name).is_some_and(|live| !definition.is_some_and(|new| live.extend(new))) {
                 dropped.extend(self.live.remove(name));
                 self.cursors.drop_index(name);
+                self.routes.remove(name);
+                old_fields = None;
             }
             let Some(definition) = definition else { continue };
+            self.routes.add(name, &definition.prefixes);
             let live = self
                 .live
                 .entry(name.clone())
                 .or_insert_with(|| LiveIndex::new(definition.clone(), keys, now));
-            if age == Age::Old || !definition.skips_initial_scan {
-                live.begin_scan(age);
-                _ = live.continue_scan(keys, now, &mut budget);
+            let skips = if old_fields.is_some() {
+                definition.skips_later_scan
+            } else {
+                definition.skips_initial_scan
+            };
+            if age == Age::Old || !skips {
+                live.begin_scan(age, old_fields);
+                live.continue_scan(keys, now, &mut budget);
                 self.has_work = true;
             }
         }
@@ -138,8 +150,7 @@ impl DatabaseIndexes {
                 .into_iter()
                 .for_each(|live| live.see_synonym(since_us.unwrap_or(0).unsigned_abs()));
         }
-        indexing
-            .watch(self.live.values().flat_map(|live| live.index().definition().prefixes.clone()).collect());
+        indexing.watch(self.routes.prefixes());
         as_garbage(dropped)
     }
 
@@ -160,7 +171,8 @@ impl DatabaseIndexes {
         for key in indexing.take_changes() {
             self.last_stamp = now.unix_us.max(self.last_stamp + 1);
             let exists = keys.find(&key).is_some();
-            for live in self.live.values_mut().filter(|live| live.index().definition().covers(&key)) {
+            for name in self.routes.names_for(&key) {
+                let Some(live) = self.live.get_mut(name) else { continue };
                 if exists {
                     live.refresh(keys, &key, now, self.last_stamp);
                     live.remove_retired();
@@ -191,12 +203,29 @@ impl DatabaseIndexes {
             .iter_mut()
             .filter_map(|(name, live)| live.fit_into(room).then(|| name.clone()))
             .collect();
-        self.has_work = self
-            .live
-            .values_mut()
-            .any(|live| !live.lacks_memory() && live.continue_scan(keys, now, budget).is_err())
+        self.has_work = self.continue_scans(keys, now, budget).is_err()
             || self.live.values_mut().any(|live| live.work(budget).is_err());
         paused
+    }
+
+    /// The most advanced scan ends first. Newer indexes meanwhile gather at one position.
+    fn continue_scans(
+        &mut self,
+        keys: &Database,
+        now: Now,
+        budget: &mut Budget<'_>,
+    ) -> Result<(), Exhausted> {
+        while let Some(position) = self.live.values().filter_map(LiveIndex::scan_position).max() {
+            let takes_part = |live: &&mut LiveIndex| live.scan_position() == Some(position);
+            let next = position.advance(keys, budget, |entry| {
+                let update =
+                    |name| Some(self.live.get_mut(name).filter(takes_part)?.update(entry, now, SCAN_STAMP));
+                self.routes.names_for(entry.key()).filter_map(update).sum()
+            });
+            self.live.values_mut().filter(takes_part).for_each(|live| live.move_scan(next));
+            budget.spend(0)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn tick(&mut self, now: Now, is_leading: bool) {
@@ -217,7 +246,7 @@ impl Indexes for DatabaseIndexes {
     fn clear(&mut self) -> Removed {
         self.flushed
             .extend(std::mem::take(&mut self.catalogue).records().map(|record| (record.version, None)));
-        self.cursors = Cursors::default();
+        (self.cursors, self.routes) = Default::default();
         as_garbage(std::mem::take(&mut self.live).into_values().collect())
     }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `catalogue` | the definitions, and the commands that read and change them |
 //! | `indexes`, `live` | all indexes of a database; one index that follows the keys |
+//! | `routes`, `scan` | the indexes of a key; the walk over the existing keys |
 //! | `upkeep`, `room`, `purge` | the work between commands; its memory; the deletion of all documents |
 //! | `tentative` | the view of a transaction across shards |
 //! | `running` | a query on this shard, at once or as a long read |
@@ -16,7 +17,9 @@ mod indexes;
 mod live;
 mod purge;
 mod room;
+mod routes;
 mod running;
+mod scan;
 pub mod shard;
 mod suggestions;
 mod tentative;

@@ -2,9 +2,11 @@
 
 use crate::indexes::Age;
 use crate::room::Room;
-use shoal_index::definition::Source;
+use crate::scan::{Position, Scan};
+use shoal_index::definition::{Kind, Source};
 use shoal_index::{Budget, Definition, DocumentId, Exhausted, Index};
 use shoal_json::Document;
+use shoal_protocol::Arguments;
 use shoal_query::{Condition, Filter};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::table::Item;
@@ -12,9 +14,6 @@ use shoal_store::{Database, Entry, Layout, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The keys that a scan visits between two looks at its budget.
-const SCAN_STEP_KEYS: usize = 8;
-const VISIT_NS: usize = 100;
 /// The documents that a scan finds come before all others, in the order of their keys.
 pub(crate) const SCAN_STAMP: u64 = 0;
 
@@ -38,15 +37,6 @@ pub(crate) struct LiveIndex {
 pub(crate) struct Purge {
     pub next: DocumentId,
     pub slices: usize,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Scan {
-    /// A slot, and a cursor of its table.
-    place: (u16, u64),
-    visited_keys: usize,
-    age: Age,
-    lacks_memory: bool,
 }
 
 impl LiveIndex {
@@ -78,7 +68,7 @@ impl LiveIndex {
         let old = self.index.definition();
         let grown = Definition {
             fields: new.fields.clone(),
-            skips_initial_scan: new.skips_initial_scan,
+            skips_later_scan: new.skips_later_scan,
             ..(**old).clone()
         };
         let fits = new.fields.starts_with(&old.fields) && grown == **new;
@@ -93,14 +83,21 @@ impl LiveIndex {
         self.index.load_graph(piece);
     }
 
-    pub fn begin_scan(&mut self, age: Age) {
-        self.scan = Some(Scan { place: (0, 0), visited_keys: 0, age, lacks_memory: false });
-        self.has_uninvited |= self.index.definition().skips_initial_scan;
+    /// `old_fields` is their number before FT.ALTER.
+    pub fn begin_scan(&mut self, age: Age, old_fields: Option<usize>) {
+        let has_skipped = self.index.definition().skips_initial_scan;
+        let complete_fields =
+            self.scan.map_or(old_fields, |scan| scan.complete_fields).filter(|_| !has_skipped);
+        // An index that is in use must not end for a reserve of memory.
+        let age = if complete_fields.is_some() { Age::Old } else { age };
+        self.scan = Some(Scan { position: Position::default(), age, lacks_memory: false, complete_fields });
+        self.has_uninvited |= has_skipped;
     }
 
     /// Whether the index has only documents that its user has meant.
     pub fn owns_documents(&self) -> bool {
-        !(self.has_uninvited && self.index.definition().skips_initial_scan)
+        let definition = self.index.definition();
+        !(definition.keeps_documents || self.has_uninvited && definition.skips_initial_scan)
     }
 
     pub fn see_synonym(&mut self, since_us: u64) {
@@ -176,32 +173,45 @@ impl LiveIndex {
     }
 
     /// Must precede each query.
-    pub fn prepare(&mut self, keys: &Database, now: Now) -> Condition {
+    pub fn prepare(&mut self, keys: &Database, now: Now, words: Option<Arguments<'_>>) -> Condition {
         _ = self.refresh_due(keys, now, &mut Budget::unlimited());
         (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
-        let share = |scan: Scan| (scan.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
-        Condition { scanned: self.scan.map(share), lacks_memory: self.lacks_memory(), uses: self.uses }
+        let share = |scan: Scan| (scan.position.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
+        let scanned =
+            self.scan.filter(|_| words.is_none_or(|words| self.is_incomplete_for(words))).map(share);
+        Condition { scanned, lacks_memory: self.lacks_memory(), uses: self.uses }
     }
 
-    pub fn continue_scan(
-        &mut self,
-        keys: &Database,
-        now: Now,
-        budget: &mut Budget<'_>,
-    ) -> Result<(), Exhausted> {
-        while let Some(scan @ Scan { place, mut visited_keys, .. }) = self.scan {
-            let mut work_ns = VISIT_NS;
-            let next = keys.scan_with_hidden(place, SCAN_STEP_KEYS, |entry| {
-                visited_keys += 1;
-                work_ns += VISIT_NS;
-                if self.index.definition().covers(entry.key()) {
-                    work_ns += self.update(entry, now, SCAN_STAMP);
-                }
-            });
-            self.scan = next.map(|place| Scan { place, visited_keys, ..scan });
-            budget.spend(work_ns)?;
-        }
-        Ok(())
+    /// Scans for this index alone.
+    pub fn continue_scan(&mut self, keys: &Database, now: Now, budget: &mut Budget<'_>) {
+        let Some(Scan { position, .. }) = self.scan else { return };
+        let next = position.advance(keys, budget, |entry| {
+            if self.index.definition().covers(entry.key()) { self.update(entry, now, SCAN_STAMP) } else { 0 }
+        });
+        self.move_scan(next);
+    }
+
+    /// The position of a scan that does not pause.
+    pub fn scan_position(&self) -> Option<Position> {
+        self.scan.filter(|scan| !scan.lacks_memory).map(|scan| scan.position)
+    }
+
+    pub fn move_scan(&mut self, next: Option<Position>) {
+        self.scan = self.scan.zip(next).map(|(scan, position)| Scan { position, ..scan });
+    }
+
+    /// Whether a query could miss documents. After FT.ALTER, it must contain the name of a new field, unless that has text.
+    pub fn is_incomplete_for(&self, words: Arguments<'_>) -> bool {
+        let Some(complete) = self.scan.and_then(|scan| scan.complete_fields) else {
+            return self.is_scanning();
+        };
+        let unescaped = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace('\\', "");
+        let words = Vec::from_iter(words.rest().map(unescaped));
+        let is_named = |name: &String| words.iter().any(|word| word.contains(&unescaped(name.as_bytes())));
+        let mut new = self.index.definition().fields.iter().skip(complete);
+        new.any(|field| {
+            matches!(field.kind, Kind::Text { .. }) || is_named(&field.name) || is_named(&field.identifier)
+        })
     }
 
     /// Removes retired documents. Links vectors too, if the scan has ended.
@@ -231,7 +241,8 @@ impl LiveIndex {
         self.due_keys.extend(at_ms.map(|at_ms| (at_ms, key.to_vec())));
     }
 
-    fn update(&mut self, entry: &Entry, now: Now, stamp: u64) -> usize {
+    /// Returns the work in nanoseconds.
+    pub fn update(&mut self, entry: &Entry, now: Now, stamp: u64) -> usize {
         self.set_due(
             entry.key(),
             self.filter.as_ref().and_then(|_| next_field_expiry_ms(entry, now.unix_ms())),

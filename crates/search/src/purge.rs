@@ -12,7 +12,7 @@ const SLICE_KEYS: usize = 256;
 const SLICES_PER_KEY: usize = 16;
 
 const UNINVITED: ErrorReply = ErrorReply::new(
-    "ERR After a restart or in a cluster, DD could delete the keys that SKIPINITIALSCAN has left out. Drop the index without DD",
+    "ERR DD could delete the keys that SKIPINITIALSCAN had left out, because a restart, a copy or a move of slots adds them. Drop the index without DD",
 );
 
 /// Deletes some of the documents that are meant. Returns true if none is left.
@@ -56,7 +56,7 @@ fn next_slice(
     if live.refresh_due(keys, now, budget).is_err() {
         return (Vec::new(), false);
     }
-    _ = live.continue_scan(keys, now, budget);
+    live.continue_scan(keys, now, budget);
     let (count, mut next) = (SLICE_KEYS + live.purge.slices / SLICES_PER_KEY, live.purge.next);
     let found = live.index().keys_from(next).filter(|(_, key)| is_meant(key)).take(count);
     let doomed = Vec::from_iter(found.inspect(|(id, _)| next = id + 1).map(|(_, key)| key.to_vec()));

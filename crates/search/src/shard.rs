@@ -13,6 +13,24 @@ use std::sync::Arc;
 
 pub const COMMAND: &[u8] = b"FT._SHARD";
 
+/// The question of ASK.
+#[derive(Debug)]
+pub struct Asked<'a> {
+    pub question: &'a [u8],
+    pub timeout_ms: u64,
+    /// The arguments of ASK, if the question needs all documents.
+    pub words: Option<Arguments<'a>>,
+}
+
+impl Asked<'_> {
+    pub(crate) fn goal(&self, subject: &Subject) -> Result<Goal, ErrorReply> {
+        Ok(Goal::Answer {
+            question: Question::decode(self.question, subject.clone())?,
+            timeout_ms: self.timeout_ms,
+        })
+    }
+}
+
 /// The request that gives records to another server. `are_new` says that a client has just asked for them.
 pub fn merge_words<'a>(records: impl IntoIterator<Item = &'a Record>, are_new: bool) -> Vec<Vec<u8>> {
     let head = [COMMAND, b"MERGE", if are_new { b"NEW" } else { b"OLD" }].map(Vec::from);
@@ -26,12 +44,11 @@ pub fn merge_words<'a>(records: impl IntoIterator<Item = &'a Record>, are_new: b
 pub fn answer(
     context: &mut KeyContext<'_, '_>,
     subject: &Subject,
-    (question, timeout_ms): (&[u8], u64),
+    asked: &Asked<'_>,
     (slots, skipped_keys): (SlotSet, Vec<Vec<u8>>),
 ) -> Outcome {
-    let goal = Goal::Answer { question: Question::decode(question, subject.clone())?, timeout_ms };
     let scope = Scope { now_ms: context.now.unix_ms(), slots: Some(Arc::new(slots)), skipped_keys };
-    running::begin(context, &subject.name, scope, goal)
+    running::begin(context, &subject.name, scope, asked.goal(subject)?, asked.words)
 }
 
 /// The reply to RECORDS.

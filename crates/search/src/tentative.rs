@@ -4,12 +4,13 @@ use crate::catalogue::Catalogue;
 use crate::indexes::{Age, DatabaseIndexes};
 use crate::live::{LiveIndex, SCAN_STAMP};
 use crate::purge::check_ownership;
-use crate::running::{Goal, Run};
+use crate::running::Run;
+use crate::shard::Asked;
 use shoal_formats::catalogue::Record;
 use shoal_index::{Budget, Scope};
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Outcome, Reply, SlotSet};
-use shoal_query::{Documents, Question, Subject};
+use shoal_query::{Documents, Subject};
 use shoal_state_machine::Now;
 use shoal_store::database::Indexing;
 use shoal_store::{Database, Entry, Keyspace};
@@ -50,13 +51,13 @@ impl Tentative<'_> {
         &self,
         keys: &mut Keyspace,
         subject: &Subject,
-        (question, timeout_ms): (&[u8], u64),
+        asked: &Asked<'_>,
         reply: &mut Reply<'_>,
     ) -> Outcome {
-        let goal = Goal::Answer { question: Question::decode(question, subject.clone())?, timeout_ms };
+        let goal = asked.goal(subject)?;
         let scope = Scope { now_ms: self.now.unix_ms(), slots: Some(self.slots.clone()), ..Scope::default() };
         self.with_index(keys, subject, self.is_flushed, |live, ground| {
-            Run::new(goal, scope, live.prepare(ground, self.now))?.finish_here(
+            Run::new(goal, scope, live.prepare(ground, self.now, asked.words))?.finish_here(
                 live.index(),
                 &Values(self, ground),
                 reply,
@@ -71,7 +72,7 @@ impl Tentative<'_> {
     pub fn list_documents(&self, keys: &mut Keyspace, subject: &Subject, reply: &mut Reply<'_>) -> Outcome {
         self.with_index(keys, subject, true, |live, ground| {
             check_ownership(live)?;
-            live.prepare(ground, self.now);
+            live.prepare(ground, self.now, None);
             let all = live.index().keys_from(0).map(|(_, key)| key);
             reply.bulks(Vec::from_iter(all.filter(|key| self.slots.contains(key_slot(key)))));
             Ok(())
@@ -108,7 +109,7 @@ impl Tentative<'_> {
             }
             let live = indexes.live_mut(name).expect("each definition has an index");
             if completes_scan {
-                _ = live.continue_scan(ground, self.now, &mut Budget::unlimited());
+                live.continue_scan(ground, self.now, &mut Budget::unlimited());
             }
             for key in changed {
                 live.refresh(self.copies, key, self.now, SCAN_STAMP);

@@ -1,11 +1,13 @@
 //! The commands and the upkeep, on the keys of one server.
 
 use crate::{Catalogue, DatabaseIndexes, FAMILY, Room, upkeep};
+use shoal_protocol::{Arguments, OwnedRequest};
 use shoal_store::module::Family;
 use shoal_store::testing::Fixture;
 use shoal_store::{Keyspace, Layout};
 
 static FAMILIES: &[&Family] = &[&FAMILY, &shoal_json::FAMILY];
+const ROOM: Room = Room { used_bytes: 0, limit_bytes: u64::MAX, refuses_writes: true };
 
 fn fixture(layout: Layout, lines: &str) -> Fixture {
     let mut fixture = Fixture::with_families(FAMILIES);
@@ -136,8 +138,8 @@ fn many_deleted_documents_are_hidden_at_once_and_removed_later() {
     run(&mut fixture, &format!("FT.INFO i; DEL {}; FT.INFO i; HSET d2999 t y", keys.join(" ")));
     fixture.check_all(&[("FT.SEARCH i * NOCONTENT", r#"[:1 "d2999"]"#), ("FT.TAGVALS i t", r#"["y"]"#)]);
     assert!(upkeep::totals(&fixture.keyspace).documents > 1);
-    let (now, room) = (fixture.now(), Room { used_bytes: 0, limit_bytes: u64::MAX, refuses_writes: true });
-    upkeep::work(&mut (&mut fixture.keyspace).into(), now, room, &mut || true);
+    let now = fixture.now();
+    upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || true);
     assert_eq!(upkeep::totals(&fixture.keyspace).documents, 1);
 }
 
@@ -148,7 +150,42 @@ fn many_expired_fields_delay_a_query_for_several_slices() {
     fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:3000]");
     fixture.now_ms += 10;
     let now = fixture.now();
-    let delays = (0..100).map_while(|_| upkeep::prepare(&mut (&mut fixture.keyspace).into(), 0, b"i", now));
+    let query = OwnedRequest::new(["i"]);
+    let delays = (0..100).map_while(|_| {
+        upkeep::prepare(&mut (&mut fixture.keyspace).into(), 0, Arguments::new(query.as_request(), 0), now)
+    });
     assert!((2..100).contains(&delays.count()));
     fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:0]");
+}
+
+#[test]
+fn old_fields_answer_during_the_scan_for_a_new_one() {
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG");
+    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x new-tag y")));
+    run(&mut fixture, "FT.ALTER i SCHEMA ADD new-tag TAG");
+    fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:3000]");
+    assert!(fixture.run_words(&["FT.SEARCH", "i", r"@new\-tag:{y}"].map(Vec::from)).contains("NOT_READY"));
+    run(&mut fixture, "FT.ALTER i SCHEMA ADD words TEXT");
+    assert!(fixture.run("FT.SEARCH i y").contains("NOT_READY"));
+}
+
+#[test]
+fn many_indexes_share_their_scan() {
+    let mut fixture = fixture(Layout::Single, "HSET d7:1 t x");
+    (0..12_000).for_each(|n| run(&mut fixture, &format!("SET s{n} x")));
+    (0..20).for_each(|n| run(&mut fixture, &format!("FT.CREATE i{n} PREFIX 2 d{n}: d{n}:1 SCHEMA t TAG")));
+    assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 20);
+    let (now, mut instalments) = (fixture.now(), 0..8);
+    upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || instalments.next().is_some());
+    assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 0);
+    fixture.check("FT.SEARCH i7 * NOCONTENT", r#"[:1 "d7:1"]"#);
+}
+
+#[test]
+fn a_field_without_a_scan_does_not_protect_the_documents() {
+    let mut fixture = fixture(
+        Layout::PerSlot,
+        "HSET a u x; FT.CREATE i SCHEMA t TAG; FT.ALTER i SKIPINITIALSCAN SCHEMA ADD u TAG",
+    );
+    fixture.check_all(&[("FT.SEARCH i @u:{x}", "[:0]"), ("FT.DROPINDEX i DD", "+OK"), ("EXISTS a", ":0")]);
 }

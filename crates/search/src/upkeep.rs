@@ -60,11 +60,12 @@ pub fn work(
 }
 
 /// Does a slice of the work that must precede a query. Returns the reason why the query should wait.
-pub fn prepare(keys: &mut Keys<'_>, database: usize, name: &[u8], now: Now) -> Option<Delay> {
+/// `query` begins with the name of the index.
+pub fn prepare(keys: &mut Keys<'_>, database: usize, query: Arguments<'_>, now: Now) -> Option<Delay> {
     keys.database(database).indexes()?;
     keys.with_indexes(database, |indexes: &mut DatabaseIndexes, _, keys| {
-        let live = indexes.live_mut(name).filter(|live| !live.lacks_memory())?;
-        if live.is_scanning() {
+        let live = indexes.live_mut(query.peek()?).filter(|live| !live.lacks_memory())?;
+        if live.is_incomplete_for(query) {
             return Some(Delay::Scan);
         }
         live.refresh_due(keys, now, &mut Budget::of_ns(SLICE_NS)).is_err().then_some(Delay::ExpiredFields)

@@ -26,6 +26,10 @@ pub struct Definition {
     /// The index and its documents are deleted after this time without use.
     pub temporary_s: Option<u64>,
     pub skips_initial_scan: bool,
+    /// The last FT.ALTER had SKIPINITIALSCAN.
+    pub skips_later_scan: bool,
+    /// `FT.DROPINDEX … DD` is refused. A copy of an index gets this instead of SKIPINITIALSCAN.
+    pub keeps_documents: bool,
     pub indexes_all: bool,
     pub max_text_fields: bool,
     pub no_offsets: bool,

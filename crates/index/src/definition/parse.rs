@@ -85,6 +85,8 @@ impl Definition {
             "TEMPORARY" => self.temporary_s = Some(words.number(option, 0..=i64::MAX as u64 / 1000)?),
             "INDEXALL" => self.indexes_all = words.choice(option, &["ENABLE", "DISABLE"])? == "ENABLE",
             "SKIPINITIALSCAN" => self.skips_initial_scan = true,
+            "_SKIPLATERSCAN" => self.skips_later_scan = true,
+            "_KEEPDOCS" => self.keeps_documents = true,
             "MAXTEXTFIELDS" => self.max_text_fields = true,
             "NOOFFSETS" => self.no_offsets = true,
             "NOHL" => self.no_highlights = true,

@@ -22,6 +22,8 @@ impl Definition {
             writer.list("STOPWORDS", words);
         }
         writer.flag("SKIPINITIALSCAN", self.skips_initial_scan);
+        writer.flag("_SKIPLATERSCAN", self.skips_later_scan);
+        writer.flag("_KEEPDOCS", self.keeps_documents);
         writer.flag("MAXTEXTFIELDS", self.max_text_fields);
         writer.flag("NOOFFSETS", self.no_offsets);
         writer.flag("NOHL", self.no_highlights);

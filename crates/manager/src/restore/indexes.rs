@@ -4,7 +4,9 @@ use super::Existing;
 use super::delivery::has_slots;
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::databases;
-use crate::definitions::{Catalogue, Definitions, RECORDS, Title, Words, describe, loss_text, title_of};
+use crate::definitions::{
+    Catalogue, Definitions, KEEP, RECORDS, Title, Words, describe, loss_text, title_of,
+};
 use crate::error::{Outcome, fail};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,9 +52,9 @@ pub(super) fn restore(cluster: &mut Cluster, saved: &Definitions, existing: Exis
 
 /// The commands for the selected database. Definitions that the backup lacks stay.
 fn plan(member: &mut LinkedNode, saved: &Catalogue, existing: Existing) -> Outcome<Vec<(Title, Words)>> {
-    let present = match member.call(&RECORDS) {
-        Ok(reply) => Catalogue::of_reply(&reply).unwrap_or_default(),
-        Err(CallError::Refused(_)) => Catalogue::default(),
+    let (present, is_foreign) = match member.call(&RECORDS) {
+        Ok(reply) => (Catalogue::of_reply(&reply).unwrap_or_default(), false),
+        Err(CallError::Refused(text)) => (Catalogue::default(), text.contains("unknown command")),
         Err(error) => return Err(member.complain(&error)),
     };
     let mut wanted = saved.clone();
@@ -73,5 +75,9 @@ fn plan(member: &mut LinkedNode, saved: &Catalogue, existing: Existing) -> Outco
     }
     wanted.0.retain(|name, _| taken.contains(&title_of(name)));
     wanted.0.extend(present.0.clone().into_iter().filter(|(name, _)| !taken.contains(&title_of(name))));
-    Ok(present.commands_for(&wanted))
+    let mut commands = present.commands_for(&wanted);
+    for (_, words) in commands.iter_mut().filter(|_| is_foreign) {
+        words.retain(|word| word != KEEP.as_bytes());
+    }
+    Ok(commands)
 }

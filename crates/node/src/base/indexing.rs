@@ -1,7 +1,7 @@
 //! Gives the search indexes their time, and lets commands wait for long work.
 
 use super::{Base, Below, Cause};
-use shoal_protocol::ErrorReply;
+use shoal_protocol::{Arguments, ErrorReply};
 use shoal_search::upkeep::{self, Delay};
 use shoal_search::{DatabaseIndexes, Room, delete_slice};
 use shoal_server_core::{Handle, Session};
@@ -87,13 +87,19 @@ impl Indexer {
         }
     }
 
-    /// Whether a query must wait for one of these indexes. After `search-timeout`, it runs and reports an unfinished scan.
-    pub fn must_wait(&mut self, base: &mut Base, now: Now, session: &Session, indexes: &[&[u8]]) -> bool {
+    /// Whether one of these queries must wait for its index. After `search-timeout`, it runs and reports an unfinished scan.
+    pub fn must_wait(
+        &mut self,
+        base: &mut Base,
+        now: Now,
+        session: &Session,
+        queries: &[Arguments<'_>],
+    ) -> bool {
         let (keys, options) = &mut base.dataset_mut().keys_and_options();
         let since = self.waiting.remove(&session.id).unwrap_or(now.monotonic);
         let has_time =
             options.search.timeout_ms == 0 || now.monotonic.ms_since(since) < options.search.timeout_ms;
-        match indexes.iter().find_map(|name| upkeep::prepare(keys, session.database, name, now)) {
+        match queries.iter().find_map(|query| upkeep::prepare(keys, session.database, *query, now)) {
             Some(Delay::Scan) if has_time => _ = self.waiting.insert(session.id, since),
             Some(Delay::ExpiredFields) => self.must_resume = true,
             _ => return false,

@@ -3,7 +3,7 @@
 use super::config;
 use crate::base::{Base, Hold};
 use crate::context::NodeContext;
-use crate::spanning::search::{Ask, Coverage, PURGED, Share, UNFINISHED, take_subject};
+use crate::spanning::search::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
 use shoal_config::OLD_SEARCH_NAMES;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, SlotSet, errors};
@@ -42,11 +42,11 @@ pub(super) fn config_set(context: &mut NodeContext<'_>, mut arguments: Arguments
 }
 
 pub(super) fn ask(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
-    let subject = subject_of(context, &mut arguments)?;
-    let (ask, share) = (Ask::take(&mut arguments)?, Share::take(arguments)?);
+    let (asked, rest) = read_question(arguments)?;
+    let (subject, share) = (subject_of(context, &mut arguments)?, Share::take(rest)?);
     let coverage = cover(context, &subject, &share, Hold::All)?;
     with_keys(context, coverage, |keys, slots| {
-        shard::answer(keys, &subject, (ask.question, ask.timeout_ms), (slots, share.skipped_keys))
+        shard::answer(keys, &subject, &asked, (slots, share.skipped_keys))
     })
 }
 

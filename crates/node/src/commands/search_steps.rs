@@ -2,7 +2,7 @@
 
 use crate::context::NodeContext;
 use crate::dataset::Use;
-use crate::spanning::search::{Ask, take_subject};
+use crate::spanning::search::{read_question, take_subject};
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, OutputBuffer, Reply, errors};
 use shoal_search::shard;
 use shoal_search::upkeep::{self, Delay};
@@ -39,12 +39,14 @@ pub(super) fn run(
             indexes.list_documents(keys, &take_subject(&catalogue, &mut arguments)?, reply)
         }
         CommandId::FtShardAsk => {
-            let (subject, ask) = (take_subject(&catalogue, &mut arguments)?, Ask::take(&mut arguments)?);
-            let delay = upkeep::prepare(&mut (&mut *keys).into(), step.database, &subject.name, indexes.now);
-            if ask.awaits_scan && delay == Some(Delay::Scan) {
+            let ((asked, _), subject) =
+                (read_question(arguments)?, take_subject(&catalogue, &mut arguments)?);
+            let prepare =
+                |words| upkeep::prepare(&mut (&mut *keys).into(), step.database, words, indexes.now);
+            if asked.words.and_then(prepare) == Some(Delay::Scan) {
                 return Err(NOT_READY);
             }
-            indexes.answer(keys, &subject, (ask.question, ask.timeout_ms), reply)
+            indexes.answer(keys, &subject, &asked, reply)
         }
         _ => is_merge.then(|| reply.ok()).ok_or(errors::SYNTAX),
     };

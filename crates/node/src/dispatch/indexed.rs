@@ -5,7 +5,7 @@ use crate::clients::is_obeyed;
 use crate::cluster::{OrderKind, RequestKeys};
 use crate::context::{Caller, Source};
 use crate::node::Node;
-use crate::spanning::search::{Ask, check_reach, needs_all_shards};
+use crate::spanning::search::{check_reach, needs_all_shards, read_question};
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Request, errors};
 use shoal_search::{Catalogue, DatabaseIndexes, Role};
 use shoal_server_core::{ClientKind, Handle, Session};
@@ -76,24 +76,25 @@ fn work_for(
         Some(transaction) if command.id == CommandId::Exec => transaction
             .queue
             .iter()
-            .filter_map(|(command, request)| awaited_index(command, request.as_request()))
+            .filter_map(|(command, request)| whole_query(command, request.as_request()))
             .collect(),
         Some(_) => Vec::new(),
-        None if command.id == CommandId::FtDropindex && !base.is_cluster() => {
+        None if matches!(Role::of(command), Some(Role::Change)) && !base.is_cluster() => {
             let catalogue = DatabaseIndexes::catalogue_of(base.keys().database(session.database));
             return Ok(catalogue.purges(command.id, Arguments::of(command, request))
                 && check_reach(base, session, &catalogue, command, request).is_ok()
                 && indexer.purge(base, now, (handle, session), request.argument(1))?);
         }
-        None => Vec::from_iter(awaited_index(command, request)),
+        None => Vec::from_iter(whole_query(command, request)),
     };
     Ok(!awaited.is_empty() && indexer.must_wait(base, now, session, &awaited))
 }
 
-/// The index that must be complete for a request.
-fn awaited_index<'r>(command: &Command, request: Request<'r>) -> Option<&'r [u8]> {
+/// The arguments of a request that needs all documents of its index.
+fn whole_query<'r>(command: &Command, request: Request<'r>) -> Option<Arguments<'r>> {
+    let arguments = Arguments::of(command, request);
     if command.id == CommandId::FtShardAsk {
-        return Ask::awaited_index(request);
+        return read_question(arguments).ok()?.0.words;
     }
-    Role::of(command)?.needs_all_documents().then(|| request.argument(1))
+    Role::of(command)?.needs_all_documents().then_some(arguments)
 }

@@ -99,7 +99,7 @@ impl Draft<'_> {
 
     fn alter(&mut self, name: &[u8], mut arguments: Arguments<'_>, may_exist: bool) -> Outcome {
         let (subject, _) = self.catalogue.subject(name)?;
-        let skips_initial_scan = arguments.take_keyword("SKIPINITIALSCAN");
+        let skips_later_scan = arguments.take_keyword("SKIPINITIALSCAN");
         if !arguments.take_keyword("SCHEMA") || !arguments.take_keyword("ADD") {
             return Err(ErrorReply::new("ERR ALTER must be followed by SCHEMA ADD"));
         }
@@ -112,7 +112,7 @@ impl Draft<'_> {
         };
         let definition = match subject.definition.with_fields(&Vec::from_iter(arguments.rest())) {
             Err(_) if may_exist && is_known() => return Ok(()),
-            extended => Definition { skips_initial_scan, ..extended? },
+            extended => Definition { skips_later_scan, ..extended? },
         };
         self.set(Name::new(Kind::Index, &subject.name, b""), Some(definition.words()));
         Ok(())

@@ -7,10 +7,10 @@
 //! ```
 
 use shoal_protocol::scanner::{bulk, elements};
-use shoal_protocol::{Arguments, ErrorReply, Reply, Request, SlotRanges, SlotSet, errors};
+use shoal_protocol::{Arguments, ErrorReply, Reply, SlotRanges, SlotSet, errors};
 use shoal_query::Subject;
 use shoal_search::Catalogue;
-use shoal_search::shard::COMMAND;
+use shoal_search::shard::{Asked, COMMAND};
 use shoal_spanning::Peer;
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ pub(crate) struct Coverage {
     pub moved: BTreeMap<Peer, Share>,
 }
 
-pub(crate) struct Ask<'a> {
+pub(super) struct Ask<'a> {
     pub timeout_ms: u64,
     pub awaits_scan: bool,
     pub question: &'a [u8],
@@ -73,18 +73,13 @@ pub(crate) fn take_subject(
         .ok_or(OTHER_DEFINITION)
 }
 
-impl<'a> Ask<'a> {
-    pub fn take(arguments: &mut Arguments<'a>) -> Result<Self, ErrorReply> {
-        Ok(Self {
-            timeout_ms: arguments.take_i64()?.cast_unsigned(),
-            awaits_scan: arguments.take_i64()? != 0,
-            question: arguments.take()?,
-        })
-    }
-
-    pub fn awaited_index(request: Request<'a>) -> Option<&'a [u8]> {
-        Self::take(&mut Arguments::new(request, 4)).ok()?.awaits_scan.then(|| request.argument(2))
-    }
+/// Reads the arguments of ASK. Returns those of the share too.
+pub(crate) fn read_question(all: Arguments<'_>) -> Result<(Asked<'_>, Arguments<'_>), ErrorReply> {
+    let mut rest = all;
+    let (_index, _digest) = (rest.take()?, rest.take()?);
+    let (timeout_ms, awaits_scan) = (rest.take_i64()?.cast_unsigned(), rest.take_i64()? != 0);
+    let words = awaits_scan.then_some(all);
+    Ok((Asked { question: rest.take()?, timeout_ms, words }, rest))
 }
 
 impl Share {

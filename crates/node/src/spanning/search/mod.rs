@@ -12,7 +12,7 @@ mod sweep;
 mod touches;
 
 pub(super) use exchange::Comparisons;
-pub(crate) use messages::{Ask, Coverage, PURGED, Share, UNFINISHED, take_subject};
+pub(crate) use messages::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
 
 use super::calls::{Calls, Line, is_passing};
 use super::carrier::failover_ms;
@@ -21,6 +21,7 @@ use super::links::{Links, Owner};
 use crate::base::{Base, Below, OTHER_INDEX};
 use crate::cluster::Order;
 use exchange::{Exchange, primaries, records_in};
+use messages::Ask;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request};
