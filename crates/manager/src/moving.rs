@@ -88,6 +88,7 @@ impl Cluster {
             value_types::require_held(&mut self.members[source], &slots)?;
         }
         for transfer in transfers {
+            value_types::require_search(self, transfer.source, transfer.target)?;
             if let Some(text) =
                 databases::find_missing(self, (transfer.source, transfer.target), &transfer.slots)?
             {

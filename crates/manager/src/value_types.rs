@@ -1,7 +1,8 @@
 //! Finds the values that Shoal cannot hold, before they would stop a move half way.
 
-use crate::client::{Cluster, LinkedNode};
+use crate::client::{CallError, Cluster, LinkedNode};
 use crate::databases;
+use crate::definitions::RECORDS;
 use crate::error::{Outcome, fail};
 use crate::operator::log;
 use shoal_protocol::info::{info_field, info_number};
@@ -85,6 +86,23 @@ pub(crate) fn require_held(source: &mut LinkedNode, slots: &BTreeSet<u16>) -> Ou
         Some(text) => fail!("[ERR] {text} Nothing was moved."),
         None => Ok(()),
     }
+}
+
+/// Ends the command if a move would take the documents of Shoal's indexes to a primary without its search.
+pub(crate) fn require_search(cluster: &mut Cluster, source: usize, target: usize) -> Outcome {
+    let reply = cluster.members[source].call(&["INFO", "server", "search"]).ok();
+    let info = reply.as_ref().and_then(Value::as_text).unwrap_or_default();
+    let is_unknown = |error| matches!(error, CallError::Refused(text) if text.contains("unknown command"));
+    if info_field(&info, "shoal_version").is_some()
+        && info_number(&info, "search_number_of_indexes") > 0
+        && cluster.members[target].call(&RECORDS).is_err_and(is_unknown)
+    {
+        let address = cluster.members[target].node.address();
+        fail!(
+            "[ERR] Node {address} lacks the search of Shoal, so all queries would fail. Drop the indexes first. Nothing was moved."
+        );
+    }
+    Ok(())
 }
 
 /// The keys that Shoal cannot hold, each with the kind of its value.

@@ -76,6 +76,11 @@ pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
     for_each(keys, |indexes, _, _| indexes.tick(now, is_leading));
 }
 
+/// Empties the catalogues of a node that leaves its cluster without keys. They would change the indexes of its next cluster.
+pub fn forget(keys: &mut Keys<'_>) {
+    for_each(keys, |indexes, _, _| *indexes = DatabaseIndexes::default());
+}
+
 /// Drops the TEMPORARY indexes that were not used for their time. Their documents stay. Returns their names.
 pub fn drop_overdue(context: &mut KeyContext<'_, '_>) -> Vec<Vec<u8>> {
     let mut names = Vec::new();

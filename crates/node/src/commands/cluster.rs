@@ -243,6 +243,7 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::Reset { kind, database_is_empty })?;
     let Parts { below, cluster, .. } = &mut context.parts();
+    shoal_search::upkeep::forget(&mut below.dataset_mut().keys_and_options().0);
     cluster.healing.as_mut().and_then(|healing| healing.turn(below, Default::default(), Coordination::reset));
     context.node.replication.quorum.start_again(context.now.monotonic);
     Ok(())

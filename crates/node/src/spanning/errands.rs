@@ -130,12 +130,16 @@ impl Errand {
             Kind::Querying(query) => {
                 self.wake_at = now.plus_ms(ALIVE_MS);
                 let reply = query.advance(&mut node.below(), &mut tools.links, owner, &orders[0])?;
-                Some(if needs_partners(&reply) { Ending::Ready } else { Ending::Answered(vec![reply]) })
+                Some(if needs_partners(&reply) {
+                    Ending::Ready
+                } else {
+                    self.end_query(node, &orders[0], reply)
+                })
             }
             Kind::Searching(search) => {
                 let reply = search.advance(&mut node.below(), &mut tools.links, &orders[0]);
                 self.wake_at = search.wake_at(now);
-                Some(Ending::Answered(vec![reply?]))
+                Some(self.end_query(node, &orders[0], reply?))
             }
             Kind::Finding(finding) => {
                 finding.advance(&mut node.below(), &mut tools.links, owner, is_late).then_some(Ending::Ready)
@@ -154,6 +158,11 @@ impl Errand {
                 })
             }
         }
+    }
+
+    fn end_query(&self, node: &mut dyn Surroundings, order: &Order, reply: Vec<u8>) -> Ending {
+        super::slow_log::record_query(&mut node.below(), order, self.began_at, &reply);
+        Ending::Answered(vec![reply])
     }
 
     fn new(now: Monotonic, owner: Owner, kind: Kind) -> Self {

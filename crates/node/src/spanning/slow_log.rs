@@ -1,12 +1,27 @@
 //! The entry of a span in the slow log. It has the keys and the number of shards.
 
 use crate::base::Below;
-use crate::cluster::Order;
-use shoal_protocol::{CommandId, OwnedRequest, keys};
+use crate::cluster::{Order, Origin};
+use shoal_protocol::{CommandId, ErrorReply, OwnedRequest, keys};
 use shoal_state_machine::Monotonic;
 
 /// The number of keys in an entry.
 const LOGGED_KEYS_MAX: usize = 16;
+
+/// Records the duration and the error of a query for all shards. A forwarding port has its own statistics.
+pub(super) fn record_query(below: &mut Below<'_>, order: &Order, since: Monotonic, reply: &[u8]) {
+    let shards =
+        below.view().map_or(0, |view| view.nodes.iter().filter(|node| !node.slots.is_empty()).count());
+    record_if_slow(below, order, since, shards);
+    if matches!(order.origin, Origin::Blocked) {
+        let (id, stats) = (order.requests[0].0.id, &mut below.base.core_mut().stats);
+        stats.command(id).duration_us += below.now.monotonic.0.saturating_sub(since.0);
+        if let Some(text) = reply.strip_prefix(b"-") {
+            stats.command(id).failed_calls += 1;
+            stats.count_error(&ErrorReply::with_words("{}", &[text]).code());
+        }
+    }
+}
 
 pub(super) fn record_if_slow(below: &mut Below<'_>, order: &Order, since: Monotonic, shards: usize) {
     let duration_us = below.now.monotonic.0.saturating_sub(since.0);

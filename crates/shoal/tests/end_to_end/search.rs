@@ -276,3 +276,23 @@ fn writes_at_any_shard_keep_a_temporary_index() {
     wait_for("the end of the idle index", LATER, || !nodes.call("HINCRBY a t 1; FT._LIST").contains("idle"));
     assert_eq!(nodes.call("FT._LIST"), "used");
 }
+
+#[test]
+fn a_change_is_refused_while_a_shard_takes_no_writes() {
+    let nodes = shards(2, 0, "slowlog-log-slower-than 0");
+    let [first, second] = [0, 1].map(|index| &nodes.cluster.nodes[index]);
+    call(second, "CONFIG SET min-replicas-to-write 1");
+    assert!(first.cli(&["FT.DROPINDEX", "shop", "DD"]).contains("NOREPLICAS"));
+    assert_eq!(call(first, COUNT), "200");
+    assert!(call(first, "SLOWLOG GET 50").contains("FT.SEARCH"));
+    assert!(first.info("commandstats", "cmdstat_ft.dropindex").unwrap().ends_with("failed_calls=1"));
+}
+
+#[test]
+fn a_reset_node_forgets_the_catalogue_of_its_cluster() {
+    let nodes = Forwarded::start(2, 0, "");
+    nodes.call(&format!("{CREATE}; FT.DROPINDEX shop; FT.DICTADD words a"));
+    let node = &nodes.cluster.nodes[1];
+    let replies = node.connect().pipeline(&requests("CLUSTER RESET HARD; FT._SHARD RECORDS"));
+    assert!(replies[0] == "OK" && !replies[1].contains("shop"), "{replies:?}");
+}

@@ -38,7 +38,7 @@ pub(super) struct Exchange {
     catalogue: Arc<Catalogue>,
     pub has_source: bool,
     pub lacks_shard: bool,
-    /// The lasting error of a shard, such as one without search.
+    /// The error of a shard. A lasting one is preferred.
     pub refusal: Option<Vec<u8>>,
 }
 
@@ -89,6 +89,15 @@ impl Exchange {
         }
     }
 
+    /// Also finds the shards that take no writes now. They would miss a change, and then fail each query.
+    pub fn before_change(line: &mut Line<'_, '_>, nodes: &[Primary]) -> Self {
+        let mut exchange = Self::begin(line, nodes);
+        for node in nodes.iter().filter(|node| node.has_slots && !node.is_failing) {
+            exchange.writing.send(line, node.peer, &merge_words([], false), REPLY_MS, *node);
+        }
+        exchange
+    }
+
     /// Sends the records of a change to the nodes that have answered. The others get them in a later exchange.
     pub fn spread(&mut self, line: &mut Line<'_, '_>, records: &BTreeSet<Record>) {
         let words = merge_words(records, true);
@@ -131,7 +140,8 @@ impl Exchange {
 
     fn record_failure(&mut self, node: Primary, reply: Option<Vec<u8>>) {
         self.lacks_shard |= node.has_slots;
-        self.refusal = self.refusal.take().or(reply.filter(|reply| node.has_slots && !is_passing(reply)));
+        let refusals = self.refusal.take().into_iter().chain(reply.filter(|_| node.has_slots));
+        self.refusal = refusals.min_by_key(|reply| is_passing(reply));
     }
 
     fn correct(&mut self, line: &mut Line<'_, '_>) {

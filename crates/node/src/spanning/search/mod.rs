@@ -42,8 +42,9 @@ const PAUSE_MAX_MS: u64 = 200;
 const FORBIDDEN: ErrorReply =
     ErrorReply::new("NOPERM User does not have the required permissions to query the index");
 const SHARD_MISSING: ErrorReply = ErrorReply::new(
-    "CLUSTERDOWN A shard has not answered the search command. Its primary has failed or refuses the login of this node, or a slot is half open",
+    "CLUSTERDOWN A shard has not answered the search command. Its primary has failed, is paused or refuses the login of this node, or a slot is half open",
 );
+const SHARD_REFUSES: &str = "CLUSTERDOWN A shard refuses the search command: {}";
 const STRANGE_REPLY: ErrorReply = ErrorReply::new("ERR Search needs this release of Shoal on all primaries");
 const UNKNOWN: ErrorReply = ErrorReply::new(
     "ERR The outcome is unknown, because a node failed during the change. Check it with FT._LIST or FT.INFO",
@@ -90,6 +91,8 @@ enum Failure {
 struct Retries {
     next_at: Option<Monotonic>,
     failing_since: Option<Monotonic>,
+    /// The last error of a shard.
+    refusal: Option<Vec<u8>>,
 }
 
 /// # Errors
@@ -199,14 +202,20 @@ impl Search {
                 self.read(line.below, order, &catalogue).unwrap_or(Phase::Pausing)
             }
             Phase::New | Phase::Changing(..) => Phase::Pausing,
+            Phase::Pausing if matches!(self.role, Role::Change) => {
+                Phase::Exchanging(Exchange::before_change(line, &primaries(line.below)))
+            }
             Phase::Pausing => Phase::Exchanging(Exchange::begin(line, &primaries(line.below))),
-            Phase::Exchanging(mut exchange) => match (self.role, &exchange.refusal) {
-                (Role::Change, Some(refusal)) => return Err(refusal_of(refusal)),
-                _ if !exchange.has_source => Phase::Pausing,
-                (Role::Change, _) if exchange.lacks_shard => Phase::Pausing,
-                (Role::Change, _) => self.begin_change(line, order, exchange)?,
-                _ => self.read(line.below, order, &exchange.take_catalogue())?,
-            },
+            Phase::Exchanging(mut exchange) => {
+                self.retries.refusal = exchange.refusal.take();
+                match (self.role, &self.retries.refusal) {
+                    (Role::Change, Some(refusal)) if !is_passing(refusal) => return Err(refusal_of(refusal)),
+                    _ if !exchange.has_source => Phase::Pausing,
+                    (Role::Change, _) if exchange.lacks_shard => Phase::Pausing,
+                    (Role::Change, _) => self.begin_change(line, order, exchange)?,
+                    _ => self.read(line.below, order, &exchange.take_catalogue())?,
+                }
+            }
             Phase::Asking(sweep, mut plan) => {
                 if sweep.has_gap {
                     plan.warn("A shard has not answered, so the result is partial");
@@ -379,6 +388,12 @@ impl Retries {
             Some(_) => now.ms_since(*self.failing_since.get_or_insert(now)),
         };
         self.next_at = Some(now.plus_ms((failing_ms / 2).clamp(1, PAUSE_MAX_MS)));
-        if failing_ms > failover_ms(below) { Err(SHARD_MISSING.into()) } else { Ok(true) }
+        match &self.refusal {
+            _ if failing_ms <= failover_ms(below) => Ok(true),
+            Some(refusal) => {
+                Err(ErrorReply::with_words(SHARD_REFUSES, &[refusal_of(refusal).as_bytes()]).into())
+            }
+            None => Err(SHARD_MISSING.into()),
+        }
     }
 }

@@ -95,7 +95,8 @@ impl Sweep {
         let reply = match reply {
             Some(reply) if reply == error_reply(&OTHER_DEFINITION) => return Err(Failure::OtherDefinition),
             Some(reply) if !is_passing(&reply) => reply,
-            _ => {
+            refusal => {
+                self.retries.refusal = refusal;
                 self.lose(share);
                 return Ok(());
             }

@@ -42,6 +42,17 @@ fn vector_sets_move_from_redis() {
     assert_eq!(target.call(&["VSIM", "{b}vectors", "ELE", "x"]), "x");
 }
 
+#[test]
+#[ignore = "needs Redis"]
+fn slots_do_not_leave_an_index_for_redis() {
+    let cluster = pair(Kind::Redis8);
+    let shoal = &cluster.nodes[1];
+    // FT.CREATE would need search on all primaries.
+    assert!(shoal.call(&["FT._SHARD", "CHANGE", "FT.CREATE", "i", "SCHEMA", "t", "TAG"]).starts_with("OK"));
+    let (text, is_ok) = manage(&cluster, "drain", &[&shoal.address()]);
+    assert!(!is_ok && text.contains("Drop the indexes first"), "{text}");
+}
+
 /// The key `b` belongs to the first node, and `a` to the second.
 #[test]
 fn a_redirection_does_not_split_a_transaction() {

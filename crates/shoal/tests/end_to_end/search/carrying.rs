@@ -27,6 +27,7 @@ fn a_restore_brings_back_a_dropped_index_and_respects_another() {
     assert!(compare().unwrap_err().contains("has another definition"));
     restore(" --replace").unwrap();
     compare().unwrap();
+    assert!(nodes.call("FT.DROPINDEX books DD").contains("SKIPINITIALSCAN"));
     nodes.call("FT.DROPINDEX books");
     restore(" --keep-existing").unwrap();
     assert_eq!(nodes.call(QUERY), "1\nbook");
