@@ -5,7 +5,6 @@ use crate::document::{Document, Schema, Values};
 use crate::failures::Failures;
 use crate::fields::text::Texts;
 use crate::fields::{FieldIndex, Structure, key_number};
-use crate::key_order::compare_keys;
 use crate::saved::Saved;
 use crate::storage::{Blobs, Counts, Names, Numbers, Paged, varint};
 use shoal_protocol::SlotSet;
@@ -285,6 +284,11 @@ impl Index {
             Arc::make_mut(slots).insert(slot);
         }
     }
+}
+
+/// Orders keys by length, and then by bytes. So `doc:9` is before `doc:10`, and ULIDs keep their order.
+pub fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
+    (left.len(), left).cmp(&(right.len(), right))
 }
 
 fn record(keys: &Names, id: DocumentId) -> (u128, &[u8]) {

@@ -7,7 +7,7 @@
 //! | `document`, `fields` | the values of a key; the structures for each type of field |
 //! | `index`, `failures`, `saved` | the changes of an index; documents with bad values; graphs in snapshots |
 //! | `language`, `pattern` | words, stems and sounds; wildcards and similar words |
-//! | `query`, `search`, `key_order` | the query language; matches and scores; the order of equal matches |
+//! | `query`, `search` | the query language; matches and scores |
 
 mod budget;
 pub mod definition;
@@ -17,7 +17,6 @@ mod failures;
 mod fields;
 mod fuzz;
 mod index;
-mod key_order;
 mod language;
 mod pattern;
 mod query;
@@ -31,8 +30,7 @@ pub use budget::{Budget, Exhausted};
 pub use definition::Definition;
 pub use failures::Failure;
 pub use fuzz::{fuzz_definition, fuzz_graph, fuzz_query};
-pub use index::{Cell, DocumentId, Index};
-pub use key_order::compare_keys;
+pub use index::{Cell, DocumentId, Index, compare_keys};
 pub use language::fold;
 pub use pattern::edit_distance;
 pub use query::{Outline, Query, QueryOptions, Synonyms};

@@ -316,3 +316,9 @@ fn leaf(rng: &mut Rng) -> (String, Predicate) {
         _ => (word.into(), Box::new(move |plain| has(plain, 0) || has(plain, 1))),
     }
 }
+
+#[test]
+fn keys_are_ordered_by_length_and_then_by_bytes() {
+    let keys = words("z 010A 01A0 02AA doc:9 doc:10");
+    assert!(keys.is_sorted_by(|left, right| crate::compare_keys(left, right).is_lt()));
+}
