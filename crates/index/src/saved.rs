@@ -10,7 +10,7 @@
 use crate::fields::FieldIndex;
 use crate::fields::vector::VectorField;
 use crate::storage::{Tree, varint};
-use crate::{Budget, Index};
+use crate::{Budget, DocumentId, Index};
 use shoal_hnsw::{LEVEL_MAX, LINKS_MAX, NodeId};
 use std::sync::Arc;
 
@@ -26,8 +26,8 @@ pub struct Saved {
     pieces_bytes: usize,
     /// The next node: its piece, and its offset behind the header.
     next: (usize, usize),
-    /// The field, the saved id and the present id of each adopted node.
-    adopted: Tree<(u32, NodeId, NodeId)>,
+    /// The field, the saved id, the document and the position of each adopted node. A removal can change its present id.
+    adopted: Tree<(u32, NodeId, DocumentId, u32)>,
 }
 
 struct SavedNode<'a> {
@@ -130,17 +130,22 @@ impl Index {
 
     fn adopt(&mut self, at: u32, saved: &SavedNode) -> Option<()> {
         let field = self.fields.get_mut(at as usize)?.vectors_mut().filter(|field| !field.is_flat)?;
-        let node = field.nodes(self.keys.find(saved.key)?).nth(saved.position)?;
+        let owner = self.keys.find(saved.key)?;
+        let node = field.nodes(owner).nth(saved.position)?;
         field.graph.fingerprint(node).filter(|fingerprint| *fingerprint == saved.fingerprint)?;
         let present = |id: u64| {
-            let found = self.saved.adopted.first(|key| *key < (at, id as NodeId, 0)).map(|item| item.0);
-            found.filter(|key| (key.0, key.1) == (at, id as NodeId)).map_or(NodeId::MAX, |key| key.2)
+            let found = self.saved.adopted.first(|key| *key < (at, id as NodeId, 0, 0)).map(|item| item.0);
+            let found = found.filter(|key| (key.0, key.1) == (at, id as NodeId));
+            found
+                .and_then(|(_, _, owner, position)| field.nodes(owner).nth(position as usize))
+                .unwrap_or(NodeId::MAX)
         };
         let mut rest = saved.levels;
         let levels = std::iter::from_fn(|| varint::take_text(&mut rest)).take(LEVEL_MAX + 1);
         let levels: Vec<Vec<_>> =
             levels.map(|level| varint::all(level).take(2 * LINKS_MAX).map(present).collect()).collect();
-        field.graph.restore_links(node, &levels).then(|| self.saved.adopted.insert((at, saved.id, node), ()))
+        let adopted = (at, saved.id, owner, saved.position as u32);
+        field.graph.restore_links(node, &levels).then(|| self.saved.adopted.insert(adopted, ()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The nodes of a graph, and their states.
 //!
 //! ```text
-//!  Free ── add ──▶ Unlinked ───────────────────── link_next: searches ─────────────────────▶ Linked
+//!       ── add ──▶ Unlinked ───────────────────── link_next: searches ─────────────────────▶ Linked
 //!                     └── restore_links ──▶ Restored ── a neighbour is linked ──▶ Reached ──▶──┘
 //! ```
 //!
@@ -23,7 +23,7 @@ use links::Links;
 use shoal_store::mover::Mover;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The number of a node. Numbers are dense, and those of removed nodes are used again.
+/// The number of a node. Numbers have no gaps, so a removal changes the number of the last node.
 pub type NodeId = u32;
 
 /// The highest level of a node.
@@ -40,7 +40,6 @@ enum State {
     Reached,
     Restored,
     Unlinked,
-    Free,
     #[default]
     Linked,
 }
@@ -65,7 +64,7 @@ pub struct Graph {
     vectors: Rows<u8>,
     slots: Rows<Slot>,
     /// The nodes of each state except `Linked`.
-    queues: [Rows<NodeId>; 4],
+    queues: [Rows<NodeId>; WAITING.len()],
     links: Links,
     /// The node at which searches begin.
     entry: Option<NodeId>,
@@ -101,7 +100,7 @@ impl Graph {
 
     /// The number of nodes, linked or not.
     pub fn len(&self) -> usize {
-        (self.slots.len() - self.queue(State::Free).len()) as usize
+        self.slots.len() as usize
     }
 
     pub fn is_empty(&self) -> bool {
@@ -120,12 +119,12 @@ impl Graph {
 
     #[inline]
     pub fn contains(&self, node: NodeId) -> bool {
-        node < self.slots.len() && (self.queue(State::Free).is_empty() || self.state(node) != State::Free)
+        node < self.slots.len()
     }
 
     /// The nodes in ascending order.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        (0..self.id_limit()).filter(|node| self.contains(*node))
+        0..self.id_limit()
     }
 
     /// Adds an unlinked node. `seed` decides its level; use a hash of its name.
@@ -134,11 +133,9 @@ impl Graph {
     /// The vector belongs to another space, or the graph has [`NODES_MAX`] nodes.
     pub fn add(&mut self, vector: &Vector, seed: u64) -> NodeId {
         assert!(self.len() < NODES_MAX, "the caller limits the nodes");
-        let node = self.last_in(State::Free).unwrap_or_else(|| {
-            self.vectors.push();
-            self.slots.push();
-            self.slots.len() - 1
-        });
+        let node = self.id_limit();
+        self.vectors.push();
+        self.slots.push();
         self.fill(node, vector, seed);
         node
     }
@@ -228,8 +225,7 @@ impl Graph {
     /// The number of levels on which a node can have links now. The id need not be valid.
     fn level_count(&self, node: NodeId) -> usize {
         let slot = (node < self.slots.len()).then(|| self.slots.item(node));
-        slot.filter(|slot| !matches!(slot.state, State::Free | State::Unlinked))
-            .map_or(0, |slot| usize::from(slot.level) + 1)
+        slot.filter(|slot| slot.state != State::Unlinked).map_or(0, |slot| usize::from(slot.level) + 1)
     }
 
     fn queue(&self, state: State) -> &Rows<NodeId> {

@@ -10,18 +10,6 @@ const REPAIR_WINDOW: usize = 32;
 const SUBSTITUTES: usize = 6;
 
 impl Graph {
-    /// Removes a node. A later node gets its id and its memory. Returns false if it does not exist.
-    pub fn remove(&mut self, node: NodeId) -> bool {
-        if !self.contains(node) {
-            return false;
-        }
-        self.detach(node);
-        if self.is_empty() {
-            *self = Self::new(self.space, self.m(), self.ef_construction);
-        }
-        true
-    }
-
     /// Removes a node, and gives its id to the node with the highest id. So the memory shrinks, and the ids get no gap.
     /// Returns false if the node does not exist.
     pub fn swap_remove(&mut self, node: NodeId) -> bool {
@@ -70,7 +58,7 @@ impl Graph {
         let nearest_first = |level| self.ranked_links(node, level).iter().map(|link| link.node()).collect();
         let levels: Vec<Vec<_>> = (0..self.level_count(node)).map(nearest_first).collect();
         (0..levels.len()).for_each(|level| _ = self.links.take(node, level));
-        self.set_state(node, State::Free);
+        self.set_state(node, State::Unlinked);
         let Some(lowest) = levels.first() else { return };
         self.links.close(node, levels.len() - 1);
         let heir = lowest.iter().copied().find(|other| self.are_twins(node, *other));

@@ -82,8 +82,7 @@ fn recall_stays_after_mass_deletion_and_a_view_is_frozen() {
         link_all(&mut graph);
         let view = graph.clone();
         while graph.len() > 150 {
-            let node = rng.u32(..graph.id_limit());
-            _ = if rng.bool() { graph.remove(node) } else { graph.swap_remove(node) };
+            graph.swap_remove(rng.u32(..graph.id_limit()));
         }
         grow(&mut graph, 20, &mut rng);
         for graph in [&graph, &view] {
@@ -133,7 +132,7 @@ fn saved_links_are_restored_also_with_gaps() {
         for node in saved.nodes() {
             graph.restore_links(node, &Vec::from_iter(saved.links(node)));
             if has_gaps && node % 3 == 0 {
-                graph.remove(rng.u32(..400));
+                graph.replace(rng.u32(..=node), &random(&graph, &mut rng), node.into());
             }
             if node == 200 {
                 check_recall(&graph, None, &mut rng);
@@ -209,7 +208,7 @@ fn copies_keep_the_levels_of_removed_originals() {
     let vectors = Vec::from_iter((0..200).map(|_| around(0.0, 1.0, rng)));
     let mut graph = build(Element::F32, Metric::L2, &vectors.repeat(2));
     let upper_lists = graph.links.rows[1].len();
-    (0..200).for_each(|node| _ = graph.remove(node));
+    (0..200).rev().for_each(|node| _ = graph.swap_remove(node));
     assert_eq!(graph.links.rows[1].len(), upper_lists);
     check(&graph);
     check_recall(&graph, None, rng);

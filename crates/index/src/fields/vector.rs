@@ -3,7 +3,11 @@
 use crate::definition::Vectors;
 use crate::storage::{Blobs, Paged, varint};
 use shoal_hnsw::{Element, Graph, Metric, NodeId, Space, Vector};
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The work for one id in the list of a document.
+const RENUMBER_NS: usize = 20;
 
 #[derive(Clone, Debug)]
 pub struct VectorField {
@@ -43,27 +47,58 @@ impl VectorField {
 
     /// Replaces the vectors that differ. Returns the work in nanoseconds.
     pub fn set(&mut self, id: u32, key: &[u8], vectors: &[Vector]) -> usize {
-        let mut kept: Vec<_> = self.nodes(id).map(Some).collect();
-        let mut distances = vectors.len();
-        for (at, place) in kept.iter_mut().enumerate() {
-            if let Some(node) =
-                place.take_if(|node| !vectors.get(at).is_some_and(|new| self.graph.holds(*node, new)))
-            {
-                // The repair compares the pairs of neighbours.
-                distances += self.graph.links(node).map(|level| level.len().pow(2) / 2).sum::<usize>();
-                self.graph.remove(node);
-                self.owners.set(node, 0);
+        let mut nodes = Vec::from_iter(self.nodes(id));
+        let surplus = nodes.split_off(vectors.len().min(nodes.len()));
+        let mut work_ns = vectors.len() * self.graph.space().distance_ns();
+        for (at, vector) in vectors.iter().enumerate() {
+            let seed = xxh3_64_with_seed(key, at as u64);
+            if at == nodes.len() {
+                nodes.push(self.graph.add(vector, seed));
+                self.owners.set(nodes[at], id);
+            } else if !self.graph.holds(nodes[at], vector) {
+                work_ns += self.repair_ns(nodes[at]);
+                self.graph.replace(nodes[at], vector, seed);
             }
         }
-        let mut nodes = Vec::new();
-        for (at, vector) in vectors.iter().enumerate() {
-            let add = || self.graph.add(vector, xxh3_64_with_seed(key, at as u64));
-            let node = kept.get(at).copied().flatten().unwrap_or_else(add);
-            self.owners.set(node, id);
-            varint::push(&mut nodes, node);
+        self.set_nodes(id, &nodes);
+        work_ns + self.remove(surplus)
+    }
+
+    /// Removes nodes that no document lists. The last nodes get their ids. Returns the work in nanoseconds.
+    fn remove(&mut self, mut nodes: Vec<NodeId>) -> usize {
+        // The descending order moves only nodes that stay. Such a node can move several times.
+        nodes.sort_unstable();
+        let (mut old_ids, mut work_ns) = (BTreeMap::new(), 0);
+        for node in nodes.into_iter().rev() {
+            let last = self.graph.id_limit() - 1;
+            work_ns += self.repair_ns(node);
+            self.graph.swap_remove(node);
+            if node != last {
+                let old = old_ids.remove(&last).unwrap_or(last);
+                old_ids.insert(node, old);
+                self.owners.set(node, self.owners.at(last));
+            }
+            self.owners.set(last, 0);
         }
-        self.nodes.set(id, &nodes);
-        distances * self.graph.space().distance_ns()
+        let new_ids = BTreeMap::from_iter(old_ids.into_iter().map(|(new, old)| (old, new)));
+        for owner in BTreeSet::from_iter(new_ids.values().map(|node| self.owners.at(*node))) {
+            let nodes = Vec::from_iter(self.nodes(owner).map(|node| *new_ids.get(&node).unwrap_or(&node)));
+            self.set_nodes(owner, &nodes);
+            work_ns += nodes.len() * RENUMBER_NS;
+        }
+        work_ns
+    }
+
+    fn set_nodes(&mut self, id: u32, nodes: &[NodeId]) {
+        let mut list = Vec::new();
+        nodes.iter().for_each(|node| varint::push(&mut list, *node));
+        self.nodes.set(id, &list);
+    }
+
+    /// The work to unlink a node. The repair compares the pairs of its neighbours.
+    fn repair_ns(&self, node: NodeId) -> usize {
+        let pairs: usize = self.graph.links(node).map(|level| level.len().pow(2) / 2).sum();
+        pairs * self.graph.space().distance_ns()
     }
 }
 

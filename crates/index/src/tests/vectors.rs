@@ -113,3 +113,45 @@ fn equal_distances_are_ordered_by_arrival_or_by_key() {
     index.rank_by_key(true);
     check(&index, &options("a"), "9 <- *=>[KNN 1 @v $p]");
 }
+
+#[test]
+fn removed_vectors_return_their_memory() {
+    let mut index = index("SCHEMA v VECTOR FLAT 6 TYPE UINT8 DIM 1000 DISTANCE_METRIC L2", &[]);
+    (0..500).for_each(|key| put(&mut index, key, &format!("v={key:1000}")));
+    let view = index.clone();
+    (0..490).for_each(|key| _ = index.remove(key.to_string().as_bytes()));
+    assert!(index.size_bytes() < view.size_bytes() / 8);
+    check(&index, &options(format!("{:1000}", 495)), "495 <- *=>[KNN 1 @v $p]");
+    check(&view, &options(format!("{:1000}", 7)), "7 <- *=>[KNN 1 @v $p]");
+}
+
+#[test]
+fn moved_vectors_stay_with_their_documents() {
+    let mut index = index("ON JSON SCHEMA $.v AS v VECTOR HNSW 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2", &[]);
+    let (mut rng, mut expected) = (Rng::with_seed(1), Hits::new());
+    for _ in 0..300 {
+        let (key, vectors) = (rng.u64(1..9), Vec::from_iter((0..rng.usize(..7)).map(|_| [rng.u32(..30)])));
+        put(&mut index, key, &format!(r#"{{"v":{vectors:?}}}"#));
+        index.work(&mut Budget::of_ns(0));
+        match vectors.iter().min() {
+            Some([nearest]) => expected.insert(key.to_string(), (0.0, Some(nearest.pow(2).into()))),
+            None => expected.remove(&key.to_string()),
+        };
+        assert_eq!(search(&index, "*=>[KNN 8 @v $p]", &options([0])), expected);
+    }
+}
+
+#[test]
+fn adoption_follows_moved_vectors() {
+    let documents = documents(200, &mut Rng::with_seed(1));
+    let mut first = index(SCHEMA, &documents.iter().map(String::as_str).collect::<Vec<_>>());
+    first.work(&mut Budget::unlimited());
+    let mut second = index(SCHEMA, &[]);
+    pieces(&first).into_iter().for_each(|piece| second.load_graph(piece));
+    (201..220).for_each(|key| put(&mut second, key, "v=!!!"));
+    (1..=200).rev().for_each(|key| put(&mut second, key, &documents[key as usize - 1]));
+    second.work(&mut Budget::of_ns(100_000));
+    (201..220).for_each(|key| _ = second.remove(key.to_string().as_bytes()));
+    second.work(&mut Budget::unlimited());
+    assert!(links(&second) == links(&first));
+}
