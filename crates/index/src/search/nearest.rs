@@ -1,14 +1,16 @@
 //! KNN. If few documents pass the filter, all their vectors are compared. Otherwise a walk in the graph asks the filter.
+//!
+//! A walk that takes longer than this scan would is abandoned. This happens if the matches are far from the query.
 
 use super::matcher::{Matcher, Operator};
-use super::{ITEM_NS, Reader, Work};
+use super::{ITEM_NS, Reader, STEP_NS, Work};
 use crate::fields::FieldIndex;
 use crate::fields::vector::VectorField;
 use crate::query::Probe;
 use crate::{Budget, DocumentId, Exhausted};
-use shoal_hnsw::{Predicate, Searched};
+use shoal_hnsw::{NodeId, Predicate, Searched};
 use shoal_store::hasher::spread;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 /// The number of documents that are tested to estimate the share that passes.
@@ -38,25 +40,33 @@ impl Reader<'_> {
             probe.is_exact
                 || field.graph.prefers_exact(passing.min(field.graph.len()), probe.effort.max(wanted))
         };
-        let has_filter = !matches!(filter.operator, Operator::Everything);
         let mut passing = None;
-        if has_filter && (is_exact(filter.estimate) || is_exact(self.sample(field, filter, budget)?)) {
-            let nodes = passing.insert(Vec::new());
-            self.for_each_match(filter, budget, |_, id, budget| {
-                nodes.extend(field.nodes(id));
-                budget.spend(ITEM_NS)
-            })?;
+        let mut allowance = Budget::unlimited();
+        if !self.passes_all(filter) {
+            let estimate = match filter.operator {
+                Operator::Everything => field.graph.len() * self.documents() as usize / self.index.len(),
+                _ if is_exact(filter.estimate) => filter.estimate,
+                _ => self.sample(field, filter, budget)?,
+            };
+            if is_exact(estimate) {
+                passing = Some(self.matching_nodes(field, filter, budget)?);
+            } else {
+                allowance = Budget::of_ns(estimate * (STEP_NS + ITEM_NS + field.graph.space().distance_ns()));
+            }
         }
         loop {
-            let found = match &passing {
-                Some(nodes) => {
-                    field.graph.exact_among(&probe.vector, wanted, nodes.iter().copied(), &mut |work_ns| {
-                        budget.spend(work_ns).is_ok()
-                    })
-                }
-                None => self.walk(field, wanted, probe, filter, budget)?,
+            let found = if let Some(nodes) = &passing {
+                let spend = &mut |work_ns| budget.spend(work_ns).is_ok();
+                field
+                    .graph
+                    .exact_among(&probe.vector, wanted, nodes.iter().copied(), spend)
+                    .map_err(|_| Exhausted)?
+            } else if let Ok(found) = self.walk(field, wanted, probe, filter, budget, &mut allowance)? {
+                found
+            } else {
+                passing = Some(self.matching_nodes(field, filter, budget)?);
+                continue;
             };
-            let found = found.map_err(|_| Exhausted)?;
             let mut documents = BTreeMap::new();
             for near in &found {
                 budget.spend(ITEM_NS)?;
@@ -76,6 +86,24 @@ impl Reader<'_> {
         }
     }
 
+    fn passes_all(&self, filter: &Matcher) -> bool {
+        matches!(filter.operator, Operator::Everything) && self.hidden.is_empty()
+    }
+
+    fn matching_nodes(
+        &self,
+        field: &VectorField,
+        filter: &mut Matcher,
+        budget: &mut Budget,
+    ) -> Work<Vec<NodeId>> {
+        let mut nodes = Vec::new();
+        self.for_each_match(filter, budget, |_, id, budget| {
+            nodes.extend(field.nodes(id));
+            budget.spend(ITEM_NS)
+        })?;
+        Ok(nodes)
+    }
+
     /// Estimates the number of vectors that pass.
     fn sample(&self, field: &VectorField, filter: &mut Matcher, budget: &mut Budget) -> Work<usize> {
         let ids = self.index.keys.end() as usize;
@@ -90,6 +118,7 @@ impl Reader<'_> {
         Ok(passing * ids / SAMPLES)
     }
 
+    /// The inner error means that the walk has used up its `allowance`.
     fn walk(
         &self,
         field: &VectorField,
@@ -97,19 +126,23 @@ impl Reader<'_> {
         probe: &Probe,
         filter: &mut Matcher,
         budget: &mut Budget,
+        allowance: &mut Budget,
     ) -> Work<Searched> {
-        let is_open = matches!(filter.operator, Operator::Everything) && self.hidden.is_empty();
+        let is_open = self.passes_all(filter);
+        let filter_ns = Cell::new(0);
         let shared = RefCell::new((filter, budget, Ok(())));
         let passes = |node| {
             let (filter, budget, state) = &mut *shared.borrow_mut();
             let id = field.owners.at(node);
             let next = state.and_then(|()| budget.spend(JUMP_NS)).and_then(|()| filter.seek(id, budget));
             *state = next.map(drop);
+            filter_ns.update(|work_ns| work_ns + JUMP_NS);
             next == Ok(id) && self.shows(id)
         };
         let spend = &mut |work_ns| {
             let (_, budget, state) = &mut *shared.borrow_mut();
-            state.is_ok() && budget.spend(work_ns).is_ok()
+            *state = state.and_then(|()| budget.spend(work_ns));
+            state.is_ok() && allowance.spend(work_ns + filter_ns.take()).is_ok()
         };
         let predicate: Predicate = if is_open { None } else { Some(&passes) };
         let found = if probe.is_exact {

@@ -155,3 +155,36 @@ fn adoption_follows_moved_vectors() {
     second.work(&mut Budget::unlimited());
     assert!(links(&second) == links(&first));
 }
+
+#[test]
+fn a_walk_to_distant_matches_is_abandoned() {
+    let (mut index, mut rng) = (index(SCHEMA, &[]), Rng::with_seed(1));
+    let vectors = Vec::from_iter((0..3000).map(|key| (key, vector(&mut rng))));
+    let is_near = |vector: &str| vector.bytes().map(usize::from).sum::<usize>() < 300;
+    for (key, vector) in &vectors {
+        put(&mut index, *key, &format!("a={};v={vector}", is_near(vector)));
+    }
+    index.work(&mut Budget::unlimited());
+    let mut retired = index.clone();
+    for (key, _) in vectors.iter().filter(|(_, vector)| is_near(vector)) {
+        retired.retire(key.to_string().as_bytes());
+    }
+    for (index, filter) in [(&index, "@a:{false}"), (&retired, "*")] {
+        let query = parse(index, &format!("{filter}=>[KNN 3 @v $p EF_RUNTIME 4]"), &options("AAA")).unwrap();
+        let scope = Scope { now_ms: 9, ..Scope::default() };
+        let reader = index.reader(&scope, &mut Budget::unlimited()).unwrap();
+        let mut rows = 0;
+        reader.search(&query, Scores::Local, &mut Budget::of_ns(450_000), &mut |_| rows += 1).expect(filter);
+        assert_eq!(rows, 3);
+    }
+}
+
+#[test]
+fn overflowing_distances_lose_no_rows() {
+    for metric in ["L2", "IP", "COSINE"] {
+        let schema =
+            format!("ON JSON SCHEMA $.v AS v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC {metric}");
+        let index = index(&schema, &[r#"{"v":[3e38,-3e38]}"#, r#"{"v":[-3e38,-3e38]}"#, r#"{"v":[0,0]}"#]);
+        check(&index, &options(3e38_f32.to_le_bytes().repeat(2)), "123 <- *=>[KNN 3 @v $p]");
+    }
+}
