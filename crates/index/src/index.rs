@@ -249,7 +249,7 @@ impl Index {
 
     fn write(&mut self, id: DocumentId, key: &[u8], document: &Document, stamp: u64) -> usize {
         let old = record(&self.keys, id).1;
-        let stream = self.texts.stream(&document.texts, old, &self.schema.stop_words);
+        let stream = self.texts.stream(id, &document.texts, old, &self.schema.stop_words);
         let mut work_ns = self.texts.replace(id, old, &stream, document.language, &self.schema.rules);
         let stamp_code = self.encode_stamp(id, stamp);
         self.keys.set_record(id, stamp_code, &stream);

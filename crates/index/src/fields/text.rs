@@ -7,13 +7,22 @@
 
 use crate::definition::{Definition, Kind};
 use crate::language::{self, Language, StopWords};
-use crate::storage::{Counts, Dictionary, FieldMask, Paged, Posting, packed};
+use crate::storage::{Blobs, Counts, Dictionary, FieldMask, Paged, Posting, packed, varint};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The distance between two values of a JSON array, as in Redis.
 const VALUE_GAP: u32 = 100;
 const POSTING_NS: usize = 3500;
 /// The highest frequency of a shorter stream is counted when a query needs it.
 const LONG_STREAM_BYTES: usize = 160;
+/// A value of this size has a fingerprint, so it is split into words only when it changes.
+const LONG_VALUE_BYTES: usize = 2048;
+/// A change is small if the document has this many words for each changed one.
+const SMALL_CHANGE_RATIO: usize = 8;
+/// The work for a word whose posting stays.
+const COMPARISON_NS: usize = 100;
 
 #[derive(Clone, Debug, Default)]
 pub struct Texts {
@@ -25,6 +34,8 @@ pub struct Texts {
     pub lengths: Counts,
     /// The highest frequency of each long document.
     peaks: Counts,
+    /// The fingerprint of each long value, and its start and end among the numbers of the stream.
+    long_values: Blobs,
     pub total_length: u64,
 }
 
@@ -90,6 +101,7 @@ impl Texts {
         self.words.size_bytes()
             + self.roots.size_bytes()
             + self.languages.size_bytes()
+            + self.long_values.size_bytes()
             + counts.iter().sum::<usize>()
     }
 
@@ -105,26 +117,41 @@ impl Texts {
     /// Creates the stream of these fields and values. The caller must pass it to [`Texts::replace`].
     pub fn stream(
         &mut self,
+        id: u32,
         values: &[(u8, impl AsRef<[u8]>)],
         old: &[u8],
         stop_words: &StopWords,
     ) -> Vec<u8> {
         let mut stream = Vec::with_capacity(old.len());
+        let (old_ranges, mut long_values) = (self.long_value_ranges(id), Vec::new());
+        let old_numbers = if old_ranges.is_empty() { Vec::new() } else { packed::decode(old).collect() };
         let mut old = tokens(old).peekable();
         for (field, text) in values {
             if *field > 0 || !stream.is_empty() {
                 stream.extend([0, u32::from(*field)]);
             }
-            while old.next_if(|token| token.field < *field).is_some() {}
-            let words =
-                language::words(text.as_ref()).map(|word| word.1).filter(|word| !stop_words.contains(word));
-            for word in words.chain(text.as_ref().is_empty().then(Default::default)) {
-                // An unchanged field needs no search in the dictionary.
-                let known = old.next_if(|token| token.field == *field).map(|token| token.word);
-                let known = known.filter(|id| self.words.names.name(*id) == word.as_bytes());
-                stream.push(known.unwrap_or_else(|| self.words.intern(word.as_bytes())) + 1);
+            let (text, start) = (text.as_ref(), stream.len());
+            let fingerprint = (text.len() >= LONG_VALUE_BYTES).then(|| xxh3_64(text));
+            if let Some(range) = fingerprint.and_then(|fingerprint| old_ranges.get(&fingerprint)) {
+                stream.extend_from_slice(&old_numbers[range.clone()]);
+            } else {
+                while old.next_if(|token| token.field < *field).is_some() {}
+                let words =
+                    language::words(text).map(|word| word.1).filter(|word| !stop_words.contains(word));
+                for word in words.chain(text.is_empty().then(Default::default)) {
+                    // An unchanged field needs no search in the dictionary.
+                    let known = old.next_if(|token| token.field == *field).map(|token| token.word);
+                    let known = known.filter(|id| self.words.names.name(*id) == word.as_bytes());
+                    stream.push(known.unwrap_or_else(|| self.words.intern(word.as_bytes())) + 1);
+                }
+            }
+            if let Some(fingerprint) = fingerprint {
+                for number in [fingerprint, start as u64, stream.len() as u64] {
+                    varint::push(&mut long_values, number);
+                }
             }
         }
+        self.long_values.set(id, &long_values);
         packed::encode(&stream)
     }
 
@@ -143,16 +170,23 @@ impl Texts {
         }
         let is_long = new.len() >= LONG_STREAM_BYTES;
         let (old, new) = (rules.summary(old), rules.summary(new));
+        let (removed, added) = (difference(&old, &new), difference(&new, &old));
+        let is_small =
+            old_language == language && (removed.len() + added.len()) * SMALL_CHANGE_RATIO < new.len();
+        let related = is_small
+            .then(|| self.related_words(&[&removed[..], &added].concat(), language, rules, new.len()));
+        let affected = related.flatten().map(|ids| {
+            [&old, &new].map(|words| Vec::from_iter(ids.iter().filter_map(|id| find(words, *id))))
+        });
+        let [before, after] = affected.as_ref().map_or([&old, &new], |lists| lists.each_ref());
         let (old_links, new_links) =
-            (self.links(&old, old_language, rules), self.links(&new, language, rules));
+            (self.links(before, old_language, rules), self.links(after, language, rules));
         self.count_links(&new_links, &old_links, 1);
         self.count_links(&old_links, &new_links, -1);
-        let find =
-            |words: &[Posting], id| words.binary_search_by_key(&id, |word| word.id).ok().map(|at| words[at]);
-        for word in new.iter().filter(|word| find(&old, word.id) != Some(**word)) {
-            self.words.set(word.id, Posting { id, ..*word });
+        for word in added {
+            self.words.set(word.id, Posting { id, ..word });
         }
-        for word in old.iter().filter(|word| find(&new, word.id).is_none()) {
+        for word in removed.iter().filter(|word| find(&new, word.id).is_none()) {
             self.words.set(word.id, Posting::new(id, 0));
         }
         let length = new.iter().map(|word| word.frequency).fold(0, u32::saturating_add);
@@ -160,7 +194,29 @@ impl Texts {
         self.lengths.set(id, length);
         self.peaks.set(id, if is_long { peak(&new) } else { 0 });
         self.languages.set(id, language);
-        (old.len() + new.len()) * POSTING_NS
+        ((before.len() + after.len()) * POSTING_NS).max((old.len() + new.len()) * COMPARISON_NS)
+    }
+
+    fn long_value_ranges(&self, id: u32) -> BTreeMap<u64, Range<usize>> {
+        let mut numbers = varint::all(self.long_values.at(id));
+        std::iter::from_fn(|| Some((numbers.next()?, numbers.next()? as usize..numbers.next()? as usize)))
+            .collect()
+    }
+
+    /// The ids of these words, and of all words that share a root with them. Returns `None` for more than `count_max` ids.
+    fn related_words(
+        &self,
+        words: &[Posting],
+        language: Language,
+        rules: &TextRules,
+        count_max: usize,
+    ) -> Option<BTreeSet<u32>> {
+        let links = self.links(words, language, rules);
+        let roots =
+            BTreeSet::from_iter(links.iter().filter_map(|link| self.roots.names.find(link.0.as_bytes())));
+        let count = words.len() as u64 + roots.iter().map(|root| self.roots.count(*root)).sum::<u64>();
+        let related = roots.into_iter().flat_map(|root| self.roots.cursor(root).ids());
+        (count <= count_max as u64).then(|| related.chain(words.iter().map(|word| word.id)).collect())
     }
 
     /// The ordered pairs of a root and a word.
@@ -193,6 +249,14 @@ impl Texts {
             self.roots.set(root, Posting::new(*word, count.saturating_add_signed(step)));
         }
     }
+}
+
+fn find(words: &[Posting], id: u32) -> Option<Posting> {
+    words.binary_search_by_key(&id, |word| word.id).ok().map(|at| words[at])
+}
+
+fn difference(words: &[Posting], except: &[Posting]) -> Vec<Posting> {
+    words.iter().copied().filter(|word| find(except, word.id) != Some(*word)).collect()
 }
 
 fn peak(words: &[Posting]) -> u32 {

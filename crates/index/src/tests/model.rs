@@ -322,3 +322,35 @@ fn keys_are_ordered_by_length_and_then_by_bytes() {
     let keys = words("z 010A 01A0 02AA doc:9 doc:10");
     assert!(keys.is_sorted_by(|left, right| crate::compare_keys(left, right).is_lt()));
 }
+
+#[test]
+fn a_small_change_does_not_index_a_long_text_again() {
+    let schema = "SCHEMA t0 TEXT PHONETIC dm:en t1 TEXT t2 TEXT NOSTEM";
+    let long = String::from_iter((0..500).map(|number| format!("w{number} "))) + "walks fish";
+    let (mut changed, mut rng) = (index(schema, &[]), Rng::with_seed(1));
+    let empty_bytes = changed.size_bytes();
+    let mut first_ns = None;
+    for _ in 0..20 {
+        let [title, note] = [(); 2].map(|()| rng.choose_multiple(WORDS, 2).join(" "));
+        let title = title + pick(&mut rng, &["", " moon"]);
+        let fields = [("t0", title.as_bytes()), ("t1", long.as_bytes()), ("t2", note.as_bytes())];
+        let mut fresh = index(schema, &[]);
+        let [work_ns, _] =
+            [&mut changed, &mut fresh].map(|index| index.update(&hash_entry(b"1", &fields), 0, 1));
+        assert!(first_ns.is_none_or(|first_ns| work_ns < first_ns / 5));
+        first_ns.get_or_insert(work_ns);
+        for text in WORDS.into_iter().chain(["\"w0 w1\"", "\"walks fish\""]) {
+            assert_eq!(search(&changed, text, &options("")), search(&fresh, text, &options("")), "{text}");
+        }
+    }
+    changed.remove(b"1");
+    assert_eq!(changed.size_bytes(), empty_bytes);
+}
+
+#[test]
+fn an_unchanged_long_text_is_not_split_again() {
+    let (mut index, values) = (index(SCHEMA, &[]), [(0, "the moon ".repeat(300))]);
+    let first = index.texts.stream(0, &values, &[], &index.schema.stop_words);
+    // Without stop words, a second split would find more words.
+    assert_eq!(index.texts.stream(0, &values, &first, &crate::language::StopWords::NONE), first);
+}
