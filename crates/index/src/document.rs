@@ -5,7 +5,7 @@ use crate::errors::shown;
 use crate::fields::shape::Shape;
 use crate::fields::text::TextRules;
 use crate::fields::{number_key, parse_number, vector};
-use crate::language::{Language, StopWords, fold_bytes};
+use crate::language::{Language, StopWords, fold_bytes, lower_case};
 use crate::storage::varint;
 use shoal_hnsw::{BadVector, Space, Vector};
 use shoal_json::{Content, Node, Path};
@@ -248,7 +248,7 @@ impl Values {
             let ignores_case =
                 matches!(field.kind, Kind::Text { .. } | Kind::Tag { is_case_sensitive: false, .. });
             let folded =
-                (ignores_case && !field.is_unnormalised && source == Source::Hash).then(|| fold_bytes(text));
+                (ignores_case && !field.is_unnormalised && source == Source::Hash).then(|| lower_case(text));
             varint::push_text(&mut self.column, folded.as_deref().unwrap_or(text));
         }
         Ok(())

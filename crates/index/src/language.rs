@@ -5,12 +5,15 @@ use rphonetic::{DoubleMetaphone, Encoder};
 use snowball_stemmers_rs::{Algorithm, Stemmer};
 use std::borrow::Cow;
 use std::ops::Range;
+use unicode_normalization::UnicodeNormalization;
 
 /// Shorter words of documents have no stem or no sound, as with the defaults of Redis.
 const STEMMED_MIN_BYTES: usize = 4;
 const SOUNDED_MIN_BYTES: usize = 3;
 /// Longer words have neither.
 const NATURAL_MAX_BYTES: usize = 128;
+
+const DOT_ABOVE: char = '\u{307}';
 
 const STOP_WORD_MAX_BYTES: usize = 5;
 /// In alphabetical order.
@@ -107,7 +110,7 @@ pub fn sound(word: &str) -> Option<String> {
     // The encoder cuts its input at any byte, so it gets only ASCII.
     let plain = |letter| match letter {
         'a'..='z' => Some(letter),
-        'ç' | 'ß' => Some('s'),
+        'ç' => Some('s'),
         'ñ' => Some('n'),
         'è'..='ï' => Some('e'),
         'à'..='ÿ' => Some('a'),
@@ -117,18 +120,39 @@ pub fn sound(word: &str) -> Option<String> {
     (!letters.is_empty()).then(|| DoubleMetaphone::default().encode(&letters)).filter(|code| !code.is_empty())
 }
 
-/// The case folding of terms.
+/// Removes the differences of case, and those between composed and decomposed accents.
 pub fn fold(text: &str) -> String {
     if text.is_ascii() {
-        text.to_ascii_lowercase()
-    } else {
-        // These letters would differ from the lower case of their other forms.
-        let usual = |letter| match letter {
-            'ς' => 'σ',
-            'İ' => 'i',
-            _ => letter,
-        };
-        text.chars().map(usual).flat_map(char::to_lowercase).collect()
+        return text.to_ascii_lowercase();
+    }
+    // The fast path has frequent letters that need only the lower case.
+    if text
+        .chars()
+        .all(|letter| matches!(letter, '\0'..='~' | 'À'..='Þ' | 'à'..='ÿ' | 'Ѐ'..='џ' | '一'..='鿿'))
+    {
+        return text.to_lowercase();
+    }
+    let mut folded = String::with_capacity(text.len());
+    for letter in text.nfd().flat_map(char::to_lowercase) {
+        match letter {
+            // The dot is a part of `İ`.
+            DOT_ABOVE if folded.ends_with('i') => {}
+            // The Turkish stemmer needs the difference between `ı` and `i`.
+            'ı' | '\0'..='~' => folded.push(letter),
+            // The step through upper case unites `ß` with `ss`, and `ς` with `σ`.
+            _ => folded.extend(letter.to_uppercase().flat_map(char::to_lowercase)),
+        }
+    }
+    folded.nfc().collect()
+}
+
+/// The form of a SORTABLE text. Replies show it, so it keeps the spelling.
+pub fn lower_case(text: &[u8]) -> Vec<u8> {
+    match str::from_utf8(text) {
+        Ok(text) if !text.is_ascii() => {
+            text.nfc().collect::<String>().replace('İ', "i").to_lowercase().into()
+        }
+        _ => text.to_ascii_lowercase(),
     }
 }
 
@@ -157,15 +181,48 @@ pub fn unescape(text: &[u8]) -> Vec<u8> {
 
 /// The places and the folded forms of the words of a text, with the stop words.
 pub fn words(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> {
-    let mut end = 0;
+    // A run ends at an ASCII separator. Other separators can split it into several words.
+    let mut run = 0..0;
     let all = std::iter::from_fn(move || {
-        let start = end + text[end..].iter().position(|byte| is_in_word(*byte))?;
-        end = start + escaped_length(&text[start..], is_in_word);
-        let word = &text[start..end];
-        if word.iter().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()) {
-            return Some((start..end, String::from_utf8_lossy(word)));
+        if run.start == run.end {
+            run.start += text[run.start..].iter().position(|byte| is_in_word(*byte))?;
+            run.end = run.start + escaped_length(&text[run.start..], is_in_word);
         }
-        Some((start..end, fold(&String::from_utf8_lossy(&unescape(word))).into()))
+        let (start, rest) = (run.start, &text[run.clone()]);
+        if rest.iter().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()) {
+            run.start = run.end;
+            return Some((start..run.end, String::from_utf8_lossy(rest)));
+        }
+        let (word, later) = split_once(rest).unwrap_or((rest, &[]));
+        run.start = run.end - later.len();
+        Some((start..start + word.len(), fold(&String::from_utf8_lossy(&unescape(word))).into()))
     });
     all.filter(|(_, word)| !word.is_empty())
+}
+
+/// The parts before and after the first separator that is not in ASCII.
+pub fn split_once(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut first_bytes = text.iter().enumerate().filter(|(_, byte)| **byte >= 0xc0);
+    first_bytes.find_map(|(at, byte)| {
+        let (character, after) = text[at..].split_at_checked(byte.leading_ones() as usize)?;
+        str::from_utf8(character).ok()?.starts_with(is_separator).then(|| (&text[..at], after))
+    })
+}
+
+/// Spaces and usual punctuation. Symbols, emoji and joiners belong to words, so that queries can find them.
+fn is_separator(character: char) -> bool {
+    match character {
+        '¡' | '«' | '»' | '¿' => true,
+        // Greek, Armenian, Hebrew and Arabic.
+        '\u{37e}' | '\u{387}' | '\u{55d}' | '\u{589}' | '\u{5be}' | '\u{60c}' | '\u{61b}' | '\u{61f}'
+        | '\u{6d4}' => true,
+        // Devanagari and Ethiopic.
+        '।' | '॥' | '፡'..='፨' => true,
+        // The block General Punctuation without its joiners, and the byte order mark.
+        '\u{200b}' | '\u{200e}'..='\u{205f}' | '\u{2066}'..='\u{2069}' | '\u{feff}' => true,
+        // East Asian punctuation, and the wide forms of ASCII punctuation.
+        '、' | '。' | '\u{3008}'..='】' | '〔'..='〟' | '・' => true,
+        '！'..='／' | '：'..='＠' | '［'..='＾' | '｛'..='･' => true,
+        _ => character.is_whitespace() || character.is_control(),
+    }
 }

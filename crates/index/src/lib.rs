@@ -31,7 +31,7 @@ pub use definition::Definition;
 pub use failures::Failure;
 pub use fuzz::{fuzz_definition, fuzz_graph, fuzz_query};
 pub use index::{Cell, DocumentId, Index, compare_keys};
-pub use language::fold;
+pub use language::{fold, words as split_words};
 pub use pattern::edit_distance;
 pub use query::{Outline, Query, QueryOptions, Synonyms};
 pub use search::{Best, Explanation, Facts, Hit, Reader, Scope, Scores, Searched, Statistics};

@@ -110,6 +110,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "snowball_stemmers_rs",
     "toml",
     "triomphe",
+    "unicode-normalization",
     "xxhash-rust",
 ];
 

@@ -139,16 +139,37 @@ impl Parser<'_> {
     fn intersection(&mut self) -> Found {
         let mut clauses = Vec::new();
         loop {
-            clauses.extend(if self.input.is_old { self.union()? } else { self.unary()? });
+            let is_word = !self.input.is_old && self.input.peek_clause().is_some_and(is_in_word);
+            let clause = if self.input.is_old { self.union()? } else { self.unary()? };
+            if is_word {
+                self.push_parts(clause, &mut clauses);
+            } else {
+                clauses.extend(clause);
+            }
             if matches!(self.input.peek_clause(), None | Some(b'|' | b')' | b'=')) {
                 return Ok(self.all(clauses));
             }
         }
     }
 
-    fn all(&self, clauses: Vec<Clause>) -> Option<Clause> {
-        let nearness = Nearness { slop: self.options.slop, is_in_order: self.options.is_in_order };
-        join(clauses, |clauses| Test::All(clauses, nearness))
+    pub fn all(&self, clauses: Vec<Clause>) -> Option<Clause> {
+        join(clauses, |clauses| Test::All(clauses, self.nearness()))
+    }
+
+    fn nearness(&self) -> Nearness {
+        Nearness { slop: self.options.slop, is_in_order: self.options.is_in_order }
+    }
+
+    /// Adds each part of a word such as `don’t` as a clause. Otherwise, the slop would count the parts as a gap.
+    fn push_parts(&self, word: Option<Clause>, clauses: &mut Vec<Clause>) {
+        match word {
+            Some(Clause { test: Test::All(parts, nearness), weight: 1.0, .. })
+                if nearness == self.nearness() =>
+            {
+                clauses.extend(parts);
+            }
+            whole => clauses.extend(whole),
+        }
     }
 
     fn unary(&mut self) -> Found {
@@ -191,11 +212,14 @@ impl Parser<'_> {
             self.input.at += 1;
             return Ok(Some(Test::Everything.into()));
         }
-        let is_series = self.input.is_old && self.input.peek().is_some_and(is_in_word);
-        let mut clauses = Vec::from_iter(self.term()?);
-        while is_series && self.input.peek_clause().is_some_and(is_in_word) {
+        if !self.input.is_old || !self.input.peek().is_some_and(is_in_word) {
+            return self.term();
+        }
+        let mut clauses = Vec::new();
+        while self.input.peek_clause().is_some_and(is_in_word) {
             self.count_clauses(1)?;
-            clauses.extend(self.term()?);
+            let word = self.term()?;
+            self.push_parts(word, &mut clauses);
         }
         Ok(self.all(clauses))
     }

@@ -22,29 +22,57 @@ impl<'a> Parser<'a> {
         if self.input.peek() == Some(b'%') {
             return self.fuzzy();
         }
-        if let Some(pattern) = self.wildcard(false)? {
-            return Ok(Some(self.text_pattern(pattern)));
+        if let Some(pattern) = self.wildcard()? {
+            return self.split(pattern, [false; 2], |parser, part, _| {
+                let is_needless = part.len() < pattern.len() && part.bytes().all(|byte| byte == b'*');
+                (!is_needless).then(|| parser.text_pattern(wildcard(part.as_bytes())))
+            });
         }
         let is_open_before = self.input.accept_adjacent("*");
         let quoted = self.quotation()?;
         let is_parameter = quoted.is_none() && self.input.rest().starts_with(b"$");
-        let word = quoted.map_or_else(|| self.word(), |text| Ok(folded(&unescape(text))))?;
+        let word = quoted.map_or_else(|| self.word(), |text| Ok(unescape(text)))?;
         let is_open = [is_open_before, self.input.accept_adjacent("*")];
-        if is_open != [false; 2] {
-            let pattern = self.affix(word.as_bytes(), is_open)?;
-            return Ok(Some(pattern.map_or(Test::Nothing.into(), |pattern| self.text_pattern(pattern))));
-        }
-        if word.is_empty() {
-            if self.fields & self.rules.with_empty == 0 && self.fields != FieldMask::MAX {
-                return Err(NEEDS_INDEX_EMPTY);
-            }
-            return Ok(Some(text(self.fields, word, Form::Quoted)));
-        }
         match quoted {
-            Some(phrase) => self.phrase(phrase),
-            None if !is_parameter && self.stop_words.contains(&word) => Ok(None),
-            None => Ok(Some(text(self.fields, word, Form::Word { is_phonetic: None }))),
+            _ if is_open != [false; 2] && !self.is_long_affix(&word)? => Ok(Some(Test::Nothing.into())),
+            _ if word.is_empty() => {
+                if self.fields & self.rules.with_empty == 0 && self.fields != FieldMask::MAX {
+                    return Err(NEEDS_INDEX_EMPTY);
+                }
+                Ok(Some(text(self.fields, String::new(), Form::Quoted)))
+            }
+            Some(phrase) if is_open == [false; 2] => self.phrase(phrase),
+            _ => self.split(&word, is_open, |parser, part, is_open| match is_open {
+                [false, false] if !is_parameter && parser.stop_words.contains(&part) => None,
+                [false, false] => Some(text(parser.fields, part, Form::Word { is_phonetic: None })),
+                _ => Some(parser.text_pattern(affix(part.as_bytes(), is_open))),
+            }),
         }
+    }
+
+    /// Splits a term at Unicode separators, as in documents. Joins the clauses of the folded parts.
+    /// Only the first and the last part keep the open ends of an affix.
+    fn split(
+        &mut self,
+        term: &[u8],
+        is_open: [bool; 2],
+        clause_of: impl Fn(&Self, String, [bool; 2]) -> Option<Clause>,
+    ) -> Found {
+        if language::split_once(term).is_none() {
+            return Ok(clause_of(self, folded(term), is_open));
+        }
+        let (mut clauses, mut rest) = (Vec::new(), term);
+        while !rest.is_empty() {
+            self.count_clauses(1)?;
+            let (part, later) = language::split_once(rest).unwrap_or((rest, &[]));
+            let is_open = [is_open[0] && rest.len() == term.len(), is_open[1] && part.len() == rest.len()];
+            let part = folded(part);
+            if !part.is_empty() && (is_open != [false; 2] || !self.stop_words.contains(&part)) {
+                clauses.extend(clause_of(self, part, is_open));
+            }
+            rest = later;
+        }
+        Ok(self.all(clauses))
     }
 
     /// Reads the tags after the opening brace.
@@ -67,8 +95,8 @@ impl<'a> Parser<'a> {
 
     fn tag(&mut self, keeps_case: bool) -> Parsed<Option<Tag>> {
         self.input.peek();
-        if let Some(pattern) = self.wildcard(keeps_case)? {
-            return Ok(Some(pattern));
+        if let Some(pattern) = self.wildcard()? {
+            return Ok(Some(if keeps_case { wildcard(pattern) } else { wildcard(&fold_bytes(pattern)) }));
         }
         let is_open_before = self.input.accept_adjacent("*");
         let text = match self.quotation()? {
@@ -78,7 +106,7 @@ impl<'a> Parser<'a> {
         let text = if keeps_case { text } else { fold_bytes(&text) };
         match [is_open_before, self.input.accept_adjacent("*")] {
             [false, false] => Ok(Some(Tag { text, pattern: None })),
-            is_open => self.affix(&text, is_open),
+            is_open => Ok(self.is_long_affix(&text)?.then(|| affix(&text, is_open))),
         }
     }
 
@@ -93,11 +121,8 @@ impl<'a> Parser<'a> {
         if words.is_empty() { Err(self.input.syntax_error()) } else { Ok(words.join(&b' ')) }
     }
 
-    fn word(&mut self) -> Parsed<String> {
-        Ok(match self.input.parameter()? {
-            Some(value) => folded(value),
-            None => folded(&self.input.word()?),
-        })
+    fn word(&mut self) -> Parsed<Vec<u8>> {
+        self.input.parameter()?.map_or_else(|| self.input.word(), |value| Ok(value.to_vec()))
     }
 
     fn quotation(&mut self) -> Parsed<Option<&'a [u8]>> {
@@ -117,13 +142,15 @@ impl<'a> Parser<'a> {
     fn fuzzy(&mut self) -> Found {
         let distance = (0..FUZZY_DISTANCE_MAX).take_while(|_| self.input.accept("%")).count();
         let word = self.word()?;
-        check_pattern(word.as_bytes())?;
+        check_pattern(&word)?;
         self.input.expect(&"%".repeat(distance))?;
-        Ok(Some(text(self.fields, word, Form::Fuzzy(distance))))
+        self.split(&word, [false; 2], |parser, part, _| {
+            Some(text(parser.fields, part, Form::Fuzzy(distance)))
+        })
     }
 
     /// Reads `w'pattern'`, if it follows.
-    fn wildcard(&mut self, keeps_case: bool) -> Parsed<Option<Tag>> {
+    fn wildcard(&mut self) -> Parsed<Option<&'a [u8]>> {
         if self.input.is_old || !self.input.accept_adjacent("w'") {
             return Ok(None);
         }
@@ -131,22 +158,12 @@ impl<'a> Parser<'a> {
             Some(value) => self.input.expect("'").map(|()| value)?,
             None => self.input.quoted(b'\'')?,
         };
-        check_pattern(text)?;
-        let text = if keeps_case { text.to_vec() } else { fold_bytes(text) };
-        Ok(Some(Tag { pattern: Some(Pattern::parse(&text)), text: [b"WILDCARD{", &text[..], b"}"].concat() }))
+        check_pattern(text).map(|()| Some(text))
     }
 
-    /// Returns `None` for a text that is too short. The text of a pattern is its form in FT.EXPLAIN.
-    fn affix(&self, text: &[u8], is_open: [bool; 2]) -> Parsed<Option<Tag>> {
-        check_pattern(text)?;
-        let (before, after) = match is_open {
-            [false, _] => ("PREFIX{", "*}"),
-            [true, false] => ("SUFFIX{*", "}"),
-            [true, true] => ("INFIX{*", "*}"),
-        };
-        let shown = [before.as_bytes(), text, after.as_bytes()].concat();
-        Ok((text.len() >= self.options.min_prefix)
-            .then(|| Tag { text: shown, pattern: Some(Pattern::around(text, is_open)) }))
+    /// A shorter affix matches nothing.
+    fn is_long_affix(&self, text: &[u8]) -> Parsed<bool> {
+        check_pattern(text).map(|()| text.len() >= self.options.min_prefix)
     }
 
     fn text_pattern(&self, tag: Tag) -> Clause {
@@ -195,6 +212,23 @@ impl<'a> Parser<'a> {
 
 fn text(fields: FieldMask, text: String, form: Form) -> Clause {
     if fields == 0 { Test::Nothing } else { Test::Text(fields, Term { text, form }) }.into()
+}
+
+/// The text of a pattern is its form in FT.EXPLAIN.
+fn wildcard(text: &[u8]) -> Tag {
+    Tag { pattern: Some(Pattern::parse(text)), text: [b"WILDCARD{", text, b"}"].concat() }
+}
+
+fn affix(text: &[u8], is_open: [bool; 2]) -> Tag {
+    let (before, after) = match is_open {
+        [false, _] => ("PREFIX{", "*}"),
+        [true, false] => ("SUFFIX{*", "}"),
+        [true, true] => ("INFIX{*", "*}"),
+    };
+    Tag {
+        text: [before.as_bytes(), text, after.as_bytes()].concat(),
+        pattern: Some(Pattern::around(text, is_open)),
+    }
 }
 
 fn folded(word: &[u8]) -> String {

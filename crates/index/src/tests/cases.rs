@@ -20,7 +20,7 @@ const QUERIES: &str = r#"12 <- shoe
     <- the
     <- s*
     12 <- sh* *oe*
-    3 <- w'gr??e'
+    3 <- w'gr?ß?'
     1 <- %%rod%% *oes
     23 <- @u:jon
     2 <- @u:(jon)=>{$phonetic: false}
@@ -94,6 +94,47 @@ fn the_dialects_have_their_syntax() {
     check(&shop(), &QueryOptions { in_keys: Some(vec![b"2".into()]), ..options("") }, "2 <- shoe");
     check(&shop(), &QueryOptions { is_verbatim: true, ..options("") }, "2 <- shoe");
     check(&shop(), &QueryOptions { in_fields: Some(vec!["u".into()]), ..options("") }, "1 <- shoe|brown");
+}
+
+#[test]
+fn unicode_punctuation_separates_words() {
+    let documents = ["t=“Red”\u{a0}shoes—¿qué?", "t=I don’t go, it’s l’homme", "t=東京。大阪 🐍 5€"];
+    let index = index("SCHEMA t TEXT", &documents);
+    let cases = "1 <- red shoe qué
+        1 <- “Red”\u{a0}shoes—¿qué
+        1 <- \"red shoes\" — “re*
+        2 <- don't don’t don\\’t it’s
+        2 <- \"i don’t go\"
+        2 <- (i don’t go)=>{$slop: 0}
+        2 <- l’h* *on’t don’* %l’home%
+        <- do’*
+        13 <- -don’t
+        3 <- 大阪\u{3000}東京 🐍 5€";
+    check(&index, &QueryOptions::default(), cases);
+    check(&index, &options("it’s"), &format!("{cases}\n2 <- $p w'l’h?m*' w'*’homme'"));
+    let query = parse(&index, "red shoe", &options("")).unwrap();
+    assert_eq!(query.marks(index.definition(), 0, &documents[0][2..]), [3..6, 11..16]);
+}
+
+#[test]
+fn forms_of_a_letter_are_equal() {
+    for forms in [
+        ["straße", "STRASSE", "STRAẞE"],
+        ["café", "cafe\u{301}", "CAFÉ"],
+        ["izmir", "İzmir", "i\u{307}zmir"],
+        ["οδός", "ΟΔΌΣ", "οδόσ"],
+        ["fin", "ﬁn", "FIN"],
+    ] {
+        let documents = forms.map(|form| format!("t={form};a={form};c={form}"));
+        let index = index(
+            "SCHEMA t TEXT NOSTEM SORTABLE a TAG c TAG CASESENSITIVE",
+            &documents.each_ref().map(String::as_str),
+        );
+        for (key, form) in (1..).zip(forms) {
+            check(&index, &options(form), &format!("123 <- $p $p* @a:{{$p}}\n{key} <- @c:{{$p}}"));
+        }
+        assert_eq!(index.column(0, 0), Cell::Text(forms[0].as_bytes()));
+    }
 }
 
 #[test]

@@ -4,8 +4,8 @@ use crate::limits::Meter;
 use crate::pipeline::Row;
 use crate::request::Listing;
 use crate::value::{Fields, Value};
-use shoal_index::Query;
 use shoal_index::definition::{Definition, Kind};
+use shoal_index::{Query, split_words};
 use shoal_protocol::{ErrorReply, Outcome};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,7 +127,8 @@ impl Markup {
 
 impl Summary {
     fn write(&self, writer: &mut Writer<'_>) -> Outcome {
-        let (text, words) = (writer.text, word_ranges(writer.text));
+        let text = writer.text;
+        let words: Vec<_> = split_words(text).map(|(range, _)| range).collect();
         if writer.marks.is_empty() || words.is_empty() {
             let next = words.get(self.words.saturating_mul(self.fragments));
             return writer.push(text[..next.map_or(text.len(), |word| word.start)].trim_ascii_end());
@@ -200,15 +201,4 @@ impl Default for Summary {
     fn default() -> Self {
         Self { fields: Vec::new(), fragments: 3, words: 20, separator: b"... ".to_vec() }
     }
-}
-
-fn word_ranges(text: &[u8]) -> Vec<Range<usize>> {
-    let mut start = 0;
-    let parts = text.split(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'_');
-    let ranges = parts.map(|part| {
-        let range = start..start + part.len();
-        start = range.end + 1;
-        range
-    });
-    ranges.filter(|range| !range.is_empty()).collect()
 }

@@ -27,10 +27,14 @@ impl Dictionaries {
 
     /// The score of a suggestion is the share of the documents that have it.
     pub fn write_corrections(&self, spelling: &Spelling, terms: Terms, reply: &mut Reply) {
+        let mut checked: BTreeSet<_> = spelling.words.iter().collect();
+        for term in self.excluded.iter().flat_map(|dictionary| dictionary.iter()) {
+            checked.remove(&fold(&String::from_utf8_lossy(term)));
+        }
         let mut unknown: Vec<_> = spelling.words.iter().zip(terms.lists).collect();
         unknown.retain(|(word, similar)| {
             let is_indexed = similar.get(word.as_bytes()).is_some_and(|documents| *documents > 0);
-            !is_indexed && !self.excluded.iter().any(|dictionary| dictionary.contains(word.as_bytes()))
+            !is_indexed && checked.contains(word)
         });
         if reply.is_resp3() {
             reply.map(1);

@@ -162,7 +162,9 @@ impl Task {
         let bytes = self.meter.used_bytes();
         self.answer.work_ns = match &self.question.request.command {
             Command::Rows(listing) => listing.join_work_ns(rows, bytes),
-            Command::SpellCheck(spelling) if !spelling.included.is_empty() => DICTIONARY_NS,
+            Command::SpellCheck(spelling) if spelling.included.len() + spelling.excluded.len() > 0 => {
+                DICTIONARY_NS
+            }
             _ => bytes,
         };
         if !self.tables.is_empty() {

@@ -83,7 +83,8 @@ impl World {
             is_alone,
             seed: 7,
             dictionary: &|name| {
-                (name == b"words").then(|| Arc::new([b"rad".to_vec(), b"rod".to_vec()].into()))
+                (name == b"words")
+                    .then(|| Arc::new([b"rad".to_vec(), b"rod".to_vec(), "Straße".into()].into()))
             },
             cursors: &self.cursors,
             now_ms: 0,

@@ -35,6 +35,7 @@ fn terms() {
         "'rad shoes zzz' -> [[TERM rad [[0.5 red]]] [TERM zzz []]]
         rad DISTANCE 2 TERMS INCLUDE words -> [[TERM rad [[0.5 red] [0.25 hat] [0 rad] [0 rod]]]]
         rad TERMS EXCLUDE words -> []
+        straße TERMS EXCLUDE words -> []
         rad TERMS INCLUDE none -> -Dict does not exist: none
         rad DISTANCE 5 -> -bad distance..",
     );
