@@ -45,7 +45,7 @@ impl Parser<'_> {
         for [name, words @ ..] in &self.options.geo_filters {
             tests.push(self.circle(&Mention(name.clone(), 0), words)?);
         }
-        Ok(tests.into_iter().map(|test| Clause { test, weight: 0.0 }).collect())
+        Ok(tests.into_iter().map(|test| Clause { weight: 0.0, ..test.into() }).collect())
     }
 
     fn in_brackets(&mut self, mention: &Mention) -> Parsed<Test> {

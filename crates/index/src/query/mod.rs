@@ -2,6 +2,7 @@
 
 mod brackets;
 mod explain;
+mod names;
 mod parse;
 mod scanner;
 mod terms;
@@ -63,6 +64,8 @@ pub struct Query {
 pub(crate) struct Clause {
     pub test: Test,
     pub weight: f64,
+    /// Whether `$phonetic` has reached all words of the clause.
+    has_phonetic: bool,
 }
 
 /// A `usize` is the position of a field.
@@ -247,7 +250,7 @@ impl Nearness {
 
 impl From<Test> for Clause {
     fn from(test: Test) -> Self {
-        Self { test, weight: 1.0 }
+        Self { test, weight: 1.0, has_phonetic: false }
     }
 }
 

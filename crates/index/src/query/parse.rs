@@ -5,6 +5,7 @@
 //!  dialect 2 to 4   =>[KNN]    |        space    - ~ @field:                         =>{attributes}
 //! ```
 
+use super::names::FieldNames;
 use super::scanner::{Scanner, error_at};
 use super::{Clause, Form, Nearness, Probe, Query, QueryOptions, Synonyms, Term, Test};
 use crate::Definition;
@@ -19,7 +20,7 @@ use shoal_protocol::ErrorReply;
 const QUERY_MAX_BYTES: usize = 1 << 20;
 const DEPTH_MAX: usize = 128;
 const ATTRIBUTES_MAX: usize = 16;
-/// Each tag and each synonym counts as a clause too.
+/// Each tag, stem, sound and synonym counts as a clause too.
 const CLAUSES_MAX: usize = 65_536;
 
 /// A clause, or `None` if it has only stop words.
@@ -35,6 +36,7 @@ pub struct Parser<'a> {
     pub stop_words: StopWords,
     /// The fields in which the next term is searched.
     pub fields: FieldMask,
+    names: FieldNames<'a>,
     is_in_field: bool,
     nearest: Option<(usize, Probe)>,
     depth: usize,
@@ -60,8 +62,8 @@ impl Query {
             .language
             .as_ref()
             .map_or(Some(Language::of(definition)), |name| Language::named(name.as_bytes()));
-        let mask =
-            |name: &String| definition.field_named(name.as_bytes()).map_or(0, |at| definition.mask_of(at));
+        let names = FieldNames::of(definition);
+        let mask = |name: &String| names.mask(name.as_bytes());
         let in_fields = options.in_fields.iter().flatten().map(mask).reduce(|all, one| all | one);
         let mut parser = Parser {
             input: Scanner::new(text, options),
@@ -72,6 +74,7 @@ impl Query {
             language: language.ok_or_else(|| bad_arguments("No such language"))?,
             stop_words: if options.keeps_stop_words { StopWords::NONE } else { StopWords::of(definition) },
             fields: in_fields.unwrap_or(FieldMask::MAX),
+            names,
             is_in_field: false,
             nearest: None,
             depth: 0,
@@ -99,7 +102,8 @@ impl Parser<'_> {
             return Err(self.input.syntax_error());
         }
         let mut root = root.unwrap_or(Test::Nothing.into());
-        self.expand(&mut root)?;
+        let groups = self.synonym_groups(&root);
+        self.expand(&mut root, &groups)?;
         let mut filters = self.filters()?;
         if filters.is_empty() {
             return Ok(root);
@@ -234,6 +238,7 @@ impl Parser<'_> {
         }
         let mut fields = self.text_field(&mention)?;
         while self.input.accept("|") {
+            self.count_clauses(1)?;
             self.input.accept("@");
             let further = Mention(self.input.word()?, mention.1);
             fields |= self.text_field(&further)?;
@@ -242,11 +247,7 @@ impl Parser<'_> {
         let outer = (self.fields, self.is_in_field);
         (self.fields, self.is_in_field) = (self.fields & fields, true);
         let mut clauses = Vec::from_iter(self.unary()?);
-        while self.input.is_old
-            && self.input.peek() == Some(b'|')
-            && self.input.rest()[1..].trim_ascii_start().first().is_some_and(|byte| is_in_word(*byte))
-        {
-            self.input.at += 1;
+        while self.input.is_old && self.input.accept_before_word("|") {
             clauses.extend(self.unary()?);
         }
         (self.fields, self.is_in_field) = outer;
@@ -258,14 +259,13 @@ impl Parser<'_> {
         if !self.input.is_old && self.input.rest().starts_with(b":(@") {
             return Err(self.input.syntax_error());
         }
-        Ok(self.field(mention, "TEXT")?.map_or(0, |field| self.definition.mask_of(field)))
+        Ok(self.field(mention, "TEXT")?.map_or(0, |_| self.names.mask(&mention.0)))
     }
 
     fn missing(&mut self) -> Parsed<Test> {
         let Mention(name, offset) = self.mention()?;
         self.input.expect(")")?;
-        let field =
-            self.definition.field_named(&name).ok_or_else(|| error_at("Unknown field", offset, &name))?;
+        let field = self.names.position(&name).ok_or_else(|| error_at("Unknown field", offset, &name))?;
         if !self.definition.fields[field].indexes_missing {
             let name = shown(&name);
             return Err(error(
@@ -284,7 +284,7 @@ impl Parser<'_> {
 
     /// The position of a field with this type. `None` means that the clause matches nothing.
     pub fn field(&self, Mention(name, offset): &Mention, kind: &str) -> Parsed<Option<usize>> {
-        match self.definition.field_named(name).map(|at| (at, &self.definition.fields[at])) {
+        match self.names.position(name).map(|at| (at, &self.definition.fields[at])) {
             Some((at, field)) if field.kind.keyword() == kind => Ok((!field.no_index).then_some(at)),
             _ if self.input.is_old => Ok(None),
             Some(_) => Err(error_at(&format!("Expected a {kind} field"), *offset, name)),
@@ -296,7 +296,7 @@ impl Parser<'_> {
     pub fn attributes(&mut self) -> Parsed<Vec<(String, Vec<u8>)>> {
         let mut attributes: Vec<(String, _)> = Vec::new();
         while self.input.accept_pair("=>", "{") {
-            while self.input.accept("$") {
+            while attributes.len() <= ATTRIBUTES_MAX && self.input.accept("$") {
                 let name = keyword(&self.input.word()?);
                 self.input.expect(":")?;
                 attributes.push((name, self.input.value()?));
@@ -354,6 +354,9 @@ pub fn bad_attribute(name: &str, value: &[u8]) -> ErrorReply {
 }
 
 fn set_phonetic(clause: &mut Clause, is_wanted: bool) {
+    if std::mem::replace(&mut clause.has_phonetic, true) {
+        return;
+    }
     if let Test::Text(_, Term { form: Form::Word { is_phonetic }, .. }) = &mut clause.test {
         is_phonetic.get_or_insert(is_wanted);
     }

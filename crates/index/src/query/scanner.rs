@@ -4,9 +4,11 @@ use crate::errors::{Parsed, error, over_limit, shown};
 use crate::language::{escaped_length, is_in_word, unescape};
 use shoal_protocol::ErrorReply;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The limit for the sum of all uses of parameters.
 const SUBSTITUTED_MAX_BYTES: usize = 16 << 20;
+const TEXT_MAX_BYTES: usize = 1 << 20;
 
 pub struct Scanner<'a> {
     pub text: &'a [u8],
@@ -15,12 +17,23 @@ pub struct Scanner<'a> {
     pub is_old: bool,
     parameters: BTreeMap<&'a [u8], &'a [u8]>,
     substituted_bytes: usize,
+    text_bytes: usize,
+    /// The spaces that were skipped last. Each level of a query can look ahead over them.
+    spaces: Range<usize>,
 }
 
 impl<'a> Scanner<'a> {
     pub fn new(text: &'a [u8], options: &'a super::QueryOptions) -> Self {
         let parameters = options.parameters.iter().map(|(name, value)| (&name[..], &value[..])).collect();
-        Self { text, at: 0, is_old: options.dialect < 2, parameters, substituted_bytes: 0 }
+        Self {
+            text,
+            at: 0,
+            is_old: options.dialect < 2,
+            parameters,
+            substituted_bytes: 0,
+            text_bytes: 0,
+            spaces: 0..0,
+        }
     }
 
     pub fn rest(&self) -> &'a [u8] {
@@ -29,7 +42,12 @@ impl<'a> Scanner<'a> {
 
     /// Skips spaces, and returns the next byte.
     pub fn peek(&mut self) -> Option<u8> {
-        self.take_while(|byte| byte.is_ascii_whitespace());
+        if self.rest().first().is_some_and(u8::is_ascii_whitespace) {
+            if !self.spaces.contains(&self.at) {
+                self.spaces = self.at..self.text.len() - self.rest().trim_ascii_start().len();
+            }
+            self.at = self.spaces.end;
+        }
         self.rest().first().copied()
     }
 
@@ -65,10 +83,21 @@ impl<'a> Scanner<'a> {
 
     /// Takes both symbols or none.
     pub fn accept_pair(&mut self, first: &str, second: &str) -> bool {
+        self.attempt(|input| input.accept(first) && input.accept(second))
+    }
+
+    /// Takes a symbol only if a word follows it.
+    pub fn accept_before_word(&mut self, symbol: &str) -> bool {
+        self.attempt(|input| input.accept(symbol) && input.peek().is_some_and(is_in_word))
+    }
+
+    /// Returns to the next symbol if `take` fails.
+    fn attempt(&mut self, take: impl FnOnce(&mut Self) -> bool) -> bool {
+        self.peek();
         let start = self.at;
-        let are_next = self.accept(first) && self.accept(second);
-        self.at = if are_next { self.at } else { start };
-        are_next
+        let is_taken = take(self);
+        self.at = if is_taken { self.at } else { start };
+        is_taken
     }
 
     pub fn expect(&mut self, symbol: &str) -> Parsed<()> {
@@ -111,6 +140,18 @@ impl<'a> Scanner<'a> {
             )));
         }
         Ok(Some(value))
+    }
+
+    /// Takes a parameter that is a word or a tag. Folding it costs more than copying a vector, so its limit is lower.
+    pub fn text_parameter(&mut self) -> Parsed<Option<&'a [u8]>> {
+        let value = self.parameter()?;
+        self.text_bytes += value.map_or(0, <[u8]>::len);
+        if self.text_bytes > TEXT_MAX_BYTES {
+            return Err(over_limit(format!(
+                "The words and tags in parameters exceed {TEXT_MAX_BYTES} bytes"
+            )));
+        }
+        Ok(value)
     }
 
     /// Takes a parameter, a number or a word.

@@ -8,14 +8,16 @@ use crate::language::{self, fold, fold_bytes, unescape};
 use crate::pattern::Pattern;
 use crate::storage::FieldMask;
 use shoal_protocol::ErrorReply;
+use std::collections::{BTreeMap, BTreeSet};
 
 const FUZZY_DISTANCE_MAX: usize = 3;
 const PATTERN_MAX_BYTES: usize = 1024;
-/// Passing this many terms of the synonyms counts as one clause.
-const SYNONYMS_PER_CLAUSE: usize = 256;
 const NEEDS_INDEX_EMPTY: ErrorReply = ErrorReply::new(
     "SEARCH_SYNTAX Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
 );
+
+/// The terms of some groups of synonyms, each with its first stamp.
+type Groups<'a> = BTreeMap<&'a String, Vec<(String, u64)>>;
 
 impl<'a> Parser<'a> {
     pub fn term(&mut self) -> Found {
@@ -101,7 +103,9 @@ impl<'a> Parser<'a> {
         let is_open_before = self.input.accept_adjacent("*");
         let text = match self.quotation()? {
             Some(text) => unescape(text),
-            None => self.input.parameter()?.map_or_else(|| self.plain_tag(), |value| Ok(value.to_vec()))?,
+            None => {
+                self.input.text_parameter()?.map_or_else(|| self.plain_tag(), |value| Ok(value.to_vec()))?
+            }
         };
         let text = if keeps_case { text } else { fold_bytes(&text) };
         match [is_open_before, self.input.accept_adjacent("*")] {
@@ -122,7 +126,7 @@ impl<'a> Parser<'a> {
     }
 
     fn word(&mut self) -> Parsed<Vec<u8>> {
-        self.input.parameter()?.map_or_else(|| self.input.word(), |value| Ok(value.to_vec()))
+        self.input.text_parameter()?.map_or_else(|| self.input.word(), |value| Ok(value.to_vec()))
     }
 
     fn quotation(&mut self) -> Parsed<Option<&'a [u8]>> {
@@ -132,11 +136,14 @@ impl<'a> Parser<'a> {
     }
 
     fn phrase(&mut self, phrase: &[u8]) -> Found {
-        let words = language::words(phrase).filter(|(_, word)| !self.stop_words.contains(word));
-        let words: Vec<_> = words.map(|(_, word)| word).collect();
-        self.count_clauses(words.len())?;
-        let clauses = words.into_iter().map(|word| text(self.fields, word.into(), Form::Quoted));
-        Ok(join(clauses.collect(), |clauses| Test::All(clauses, Nearness::EXACT)))
+        let mut clauses = Vec::new();
+        for (_, word) in language::words(phrase) {
+            self.count_clauses(1)?;
+            if !self.stop_words.contains(&word) {
+                clauses.push(text(self.fields, word.into(), Form::Quoted));
+            }
+        }
+        Ok(join(clauses, |clauses| Test::All(clauses, Nearness::EXACT)))
     }
 
     fn fuzzy(&mut self) -> Found {
@@ -154,7 +161,7 @@ impl<'a> Parser<'a> {
         if self.input.is_old || !self.input.accept_adjacent("w'") {
             return Ok(None);
         }
-        let text = match self.input.parameter()? {
+        let text = match self.input.text_parameter()? {
             Some(value) => self.input.expect("'").map(|()| value)?,
             None => self.input.quoted(b'\'')?,
         };
@@ -174,10 +181,33 @@ impl<'a> Parser<'a> {
         )
     }
 
+    /// Finds the groups of all words in one pass over the synonyms.
+    pub fn synonym_groups(&self, root: &Clause) -> Groups<'a> {
+        let synonyms = &self.synonyms.0;
+        if synonyms.is_empty() || self.options.is_verbatim {
+            return Groups::new();
+        }
+        let words = root.leaves(true).into_iter().filter_map(|test| match test {
+            Test::Text(_, term) => Some(&term.text),
+            _ => None,
+        });
+        let words: BTreeSet<_> = words.collect();
+        let wanted = words.into_iter().filter_map(|word| synonyms.get(word)).flatten();
+        let mut groups: Groups = wanted.map(|(group, _)| (group, Vec::new())).collect();
+        if !groups.is_empty() {
+            for (term, memberships) in synonyms {
+                for (group, stamp) in memberships {
+                    groups.entry(group).and_modify(|members| members.push((term.clone(), *stamp)));
+                }
+            }
+        }
+        groups
+    }
+
     /// Replaces each word with the union of its forms.
-    pub fn expand(&mut self, clause: &mut Clause) -> Parsed<()> {
+    pub fn expand(&mut self, clause: &mut Clause, groups: &Groups) -> Parsed<()> {
         let Test::Text(fields, Term { text: word, form: Form::Word { is_phonetic } }) = &clause.test else {
-            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child));
+            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child, groups));
         };
         if *is_phonetic == Some(true) && fields & self.rules.sounded == 0 {
             return Err(error("QUERY_BAD", "field does not support phonetics"));
@@ -187,11 +217,8 @@ impl<'a> Parser<'a> {
         }
         let mut forms = vec![clause.test.clone().into()];
         for (group, _) in self.synonyms.0.get(word).into_iter().flatten() {
-            let members = self.synonyms.0.iter().filter_map(|(term, groups)| {
-                groups.iter().find(|other| other.0 == *group).map(|found| (term.clone(), found.1))
-            });
-            let members: Vec<_> = members.collect();
-            self.count_clauses(members.len() + self.synonyms.0.len() / SYNONYMS_PER_CLAUSE)?;
+            let members = groups[group].clone();
+            self.count_clauses(members.len())?;
             forms.push(text(*fields, group.clone(), Form::Group(members)));
         }
         let (sounded, stemmed) = (fields & self.rules.sounded, fields & self.rules.stemmed);
@@ -203,6 +230,7 @@ impl<'a> Parser<'a> {
             forms.push(text(stemmed, stem.clone(), Form::Stem));
             forms.extend((stem != *word && !stem.is_empty()).then(|| text(stemmed, stem, Form::BareStem)));
         }
+        self.count_clauses(forms.len() - 1)?;
         if forms.len() > 1 {
             clause.test = Test::Any(forms);
         }

@@ -155,6 +155,29 @@ fn queries_have_limits() {
 }
 
 #[test]
+fn all_work_of_the_parser_has_a_limit() {
+    let options = options("x".repeat(1 << 19));
+    for (text, expected) in [
+        (format!("@t{}:red", "|u".repeat(70_000)), "clauses"),
+        ("shoes ".repeat(20_000), "clauses"),
+        ("$p $p @a:{$p}".into(), "in parameters exceed"),
+    ] {
+        assert!(parse(&shop(), &text, &options).is_err_and(|error| error.contains(expected)), "{expected}");
+    }
+    let spaces = " ".repeat(500_000);
+    check(&shop(), &options, &format!("1 <- {}red{spaces}|{spaces}red", "-".repeat(126)));
+    check(&shop(), &options, &format!("1 <- {}", "@u:brown @n>0 -@t:brown ".repeat(40)));
+}
+
+#[test]
+fn long_queries_work_with_many_synonyms() {
+    let pairs = (0..20_000).map(|number| (format!("w{number}"), vec![((number / 2).to_string(), 0)]));
+    let (synonyms, index) = (Synonyms(pairs.collect()), index("SCHEMA t TEXT", &["t=w1", "t=w2"]));
+    let query = Query::parse(&b"w0 ".repeat(1000), index.definition(), &synonyms, &options("")).unwrap();
+    assert_eq!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().collect::<String>(), "1");
+}
+
+#[test]
 fn queries_and_fields_are_shown() {
     let (index, budget) = (shop(), &mut Budget::unlimited());
     let query = parse(&index, "shoe -@t:\"red\" @n:[0 (9]", &options("")).unwrap();
