@@ -17,7 +17,7 @@ use crate::pattern::{Pattern, edit_distance};
 use crate::search::Scorer;
 use crate::storage::FieldMask;
 use shoal_store::geohash::Point;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The groups of each folded term. A term of a document is in a group if the stamp of the document is 0, or at least the number.
@@ -194,17 +194,24 @@ impl Query {
             Test::Text(fields, term) if fields & mask != 0 => Some(term),
             _ => None,
         });
-        let terms: Vec<_> = terms.collect();
+        let [mut plain, mut stems, mut sounds] = [const { BTreeSet::<&str>::new() }; 3];
+        let (mut patterns, mut fuzzy) = (Vec::new(), Vec::new());
+        for Term { text, form } in terms {
+            match form {
+                Form::Word { .. } | Form::Quoted | Form::BareStem => _ = plain.insert(text),
+                Form::Stem => _ = stems.insert(text),
+                Form::Sound => _ = sounds.insert(text),
+                Form::Group(members) => plain.extend(members.iter().map(|member| &*member.0)),
+                Form::Pattern(pattern) => patterns.push(pattern),
+                Form::Fuzzy(distance) => fuzzy.push((text, *distance)),
+            }
+        }
         let is_marked = |word: &str| {
-            let (mut root, mut sound) = (None, None);
-            terms.iter().any(|Term { text, form }| match form {
-                Form::Word { .. } | Form::Quoted | Form::BareStem => word == text,
-                Form::Stem => root.get_or_insert_with(|| self.language.root(word)).as_deref() == Some(text),
-                Form::Sound => sound.get_or_insert_with(|| language::sound(word)).as_ref() == Some(text),
-                Form::Group(members) => members.iter().any(|member| member.0 == word),
-                Form::Pattern(pattern) => pattern.matches(word.as_bytes()),
-                Form::Fuzzy(distance) => edit_distance(text, word, *distance).is_some(),
-            })
+            plain.contains(word)
+                || !stems.is_empty() && self.language.root(word).is_some_and(|stem| stems.contains(&*stem))
+                || !sounds.is_empty() && language::sound(word).is_some_and(|sound| sounds.contains(&*sound))
+                || patterns.iter().any(|pattern| pattern.matches(word.as_bytes()))
+                || fuzzy.iter().any(|(text, distance)| edit_distance(text, word, *distance).is_some())
         };
         let words = language::words(text.as_bytes());
         words
