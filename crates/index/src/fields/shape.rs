@@ -1,8 +1,13 @@
-//! Points and polygons in a plane, read from well-known text (WKT).
+//! Points and polygons in a plane or on a sphere, read from well-known text (WKT).
+//!
+//! A point on the sphere is a unit vector, so the poles and longitude 180 are not special. An edge is the shorter arc of a great
+//! circle. A ring encloses the smaller of its two sides.
 
 use super::parse_number;
 use crate::storage::varint;
 use crate::{Budget, Exhausted};
+use std::array;
+use std::f64::consts::PI;
 use std::ops::Range;
 
 const POINTS_MAX: usize = 100_000;
@@ -12,12 +17,29 @@ const COORDINATE_MAX: f64 = 1e30;
 const WIDTH_CLASSES: i32 = 60;
 const NARROWEST: f64 = 1e-4;
 const EDGE_NS: usize = 12;
+const ARC_NS: usize = 40;
+/// The rounding error of a unit vector. On Earth, it is less than a micrometre.
+const TOLERANCE: f64 = 4e-15;
 
-type Point = [f64; 2];
+/// The third coordinate is 0 in the plane.
+type Point = [f64; 3];
+type Edge = [Point; 2];
 
-/// The outer ring, and then the holes. Each ring ends with its first point. A point is a ring of two equal points.
 #[derive(Clone, Debug)]
-pub struct Shape(Vec<Vec<Point>>);
+pub struct Shape {
+    surface: Surface,
+    /// The outer ring, and then the holes. Each ring ends with its first point. A point is a ring of two equal points.
+    rings: Vec<Vec<Point>>,
+    /// The lowest and the highest corner of a box around the shape.
+    bounds: [Point; 2],
+}
+
+/// The value is the number of stored coordinates of a point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Surface {
+    Plane = 2,
+    Sphere = 3,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relation {
@@ -38,14 +60,13 @@ impl Shape {
     pub fn parse(text: &[u8], is_flat: bool) -> Option<Self> {
         let (kind, rest) = str::from_utf8(text).ok()?.split_once('(')?;
         let inner = rest.trim_end().strip_suffix(')')?.trim();
-        let limits = if is_flat { [COORDINATE_MAX; 2] } else { [180.0, 90.0] };
+        let surface = if is_flat { Surface::Plane } else { Surface::Sphere };
         let point = |text: &str| {
             let (x, y) = text.trim().split_once(char::is_whitespace)?;
-            let point = [parse_number(x.as_bytes())?, parse_number(y.as_bytes())?];
-            (point[0].abs() <= limits[0] && point[1].abs() <= limits[1]).then_some(point)
+            surface.point(parse_number(x.as_bytes())?, parse_number(y.as_bytes())?)
         };
         if kind.trim().eq_ignore_ascii_case("POINT") {
-            return Some(Self(vec![vec![point(inner)?; 2]]));
+            return Some(Self::new(surface, vec![vec![point(inner)?; 2]]));
         }
         if !kind.trim().eq_ignore_ascii_case("POLYGON") || inner.split(',').count() > POINTS_MAX {
             return None;
@@ -56,26 +77,30 @@ impl Shape {
                 text.trim_start().strip_prefix('(')?.split(',').map(point).collect::<Option<_>>()?;
             ring.push(ring[0]);
             ring.dedup();
-            (area(&ring) > 0.0).then_some(ring)
+            surface.has_area(&ring).then_some(ring)
         };
-        inner.strip_suffix(')')?.split(')').enumerate().map(ring).collect::<Option<_>>().map(Self)
+        let rings = inner.strip_suffix(')')?.split(')').enumerate().map(ring).collect::<Option<_>>()?;
+        Some(Self::new(surface, rings))
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        for ring in &self.0 {
-            let ring: Vec<u8> = ring.iter().flatten().flat_map(|number| number.to_le_bytes()).collect();
+        let mut bytes = vec![self.surface as u8];
+        for ring in &self.rings {
+            let numbers = ring.iter().flat_map(|point| &point[..self.surface as usize]);
+            let ring: Vec<u8> = numbers.flat_map(|number| number.to_le_bytes()).collect();
             varint::push_text(&mut bytes, &ring);
         }
         bytes
     }
 
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let ring = |ring: &[u8]| {
-            ring.as_chunks().0.as_chunks().0.iter().map(|point| point.map(f64::from_le_bytes)).collect()
+        let is_flat = *bytes.split_off_first()? == Surface::Plane as u8;
+        let surface = if is_flat { Surface::Plane } else { Surface::Sphere };
+        let point = |numbers: &[[u8; 8]]| {
+            array::from_fn(|axis| numbers.get(axis).copied().map_or(0.0, f64::from_le_bytes))
         };
-        (!bytes.is_empty())
-            .then(|| Self(std::iter::from_fn(|| varint::take_text(&mut bytes)).map(ring).collect()))
+        let ring = |ring: &[u8]| ring.as_chunks().0.chunks(surface as usize).map(point).collect();
+        Some(Self::new(surface, std::iter::from_fn(|| varint::take_text(&mut bytes)).map(ring).collect()))
     }
 
     /// The key of a stored shape: the class of its width, and then its left end.
@@ -97,7 +122,7 @@ impl Shape {
             own.1 < other.0 || other.1 < own.0
         };
         match relation {
-            _ if is_apart(0) || is_apart(1) => Ok(relation == Relation::Disjoint),
+            _ if (0..3).any(is_apart) => Ok(relation == Relation::Disjoint),
             Relation::Within => self.is_within(other, budget),
             Relation::Contains => other.is_within(self, budget),
             Relation::Intersects => self.intersects(other, budget),
@@ -105,24 +130,30 @@ impl Shape {
         }
     }
 
+    fn new(surface: Surface, rings: Vec<Vec<Point>>) -> Self {
+        Self { surface, bounds: surface.bounds(&rings[0]), rings }
+    }
+
     fn intersects(&self, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
+        let surface = self.surface;
         for edge in self.edges() {
             budget.spend(other.work_ns())?;
-            if other
-                .edges()
-                .any(|second| crosses(edge, second) || is_on(second, edge[0]) || is_on(edge, second[0]))
-            {
+            if other.edges().any(|second| {
+                surface.crosses(edge, second)
+                    || surface.is_on(second, edge[0])
+                    || surface.is_on(edge, second[0])
+            }) {
                 return Ok(true);
             }
         }
-        Ok(other.place(self.0[0][0]) == Place::Inside || self.place(other.0[0][0]) == Place::Inside)
+        Ok(other.place(self.rings[0][0]) == Place::Inside || self.place(other.rings[0][0]) == Place::Inside)
     }
 
     fn is_within(&self, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
-        if other.0[0].len() == 2 {
-            return Ok(self.0 == other.0);
+        if other.rings[0].len() == 2 {
+            return Ok(self.rings == other.rings);
         }
-        if let [point, _] = self.0[0][..] {
+        if let [point, _] = self.rings[0][..] {
             return Ok(other.place(point) == Place::Inside);
         }
         if self.border_reaches(Place::Outside, other, budget)?
@@ -131,22 +162,27 @@ impl Shape {
             return Ok(false);
         }
         // If the whole border is shared, the shape is either the other one or one of its holes.
-        Ok(self.border_reaches(Place::Inside, other, budget)? || self.extent(0) == other.extent(0))
+        let is_on_outer_ring =
+            |point: &Point| other.rings[0].array_windows().any(|edge| self.surface.is_on(*edge, *point));
+        Ok(self.border_reaches(Place::Inside, other, budget)?
+            || self.rings[0][..3].iter().all(is_on_outer_ring))
     }
 
     /// Whether a piece of the border is inside or outside the other shape.
     fn border_reaches(&self, place: Place, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
+        let surface = self.surface;
         for edge in self.edges() {
-            if other.edges().any(|second| crosses(edge, second)) {
+            if other.edges().any(|second| surface.crosses(edge, second)) {
                 return Ok(true);
             }
-            let corners = other.edges().map(|second| second[0]).filter(|corner| is_on(edge, *corner));
+            let corners = other.edges().map(|second| second[0]).filter(|corner| surface.is_on(edge, *corner));
             let mut cuts: Vec<_> = corners.chain(edge).collect();
-            cuts.sort_by(|a, b| a[0].total_cmp(&b[0]).then(a[1].total_cmp(&b[1])));
+            cuts.sort_by(|a, b| length(minus(*a, edge[0])).total_cmp(&length(minus(*b, edge[0]))));
             for &[from, to] in cuts.array_windows() {
                 budget.spend(2 * other.work_ns())?;
-                let is_shared = other.edges().any(|second| is_on(second, from) && is_on(second, to));
-                if !is_shared && other.place([from[0].midpoint(to[0]), from[1].midpoint(to[1])]) == place {
+                let is_shared =
+                    other.edges().any(|second| surface.is_on(second, from) && surface.is_on(second, to));
+                if !is_shared && other.place(surface.middle([from, to])) == place {
                     return Ok(true);
                 }
             }
@@ -155,29 +191,107 @@ impl Shape {
     }
 
     fn place(&self, point: Point) -> Place {
-        let mut is_inside = false;
-        for edge in self.edges() {
-            if is_on(edge, point) {
-                return Place::Border;
-            }
-            let is_above = edge.map(|end| end[1] > point[1]);
-            is_inside ^= is_above[0] != is_above[1] && (side(edge, point) > 0.0) == is_above[1];
+        if self.edges().any(|edge| self.surface.is_on(edge, point)) {
+            return Place::Border;
         }
-        if is_inside { Place::Inside } else { Place::Outside }
+        let enclosing = self.rings.iter().filter(|ring| self.surface.encloses(ring, point));
+        if enclosing.count() % 2 == 1 { Place::Inside } else { Place::Outside }
     }
 
-    fn edges(&self) -> impl Iterator<Item = [Point; 2]> {
-        self.0.iter().flat_map(|ring| ring.array_windows().copied())
+    fn edges(&self) -> impl Iterator<Item = Edge> {
+        self.rings.iter().flat_map(|ring| ring.array_windows().copied())
     }
 
     fn extent(&self, axis: usize) -> (f64, f64) {
-        self.0[0]
-            .iter()
-            .fold((f64::MAX, f64::MIN), |(min, max), point| (min.min(point[axis]), max.max(point[axis])))
+        (self.bounds[0][axis], self.bounds[1][axis])
     }
 
     fn work_ns(&self) -> usize {
-        self.0.iter().map(Vec::len).sum::<usize>() * EDGE_NS
+        let edge_ns = if self.surface == Surface::Plane { EDGE_NS } else { ARC_NS };
+        self.rings.iter().map(Vec::len).sum::<usize>() * edge_ns
+    }
+}
+
+impl Surface {
+    /// All names of one place give exactly the same point.
+    fn point(self, x: f64, y: f64) -> Option<Point> {
+        match self {
+            Self::Plane => (x.abs().max(y.abs()) <= COORDINATE_MAX).then_some([x, y, 0.0]),
+            Self::Sphere if x.abs() > 180.0 || y.abs() > 90.0 => None,
+            Self::Sphere if y.abs() == 90.0 => Some([0.0, 0.0, y.signum()]),
+            Self::Sphere => {
+                let (sine, cosine) = if x.abs() == 180.0 { (0.0, -1.0) } else { x.to_radians().sin_cos() };
+                let (height, radius) = y.to_radians().sin_cos();
+                Some([radius * cosine, radius * sine, height])
+            }
+        }
+    }
+
+    /// An edge between opposite points of the sphere has no direction, so its ring has no defined area.
+    fn has_area(self, ring: &[Point]) -> bool {
+        let is_defined = |edge: &Edge| self == Self::Plane || length(mean(*edge)) > TOLERANCE;
+        ring.array_windows().all(is_defined)
+            && ring.array_windows().any(|edge| self.side(*edge, ring[0]) != 0.0)
+    }
+
+    fn bounds(self, ring: &[Point]) -> [Point; 2] {
+        let corner = |choose: fn(f64, f64) -> f64| -> Point {
+            array::from_fn(|axis| ring.iter().map(|point| point[axis]).fold(ring[0][axis], choose))
+        };
+        let (low, high) = (corner(f64::min), corner(f64::max));
+        let margin = match (self, length(minus(high, low))) {
+            (Self::Plane, _) => 0.0,
+            // The sphere is at most this far above the convex hull of the corners.
+            (Self::Sphere, diagonal @ ..1.0) => diagonal * diagonal / 2.0 + TOLERANCE,
+            (Self::Sphere, _) => return [[-1.0; 3], [1.0; 3]],
+        };
+        [low.map(|end| end - margin), high.map(|end| end + margin)]
+    }
+
+    /// The point must not be on the ring.
+    fn encloses(self, ring: &[Point], point: Point) -> bool {
+        if self == Self::Plane {
+            let passes_right = |edge: &&Edge| {
+                let is_above = edge.map(|end| end[1] > point[1]);
+                is_above[0] != is_above[1] && (self.side(**edge, point) > 0.0) == is_above[1]
+            };
+            return ring.array_windows().filter(passes_right).count() % 2 == 1;
+        }
+        // Each edge forms a triangle with the opposite of the point. Their signed areas add up to the side of the ring that lacks
+        // the point. The formula is from Van Oosterom and Strackee, "The Solid Angle of a Plane Triangle", 1983.
+        let area = |edge: &Edge| {
+            let [from, to] = edge.map(|end| minus(end, point));
+            2.0 * dot(cross(from, to), point).atan2(dot(from, to))
+        };
+        ring.array_windows().map(area).sum::<f64>().abs() > 2.0 * PI
+    }
+
+    fn middle(self, edge: Edge) -> Point {
+        let mean = mean(edge);
+        if self == Self::Plane { mean } else { mean.map(|coordinate| coordinate / length(mean)) }
+    }
+
+    /// The result is positive if the point is left of the edge, and 0 if it is on its line or great circle.
+    fn side(self, [from, to]: Edge, point: Point) -> f64 {
+        let (along, aside) = (minus(to, from), minus(point, from));
+        if self == Self::Plane {
+            return cross(along, aside)[2];
+        }
+        let side = dot(cross(along, aside), from);
+        if side.abs() > TOLERANCE * (length(along) + length(aside)) { side } else { 0.0 }
+    }
+
+    fn is_on(self, edge @ [from, to]: Edge, point: Point) -> bool {
+        dot(minus(from, point), minus(to, point)) <= 0.0 && self.side(edge, point) == 0.0
+    }
+
+    /// Whether two edges cross in a point that is not one of their ends. Two great circles meet twice, and the signs show whether
+    /// both arcs have the same of these points.
+    fn crosses(self, first: Edge, second: Edge) -> bool {
+        let start = self.side(first, second[0]);
+        start * self.side(first, second[1]) < 0.0
+            && start * self.side(second, first[0]) < 0.0
+            && start * self.side(second, first[1]) > 0.0
     }
 }
 
@@ -189,23 +303,22 @@ fn key(class: i32, left: f64) -> u64 {
     (class as u64) << 56 | super::number_key(left) >> 8
 }
 
-fn area(ring: &[Point]) -> f64 {
-    ring.array_windows().map(|edge| side(*edge, ring[0])).sum::<f64>().abs() / 2.0
+fn mean([from, to]: Edge) -> Point {
+    array::from_fn(|axis| from[axis].midpoint(to[axis]))
 }
 
-/// The result is positive if the point is left of the edge.
-fn side([from, to]: [Point; 2], point: Point) -> f64 {
-    (to[0] - from[0]) * (point[1] - from[1]) - (to[1] - from[1]) * (point[0] - from[0])
+fn minus(a: Point, b: Point) -> Point {
+    [a[0] - b[0], a[1] - b[1], a[2] - b[2]]
 }
 
-fn is_on(edge @ [from, to]: [Point; 2], point: Point) -> bool {
-    let is_between =
-        |axis: usize| (from[axis].min(to[axis])..=from[axis].max(to[axis])).contains(&point[axis]);
-    side(edge, point) == 0.0 && is_between(0) && is_between(1)
+fn dot(a: Point, b: Point) -> f64 {
+    a[0] * b[0] + a[1] * b[1] + a[2] * b[2]
 }
 
-/// Whether two edges cross in a point that is not one of their ends.
-fn crosses(first: [Point; 2], second: [Point; 2]) -> bool {
-    side(first, second[0]) * side(first, second[1]) < 0.0
-        && side(second, first[0]) * side(second, first[1]) < 0.0
+fn cross(a: Point, b: Point) -> Point {
+    [a[1] * b[2] - a[2] * b[1], a[2] * b[0] - a[0] * b[2], a[0] * b[1] - a[1] * b[0]]
+}
+
+fn length(vector: Point) -> f64 {
+    dot(vector, vector).sqrt()
 }

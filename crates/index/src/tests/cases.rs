@@ -309,6 +309,66 @@ fn shapes_respect_holes_and_borders() {
 }
 
 #[test]
+fn spherical_edges_are_great_circles() {
+    // Each polygon has a point inside, one on its border, and one outside.
+    for (ring, points) in [
+        ("-40 50,40 50,40 60,-40 60", ["0 65", "40 55", "0 52"]),
+        ("170 -9,-170 -9,-170 9,170 9", ["-180 0", "-170 1", "0 0"]),
+        ("170 0,170 9,180 9,180 0", ["175 1", "-180 9", "-179 1"]),
+        ("0 80,120 80,-120 80", ["33 90", "120 80", "60 81"]),
+        ("0 -80,90 -80,0 -90", ["45 -89", "77 -90", "-135 -89"]),
+        ("-120 -9,0 -9,120 -9,120 9,0 9,-120 9", ["90 0", "120 0", "180 0"]),
+        (
+            "13 52,13.000001 52,13 52.000001",
+            ["13.0000002 52.0000002", "13 52.0000005", "13.000001 52.000001"],
+        ),
+    ] {
+        let polygon = format!("POLYGON(({ring}))");
+        let points = points.map(|point| format!("s=POINT({point})"));
+        let mut index = index("SCHEMA s GEOSHAPE", &points.each_ref().map(String::as_str));
+        put(&mut index, 4, &format!("s={polygon}"));
+        (10..60).for_each(|key| put(&mut index, key, "other=1"));
+        check(
+            &index,
+            &options(polygon),
+            "14 <- @s:[WITHIN $p]\n124 <- @s:[INTERSECTS $p]\n3 <- @s:[DISJOINT $p]",
+        );
+        check(&index, &options(&points[0][2..]), "14 <- @s:[CONTAINS $p]");
+    }
+    let index = index("SCHEMA s GEOSHAPE", &["s=POLYGON((179 -50,-179 -50,180 50))"]);
+    check(&index, &options("POLYGON((-50 -1,-50 1,50 0))"), "1 <- @s:[DISJOINT $p]");
+    check(&index, &options("POLYGON((0 0,180 0,9 9))"), "invalid WKT <- @s:[WITHIN $p]");
+}
+
+/// The gnomonic projection maps great circles to straight lines, so it keeps all relations.
+#[test]
+fn spherical_shapes_relate_like_their_projections() {
+    for mut rng in seeds(4) {
+        let mut triangle = || {
+            let size = rng.i32(1..6);
+            let corners = [(); 3].map(|()| [(); 2].map(|()| f64::from(rng.i32(-size..=size))));
+            let around_pole = |[x, y]: [f64; 2]| [y.atan2(x), 9_f64.atan2(x.hypot(y))].map(f64::to_degrees);
+            [corners, corners.map(around_pole)]
+                .map(|ring| format!("POLYGON(({}))", ring.map(|[x, y]| format!("{x} {y}")).join(",")))
+        };
+        let shapes: Vec<_> = (0..40).map(|_| triangle()).collect();
+        let mut index = index("SCHEMA f GEOSHAPE FLAT s GEOSHAPE", &[]);
+        (0..)
+            .zip(&shapes)
+            .for_each(|(key, [flat, round])| put(&mut index, key, &format!("f={flat};s={round}")));
+        for [flat, round] in &shapes {
+            for relation in ["WITHIN", "INTERSECTS"] {
+                let find = |field, shape| {
+                    let query = parse(&index, &format!("@{field}:[{relation} $p]"), &options(shape)).ok()?;
+                    Some(hits(&index, &query, &Scope::default(), Scores::Local))
+                };
+                assert_eq!(find("f", flat), find("s", round), "{relation} {flat}");
+            }
+        }
+    }
+}
+
+#[test]
 fn damaged_inputs_cause_no_panic() {
     let mut queries: Vec<_> = QUERIES.lines().map(|line| line.split_once("<- ").unwrap().1).collect();
     queries.extend([
