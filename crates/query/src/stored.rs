@@ -1,7 +1,7 @@
 //! Reads values from hashes and JSON documents.
 
 use crate::limits::Meter;
-use crate::value::{Fields, Value};
+use crate::value::{Fields, Value, is_large_integer};
 use shoal_index::definition::{Definition, Kind, Source};
 use shoal_json::{Content, Document, Node, Number, Path};
 use shoal_protocol::ErrorReply;
@@ -127,7 +127,7 @@ fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> 
     let Some(&first) = nodes.first() else { return Ok(Value::Missing) };
     if format == Format::FirstMatch {
         return Ok(match scalar(first) {
-            Value::Number(number) => with_digits(number, first.to_text()),
+            Value::Exact(number, _) => with_digits(number, first.to_text()),
             other => other,
         });
     }
@@ -157,7 +157,7 @@ fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> 
 
 /// A reply must not round a stored number.
 fn with_digits(number: f64, text: Vec<u8>) -> Value {
-    let plain = Value::Number(number);
+    let plain = Value::exact(number, &text);
     if text.len() > crate::value::DIGITS {
         Value::Matches(Box::new((plain, Value::Text(text))))
     } else {
@@ -169,7 +169,10 @@ fn scalar(node: Node<'_>) -> Value {
     match node.content() {
         Content::Null => Value::Null,
         Content::Boolean(is_true) => Value::truth(is_true),
-        Content::Number(number) => Value::Number(number.to_f64()),
+        Content::Number(number) => match number.to_f64() {
+            large if is_large_integer(large) => Value::exact(large, &node.to_text()),
+            number => Value::Exact(number, 0),
+        },
         Content::String(text) => Value::text(text),
         Content::Array | Content::Object => Value::Text(node.to_text()),
     }

@@ -4,9 +4,12 @@ use crate::wire::{Input, put_bytes};
 use shoal_index::Cell;
 use shoal_protocol::number::{DoubleText, parse_f64};
 use std::cmp::Ordering;
+use std::ops::RangeInclusive;
 
 /// Redis prints fractions with this precision.
 pub const DIGITS: usize = 12;
+/// In this range, several 64-bit integers have the same double.
+const LARGE_INTEGERS: RangeInclusive<f64> = (1_u64 << f64::MANTISSA_DIGITS) as f64..=u64::MAX as f64;
 
 #[derive(Clone, Debug, Default)]
 pub enum Value {
@@ -15,6 +18,8 @@ pub enum Value {
     Missing,
     Null,
     Number(f64),
+    /// A number of a document, which replies do not round. A large integer is the sum of both parts.
+    Exact(f64, i16),
     Text(Vec<u8>),
     List(Vec<Value>),
     Map(Vec<(Vec<u8>, Value)>),
@@ -36,6 +41,15 @@ impl Value {
         Self::Text(text.as_ref().to_vec())
     }
 
+    /// A number that was read from this text.
+    pub fn exact(number: f64, text: &[u8]) -> Self {
+        let rest = || {
+            let integer: i128 = str::from_utf8(text).ok()?.parse().ok()?;
+            integer.checked_sub(number as i128)?.try_into().ok()
+        };
+        Self::Exact(number, if is_large_integer(number) { rest().unwrap_or(0) } else { 0 })
+    }
+
     pub fn truth(is_true: bool) -> Self {
         Self::Number(f64::from(is_true))
     }
@@ -51,7 +65,7 @@ impl Value {
 
     pub fn is_true(&self) -> bool {
         match self.plain() {
-            Self::Number(number) => *number != 0.0,
+            Self::Number(number) | Self::Exact(number, _) => *number != 0.0,
             Self::Text(text) => !text.is_empty(),
             Self::List(list) => !list.is_empty(),
             _ => false,
@@ -61,7 +75,7 @@ impl Value {
     /// An empty text counts as 0, as in Redis.
     pub fn to_number(&self) -> Option<f64> {
         match self.plain() {
-            Self::Number(number) => Some(*number),
+            Self::Number(number) | Self::Exact(number, _) => Some(*number),
             Self::Text(text) if text.is_empty() => Some(0.0),
             Self::Text(text) => parse_f64(text),
             _ => None,
@@ -96,9 +110,22 @@ impl Value {
         }
     }
 
+    /// The order of SORTBY and of expressions. Like the index, it compares numbers as doubles.
+    pub fn cmp_rounded(&self, other: &Self) -> Ordering {
+        match (self.plain(), other.plain()) {
+            (Self::Number(left) | Self::Exact(left, _), Self::Number(right) | Self::Exact(right, _)) => {
+                compare_numbers(*left, *right)
+            }
+            (Self::Text(left), Self::Text(right)) => left.cmp(right),
+            (Self::List(left), Self::List(right)) => left.cmp(right),
+            (Self::Map(left), Self::Map(right)) => left.cmp(right),
+            (left, right) => left.rank().cmp(&right.rank()),
+        }
+    }
+
     fn rank(&self) -> u8 {
         match self {
-            Self::Number(_) => 0,
+            Self::Number(_) | Self::Exact(..) => 0,
             Self::Text(_) => 1,
             Self::List(_) => 2,
             Self::Map(_) => 3,
@@ -119,13 +146,8 @@ impl From<Cell<'_>> for Value {
 
 impl Ord for Value {
     fn cmp(&self, other: &Self) -> Ordering {
-        match (self.plain(), other.plain()) {
-            (Self::Number(left), Self::Number(right)) => compare_numbers(*left, *right),
-            (Self::Text(left), Self::Text(right)) => left.cmp(right),
-            (Self::List(left), Self::List(right)) => left.cmp(right),
-            (Self::Map(left), Self::Map(right)) => left.cmp(right),
-            (left, right) => left.rank().cmp(&right.rank()),
-        }
+        let rest = |value: &Self| if let Self::Exact(_, rest) = value.plain() { *rest } else { 0 };
+        self.cmp_rounded(other).then_with(|| rest(self).cmp(&rest(other)))
     }
 }
 
@@ -159,6 +181,25 @@ impl Fields {
 #[inline]
 pub fn compare_numbers(left: f64, right: f64) -> Ordering {
     left.partial_cmp(&right).unwrap_or_else(|| left.is_nan().cmp(&right.is_nan()))
+}
+
+/// Whether the number can be a rounded 64-bit integer.
+pub fn is_large_integer(number: f64) -> bool {
+    LARGE_INTEGERS.contains(&number.abs())
+}
+
+/// Prints the parts of a [`Value::Exact`]. The text is that of Redis, unless that text loses digits.
+pub fn with_exact_text<R>(number: f64, rest: i16, use_text: impl FnOnce(&[u8]) -> R) -> R {
+    if is_large_integer(number) {
+        return use_text(itoa::Buffer::new().format(number as i128 + i128::from(rest)).as_bytes());
+    }
+    with_number_text(number, |text| {
+        if parse_f64(text) == Some(number) {
+            use_text(text)
+        } else {
+            use_text(DoubleText::shortest(number).as_bytes())
+        }
+    })
 }
 
 /// Prints a number as Redis does in rows.

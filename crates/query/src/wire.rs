@@ -214,6 +214,7 @@ impl Wire for Value {
             Self::Integer(integer) => put_variant(8, &integer.cast_unsigned(), out),
             Self::Double(number) => put_variant(9, number, out),
             Self::Boolean(is_true) => put_variant(10, is_true, out),
+            Self::Exact(number, rest) => put_variant(11, &(*number, u64::from(rest.cast_unsigned())), out),
         }
     }
 
@@ -230,6 +231,7 @@ impl Wire for Value {
             8 => input.take().map(u64::cast_signed).map(Self::Integer),
             9 => input.take().map(Self::Double),
             10 => input.take().map(Self::Boolean),
+            11 => input.take().map(|(number, rest): (f64, u64)| Self::Exact(number, rest as i16)),
             _ => None,
         }
     }

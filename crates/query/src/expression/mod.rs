@@ -131,10 +131,11 @@ fn call<'a>(function: &Function, nodes: &'a [Node], values: &'a [Value], meter: 
 /// Compares a text with a number as numbers, or returns `None`. Null is less than all other values.
 fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     Some(match (left, right) {
-        (Value::Number(_), Value::Text(_)) | (Value::Text(_), Value::Number(_)) => {
+        (Value::Number(_) | Value::Exact(..), Value::Text(_))
+        | (Value::Text(_), Value::Number(_) | Value::Exact(..)) => {
             compare_numbers(left.to_number()?, right.to_number()?)
         }
         (Value::Null, _) | (_, Value::Null) => right.is_absent().cmp(&left.is_absent()),
-        _ => left.cmp(right),
+        _ => left.cmp_rounded(right),
     })
 }

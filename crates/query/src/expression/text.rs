@@ -1,7 +1,7 @@
 //! The functions on texts. Offsets and lengths count bytes.
 
 use super::functions::{Call, Computed};
-use crate::value::{Value, with_number_text};
+use crate::value::{Value, with_exact_text, with_number_text};
 use std::borrow::Cow;
 
 pub fn upper(call: &mut Call<'_>) -> Computed {
@@ -70,6 +70,7 @@ pub fn print(value: &Value) -> Cow<'_, [u8]> {
     match value.plain() {
         Value::Text(text) => Cow::Borrowed(text),
         Value::Number(number) => Cow::Owned(with_number_text(*number, <[u8]>::to_vec)),
+        Value::Exact(number, rest) => Cow::Owned(with_exact_text(*number, *rest, <[u8]>::to_vec)),
         Value::Null => Cow::Borrowed(b"(null)"),
         _ => Cow::Borrowed(b""),
     }

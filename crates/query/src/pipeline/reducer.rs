@@ -50,7 +50,8 @@ pub enum Picked {
 
 #[derive(Debug)]
 pub enum State {
-    Number(f64),
+    Count(f64),
+    Extreme(Value),
     Sums { count: f64, sum: Sum, squares: Sum },
     Numbers(Vec<f64>),
     Set(BTreeSet<Value>),
@@ -81,9 +82,9 @@ impl Reducer {
 
     pub fn begin(&self) -> State {
         match self {
-            Self::Count => State::Number(0.0),
-            Self::Min(_) => State::Number(f64::INFINITY),
-            Self::Max(_) => State::Number(f64::NEG_INFINITY),
+            Self::Count => State::Count(0.0),
+            Self::Min(_) => State::Extreme(Value::Number(f64::INFINITY)),
+            Self::Max(_) => State::Extreme(Value::Number(f64::NEG_INFINITY)),
             Self::Statistic(..) => State::Sums { count: 0.0, sum: Sum::default(), squares: Sum::default() },
             Self::Quantile(..) => State::Numbers(Vec::new()),
             Self::CountDistinct(_) | Self::List(_) => State::Set(BTreeSet::new()),
@@ -157,9 +158,15 @@ impl Reducer {
         }
         let Some(number) = value.to_number() else { return Ok(()) };
         match (self, state) {
-            (Self::Min(_), State::Number(min)) => *min = min.min(number),
-            (Self::Max(_), State::Number(max)) => *max = max.max(number),
-            (_, State::Number(count)) => *count += number,
+            (_, State::Extreme(extreme)) => {
+                let value = value.as_text().map_or_else(|| value.clone(), |text| Value::exact(number, text));
+                let is_better =
+                    if matches!(self, Self::Min(_)) { value < *extreme } else { value > *extreme };
+                if is_better && !number.is_nan() {
+                    *extreme = value;
+                }
+            }
+            (_, State::Count(count)) => *count += number,
             (_, State::Sums { count, sum, squares }) => {
                 *count += 1.0;
                 sum.add(number);
@@ -189,7 +196,8 @@ impl State {
             ])
         };
         match self {
-            Self::Number(number) => Value::Number(number),
+            Self::Count(count) => Value::Number(count),
+            Self::Extreme(value) => value,
             Self::Sums { count, sum, squares } => {
                 Value::List(vec![Value::Number(count), list(sum.parts()), list(squares.parts())])
             }

@@ -3,7 +3,7 @@
 use super::{Tree, label, write_count};
 use crate::pipeline::{Property, Row, Shown};
 use crate::request::Shape;
-use crate::value::{Value, with_number_text};
+use crate::value::{Value, with_exact_text, with_number_text};
 use shoal_protocol::Reply;
 use shoal_protocol::number::DoubleText;
 use std::collections::BTreeSet;
@@ -82,7 +82,7 @@ impl Shape {
         if let Some(slot) = self.sort_key {
             part("sortkey", reply);
             match row.value(slot).plain() {
-                Value::Number(number) => {
+                Value::Number(number) | Value::Exact(number, _) => {
                     reply.bulk(&[b"#", DoubleText::with_17_digits(*number).as_bytes()].concat());
                 }
                 Value::Text(text) => reply.bulk(&[b"$", &text[..]].concat()),
@@ -102,7 +102,9 @@ impl Shape {
             reply.bulk(name);
             match shown {
                 Shown::Text(text) => reply.bulk(text),
-                Shown::Value(Value::Number(number)) if self.is_expanded => Tree::Double(*number).write(reply),
+                Shown::Value(Value::Number(number) | Value::Exact(number, 0)) if self.is_expanded => {
+                    Tree::Double(*number).write(reply);
+                }
                 Shown::Value(value) => write_value(value, reply),
             }
         });
@@ -125,6 +127,7 @@ fn write_value(value: &Value, reply: &mut Reply) {
     match value {
         Value::Missing | Value::Null | Value::Fields(_) => reply.null(),
         Value::Number(number) => with_number_text(*number, |text| reply.bulk(text)),
+        Value::Exact(number, rest) => with_exact_text(*number, *rest, |text| reply.bulk(text)),
         Value::Text(text) => reply.bulk(text),
         Value::List(list) => {
             reply.array(list.len());

@@ -2,11 +2,12 @@
 
 use super::candidates::Candidates;
 use super::{Documents, EXPANSION_ERROR, Need, Stop};
+use crate::Kind;
 use crate::limits::Meter;
 use crate::message::Question;
 use crate::pipeline::{Groups, Origin, Page, Row, Selection, Slot, Step, Table, Top};
-use crate::stored::Part;
-use crate::value::Value;
+use crate::stored::{Format, Part};
+use crate::value::{Value, is_large_integer};
 use shoal_index::{Budget, Exhausted, Explanation, Index, Scope, Scores, fold};
 use shoal_protocol::{ErrorReply, Outcome};
 use shoal_store::Entry;
@@ -36,6 +37,8 @@ pub struct Context<'a> {
 pub struct Run {
     phase: Phase,
     candidates: Candidates,
+    /// A candidate that needs its document, because the index has rounded one of its integers.
+    waiting: Option<Row>,
     /// The slots from documents that the steps on the shard read.
     early_slots: Vec<Slot>,
     /// The slots from documents that only the surviving rows need.
@@ -95,10 +98,11 @@ impl Run {
         let memory_max_bytes = context.question.request.header.settings.memory_max_bytes;
         while self.phase == Phase::Sift
             && self.batch_bytes <= BATCH_MAX_BYTES.min(memory_max_bytes / BATCHES_PER_LIMIT)
-            && let Some(mut row) = self.candidates.next_row(context)
+            && let Some(mut row) = self.next_row(context)
         {
             context.meter.reserve(row.size_bytes())?;
             context.fill(&mut row, &self.early_slots, documents)?;
+            context.restore_integers(&mut row, documents)?;
             self.batch_bytes += row.size_bytes();
             self.batch.push(row);
             context.pay(DOCUMENT_NS, budget)?;
@@ -111,6 +115,16 @@ impl Run {
             context.pay(DOCUMENT_NS, budget)?;
         }
         Ok(())
+    }
+
+    fn next_row(&mut self, context: &Context<'_>) -> Option<Row> {
+        let mut row = self.waiting.take().or_else(|| self.candidates.next_row(context))?;
+        for (value, origin) in row.values.iter_mut().zip(&context.selection.origins) {
+            if let (Value::Number(number), Origin::Column(_)) = (&*value, origin) {
+                *value = Value::Exact(*number, 0);
+            }
+        }
+        Some(row)
     }
 
     fn shorten_if_late(&mut self, context: &Context<'_>) {
@@ -162,7 +176,11 @@ impl Run {
         if !self.early_slots.is_empty() && !self.candidates.list.is_empty() {
             return Ok(Need::Documents);
         }
-        while let Some(row) = self.candidates.next_row(context) {
+        while let Some(row) = self.next_row(context) {
+            if (0..row.values.len()).any(|slot| context.rounded_field(&row, slot).is_some()) {
+                self.waiting = Some(row);
+                return Ok(Need::Documents);
+            }
             context.meter.reserve(row.size_bytes())?;
             self.pass(row, context)?;
             context.pay(ROW_NS, budget)?;
@@ -234,6 +252,32 @@ impl Context<'_> {
             });
         });
         outcome
+    }
+
+    /// The field of a slot whose integer can differ from that of the document. FT.SEARCH uses columns only for sorting.
+    fn rounded_field(&self, row: &Row, slot: Slot) -> Option<usize> {
+        let (Value::Exact(number, _), Origin::Column(field)) =
+            (row.value(slot), &self.selection.origins[slot])
+        else {
+            return None;
+        };
+        (is_large_integer(*number) && self.question.request.header.kind != Kind::Search).then_some(*field)
+    }
+
+    fn restore_integers(&mut self, row: &mut Row, documents: &dyn Documents) -> Outcome {
+        let definition = &self.question.request.subject.definition;
+        for slot in 0..row.values.len() {
+            let Some(field) = self.rounded_field(row, slot) else { continue };
+            let part = Part::named(definition.fields[field].name.as_bytes(), definition, Format::AllMatches);
+            let mut stored = Ok(Value::Missing);
+            documents.read(&row.key, &mut |entry| stored = part.read(entry, self.scope.now_ms, self.meter));
+            self.meter.work(DOCUMENT_NS);
+            let stored = stored?;
+            if stored.cmp_rounded(&row.values[slot]).is_eq() {
+                row.values[slot] = stored.plain().clone();
+            }
+        }
+        Ok(())
     }
 
     fn matched_terms(&mut self, fields: &[(usize, Part)], entry: &Entry) -> Result<Value, ErrorReply> {

@@ -83,6 +83,29 @@ fn reducers() {
 }
 
 #[test]
+fn stored_numbers_keep_their_digits() {
+    let numbers @ [time, id, next_id, max] =
+        ["1700000000.123456", "1234567890123456789", "1234567890123456790", "18446744073709551615"];
+    let hashes = numbers.map(|number| format!("HSET {number} n {number}"));
+    let documents = numbers.map(|number| format!(r#"JSON.SET {number} $ '{{"n":{number}}}'"#));
+    for (definition, writes) in [("SCHEMA n NUMERIC", hashes), ("ON JSON SCHEMA $.n AS n NUMERIC", documents)]
+    {
+        let world = World::new(definition, &writes.each_ref().map(String::as_str));
+        let all = format!("[:4 [n {time}] [n {id}] [n {next_id}] [n {max}]]");
+        let table = format!(
+            "* GROUPBY 1 @n -> {all}
+            * LOAD 1 n GROUPBY 1 @n -> {all}
+            * SORTBY 1 @n -> {all}
+            * APPLY to_str(@n) AS n -> {all}
+            * GROUPBY 0 REDUCE TOLIST 1 n AS x -> [:1 [x [{time} {id} {next_id} {max}]]]
+            @n<2e18 GROUPBY 0 REDUCE MIN 1 n AS x REDUCE MAX 1 n AS y -> [:1 [x {time} y {next_id}]]
+            * FILTER @n=={max} -> [:1 [n {max}]]"
+        );
+        world.check(Aggregate, &table);
+    }
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
