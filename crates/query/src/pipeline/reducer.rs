@@ -5,8 +5,9 @@ use super::{Page, Property, Row, Shown, Slot, Top, sort};
 use crate::limits::Meter;
 use crate::message::BAD_MESSAGE;
 use crate::value::{Value, compare_numbers};
+use crate::wire::Wire;
 use shoal_protocol::Outcome;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[derive(Debug)]
@@ -35,6 +36,8 @@ pub struct Pick {
     /// The keys refer to the kept rows.
     page: Page,
     picked: Picked,
+    /// Of the rows with equal results, only the first counts.
+    is_distinct: bool,
 }
 
 #[derive(Debug)]
@@ -52,10 +55,16 @@ pub enum Picked {
 pub enum State {
     Count(f64),
     Extreme(Value),
-    Sums { count: f64, sum: Sum, squares: Sum },
+    Sums {
+        count: f64,
+        sum: Sum,
+        squares: Sum,
+    },
     Numbers(Vec<f64>),
     Set(BTreeSet<Value>),
     Rows(Top<Row>),
+    /// The first row for each encoded result.
+    DistinctRows(BTreeMap<Vec<u8>, Row>),
 }
 
 impl Reducer {
@@ -88,6 +97,7 @@ impl Reducer {
             Self::Statistic(..) => State::Sums { count: 0.0, sum: Sum::default(), squares: Sum::default() },
             Self::Quantile(..) => State::Numbers(Vec::new()),
             Self::CountDistinct(_) | Self::List(_) => State::Set(BTreeSet::new()),
+            Self::Pick(pick) if pick.is_distinct => State::DistinctRows(BTreeMap::new()),
             Self::Pick(_) => State::Rows(Top::default()),
         }
     }
@@ -143,6 +153,7 @@ impl Reducer {
             (Self::Quantile(_, share), State::Numbers(numbers)) => Value::Number(quantile(numbers, *share)),
             (Self::CountDistinct(_), State::Set(set)) => Value::Number(set.len() as f64),
             (Self::Pick(pick), State::Rows(top)) => pick.finish(top.into_items()),
+            (Self::Pick(pick), State::DistinctRows(rows)) => pick.finish(rows.into_values().collect()),
             (_, state) => state.export(),
         }
     }
@@ -178,7 +189,7 @@ impl Reducer {
                 meter.reserve(size_of::<Value>())?;
                 numbers.push(number);
             }
-            (_, State::Set(_) | State::Rows(_)) => {}
+            (_, State::Set(_) | State::Rows(_) | State::DistinctRows(_)) => {}
         }
         Ok(())
     }
@@ -204,6 +215,7 @@ impl State {
             Self::Numbers(numbers) => list(&numbers),
             Self::Set(set) => Value::List(set.into_iter().collect()),
             Self::Rows(top) => Value::List(top.into_items().into_iter().map(of_row).collect()),
+            Self::DistinctRows(rows) => Value::List(rows.into_values().map(of_row).collect()),
         }
     }
 }
@@ -213,7 +225,11 @@ impl Pick {
     pub fn new(mut page: Page, picked: Picked) -> Self {
         let keys = page.keys.iter_mut().enumerate();
         let sort_slots = keys.map(|(position, key)| std::mem::replace(&mut key.slot, position)).collect();
-        Self { sort_slots, page, picked }
+        Self { sort_slots, page, picked, is_distinct: false }
+    }
+
+    pub fn distinct(self, is_distinct: bool) -> Self {
+        Self { is_distinct, ..self }
     }
 
     fn project(&self, row: &Row) -> Option<Row> {
@@ -238,15 +254,29 @@ impl Pick {
     }
 
     fn keep(&self, state: &mut State, row: Row, meter: &mut Meter) -> Outcome {
-        if let State::Rows(top) = state {
-            meter.reserve(row.size_bytes())?;
-            self.page.offer(top, row, meter);
+        meter.reserve(row.size_bytes())?;
+        match (state, row.values.last()) {
+            (State::Rows(top), _) => self.page.offer(top, row, meter),
+            (State::DistinctRows(rows), Some(result)) => {
+                let mut encoded = Vec::new();
+                result.put(&mut encoded);
+                if let Some(kept) = rows.get_mut(&encoded) {
+                    let is_earlier = row.compare(kept, &self.page.keys).is_lt();
+                    let loser = if is_earlier { std::mem::replace(kept, row) } else { row };
+                    meter.release(loser.size_bytes());
+                } else {
+                    meter.reserve(encoded.len())?;
+                    rows.insert(encoded, row);
+                }
+            }
+            _ => return Err(BAD_MESSAGE),
         }
         Ok(())
     }
 
     fn finish(&self, mut rows: Vec<Row>) -> Value {
         sort(&mut rows, &self.page.keys);
+        rows.truncate(self.page.end());
         let mut results = rows.into_iter().skip(self.page.offset).filter_map(|mut row| row.values.pop());
         match self.picked {
             Picked::First(_) => results.next().filter(|value| !value.is_absent()).unwrap_or(Value::Null),

@@ -117,12 +117,14 @@ fn quantile(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, E
 }
 
 fn collect(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, ErrorReply> {
-    let (mut page, mut properties, mut takes_all) = (Page::ALL, Vec::new(), false);
+    let (mut page, mut properties, mut takes_all, mut is_distinct) = (Page::ALL, Vec::new(), false, false);
     loop {
         if words.keyword("SORTBY") {
             page.keys = layout.sort_keys(words.list()?)?;
         } else if words.keyword("LIMIT") {
             (page.offset, page.count) = take_limit(words, usize::MAX)?;
+        } else if words.keyword("DISTINCT") {
+            is_distinct = true;
         } else if !words.keyword("FIELDS") {
             break;
         } else if !words.flag([("*", &mut takes_all)]) {
@@ -138,5 +140,5 @@ fn collect(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, Er
     } else if properties.is_empty() {
         return Err("SEARCH_PARSE_ARGS Bad arguments for COLLECT: FIELDS is required".into());
     }
-    Ok(Reducer::Pick(Pick::new(page, Picked::Properties(properties))))
+    Ok(Reducer::Pick(Pick::new(page, Picked::Properties(properties)).distinct(is_distinct)))
 }

@@ -74,6 +74,8 @@ fn reducers() {
         TOLIST 1 @g -> [x y] | []
         FIRST_VALUE 4 @n BY @t DESC -> 10 | nil
         RANDOM_SAMPLE 2 @n 2 -> [.. ..] | []
+        COLLECT 4 FIELDS 1 @g DISTINCT -> [[g x] [g y] []] | [[]]
+        COLLECT 11 FIELDS 1 @g DISTINCT SORTBY 2 @n DESC LIMIT 1 1 -> [[g y]] | []
         COLLECT 10 FIELDS 2 @n @s SORTBY 1 @n LIMIT 1 2 -> [[n 8] [n 10 s bee]] | []";
     for (reducer, expected) in cases(table) {
         for (query, value) in ["*", "hat"].into_iter().zip(expected.split(" | ")) {
