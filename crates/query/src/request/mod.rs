@@ -43,6 +43,8 @@ pub struct Request {
     pub words: Vec<u8>,
     pub subject: Subject,
     pub timeout_ms: u64,
+    /// A timeout gives a partial result with a warning, and not an error.
+    pub warns_of_timeout: bool,
     pub command: Command,
 }
 
@@ -115,10 +117,15 @@ impl Request {
             Kind::TagValues => Command::TagValues(tag_field(words, &subject)?),
             Kind::SpellCheck => Command::SpellCheck(spelling(words, &mut options)?),
         };
-        let timeout_ms = if kind == Kind::Info { 0 } else { options.timeout_ms };
+        let timeout_ms =
+            if kind == Kind::Info { 0 } else { options.timeout_ms.unwrap_or(header.settings.timeout_ms) };
+        // Only the plain reply of FT.HYBRID has warnings in RESP2 too.
+        let shows_warnings = matches!(&command, Command::Rows(listing) if listing.fusion.is_some() && listing.cursor.is_none());
+        let warns_of_timeout =
+            header.settings.allows_partial || shows_warnings && options.timeout_ms.is_some();
         let mut words = Vec::with_capacity(all_words.iter().map(|word| word.len() + size_of::<u32>()).sum());
         all_words.iter().for_each(|word| put_bytes(word, &mut words));
-        Ok(Self { header, words, subject, timeout_ms, command })
+        Ok(Self { header, words, subject, timeout_ms, warns_of_timeout, command })
     }
 
     pub fn selections(&self, round: Round) -> &[Selection] {

@@ -18,7 +18,8 @@ pub struct Options<'a> {
     pub header: &'a Header,
     pub subject: &'a Subject,
     pub query: QueryOptions,
-    pub timeout_ms: u64,
+    /// The value of TIMEOUT.
+    pub timeout_ms: Option<u64>,
     pub is_expanded: bool,
 }
 
@@ -33,7 +34,7 @@ impl<'a> Options<'a> {
             tanh_factor: settings.tanh_factor,
             ..QueryOptions::default()
         };
-        Self { header, subject, query, timeout_ms: settings.timeout_ms, is_expanded: false }
+        Self { header, subject, query, timeout_ms: None, is_expanded: false }
     }
 
     /// Takes one option. Any other word is an error.
@@ -47,9 +48,9 @@ impl<'a> Options<'a> {
         } else if words.keyword("PARAMS") {
             self.set_parameters(words.list()?.rest)?;
         } else if words.keyword("TIMEOUT") {
-            self.timeout_ms =
-                words.count().map_err(|_| "SEARCH_PARSE_ARGS TIMEOUT requires a non negative integer")?
-                    as u64;
+            let count =
+                words.count().map_err(|_| "SEARCH_PARSE_ARGS TIMEOUT requires a non negative integer")?;
+            self.timeout_ms = Some(count as u64);
         } else if words.keyword("SCORER") {
             query.scorer = Some(words.string()?);
         } else if words.keyword("LANGUAGE") {

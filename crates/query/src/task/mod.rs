@@ -140,9 +140,9 @@ impl Task {
     /// Makes the task end soon, with the rows that it has.
     ///
     /// # Errors
-    /// The settings do not allow partial results.
+    /// Neither the settings nor the command allow partial results.
     pub fn time_out(&mut self) -> Outcome {
-        if !self.question.request.header.settings.allows_partial {
+        if !self.question.request.warns_of_timeout {
             return Err(TIMEOUT_ERROR);
         }
         if !std::mem::replace(&mut self.is_late, true) {

@@ -1,7 +1,7 @@
 //! A gap in the results is an error, or a warning if the settings allow it.
 
 use super::{World, assert_fits};
-use crate::Kind::{Aggregate, Search};
+use crate::Kind::{Aggregate, Hybrid, Search};
 use crate::Need;
 use shoal_index::Budget;
 
@@ -39,6 +39,25 @@ fn timeouts() {
         plan.take(vec![world.complete(task, &world.whole, 1).unwrap()]).unwrap();
         let expected = format!("..:{total} +warning [+Timeout limit was reached]}}");
         assert_fits(&world.show(|reply| plan.finish(0, reply)), &expected);
+    }
+}
+
+#[test]
+fn hybrid_warns_of_its_own_timeout() {
+    let world = World::shop();
+    for (options, expected) in [
+        ("TIMEOUT 1", "..+warnings [+Timeout limit was reached (SEARCH)].."),
+        ("TIMEOUT 1 WITHCURSOR", "-SEARCH_TIMEOUT.."),
+        ("", "-SEARCH_TIMEOUT.."),
+    ] {
+        let reply = world.show(|reply| {
+            let mut plan = world.plan(Hybrid, &format!("SEARCH red VSIM @v aa {options}"), true)?;
+            let mut task = world.task(plan.question().unwrap())?;
+            task.time_out()?;
+            plan.take(vec![world.complete(task, &world.whole, 1)?])?;
+            plan.finish(0, reply)
+        });
+        assert_fits(&reply, expected);
     }
 }
 
