@@ -2,7 +2,7 @@
 
 use crate::pipeline::{Row, Table};
 use crate::request::{Header, Request};
-use crate::wire::{Input, Wire, put_bytes, put_variant, wire_struct};
+use crate::wire::{Input, Wire, put_variant, wire_struct};
 use crate::{Condition, Kind, Settings, Subject};
 use shoal_index::{Facts, Failure, Statistics};
 use shoal_protocol::ErrorReply;
@@ -10,19 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Both sides derive the slots of the rows from the command. So a change of that layout needs a new version too.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 const HEADER_MAX_BYTES: usize = 128;
-const SCORERS: [&str; 9] = [
-    "BM25STD",
-    "BM25STD.NORM",
-    "BM25STD.TANH",
-    "BM25",
-    "TFIDF",
-    "TFIDF.DOCNORM",
-    "DISMAX",
-    "DOCSCORE",
-    "HAMMING",
-];
 
 pub(crate) const BAD_MESSAGE: ErrorReply =
     ErrorReply::new("ERR A shard sent an invalid search message. Check that all nodes run the same version");
@@ -134,7 +123,7 @@ wire_struct!(Table { total, rows });
 wire_struct!(Statistics { documents, total_length, frequencies });
 wire_struct!(Condition { scanned, lacks_memory, uses });
 wire_struct!(Failure { key, field, reason });
-wire_struct!(Header { kind, settings, is_resp3, is_alone, seed });
+wire_struct!(Header { kind, settings, scorer, is_resp3, is_alone, seed });
 wire_struct!(Facts {
     documents,
     terms,
@@ -198,7 +187,6 @@ impl Wire for Kind {
 
 impl Wire for Settings {
     fn put(&self, out: &mut Vec<u8>) {
-        put_bytes(self.default_scorer.as_bytes(), out);
         out.push(self.dialect);
         self.min_prefix.put(out);
         self.max_expansions.put(out);
@@ -212,9 +200,9 @@ impl Wire for Settings {
     }
 
     fn take(input: &mut Input<'_>) -> Option<Self> {
-        let scorer = input.bytes()?;
         Some(Self {
-            default_scorer: SCORERS.into_iter().find(|name| name.as_bytes().eq_ignore_ascii_case(scorer))?,
+            // The header has the name of the scorer.
+            default_scorer: "",
             dialect: input.byte()?,
             min_prefix: input.take()?,
             max_expansions: input.take()?,

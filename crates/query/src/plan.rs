@@ -38,7 +38,9 @@ impl Plan {
         circumstances: &Circumstances,
     ) -> Result<Self, ErrorReply> {
         let &Circumstances { settings, is_resp3, is_alone, seed, now_ms, .. } = circumstances;
-        let request = Request::parse(Header { kind, settings, is_resp3, is_alone, seed }, words, subject)?;
+        let header =
+            Header { kind, settings, scorer: settings.default_scorer.into(), is_resp3, is_alone, seed };
+        let request = Request::parse(header, words, subject)?;
         let (mut round, mut dictionaries, mut opening) = (Round::Results, Dictionaries::default(), None);
         match &request.command {
             Command::Rows(listing) => {

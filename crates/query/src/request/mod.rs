@@ -27,10 +27,12 @@ const JOINED_ROW_NS: usize = 300;
 const MARKED_BYTE_NS: usize = 50;
 
 /// The circumstances that a request depends on.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct Header {
     pub kind: Kind,
     pub settings: Settings,
+    /// The default scorer. The settings cannot hold a name from another node.
+    pub scorer: String,
     pub is_resp3: bool,
     pub is_alone: bool,
     pub seed: u64,

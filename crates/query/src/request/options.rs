@@ -28,7 +28,7 @@ impl<'a> Options<'a> {
         let settings = &header.settings;
         let query = QueryOptions {
             dialect: settings.dialect,
-            scorer: Some(settings.default_scorer.to_owned()),
+            scorer: Some(header.scorer.clone()),
             min_prefix: settings.min_prefix,
             max_expansions: settings.max_expansions,
             tanh_factor: settings.tanh_factor,
