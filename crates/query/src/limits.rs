@@ -3,10 +3,14 @@
 use shoal_protocol::{ErrorReply, Outcome};
 
 pub const EXPRESSION_MAX_BYTES: usize = 64 << 10;
+/// The sum of all expressions of a command, with the values of their parameters.
+pub const ALL_EXPRESSIONS_MAX_BYTES: usize = 256 << 10;
 pub const EXPRESSION_DEPTH_MAX: usize = 64;
 pub const STEPS_MAX: usize = 256;
 /// The values of one row, and the keys of one SORTBY.
 pub const PROPERTIES_MAX: usize = 2048;
+/// Each use searches the properties, so this limit bounds the time for parsing.
+pub const PROPERTY_USES_MAX: usize = 16_384;
 /// A row with lists belongs to one group for each combination of their elements.
 pub const GROUPS_PER_ROW_MAX: usize = 1 << 16;
 pub const SAMPLE_MAX: usize = 1000;

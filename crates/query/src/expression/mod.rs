@@ -26,6 +26,8 @@ pub struct Expression {
     pub inputs: Vec<Slot>,
     /// The work for one row with short texts.
     pub work_ns: usize,
+    /// The text, with the values of its parameters.
+    pub size_bytes: usize,
 }
 
 /// Gives slots to the names in an expression.

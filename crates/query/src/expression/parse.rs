@@ -44,6 +44,7 @@ struct Parser<'a> {
 }
 
 impl Expression {
+    /// The parameters must be ordered by their names.
     pub fn parse(
         text: &[u8],
         parameters: &[(Vec<u8>, Vec<u8>)],
@@ -56,7 +57,8 @@ impl Expression {
         if !parser.rest.is_empty() {
             return Err(parser.error());
         }
-        Ok(Self { root, inputs: parser.inputs, work_ns: parser.operands * OPERAND_NS + parser.size_bytes })
+        let Parser { inputs, operands, size_bytes, .. } = parser;
+        Ok(Self { root, inputs, work_ns: operands * OPERAND_NS + size_bytes, size_bytes })
     }
 }
 
@@ -115,9 +117,10 @@ impl Parser<'_> {
 
     fn parameter(&mut self) -> Result<Node, ErrorReply> {
         let name = self.name()?;
-        let Some((_, value)) = self.parameters.iter().find(|(known, _)| *known == name) else {
+        let Ok(position) = self.parameters.binary_search_by(|(known, _)| known.cmp(&name)) else {
             return Err(ErrorReply::with_words("SEARCH_PARAM_NOT_FOUND Parameter not found `{}`", &[&name]));
         };
+        let value = &self.parameters[position].1;
         self.grow(value.len())?;
         Ok(Node::Literal(Value::text(value)))
     }

@@ -9,7 +9,7 @@ use super::words::Words;
 use super::{CursorOptions, DEFAULT_COUNT, Listing, Shape};
 use crate::Kind;
 use crate::expression::Expression;
-use crate::limits::{self, STEPS_MAX};
+use crate::limits::{self, ALL_EXPRESSIONS_MAX_BYTES, STEPS_MAX};
 use crate::pipeline::{Origin, Page, SCORE_NAME, Selection, Step};
 use shoal_protocol::{ErrorReply, Outcome};
 
@@ -107,7 +107,13 @@ impl<'a> Clauses<'a> {
         options: &Options<'_>,
         default_count: usize,
     ) -> Result<Vec<Step>, ErrorReply> {
-        let parameters = &options.query.parameters;
+        let mut size_bytes = 0;
+        let mut parse = |text, layout: &mut Layout<'_>| {
+            let expression = Expression::parse(text, &options.query.parameters, layout)?;
+            size_bytes += expression.size_bytes;
+            limits::check(size_bytes, ALL_EXPRESSIONS_MAX_BYTES, "bytes in all expressions")
+                .map(|()| expression)
+        };
         layout.loads_all = self.loads_all;
         let mut steps = Vec::new();
         for clause in self.list {
@@ -115,11 +121,11 @@ impl<'a> Clauses<'a> {
                 Clause::Load(_) if layout.group_width.is_some() => {}
                 Clause::Load(list) => layout.load(list)?,
                 Clause::Apply { text, name } => {
-                    let expression = Expression::parse(text, parameters, layout)?;
+                    let expression = parse(text, layout)?;
                     steps.push(Step::Apply(expression, layout.add_shown(name, Origin::Computed)?));
                 }
                 Clause::Filter(text) => {
-                    steps.push(Step::Filter(Expression::parse(text, parameters, layout)?));
+                    steps.push(Step::Filter(parse(text, layout)?));
                 }
                 Clause::Page { keys, limit } => {
                     let keys = keys.map_or(Ok(Vec::new()), |list| layout.sort_keys(list))?;

@@ -3,7 +3,7 @@
 use super::options::Options;
 use super::words::{Words, without_at};
 use crate::expression::Names;
-use crate::limits::{self, PROPERTIES_MAX};
+use crate::limits::{self, PROPERTIES_MAX, PROPERTY_USES_MAX};
 use crate::pipeline::{KEY_NAME, Origin, Property, SCORE_NAME, Slot, SortKey};
 use crate::stored::{Format, Part};
 use shoal_index::Query;
@@ -25,6 +25,7 @@ pub struct Layout<'a> {
     /// The slot of `__score`, which can exist without being shown.
     pub score: Option<Slot>,
     matched_terms: Option<Slot>,
+    uses: usize,
 }
 
 impl<'a> Layout<'a> {
@@ -38,6 +39,7 @@ impl<'a> Layout<'a> {
             loads_all: false,
             score: None,
             matched_terms: None,
+            uses: 0,
         }
     }
 
@@ -51,8 +53,14 @@ impl<'a> Layout<'a> {
         Ok(slot)
     }
 
+    pub fn count_uses(&mut self, count: usize) -> Outcome {
+        self.uses += count;
+        limits::check(self.uses, PROPERTY_USES_MAX, "uses of properties")
+    }
+
     /// Names a slot. An older property with this name loses its place to it.
     pub fn show(&mut self, name: &[u8], slot: Slot) -> Outcome {
+        self.count_uses(1)?;
         match self.shown.iter_mut().find(|property| property.name == name) {
             Some(property) => property.slot = slot,
             None => self.shown.push(Property { name: name.to_vec(), slot }),
@@ -145,6 +153,7 @@ impl<'a> Layout<'a> {
 impl Names for Layout<'_> {
     /// A field of the schema needs no LOAD.
     fn property(&mut self, name: &[u8]) -> Result<Slot, ErrorReply> {
+        self.count_uses(1)?;
         if let Some(slot) = self.find(name).or(self.score.filter(|_| name == SCORE_NAME)) {
             return Ok(slot);
         }

@@ -7,7 +7,6 @@ use crate::stored::Format;
 use shoal_index::definition::Source;
 use shoal_index::{Query, QueryOptions};
 use shoal_protocol::{ErrorReply, Outcome};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const DIALECT_MAX: usize = 4;
@@ -103,14 +102,15 @@ impl<'a> Options<'a> {
         let (pairs, []) = words.as_chunks() else {
             return Err("SEARCH_ADD_ARGS Parameters must be specified in PARAM VALUE pairs".into());
         };
-        let mut names = BTreeSet::new();
-        for [name, value] in pairs {
-            if !names.insert(name) {
-                return Err(ErrorReply::with_words("SEARCH_ADD_ARGS Duplicate parameter `{}`", &[name]));
+        let parameters = &mut self.query.parameters;
+        parameters.extend(pairs.iter().map(|[name, value]| (name.to_vec(), value.to_vec())));
+        parameters.sort_unstable();
+        match parameters.array_windows().find(|[left, right]| left.0 == right.0) {
+            Some([(name, _), _]) => {
+                Err(ErrorReply::with_words("SEARCH_ADD_ARGS Duplicate parameter `{}`", &[name]))
             }
-            self.query.parameters.push((name.to_vec(), value.to_vec()));
+            None => Ok(()),
         }
-        Ok(())
     }
 
     fn take_format(&mut self, words: &mut Words<'_>) -> Outcome {

@@ -136,6 +136,7 @@ fn collect(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, Er
     }
     if takes_all {
         layout.add_whole()?;
+        layout.count_uses(layout.shown.len())?;
         properties.clone_from(&layout.shown);
     } else if properties.is_empty() {
         return Err("SEARCH_PARSE_ARGS Bad arguments for COLLECT: FIELDS is required".into());

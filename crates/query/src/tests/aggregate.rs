@@ -3,7 +3,7 @@
 use super::{World, assert_fits, cases};
 use crate::Kind::Aggregate;
 use crate::cursors::CURSORS_PER_INDEX_MAX;
-use crate::limits::{EXPRESSION_DEPTH_MAX, EXPRESSION_MAX_BYTES};
+use crate::limits::{EXPRESSION_DEPTH_MAX, EXPRESSION_MAX_BYTES, PROPERTY_USES_MAX};
 
 const EXPRESSIONS: &str = r"1 + 2*3^2 - 7 % 4 -> 16
     2^3^2 / -4 -> -128
@@ -133,6 +133,9 @@ fn expressions_have_limits() {
     assert_fits(&run(nested(EXPRESSION_DEPTH_MAX + 1)), "-..Too many levels..");
     let sum = "+0".repeat(EXPRESSION_MAX_BYTES / 2);
     assert_fits(&run(format!("0{sum}")), "-..Too many bytes..");
+    assert_fits(&run([&*sum; 5].join(" AS x APPLY ")), "-..bytes in all expressions..");
+    assert_fits(&run("+@n".repeat(PROPERTY_USES_MAX)), "-..uses of properties..");
+    assert_eq!(run("$c-$a AS x PARAMS 6 c 3 b 2 a 1 APPLY @x".into()), "[:1 [x 2]]");
     assert_eq!(run(sum), "[:1 [x 0]]");
 }
 
