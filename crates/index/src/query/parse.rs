@@ -205,7 +205,7 @@ impl Parser<'_> {
         Ok(clause)
     }
 
-    /// One term, or in dialect 1 a series of words.
+    /// One term, or in dialect 1 a series of words. The parts of `3.14` or `covid-19` are a series in all dialects.
     fn terms(&mut self) -> Found {
         if let [b'*', rest @ ..] = self.input.rest()
             && !rest.first().is_some_and(|byte| is_in_word(*byte) || b"$\"'".contains(byte))
@@ -216,14 +216,18 @@ impl Parser<'_> {
             self.input.at += 1;
             return Ok(Some(Test::Everything.into()));
         }
-        if !self.input.is_old || !self.input.peek().is_some_and(is_in_word) {
+        if !self.input.peek().is_some_and(is_in_word) {
             return self.term();
         }
         let mut clauses = Vec::new();
+        let start = self.input.at;
         while self.input.peek_clause().is_some_and(is_in_word) {
-            self.count_clauses(1)?;
+            self.count_clauses(usize::from(self.input.at > start))?;
             let word = self.term()?;
             self.push_parts(word, &mut clauses);
+            if !self.input.is_old && !self.input.is_inside_number() {
+                break;
+            }
         }
         Ok(self.all(clauses))
     }

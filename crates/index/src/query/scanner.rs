@@ -54,7 +54,7 @@ impl<'a> Scanner<'a> {
     /// Skips also the punctuation that only separates words.
     pub fn peek_clause(&mut self) -> Option<u8> {
         loop {
-            let follows_word = self.text[..self.at].last().is_some_and(|byte| is_in_word(*byte));
+            let follows_word = self.follows_word();
             let has_meaning = match self.rest() {
                 [] | [b'=', b'>', ..] => true,
                 [b'-', b'0'..=b'9', ..] => !follows_word,
@@ -66,6 +66,15 @@ impl<'a> Scanner<'a> {
             }
             self.at += 1;
         }
+    }
+
+    /// Whether a dot or a hyphen joins digits to the last word.
+    pub fn is_inside_number(&self) -> bool {
+        self.follows_word() && matches!(self.rest(), [b'.' | b'-', b'0'..=b'9', ..])
+    }
+
+    fn follows_word(&self) -> bool {
+        self.text[..self.at].last().is_some_and(|byte| is_in_word(*byte))
     }
 
     /// Takes a symbol that follows without a space.

@@ -17,6 +17,8 @@ const QUERIES: &str = r#"12 <- shoe
     2 <- -red shoe
     3 <- e\-mail
     3 <- covid-19
+    124 <- -covid-19
+    <- @u:john.19
     <- the
     <- s*
     12 <- sh* *oe*
