@@ -105,6 +105,7 @@ impl Operator {
             _ if matches!(left, Value::Missing) || matches!(right, Value::Missing) => Value::Missing,
             Self::Equal => Value::truth(compare(left, right) == Some(Ordering::Equal)),
             Self::NotEqual => Value::truth(compare(left, right) != Some(Ordering::Equal)),
+            Self::Order(_) if is_nan(left) || is_nan(right) => Value::truth(false),
             Self::Order(holds) => Value::truth(holds(compare(left, right).ok_or(NOT_A_NUMBER)?)),
             Self::Arithmetic(compute) => {
                 let (left, right) = left.to_number().zip(right.to_number()).ok_or(NOT_A_NUMBER)?;
@@ -128,6 +129,10 @@ fn call<'a>(function: &Function, nodes: &'a [Node], values: &'a [Value], meter: 
     meter.release_to(used_bytes);
     meter.reserve(result.heap_bytes())?;
     Ok(Cow::Owned(result))
+}
+
+fn is_nan(value: &Value) -> bool {
+    matches!(value, Value::Number(number) if number.is_nan())
 }
 
 /// Compares a text with a number as numbers, or returns `None`. Null is less than all other values.

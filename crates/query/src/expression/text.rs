@@ -3,6 +3,9 @@
 use super::functions::{Call, Computed};
 use crate::value::{Value, with_exact_text, with_number_text};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+const SPLIT_BYTE_NS: usize = 10;
 
 pub fn upper(call: &mut Call<'_>) -> Computed {
     Ok(change_case(call.value(0), str::to_uppercase))
@@ -53,15 +56,21 @@ pub fn format(call: &mut Call<'_>) -> Computed {
 }
 
 pub fn split(call: &mut Call<'_>) -> Computed {
-    let (separators, padding) = (byte_set(call.text_or(1, b",")?), byte_set(call.text_or(2, b" ")?));
-    let is_kept = |byte: &u8| !padding[usize::from(*byte)];
-    let mut parts = Vec::new();
-    for part in call.text(0)?.split(|byte| separators[usize::from(*byte)]) {
-        if let Some((first, last)) = part.iter().position(is_kept).zip(part.iter().rposition(is_kept)) {
-            let part = Value::text(&part[first..=last]);
+    let separators: BTreeSet<_> = characters(call.text_or(1, b",")?).collect();
+    let padding: BTreeSet<_> = characters(call.text_or(2, b" ")?).collect();
+    let (mut rest, mut parts) = (call.text(0)?, Vec::new());
+    call.meter.work(rest.len() * SPLIT_BYTE_NS);
+    while !rest.is_empty() {
+        let skipped = characters(rest).take_while(|next| separators.contains(next) || padding.contains(next));
+        rest = &rest[skipped.flatten().count()..];
+        let length = characters(rest).take_while(|next| !separators.contains(next)).flatten().count();
+        let trailing = characters(&rest[..length]).rev().take_while(|last| padding.contains(last));
+        if length > 0 {
+            let part = Value::text(&rest[..length - trailing.flatten().count()]);
             call.meter.reserve(part.size_bytes())?;
             parts.push(part);
         }
+        rest = &rest[length..];
     }
     Ok(Value::List(parts))
 }
@@ -86,8 +95,7 @@ fn change_case(value: &Value, change: fn(&str) -> String) -> Value {
     Value::Text(out)
 }
 
-fn byte_set(bytes: &[u8]) -> [bool; 256] {
-    let mut set = [false; 256];
-    bytes.iter().for_each(|byte| set[usize::from(*byte)] = true);
-    set
+/// The bytes of each character of UTF-8. The text can be invalid.
+fn characters(text: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    text.chunk_by(|last, next| !last.is_ascii() && matches!(next, 0x80..0xc0))
 }

@@ -9,6 +9,8 @@ use chrono::{DateTime, NaiveDate, Timelike, Utc};
 const EXPANSION_MAX_BYTES: usize = 20;
 /// The year of `strptime` for a pattern without one.
 const DEFAULT_YEAR: i32 = 1900;
+/// `%y` means a year from 1970 to 2069, as in a complete date.
+const FIRST_SHORT_YEAR: i32 = 70;
 
 pub fn of_seconds(seconds: f64) -> Option<DateTime<Utc>> {
     DateTime::from_timestamp(seconds as i64, 0).filter(|_| seconds.is_finite())
@@ -40,7 +42,9 @@ fn parse_seconds(text: &[u8], pattern: &[u8]) -> Option<i64> {
         return Some(seconds);
     }
     let date = parsed.to_naive_date().ok().or_else(|| {
-        let year = parsed.year().unwrap_or(DEFAULT_YEAR);
+        let short_year =
+            parsed.year_mod_100().map(|year| year + if year < FIRST_SHORT_YEAR { 2000 } else { 1900 });
+        let year = parsed.year().or(short_year).unwrap_or(DEFAULT_YEAR);
         NaiveDate::from_ymd_opt(year, parsed.month().unwrap_or(1), parsed.day().unwrap_or(1))
     })?;
     let hour = parsed.hour_div_12().unwrap_or(0) * 12 + parsed.hour_mod_12().unwrap_or(0);

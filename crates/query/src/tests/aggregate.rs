@@ -23,6 +23,9 @@ const EXPRESSIONS: &str = r"1 + 2*3^2 - 7 % 4 -> 16
     contains(@t, 'e') + startswith(@t, 'gr') + strlen(@t) -> 15
     format('%s%% %s', to_number('1.50'), to_str(NULL)) -> 1.5% (null)
     split('a, b,,c ') -> [a b c]
+    split('a ，甲！', '，') == split('a,甲！') -> 1
+    (0/0 > 1) + (1 <= 0/0) -> 0
+    year(parsetime('23-05', '%y-%m')) -> 2023
     matched_terms() -> [green]
     timefmt(1700000000) -> 2023-11-14T22:13:20Z
     timefmt(month(1700000000), '%F %T') -> 2023-11-01 00:00:00
