@@ -75,7 +75,8 @@ impl Part {
         Ok(match (self, entry.value()) {
             (Self::Field { name, is_numeric }, StoredValue::Hash(hash)) => {
                 let Some(element) = hash.live(now_ms).value(name) else { return Ok(Value::Missing) };
-                let number = if *is_numeric { element.with_text(parse_f64) } else { None };
+                let number =
+                    if *is_numeric { element.with_text(|text| parse_f64(text.trim_ascii())) } else { None };
                 number.map_or_else(
                     || Value::Text(element.to_vec()),
                     |number| with_digits(number, element.to_vec()),
@@ -157,8 +158,8 @@ fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> 
 
 /// A reply must not round a stored number.
 fn with_digits(number: f64, text: Vec<u8>) -> Value {
-    let plain = Value::exact(number, &text);
-    if text.len() > crate::value::DIGITS {
+    let plain = Value::exact(number, text.trim_ascii());
+    if text.len() > crate::value::DIGITS || text.trim_ascii() != text {
         Value::Matches(Box::new((plain, Value::Text(text))))
     } else {
         plain

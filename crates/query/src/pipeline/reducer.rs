@@ -167,7 +167,8 @@ impl Reducer {
             }
             return Ok(());
         }
-        let Some(number) = value.to_number() else { return Ok(()) };
+        // An empty field has no number in the index either.
+        let Some(number) = value.to_number().filter(|_| value.as_text() != Some(b"")) else { return Ok(()) };
         match (self, state) {
             (_, State::Extreme(extreme)) => {
                 let value = value.as_text().map_or_else(|| value.clone(), |text| Value::exact(number, text));

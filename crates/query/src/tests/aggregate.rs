@@ -111,6 +111,14 @@ fn stored_numbers_keep_their_digits() {
 }
 
 #[test]
+fn loaded_numbers_equal_those_of_the_index() {
+    let world = World::new("SCHEMA n NUMERIC", &["HSET a n ' 5'", "HSET b n 7", "HSET c n ''"]);
+    for load in ["", "LOAD 1 n"] {
+        world.check(Aggregate, &format!("* {load} GROUPBY 0 REDUCE AVG 1 n AS x -> [:1 [x 6]]"));
+    }
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
