@@ -97,7 +97,7 @@ fn search(index: &Index, text: &[u8], dialect: u8, parameter: &[u8]) -> Option<u
     let mut ids = Vec::new();
     reader.search(&query, Scores::Local, budget, &mut |hit| ids.push(hit.id)).ok()?;
     assert!(ids.is_sorted_by(|a, b| a < b) && ids.iter().all(|id| index.keys.has(*id)));
-    reader.explain_score(&query, Scores::Local, *ids.first()?);
+    reader.explain_score(&query, Scores::Local, *ids.first()?, &mut Budget::unlimited()).ok()?;
     Some(ids.len())
 }
 

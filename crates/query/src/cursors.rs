@@ -4,6 +4,7 @@ use crate::pipeline::{Row, Table};
 use crate::reply::Rows;
 use crate::request::{CursorOptions, Shape};
 use shoal_protocol::{ErrorReply, Outcome, Reply};
+use shoal_store::account::{Account, Claim};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -17,7 +18,10 @@ const ID_MAX: u64 = 1 << 46;
 
 /// The open cursors of a node. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Cursors(Arc<Mutex<BTreeMap<u64, Cursor>>>);
+pub struct Cursors {
+    open: Arc<Mutex<BTreeMap<u64, Cursor>>>,
+    account: Account,
+}
 
 /// The owner and the options of a cursor.
 #[derive(Clone, Debug)]
@@ -36,12 +40,19 @@ struct Cursor {
     opening: Opening,
     rows: std::vec::IntoIter<Row>,
     size_bytes: usize,
+    /// The rows are not data, so they must cause no eviction.
+    claim: Option<Claim>,
     total: u64,
     shape: Shape,
     warnings: BTreeSet<String>,
 }
 
 impl Cursors {
+    /// The same cursors. Those that it opens count for this account.
+    pub fn charged_to(&self, account: &Account) -> Self {
+        Self { open: self.open.clone(), account: account.clone() }
+    }
+
     /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to later reads.
     ///
     /// # Errors
@@ -129,7 +140,7 @@ impl Cursors {
         Ok(())
     }
 
-    fn insert(&self, cursor: Cursor) -> Result<u64, ErrorReply> {
+    fn insert(&self, mut cursor: Cursor) -> Result<u64, ErrorReply> {
         self.expire(cursor.opening.now_ms);
         let mut cursors = self.lock();
         if cursors.len() >= CURSORS_MAX || count_of(&cursors, &cursor.opening.index) >= CURSORS_PER_INDEX_MAX
@@ -146,12 +157,13 @@ impl Cursors {
         while cursors.contains_key(&id) {
             id += 1;
         }
+        cursor.claim = Some(self.account.claim(cursor.size_bytes));
         cursors.insert(id, cursor);
         Ok(id)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Cursor>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -162,6 +174,7 @@ impl Cursor {
             opening,
             rows: table.rows.into_iter(),
             size_bytes,
+            claim: None,
             total,
             shape: shape.clone(),
             warnings: warnings.clone(),
@@ -186,6 +199,7 @@ impl Cursor {
             rows.push(row);
         }
         self.size_bytes -= bytes;
+        self.claim = self.claim.as_ref().map(|claim| claim.account().claim(self.size_bytes));
         rows
     }
 }

@@ -66,7 +66,7 @@ fn run(context: &mut KeyContext<'_, '_>, id: CommandId, arguments: Arguments<'_>
                 is_alone: true,
                 seed: context.rng.next_u64(),
                 now: context.now,
-                cursors,
+                cursors: cursors.charged_to(context.keyspace.view_memory()),
             };
             let plan = asker.plan(&catalogue, kind, arguments)?;
             let scope = Scope { now_ms: context.now.unix_ms(), ..Scope::default() };

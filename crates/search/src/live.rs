@@ -68,6 +68,7 @@ impl LiveIndex {
         let old = self.index.definition();
         let grown = Definition {
             fields: new.fields.clone(),
+            skips_initial_scan: new.skips_initial_scan,
             skips_later_scan: new.skips_later_scan,
             ..(**old).clone()
         };

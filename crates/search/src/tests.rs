@@ -164,7 +164,10 @@ fn old_fields_answer_during_the_scan_for_a_new_one() {
     (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x new-tag y")));
     run(&mut fixture, "FT.ALTER i SCHEMA ADD new-tag TAG");
     fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:3000]");
-    assert!(fixture.run_words(&["FT.SEARCH", "i", r"@new\-tag:{y}"].map(Vec::from)).contains("NOT_READY"));
+    assert!(
+        String::from_utf8_lossy(&fixture.run_words(&["FT.SEARCH", "i", r"@new\-tag:{y}"].map(Vec::from)))
+            .contains("NOT_READY")
+    );
     run(&mut fixture, "FT.ALTER i SCHEMA ADD words TEXT");
     assert!(fixture.run("FT.SEARCH i y").contains("NOT_READY"));
 }
@@ -188,4 +191,13 @@ fn a_field_without_a_scan_does_not_protect_the_documents() {
         "HSET a u x; FT.CREATE i SCHEMA t TAG; FT.ALTER i SKIPINITIALSCAN SCHEMA ADD u TAG",
     );
     fixture.check_all(&[("FT.SEARCH i @u:{x}", "[:0]"), ("FT.DROPINDEX i DD", "+OK"), ("EXISTS a", ":0")]);
+}
+
+#[test]
+fn the_rows_of_a_cursor_are_not_data() {
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG; HSET a t x; HSET b t y");
+    run(&mut fixture, "FT.AGGREGATE i * LOAD * WITHCURSOR COUNT 1");
+    assert!(fixture.keyspace.view_memory().bytes() > 0);
+    run(&mut fixture, "FT.DROPINDEX i");
+    assert_eq!(fixture.keyspace.view_memory().bytes(), 0);
 }

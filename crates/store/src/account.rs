@@ -239,7 +239,7 @@ impl Watch {
 }
 
 impl Claim {
-    pub(crate) fn account(&self) -> &Account {
+    pub fn account(&self) -> &Account {
         &self.account
     }
 

@@ -200,13 +200,8 @@ impl Reader<'_> {
         Ok(Searched { has_cut_expansion: builder.has_cut_expansion })
     }
 
-    /// The reply of EXPLAINSCORE for a match.
-    pub fn explain_score(&self, query: &Query, scores: Scores, id: DocumentId) -> Explanation {
-        self.explain_score_within(query, scores, id, &mut Budget::unlimited()).unwrap_or_default()
-    }
-
-    /// Like [`Reader::explain_score`]. Each call expands the patterns again, which can take long.
-    pub fn explain_score_within(
+    /// The reply of EXPLAINSCORE for a match. Each call expands the patterns again, which can take long.
+    pub fn explain_score(
         &self,
         query: &Query,
         scores: Scores,

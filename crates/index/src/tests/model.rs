@@ -105,7 +105,14 @@ fn an_explanation_does_not_depend_on_other_documents() {
             let options = QueryOptions { scorer: Some(scorer.into()), ..options("") };
             let [alone, among_others] = indexes.each_ref().map(|index| {
                 let reader = index.reader(&Scope::default(), &mut Budget::unlimited()).unwrap();
-                reader.explain_score(&parse(index, text, &options).unwrap(), Scores::From(&statistics), 0)
+                reader
+                    .explain_score(
+                        &parse(index, text, &options).unwrap(),
+                        Scores::From(&statistics),
+                        0,
+                        &mut Budget::unlimited(),
+                    )
+                    .unwrap()
             });
             assert_eq!(alone, among_others, "{text} with {scorer}");
         }

@@ -217,7 +217,8 @@ impl Run {
         let Some(slot) = slot.filter(|_| !context.is_late) else { return Ok(()) };
         let reader = context.index.reader(context.scope, budget)?;
         while let Some(row) = self.table.rows.get_mut(self.finished_rows) {
-            let explanation = reader.explain_score(&context.selection.query, context.scores(), row.id);
+            let explanation =
+                reader.explain_score(&context.selection.query, context.scores(), row.id, budget)?;
             row.set(slot, explanation_value(explanation), context.meter)?;
             self.finished_rows += 1;
             context.pay(EXPLANATION_NS, budget)?;

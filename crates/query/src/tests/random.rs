@@ -98,7 +98,7 @@ fn populate(rng: &mut Rng) -> (World, Vec<Document>) {
     let mut world =
         World::new(&if is_json { format!("ON JSON {schema}") } else { schema.replace("$.", "") }, &[]);
     let mut documents = Vec::new();
-    for key in (0..rng.usize(..40)).map(|number| format!("k{number}")) {
+    for key in (0..rng.usize(..40)).map(|number| format!("k{number:02}")) {
         let words: Vec<_> = (0..rng.usize(1..5)).map(|_| rng.choice(WORDS).unwrap()).collect();
         let (group, number, position) =
             (rng.u8(..4), (rng.u8(..5) > 0).then(|| rng.i32(-3..9)), rng.i32(48..68));
@@ -166,7 +166,9 @@ fn commands(query: &str, rng: &mut Rng) -> [(Kind, String); 3] {
     let (scorer, word) = (rng.choice(SCORERS).unwrap(), rng.choice(WORDS).unwrap());
     let steps = [(); 3].map(|()| rng.choice(STEPS).unwrap()).join(" ");
     let load = rng.choice(["", "LOAD *", "LOAD 3 @__key @n @t"]).unwrap();
-    let extra = rng.choice(["", "NOCONTENT", "HIGHLIGHT SUMMARIZE LEN 3", "SORTBY t WITHSORTKEYS"]).unwrap();
+    let extra = rng
+        .choice(["", "NOCONTENT", "EXPLAINSCORE", "HIGHLIGHT SUMMARIZE LEN 3", "SORTBY t WITHSORTKEYS"])
+        .unwrap();
     let vector = rng.choice(["KNN 2 K 4", "RANGE 2 RADIUS 200", "FILTER @g:{g1}"]).unwrap();
     let (method, dialect) = (rng.choice(["RRF", "LINEAR"]).unwrap(), rng.u8(2..=4));
     [

@@ -329,7 +329,14 @@ fn asker(below: &mut Below<'_>, now: Now, database: usize, is_resp3: bool) -> As
     let (mut keys, options) = below.dataset_mut().keys_and_options();
     let cursors =
         keys.with_indexes(database, |indexes: &mut DatabaseIndexes, _, _| indexes.cursors().clone());
-    Asker { settings: options.search, is_resp3, is_alone: false, seed, now, cursors }
+    Asker {
+        settings: options.search,
+        is_resp3,
+        is_alone: false,
+        seed,
+        now,
+        cursors: cursors.charged_to(keys.view_memory()),
+    }
 }
 
 fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange) -> Phase {
