@@ -43,7 +43,7 @@ pub fn has_work(keys: &Keyspace) -> bool {
 pub fn catch_up(keys: &mut Keys<'_>, now: Now, frees_at_once: bool) {
     let removals_ns = if frees_at_once { usize::MAX } else { SLICE_NS };
     for_each(keys, |indexes, indexing, database| {
-        indexes.catch_up_within(indexing, database, now, removals_ns)
+        indexes.catch_up_within(indexing, database, now, removals_ns);
     });
 }
 

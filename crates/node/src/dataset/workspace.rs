@@ -116,7 +116,7 @@ impl Workspace {
         if effects.dirty > 0 {
             match command.id {
                 CommandId::Flushall => {
-                    (0..source.database_count()).for_each(|database| copies.see_flush(database))
+                    (0..source.database_count()).for_each(|database| copies.see_flush(database));
                 }
                 CommandId::Flushdb => copies.see_flush(step.database),
                 _ => {}

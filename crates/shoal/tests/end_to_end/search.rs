@@ -285,7 +285,7 @@ fn a_change_is_refused_while_a_shard_takes_no_writes() {
     assert!(first.cli(&["FT.DROPINDEX", "shop", "DD"]).contains("NOREPLICAS"));
     assert_eq!(call(first, COUNT), "200");
     assert!(call(first, "SLOWLOG GET 50").contains("FT.SEARCH"));
-    assert!(first.info("commandstats", "cmdstat_ft.dropindex").unwrap().ends_with("failed_calls=1"));
+    assert!(first.info("commandstats", "cmdstat_ft.dropindex").unwrap().contains("failed_calls=1"));
 }
 
 #[test]

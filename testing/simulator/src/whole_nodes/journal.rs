@@ -28,6 +28,7 @@ const NUMBERS: &[&str] = &[
     "failed searches",
     "searches in atomic migrations",
     "searches in migrations by key",
+    "searches in transactions",
     "ambushes",
     "longest lock after a failover in ms",
     "MOVED",
