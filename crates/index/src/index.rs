@@ -210,6 +210,10 @@ impl Index {
             .then_with(|| compare_keys(self.key(left), self.key(right)))
     }
 
+    pub fn has_vectors(&self) -> bool {
+        self.fields.iter().any(|field| field.vectors().is_some())
+    }
+
     pub fn has_column(&self, field: usize) -> bool {
         self.definition
             .fields

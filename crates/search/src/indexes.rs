@@ -9,6 +9,7 @@ use shoal_index::{Budget, Exhausted, Index};
 use shoal_protocol::number::parse_i64;
 use shoal_query::Cursors;
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::account::Claim;
 use shoal_store::database::{FrozenIndexes, Indexes, Indexing};
 use shoal_store::table::Item;
 use shoal_store::{Database, Layout, Removed};
@@ -47,7 +48,9 @@ pub(crate) enum Age {
 #[derive(Debug)]
 struct Frozen {
     catalogue: Arc<Catalogue>,
+    /// The indexes with vectors.
     indexes: Vec<(Vec<u8>, Index)>,
+    claim: Option<Arc<Claim>>,
 }
 
 impl DatabaseIndexes {
@@ -251,12 +254,25 @@ impl Indexes for DatabaseIndexes {
     }
 
     fn freeze(&self) -> Box<dyn FrozenIndexes> {
-        let indexes = self.live.iter().map(|(name, live)| (name.clone(), live.index().clone())).collect();
-        Box::new(Frozen { catalogue: self.catalogue.clone(), indexes })
+        let indexes = self
+            .live
+            .iter()
+            .filter(|(_, live)| live.index().has_vectors())
+            .map(|(name, live)| (name.clone(), live.index().clone()))
+            .collect();
+        Box::new(Frozen { catalogue: self.catalogue.clone(), indexes, claim: None })
     }
 }
 
 impl FrozenIndexes for Frozen {
+    fn size_bytes(&self) -> usize {
+        self.indexes.iter().map(|(_, index)| index.size_bytes()).sum()
+    }
+
+    fn hold(&mut self, claim: Arc<Claim>) {
+        self.claim = Some(claim);
+    }
+
     fn save(&self, write: &mut dyn FnMut(Stored)) {
         self.catalogue.records().for_each(|record| write(Stored::Record(record.clone())));
         for (name, index) in &self.indexes {

@@ -201,3 +201,17 @@ fn the_rows_of_a_cursor_are_not_data() {
     run(&mut fixture, "FT.DROPINDEX i");
     assert_eq!(fixture.keyspace.view_memory().bytes(), 0);
 }
+
+#[test]
+fn pages_that_only_a_snapshot_needs_are_not_data() {
+    let mut fixture =
+        fixture(Layout::Single, "FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE INT8 DIM 100 DISTANCE_METRIC L2");
+    (0..300).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:0100}")));
+    run(&mut fixture, "FT.INFO i");
+    let census = fixture.keyspace.begin_walk(None);
+    fixture.keyspace.continue_walk(u64::MAX, &mut drop);
+    run(&mut fixture, &format!("HSET d0 v {:0100}; FT.INFO i", 999));
+    assert!(fixture.keyspace.snapshot_memory().bytes() > 20_000);
+    drop(census);
+    assert_eq!(fixture.keyspace.snapshot_memory().bytes(), 0);
+}

@@ -180,6 +180,13 @@ impl Database {
         self.indexing.as_deref()
     }
 
+    /// From now on, the claim covers the old parts that only the frozen indexes need.
+    pub(crate) fn charge_snapshot(&mut self, frozen: &mut dyn FrozenIndexes, claim: crate::account::Claim) {
+        if let Some(indexing) = &mut self.indexing {
+            indexing.charge_snapshot(frozen, claim.into());
+        }
+    }
+
     /// Lends the indexes together with the keys. Creates them on first use.
     pub(crate) fn with_indexes<T: Indexes + Default, R>(
         &mut self,

@@ -182,6 +182,9 @@ impl Keyspace {
         self.continue_walk(u64::MAX, &mut drop);
         let mut census = self.census();
         census.indexes.retain(|_| slots.is_none());
+        for (number, frozen) in &mut census.indexes {
+            self.databases[*number].charge_snapshot(&mut **frozen, self.snapshot_memory.claim(0));
+        }
         for (number, (database, counts)) in self.databases.iter_mut().zip(&mut census.databases).enumerate() {
             counts.0 = database.begin_walk(Batch::new(number, &self.snapshot_memory), slots);
         }

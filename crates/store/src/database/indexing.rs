@@ -26,6 +26,11 @@ pub trait Indexes: Any + Debug + Send {
 
 pub trait FrozenIndexes: Debug + Send {
     fn save(&self, write: &mut dyn FnMut(Stored));
+
+    fn size_bytes(&self) -> usize;
+
+    /// Keeps the claim for its memory until it is dropped.
+    fn hold(&mut self, claim: Arc<Claim>);
 }
 
 #[derive(Debug, Default)]
@@ -35,8 +40,17 @@ pub struct Indexing {
     prefixes: Prefixes,
     /// The keys that have changed in this turn, with the order of their first changes.
     changed: BTreeMap<Box<[u8]>, usize>,
+    snapshot: SnapshotCharge,
     /// One for each long query.
     moments: Vec<(Prefixes, Weak<Mutex<OldValues>>)>,
+}
+
+/// The parts of the indexes that only a snapshot still needs.
+#[derive(Debug, Default)]
+struct SnapshotCharge {
+    claim: Weak<Claim>,
+    bytes: usize,
+    max_bytes: usize,
 }
 
 /// A sorted list in which no prefix begins with another one.
@@ -86,8 +100,18 @@ impl Indexing {
         self.moments.iter().any(|(_, old)| old.as_ptr() == Arc::as_ptr(&moment.0))
     }
 
-    /// Counts the parts that changes of the indexes have left to the newest query. They must not cause evictions.
-    pub(super) fn charge(&self, left_bytes: usize) {
+    pub(super) fn charge_snapshot(&mut self, frozen: &mut dyn FrozenIndexes, claim: Arc<Claim>) {
+        self.snapshot =
+            SnapshotCharge { claim: Arc::downgrade(&claim), bytes: 0, max_bytes: frozen.size_bytes() };
+        frozen.hold(claim);
+    }
+
+    /// Counts the parts that changes of the indexes have left to a snapshot, and to the newest query. They must not cause evictions.
+    pub(super) fn charge(&mut self, left_bytes: usize) {
+        if let Some(claim) = self.snapshot.claim.upgrade() {
+            self.snapshot.bytes = self.snapshot.max_bytes.min(self.snapshot.bytes + left_bytes);
+            claim.raise_to(self.snapshot.bytes);
+        }
         if let Some(newest) = self.moments.iter().rev().find_map(|(_, old)| old.upgrade()) {
             lock(&newest).charge(left_bytes);
         }
