@@ -9,12 +9,16 @@ use crate::language::{Language, StopWords, fold_bytes, lower_case};
 use crate::storage::varint;
 use shoal_hnsw::{BadVector, Space, Vector};
 use shoal_json::{Content, Node, Path};
-use shoal_store::geohash::Point;
+use shoal_store::geohash::{LATITUDES, LONGITUDES, Point};
 use shoal_store::{Entry, Value};
+use std::hash::{Hash, Hasher};
+use xxhash_rust::xxh3::Xxh3Default;
 
 const FIELD_NS: usize = 200;
 const TEXT_BYTE_NS: usize = 15;
 const VECTOR_BYTE_NS: usize = 2;
+/// A field that needs this much work gets a fingerprint. Texts have their own.
+const FINGERPRINTED_NS: usize = 2000;
 
 /// The parts of a definition that are prepared once.
 #[derive(Debug)]
@@ -53,6 +57,10 @@ pub struct Document {
 /// The values of one field. Only those of its type are filled.
 #[derive(Default)]
 pub struct Values {
+    /// The fingerprint is the known one, so the values were not read.
+    pub is_unchanged: bool,
+    /// 0 for a small field.
+    pub fingerprint: u64,
     pub is_missing: bool,
     pub column: Vec<u8>,
     texts: Vec<Vec<u8>>,
@@ -89,7 +97,14 @@ impl Schema {
         }
     }
 
-    pub fn read(&self, definition: &Definition, entry: &Entry, now_ms: u64) -> Document {
+    /// `known` returns the last fingerprint of a field.
+    pub fn read(
+        &self,
+        definition: &Definition,
+        entry: &Entry,
+        now_ms: u64,
+        known: impl Fn(usize) -> u64,
+    ) -> Document {
         let [language, score, payload] =
             self.special.each_ref().map(|address| address.as_ref()?.text(entry, now_ms));
         let mut document = Document {
@@ -105,12 +120,20 @@ impl Schema {
         };
         let mut text_field = 0;
         for (at, (field, address)) in definition.fields.iter().zip(&self.fields).enumerate() {
+            if known(at) != 0 && known(at) == address.fingerprint(entry, now_ms) {
+                document.work_ns += FINGERPRINTED_NS;
+                document.fields.push(Values { is_unchanged: true, ..Values::default() });
+                continue;
+            }
             let mut values = Values { is_missing: field.indexes_missing, ..Values::default() };
             let checked = address.visit(entry, now_ms, &mut |raw| values.add(field, raw));
             document.work_ns += FIELD_NS + values.work_ns;
             if let Err(reason) = checked {
                 document.failure = Some((at, reason));
                 break;
+            }
+            if values.work_ns >= FINGERPRINTED_NS && !matches!(field.kind, Kind::Text { .. }) {
+                values.fingerprint = address.fingerprint(entry, now_ms);
             }
             document.texts.extend(values.texts.drain(..).map(|text| (text_field, text)));
             text_field += u8::from(matches!(field.kind, Kind::Text { .. }));
@@ -147,6 +170,18 @@ impl Address {
             }
             _ => Ok(()),
         }
+    }
+
+    fn fingerprint(&self, entry: &Entry, now_ms: u64) -> u64 {
+        let mut hasher = Xxh3Default::new();
+        let checked = self.visit(entry, now_ms, &mut |raw| {
+            match raw {
+                Raw::Bytes(bytes) => bytes.hash(&mut hasher),
+                Raw::Json(node) => node.hash_form(&mut hasher),
+            }
+            Ok(())
+        });
+        checked.map_or(0, |()| hasher.finish())
     }
 
     fn text(&self, entry: &Entry, now_ms: u64) -> Option<Vec<u8>> {
@@ -278,5 +313,14 @@ fn place(text: &[u8]) -> Option<Point> {
         longitude: parse_number(longitude.as_bytes())?,
         latitude: parse_number(latitude.as_bytes())?,
     };
-    point.is_valid().then_some(point)
+    point.is_valid().then(|| inside_cells(point))
+}
+
+/// The eastern and northern edges belong to no cell, so a point there moves by a tenth of a millimetre.
+pub fn inside_cells(point: Point) -> Point {
+    const STEP_DEGREES: f64 = 1e-9;
+    Point {
+        longitude: point.longitude.min(LONGITUDES.max - STEP_DEGREES),
+        latitude: point.latitude.min(LATITUDES.max - STEP_DEGREES),
+    }
 }

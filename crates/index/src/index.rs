@@ -98,13 +98,15 @@ impl Index {
     /// The caller has checked the type, the prefix and the FILTER.
     pub fn update(&mut self, entry: &Entry, now_ms: u64, stamp: u64) -> usize {
         let key = entry.key();
-        let document = self.schema.read(&self.definition, entry, now_ms);
+        let known = self.keys.find(key);
+        let fingerprint = |field: usize| known.map_or(0, |id| self.fields[field].fingerprints.at(id));
+        let document = self.schema.read(&self.definition, entry, now_ms, fingerprint);
         if let Some((field, reason)) = &document.failure {
             let work_ns = document.work_ns + self.remove(key);
             self.failures.add(key, *field, reason, document.due_ms);
             return work_ns;
         }
-        let (id, stamp) = match self.keys.find(key) {
+        let (id, stamp) = match known {
             Some(id) if (1..self.synonyms_since).contains(&self.stamp(id)) => (id, stamp),
             Some(id) => (id, self.stamp(id)),
             None => {

@@ -6,7 +6,7 @@ pub mod vector;
 
 use crate::definition::{Field, Kind};
 use crate::document::Values;
-use crate::storage::{Blobs, Dictionary, Numbers, Posting, Tree, varint};
+use crate::storage::{Blobs, Dictionary, Numbers, Paged, Posting, Tree, varint};
 use shape::Shape;
 use vector::VectorField;
 
@@ -20,6 +20,8 @@ pub struct FieldIndex {
     pub missing: Tree<u32>,
     /// The texts of a SORTABLE field, each behind its length.
     pub column: Blobs,
+    /// See [`Values::fingerprint`].
+    pub fingerprints: Paged<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -43,11 +45,15 @@ impl FieldIndex {
             Kind::Shape { .. } => Structure::Shapes(Numbers::default(), Blobs::default()),
             Kind::Vector(options) => Structure::Vectors(VectorField::new(options).into()),
         };
-        Self { structure, missing: Tree::default(), column: Blobs::default() }
+        Self { structure, missing: Tree::default(), column: Blobs::default(), fingerprints: Paged::default() }
     }
 
     /// Empty values remove the document. Returns the work in nanoseconds.
     pub fn set(&mut self, id: u32, key: &[u8], values: &Values) -> usize {
+        if values.is_unchanged {
+            return 0;
+        }
+        self.fingerprints.set(id, values.fingerprint);
         let was_missing = self.missing.first(|other| *other < id).is_some_and(|item| item.0 == id);
         if was_missing != values.is_missing {
             self.missing.change(&|other| other.cmp(&id), values.is_missing.then_some((id, ())));
@@ -96,7 +102,10 @@ impl FieldIndex {
             Structure::Shapes(keys, shapes) => keys.size_bytes() + shapes.size_bytes(),
             Structure::Vectors(field) => field.size_bytes(),
         };
-        structure_bytes + self.missing.size_bytes() + self.column.size_bytes()
+        structure_bytes
+            + self.missing.size_bytes()
+            + self.column.size_bytes()
+            + self.fingerprints.size_bytes()
     }
 }
 

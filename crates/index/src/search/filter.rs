@@ -4,6 +4,7 @@
 
 use super::matcher::first_from;
 use super::{ITEM_NS, LOOKUP_NS, STEP_NS, Work};
+use crate::document::inside_cells;
 use crate::fields::shape::{Relation, Shape};
 use crate::fields::{Structure, key_number, number_key};
 use crate::query::{Circle, Test};
@@ -46,7 +47,7 @@ impl<'a> Filter<'a> {
             }
             Test::Circle(_, circle) if radius_m(circle) <= CELLS_RADIUS_MAX_M => {
                 let area = Area {
-                    center: circle.center,
+                    center: inside_cells(circle.center),
                     shape: geohash::Shape::Circle { radius_m: radius_m(circle) },
                 };
                 let cells = geohash::cells_to_search(&area).map(|cell| cell.scores());

@@ -395,3 +395,27 @@ fn damaged_inputs_cause_no_panic() {
         }
     }
 }
+
+#[test]
+fn places_at_longitude_180_are_found_from_both_sides() {
+    let documents = [&["g=180,0", "g=-180,0", "g=179.9,0", "g=-179.9,0"][..], &["g=10,10"; 300]].concat();
+    check(
+        &index("SCHEMA g GEO", &documents),
+        &options(""),
+        "1234 <- @g:[179.9 0 80 km]\n1234 <- @g:[180 0 80 km]",
+    );
+}
+
+#[test]
+fn a_large_field_is_read_again_only_after_its_change() {
+    let tags = Vec::from_iter((0..3000).map(|number| format!("t{number}")));
+    let (mut hashes, text) = (index("SCHEMA a TAG n NUMERIC", &[]), tags.join(","));
+    let [first_ns, second_ns] =
+        [b"1", b"2"].map(|n| hashes.update(&hash_entry(b"1", &[("a", text.as_bytes()), ("n", n)]), 0, 1));
+    assert!(second_ns * 100 < first_ns, "{first_ns} {second_ns}");
+    check(&hashes, &options(""), "1 <- @a:{t7} @n:[2]");
+    let document = format!(r#"{{"a":{tags:?}}}"#);
+    let mut documents = index("ON JSON SCHEMA $.a AS a TAG", &[&document]);
+    put(&mut documents, 1, &document.replace("t2000", "other"));
+    check(&documents, &options(""), "1 <- @a:{other} -@a:{t2000}");
+}

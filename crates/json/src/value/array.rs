@@ -49,6 +49,10 @@ impl Array {
         self.clone_bytes() + self.parts_bytes
     }
 
+    pub fn blocks(&self) -> impl Iterator<Item = &Block> {
+        self.runs.iter().map(Run::block)
+    }
+
     /// The block and the offset of an element, and the runs after it.
     pub fn seek(&self, position: usize) -> (&Block, usize, &[Run]) {
         let (at, start) = self.locate(position);

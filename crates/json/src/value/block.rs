@@ -19,6 +19,11 @@ pub struct Block {
 }
 
 impl Block {
+    /// The children that are not in its bytes.
+    pub fn large_children(&self) -> &[Value] {
+        &self.links
+    }
+
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes

@@ -5,6 +5,7 @@ use super::block::Block;
 use super::object::Object;
 use super::{Key, Value, packed, resolve};
 use crate::number::Number;
+use std::hash::{Hash, Hasher};
 
 /// A value in a document.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +82,22 @@ impl Kind {
 }
 
 impl<'a> Node<'a> {
+    /// Hashes the stored form, which is much faster than reading it. Equal values can have different forms.
+    pub fn hash_form(self, hasher: &mut impl Hasher) {
+        (self.kind() as u8).hash(hasher);
+        match self.0 {
+            Form::Packed(bytes) => bytes.hash(hasher),
+            Form::Large(Value::Array(array)) => {
+                array.len().hash(hasher);
+                for block in array.blocks() {
+                    block.bytes().hash(hasher);
+                    block.large_children().iter().for_each(|child| child.node().hash_form(hasher));
+                }
+            }
+            Form::Large(_) => self.to_text().hash(hasher),
+        }
+    }
+
     #[inline]
     pub fn kind(self) -> Kind {
         match self.0 {
