@@ -1,8 +1,9 @@
-//! The rows of FT.AGGREGATE that wait for FT.CURSOR READ. They are complete, so later writes do not change them.
+//! The rows of FT.AGGREGATE that wait for FT.CURSOR READ. They are all its rows, or [a portion](crate::portion).
 
 use crate::pipeline::{Row, Table};
 use crate::reply::Rows;
 use crate::request::{CursorOptions, Shape};
+use crate::{Plan, Question};
 use shoal_protocol::{ErrorReply, Outcome, Reply};
 use shoal_store::account::{Account, Claim};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,10 +36,22 @@ pub(crate) struct Opening {
     pub now_ms: u64,
 }
 
+/// A read that waits for the next portion.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Refill {
+    pub id: u64,
+    /// The number of earlier refills. Two clients can read one cursor, and only one of them may add the portion.
+    pub earlier: u64,
+    pub now_ms: u64,
+}
+
 #[derive(Debug)]
 struct Cursor {
     opening: Opening,
     rows: std::vec::IntoIter<Row>,
+    /// The question for the next portion.
+    rest: Option<Question>,
+    refills: u64,
     size_bytes: usize,
     /// The rows are not data, so they must cause no eviction.
     claim: Option<Claim>,
@@ -54,6 +67,7 @@ impl Cursors {
     }
 
     /// Replies to FT.CURSOR READ. `index` is the name of the [`crate::Subject`]. A count also applies to later reads.
+    /// If the cursor needs its next portion, the returned plan replies instead.
     ///
     /// # Errors
     /// The index does not have this cursor.
@@ -64,22 +78,46 @@ impl Cursors {
         count: Option<usize>,
         now_ms: u64,
         reply: &mut Reply,
-    ) -> Outcome {
+    ) -> Result<Option<Plan>, ErrorReply> {
         let mut cursors = self.lock();
         let found =
             cursors.get_mut(&id).filter(|cursor| cursor.belongs_to(index) && !cursor.is_expired(now_ms));
-        let cursor = found.ok_or_else(|| format!("Cursor not found, id: {id}"))?;
+        let cursor = found.ok_or_else(|| not_found(id))?;
         cursor.opening.now_ms = now_ms;
         if let Some(count @ 1..) = count {
             cursor.opening.options.count = count;
         }
-        let rows = cursor.next_rows();
-        let is_finished = cursor.rows.len() == 0;
-        let rows =
-            Rows { total: cursor.total, rows: &rows, shape: &cursor.shape, warnings: &cursor.warnings };
-        rows.write_with_cursor(if is_finished { 0 } else { id }, reply);
-        if is_finished {
+        if let Some(question) = cursor.rest.as_ref().filter(|_| cursor.rows.len() == 0) {
+            return Ok(Some(Plan::refilling(
+                self.clone(),
+                Refill { id, earlier: cursor.refills, now_ms },
+                question.clone(),
+            )));
+        }
+        if cursor.write_next(id, reply) {
             cursors.remove(&id);
+        }
+        Ok(None)
+    }
+
+    /// Adds a portion, and replies with its first rows.
+    pub(crate) fn refill(
+        &self,
+        refill: Refill,
+        (table, rest): (Table, Option<Question>),
+        warnings: BTreeSet<String>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let (size_bytes, mut cursors) = (table.size_bytes(), self.lock());
+        let cursor = cursors.get_mut(&refill.id).ok_or_else(|| not_found(refill.id))?;
+        if cursor.refills == refill.earlier {
+            (cursor.rows, cursor.rest, cursor.opening.now_ms) = (table.rows.into_iter(), rest, refill.now_ms);
+            cursor.refills += 1;
+            cursor.size_bytes += size_bytes;
+            cursor.warnings.extend(warnings);
+        }
+        if cursor.write_next(refill.id, reply) {
+            cursors.remove(&refill.id);
         }
         Ok(())
     }
@@ -111,14 +149,15 @@ impl Cursors {
     pub(crate) fn open(
         &self,
         opening: Opening,
-        table: Table,
+        (table, rest): (Table, Option<Question>),
         shape: Shape,
         warnings: BTreeSet<String>,
         reply: &mut Reply,
     ) -> Outcome {
-        let (total, mut cursor) = (table.total, Cursor::new(opening, table, &shape, &warnings));
+        let (total, mut cursor) =
+            (table.total, Cursor { rest, ..Cursor::new(opening, table, &shape, &warnings) });
         let rows = cursor.next_rows();
-        let id = if cursor.rows.len() == 0 { 0 } else { self.insert(cursor)? };
+        let id = if cursor.is_finished() { 0 } else { self.insert(cursor)? };
         Rows { total, rows: &rows, shape: &shape, warnings: &warnings }.write_with_cursor(id, reply);
         Ok(())
     }
@@ -175,10 +214,24 @@ impl Cursor {
             rows: table.rows.into_iter(),
             size_bytes,
             claim: None,
+            rest: None,
+            refills: 0,
             total,
             shape: shape.clone(),
             warnings: warnings.clone(),
         }
+    }
+
+    fn is_finished(&self) -> bool {
+        self.rows.len() == 0 && self.rest.is_none()
+    }
+
+    /// Replies with the next rows. Returns true after the last one.
+    fn write_next(&mut self, id: u64, reply: &mut Reply) -> bool {
+        let rows = self.next_rows();
+        let rows = Rows { total: self.total, rows: &rows, shape: &self.shape, warnings: &self.warnings };
+        rows.write_with_cursor(if self.is_finished() { 0 } else { id }, reply);
+        self.is_finished()
     }
 
     fn belongs_to(&self, index: &[u8]) -> bool {
@@ -202,6 +255,10 @@ impl Cursor {
         self.claim = self.claim.as_ref().map(|claim| claim.account().claim(self.size_bytes));
         rows
     }
+}
+
+fn not_found(id: u64) -> ErrorReply {
+    format!("Cursor not found, id: {id}").into()
 }
 
 fn count_of(cursors: &BTreeMap<u64, Cursor>, index: &[u8]) -> usize {

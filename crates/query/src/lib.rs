@@ -20,6 +20,7 @@ mod limits;
 mod message;
 mod pipeline;
 mod plan;
+mod portion;
 mod reply;
 mod request;
 mod settings;

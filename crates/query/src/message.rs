@@ -1,6 +1,7 @@
 //! The questions of a plan, and the answers of the shards.
 
 use crate::pipeline::{Row, Table};
+use crate::portion::{Mark, Portion};
 use crate::request::{Header, Request};
 use crate::wire::{Input, Wire, put_variant, wire_struct};
 use crate::{Condition, Kind, Settings, Subject};
@@ -25,6 +26,7 @@ pub struct Question {
     pub(crate) statistics: Option<Arc<Statistics>>,
     /// The best score with BM25STD.NORM, and otherwise 1.
     pub(crate) score_divisor: f64,
+    pub(crate) portion: Option<Portion>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +72,7 @@ impl Question {
         self.request.header.put(&mut out);
         self.statistics.as_deref().cloned().put(&mut out);
         self.score_divisor.put(&mut out);
+        self.portion.put(&mut out);
         out.extend_from_slice(&self.request.words);
         out
     }
@@ -83,12 +86,18 @@ impl Question {
         let mut input = Input::new(rest);
         let header = input.take().ok_or(BAD_MESSAGE)?;
         let (statistics, score_divisor): (Option<Statistics>, f64) = input.take().ok_or(BAD_MESSAGE)?;
+        let portion = input.take().ok_or(BAD_MESSAGE)?;
         let mut words = Vec::new();
         while !input.is_empty() {
             words.push(input.bytes().ok_or(BAD_MESSAGE)?);
         }
         let request = Arc::new(Request::parse(header, &words, subject)?);
-        Ok(Self { request, round, statistics: statistics.map(Arc::new), score_divisor })
+        Ok(Self { request, round, statistics: statistics.map(Arc::new), score_divisor, portion })
+    }
+
+    /// The portion that this round wants.
+    pub(crate) fn portion(&self) -> Option<&Portion> {
+        self.portion.as_ref().filter(|_| self.round == Round::Results)
     }
 
     /// The time limit of the command. 0 means none.
@@ -119,7 +128,9 @@ impl Answer {
 
 wire_struct!(Answer { content, warnings, work_ns });
 wire_struct!(Terms { documents, lists });
-wire_struct!(Table { total, rows });
+wire_struct!(Table { total, rows, end });
+wire_struct!(Mark { stamp, key });
+wire_struct!(Portion { after, matches_max });
 wire_struct!(Statistics { documents, total_length, frequencies });
 wire_struct!(Condition { scanned, lacks_memory, uses });
 wire_struct!(Failure { key, field, reason });

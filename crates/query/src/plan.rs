@@ -1,9 +1,10 @@
 //! The rounds of a command on the node that got it.
 
-use crate::cursors::{Cursors, Opening};
+use crate::cursors::{Cursors, Opening, Refill};
 use crate::limits::Meter;
 use crate::message::{Answer, BAD_MESSAGE, Content, Question, Round, Terms};
 use crate::pipeline::Table;
+use crate::portion::Portion;
 use crate::reply::{self, Dictionaries, Profile, Rows};
 use crate::request::{Command, Header, Listing, Request};
 use crate::{Circumstances, Kind, Subject};
@@ -24,6 +25,9 @@ pub struct Plan {
     dictionaries: Dictionaries,
     cursors: Cursors,
     opening: Option<Opening>,
+    /// The cursor that gets the rows.
+    refilled: Option<Refill>,
+    next_portion: Option<Portion>,
 }
 
 impl Plan {
@@ -42,9 +46,12 @@ impl Plan {
             Header { kind, settings, scorer: settings.default_scorer.into(), is_resp3, is_alone, seed };
         let request = Request::parse(header, words, subject)?;
         let (mut round, mut dictionaries, mut opening) = (Round::Results, Dictionaries::default(), None);
+        let mut portion = None;
         match &request.command {
             Command::Rows(listing) => {
                 let scored = listing.scored();
+                let is_plain = listing.fusion.is_none() && scored.split().1.is_empty();
+                portion = (is_plain && listing.cursor.is_some()).then_some(Portion::FIRST);
                 let sums_statistics = !is_alone && scored.needs_scores() && scored.query.needs_statistics();
                 round = if sums_statistics { Round::Statistics } else { round_after_statistics(&request) };
                 opening = listing.cursor.map(|options| Opening {
@@ -62,13 +69,40 @@ impl Plan {
         }
         Ok(Self {
             is_answered: matches!(request.command, Command::Explain(_)),
-            question: Question { request: Arc::new(request), round, statistics: None, score_divisor: 1.0 },
+            question: Question {
+                request: Arc::new(request),
+                round,
+                statistics: None,
+                score_divisor: 1.0,
+                portion,
+            },
             contents: Vec::new(),
             warnings: BTreeSet::new(),
             dictionaries,
             cursors: circumstances.cursors.clone(),
             opening,
+            refilled: None,
+            next_portion: None,
         })
+    }
+
+    /// The plan for the next portion of a cursor.
+    pub(crate) fn refilling(cursors: Cursors, refill: Refill, question: Question) -> Self {
+        Self {
+            question,
+            is_answered: false,
+            contents: Vec::new(),
+            warnings: BTreeSet::new(),
+            dictionaries: Dictionaries::default(),
+            cursors,
+            opening: None,
+            refilled: Some(refill),
+            next_portion: None,
+        }
+    }
+
+    pub fn subject(&self) -> &Subject {
+        &self.question.request.subject
     }
 
     /// The time limit of the command. 0 means none.
@@ -107,7 +141,7 @@ impl Plan {
                 self.question.score_divisor = best.filter(|score| *score > 0.0).unwrap_or(1.0);
                 self.question.round = Round::Results;
             }
-            Round::Results => (self.contents, self.is_answered) = (contents, true),
+            Round::Results => self.take_results(contents),
         }
         Ok(())
     }
@@ -153,6 +187,19 @@ impl Plan {
         Ok(())
     }
 
+    /// Asks for the next portion if a filter has left no row of this one.
+    fn take_results(&mut self, mut contents: Vec<Content>) {
+        let mut tables = Vec::from_iter(contents.iter_mut().filter_map(|content| {
+            if let Content::Tables(tables) = content { tables.first_mut() } else { None }
+        }));
+        let next = self.question.portion().and_then(|_| Portion::cut(&mut tables));
+        if next.is_some() && tables.iter().all(|table| table.rows.is_empty()) {
+            self.question.portion = next;
+        } else {
+            (self.contents, self.next_portion, self.is_answered) = (contents, next, true);
+        }
+    }
+
     fn finish_rows(
         self,
         listing: &Listing,
@@ -184,8 +231,13 @@ impl Plan {
         if let Some(markup) = &listing.markup {
             markup.apply(&mut table.rows, listing, &request.subject.definition, meter)?;
         }
+        let rest = self.next_portion.map(|next| Question { portion: Some(next), ..self.question.clone() });
+        if let Some(refill) = self.refilled {
+            let refill = Refill { now_ms: refill.now_ms.saturating_add(elapsed_us / 1000), ..refill };
+            return self.cursors.refill(refill, (table, rest), self.warnings, reply);
+        }
         if let Some(opening) = opening {
-            return self.cursors.open(opening, table, listing.shape.clone(), self.warnings, reply);
+            return self.cursors.open(opening, (table, rest), listing.shape.clone(), self.warnings, reply);
         }
         // The reply repeats the names in each row.
         meter.reserve(listing.shape.name_bytes().saturating_mul(table.rows.len()))?;
@@ -203,7 +255,12 @@ impl Plan {
     }
 
     fn meter(&self) -> Meter {
-        Meter::new(self.question.request.header.settings.memory_max_bytes)
+        // Each shard has limited its part of a portion.
+        Meter::new(
+            self.question
+                .portion()
+                .map_or(self.question.request.header.settings.memory_max_bytes, |_| usize::MAX),
+        )
     }
 
     /// Returns the result of each selection of the round.

@@ -1,6 +1,7 @@
 //! The handlers for a server that has all keys.
 
 use crate::catalogue::{Decision, Role};
+use crate::cursors;
 use crate::indexes::{Age, DatabaseIndexes};
 use crate::purge::delete_slice;
 use crate::running::{self, Asker, Goal};
@@ -113,45 +114,4 @@ pub(crate) fn merge(
     records.first()?;
     context.effects.propagate_always();
     Some(OwnedRequest::new(shard::merge_words(&records, age == Age::New)))
-}
-
-mod cursors {
-    use crate::indexes::DatabaseIndexes;
-    use shoal_protocol::{Arguments, ErrorReply, Outcome};
-    use shoal_query::Cursors;
-    use shoal_store::KeyContext;
-
-    pub(super) fn read(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-        let (cursors, index, id) = find(context, &mut arguments)?;
-        let count = arguments
-            .take_keyword("COUNT")
-            .then(|| arguments.take_count(0, ErrorReply::new("Bad value for COUNT")))
-            .transpose()?;
-        // Some libraries repeat the MAXIDLE of the query here, and Redis ignores it.
-        arguments.take_keyword("MAXIDLE").then(|| arguments.take()).transpose()?;
-        arguments.finish()?;
-        cursors.read(&index, id, count, context.now.unix_ms(), context.reply)
-    }
-
-    pub(super) fn delete(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-        let (cursors, index, id) = find(context, &mut arguments)?;
-        cursors.delete(&index, id).map(|()| context.reply.ok())
-    }
-
-    pub(super) fn expire(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
-        let (cursors, ..) = find(context, &mut arguments)?;
-        context.reply.integer(cursors.expire(context.now.unix_ms()) as i64);
-        Ok(())
-    }
-
-    /// A node can have a cursor before it knows its index.
-    fn find(
-        context: &KeyContext<'_, '_>,
-        arguments: &mut Arguments<'_>,
-    ) -> Result<(Cursors, Vec<u8>, u64), ErrorReply> {
-        let (indexes, name) = (DatabaseIndexes::of(context.database()), arguments.take()?);
-        let index = indexes.and_then(|own| own.catalogue().resolve(name).ok()).unwrap_or(name);
-        let id = arguments.take_count(0, ErrorReply::new("Bad cursor ID"))? as u64;
-        Ok((indexes.map(|own| own.cursors().clone()).unwrap_or_default(), index.to_vec(), id))
-    }
 }

@@ -81,10 +81,6 @@ impl DatabaseIndexes {
         Self { catalogue: self.catalogue.clone(), live: live.into_iter().collect(), ..Self::default() }
     }
 
-    pub(crate) fn catalogue(&self) -> &Catalogue {
-        &self.catalogue
-    }
-
     pub(crate) fn has_work(&self) -> bool {
         self.has_work
     }

@@ -8,11 +8,12 @@
 //! | `upkeep`, `room`, `purge` | the work between commands; its memory; the deletion of all documents |
 //! | `tentative` | the view of a transaction across shards |
 //! | `running` | a query on this shard, at once or as a long read |
-//! | `commands`, `shard` | the handlers for clients, and for other nodes |
+//! | `commands`, `cursors`, `shard` | the handlers for clients, and for other nodes |
 //! | `suggestions` | the type of FT.SUGADD |
 
 mod catalogue;
 mod commands;
+mod cursors;
 mod indexes;
 mod live;
 mod purge;
@@ -28,6 +29,7 @@ mod tests;
 pub mod upkeep;
 
 pub use catalogue::{Catalogue, Decision, Reach, Role};
+pub use cursors::read_cursor;
 pub use indexes::DatabaseIndexes;
 pub use purge::delete_slice;
 pub use room::Room;

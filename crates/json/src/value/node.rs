@@ -84,7 +84,7 @@ impl Kind {
 impl<'a> Node<'a> {
     /// Hashes the stored form, which is much faster than reading it. Equal values can have different forms.
     pub fn hash_form(self, hasher: &mut impl Hasher) {
-        (self.kind() as u8).hash(hasher);
+        std::mem::discriminant(&self.0).hash(hasher);
         match self.0 {
             Form::Packed(bytes) => bytes.hash(hasher),
             Form::Large(Value::Array(array)) => {

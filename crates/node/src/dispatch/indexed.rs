@@ -35,12 +35,19 @@ pub(super) fn prepare(
         base.view()
             .filter(|view| view.is_ok || base.config().cluster_allow_reads_when_down)
             .ok_or(errors::CLUSTER_DOWN)?;
-        if needs_all_shards(base, keys.command) {
-            let spanning = node.spanning.as_mut().filter(|_| matches!(caller.source, Source::Connection));
-            let requests = vec![(keys.command, keys.request.into())];
-            spanning.ok_or(NESTED)?.order_for(caller.handle, session, OrderKind::Search, requests);
-            return Ok(Scope::AllShards);
-        }
+    }
+    let is_direct = matches!(caller.source, Source::Connection);
+    if needs_all_shards(base, keys.command)
+        || is_direct && base.is_cluster() && keys.command.id == CommandId::FtCursorRead
+    {
+        let spanning = node.spanning.as_mut().filter(|_| is_direct).ok_or(NESTED)?;
+        spanning.order_for(
+            caller.handle,
+            session,
+            OrderKind::Search,
+            vec![(keys.command, keys.request.into())],
+        );
+        return Ok(Scope::AllShards);
     }
     let catalogue = DatabaseIndexes::catalogue_of(base.keys().database(session.database));
     check_reach(base, session, &catalogue, keys.command, keys.request).map(|()| Scope::Here)

@@ -46,7 +46,7 @@ impl Fusion {
         }
         let mut rows: Vec<_> = fused.into_values().collect();
         sort(&mut rows, &[SortKey { slot: self.score_slot, is_descending: true }]);
-        Table { total: rows.len() as u64, rows }.pass(&self.steps, meter)
+        Table { total: rows.len() as u64, rows, end: None }.pass(&self.steps, meter)
     }
 
     fn similarity(&self, distance: f64) -> f64 {

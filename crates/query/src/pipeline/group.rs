@@ -87,7 +87,7 @@ impl Grouping {
             values.extend(self.reducers.iter().zip(states).map(|(reducer, state)| reducer.finish(state)));
             Row { stamp, values, ..Row::default() }
         });
-        let table = Table { total, rows: rows.collect() };
+        let table = Table { total, rows: rows.collect(), end: None };
         meter.release_to(0);
         meter.reserve(table.size_bytes())?;
         Ok(table)

@@ -20,6 +20,7 @@ pub use top::Top;
 
 use crate::expression::Expression;
 use crate::limits::Meter;
+use crate::portion::Mark;
 use crate::stored::Part;
 use crate::value::Value;
 use shoal_index::{DocumentId, Query};
@@ -50,6 +51,8 @@ pub struct Table {
     /// The number of rows, with those that a limit has removed.
     pub total: u64,
     pub rows: Vec<Row>,
+    /// The last match of a portion, if the shard has further ones.
+    pub end: Option<Mark>,
 }
 
 /// A slot that the reply shows.

@@ -6,8 +6,11 @@ use crate::value::{Value, compare_numbers};
 use shoal_index::{Best, Budget, Cell, DocumentId, Exhausted, Searched};
 use std::cmp::Ordering;
 
+const SORTED_NS: usize = 1500;
+
 #[derive(Debug, Default)]
 pub struct Candidates {
+    /// In a portion, the first match is at the end.
     pub list: Vec<Candidate>,
     /// The number of all matches.
     pub total: u64,
@@ -35,7 +38,10 @@ impl Candidates {
         let reader = context.index.reader(context.scope, budget)?;
         let length = query.distance_names().len();
         *self = Self { record_length: length, ..Self::default() };
-        let (mut top, mut record, capacity) = (Top::default(), 0, page.end());
+        let (index, portion) = (context.index, context.question.portion());
+        let after = portion.and_then(|portion| portion.after.as_ref());
+        let (mut top, mut record, capacity) =
+            (Top::default(), 0, portion.map_or(page.end(), |portion| portion.matches_max));
         let is_by_score = page.keys.first().is_some_and(|key| {
             key.is_descending && matches!(context.selection.origins[key.slot], Origin::Score)
         });
@@ -44,6 +50,9 @@ impl Candidates {
         // A division can make different scores equal, and the index would not know about those ties.
         let mut best = (is_by_score && context.question.score_divisor == 1.0).then(|| Best::new(capacity));
         let searched = reader.search_best(query, context.scores(), best.as_mut(), budget, &mut |hit| {
+            if after.is_some_and(|mark| mark.compare(index.arrival(hit.id), index.key(hit.id)).is_ge()) {
+                return;
+            }
             self.total += 1;
             let score = hit.score / context.question.score_divisor;
             if score < losing_score || capacity == 0 {
@@ -64,6 +73,10 @@ impl Candidates {
         });
         self.total += best.map_or(0, |best| best.omitted());
         self.list = top.into_items();
+        if portion.is_some() && searched.is_ok() {
+            budget.spend(self.list.len() * SORTED_NS)?;
+            self.list.sort_unstable_by(|left, right| index.break_tie(right.id, left.id));
+        }
         searched
     }
 

@@ -6,12 +6,13 @@ use crate::Kind;
 use crate::limits::Meter;
 use crate::message::Question;
 use crate::pipeline::{Groups, Origin, Page, Row, Selection, Slot, Step, Table, Top};
+use crate::portion::{Mark, Portion};
 use crate::stored::{Format, Part};
 use crate::value::{Value, is_large_integer};
 use shoal_index::{Budget, Exhausted, Explanation, Index, Scope, Scores, fold};
 use shoal_protocol::{ErrorReply, Outcome};
 use shoal_store::Entry;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 /// The loaded rows that wait for their steps.
 const BATCH_MAX_BYTES: usize = 1 << 20;
@@ -37,13 +38,16 @@ pub struct Context<'a> {
 pub struct Run {
     phase: Phase,
     candidates: Candidates,
+    /// For a portion: the number of rows that have reached the steps, and the size of those that have passed.
+    taken: u64,
+    kept_bytes: usize,
     /// A candidate that needs its document, because the index has rounded one of its integers.
     waiting: Option<Row>,
     /// The slots from documents that the steps on the shard read.
     early_slots: Vec<Slot>,
     /// The slots from documents that only the surviving rows need.
     late_slots: Vec<Slot>,
-    batch: Vec<Row>,
+    batch: VecDeque<Row>,
     batch_bytes: usize,
     best: Top<Row>,
     groups: Groups,
@@ -104,7 +108,7 @@ impl Run {
             context.fill(&mut row, &self.early_slots, documents)?;
             context.restore_integers(&mut row, documents)?;
             self.batch_bytes += row.size_bytes();
-            self.batch.push(row);
+            self.batch.push_back(row);
             context.pay(DOCUMENT_NS, budget)?;
         }
         while self.phase == Phase::Complete
@@ -127,6 +131,19 @@ impl Run {
         Some(row)
     }
 
+    /// Makes this row the last one of a portion that is full.
+    fn limit_portion(&mut self, row: &Row, context: &Context<'_>) {
+        self.taken += 1;
+        let left = self.candidates.list.len() + self.batch.len();
+        let is_full = self.kept_bytes >= Portion::max_bytes(&context.question.request.header);
+        if (is_full || left == 0) && self.taken < self.candidates.total {
+            self.candidates.list.clear();
+            self.batch.clear();
+            self.table.total += left as u64;
+            self.table.end = Some(Mark { stamp: row.stamp, key: row.key.clone() });
+        }
+    }
+
     fn shorten_if_late(&mut self, context: &Context<'_>) {
         if context.is_late {
             self.candidates.list.truncate(LATE_ROWS_MAX);
@@ -139,7 +156,8 @@ impl Run {
     fn find(&mut self, context: &Context<'_>, budget: &mut Budget) -> Result<(), Stop> {
         let (leading, rest) = context.selection.split();
         let origins = &context.selection.origins;
-        let mut is_read = vec![false; origins.len()];
+        // A portion must know the whole size of its rows.
+        let mut is_read = vec![context.question.portion().is_some(); origins.len()];
         leading
             .iter()
             .chain(rest.first())
@@ -168,7 +186,7 @@ impl Run {
     }
 
     fn sift(&mut self, context: &mut Context<'_>, budget: &mut Budget) -> Result<Need, Stop> {
-        while let Some(row) = self.batch.pop() {
+        while let Some(row) = self.batch.pop_front() {
             self.pass(row, context)?;
             context.pay(ROW_NS, budget)?;
         }
@@ -197,6 +215,9 @@ impl Run {
     }
 
     fn pass(&mut self, mut row: Row, context: &mut Context<'_>) -> Outcome {
+        if context.question.portion().is_some() && !context.is_late {
+            self.limit_portion(&row, context);
+        }
         let (leading, rest) = context.selection.split();
         for step in leading {
             if !step.keeps(&mut row, context.meter)? {
@@ -207,7 +228,10 @@ impl Run {
         match rest {
             [Step::Group(grouping), ..] => grouping.add(&mut self.groups, &row, context.meter)?,
             [Step::Page(page), ..] => page.offer(&mut self.best, row, context.meter),
-            _ => self.table.rows.push(row),
+            _ => {
+                self.kept_bytes += row.size_bytes();
+                self.table.rows.push(row);
+            }
         }
         Ok(())
     }

@@ -166,7 +166,7 @@ fn cursors() {
     let id_in =
         |reply: String| reply.rsplit(':').next().unwrap().trim_end_matches(']').parse::<u64>().unwrap();
     let read = |id, count, index: &[u8], now_ms| {
-        world.show(|reply| world.cursors.read(index, id, count, now_ms, reply))
+        world.show(|reply| world.cursors.read(index, id, count, now_ms, reply).map(drop))
     };
     let id = id_in(open());
     assert_fits(&read(id, None, b"other", 0), "-Cursor not found..");

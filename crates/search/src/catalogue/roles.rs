@@ -14,7 +14,7 @@ pub enum Role {
     List,
     /// It changes the catalogue.
     Change,
-    /// It needs only the node that has the cursor.
+    /// It runs at the node that has the cursor.
     Cursor,
 }
 

@@ -296,3 +296,23 @@ fn a_reset_node_forgets_the_catalogue_of_its_cluster() {
     let replies = node.connect().pipeline(&requests("CLUSTER RESET HARD; FT._SHARD RECORDS"));
     assert!(replies[0] == "OK" && !replies[1].contains("shop"), "{replies:?}");
 }
+
+#[test]
+fn a_cursor_returns_more_rows_than_a_query_can_hold() {
+    let (server, nodes) = (Server::shoal("maxmemory 20mb"), shards(2, 0, "maxmemory 20mb"));
+    shop(&server);
+    let padding = format!("APPLY '{}' AS padding", "x".repeat(50_000));
+    for mut connection in [server.connect(), nodes.connect(), nodes.cluster.nodes[1].connect()] {
+        let mut line =
+            format!("FT.AGGREGATE shop * LOAD 3 @__key @n @text {padding} FILTER @n>=40 WITHCURSOR COUNT 3");
+        let mut keys = Vec::new();
+        wait_for("the end of the cursor", LATER, || {
+            let reply = connection.pipeline(&requests(&line)).concat();
+            keys.extend(reply.lines().filter(|line| line.starts_with("item:")).map(String::from));
+            let id: u64 = reply.lines().last().unwrap().parse().expect(&reply);
+            line = format!("FT.CURSOR READ shop {id}");
+            id == 0
+        });
+        assert_eq!(keys, Vec::from_iter((40..200).map(|n| format!("item:{n}"))));
+    }
+}

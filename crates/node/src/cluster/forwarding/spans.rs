@@ -454,7 +454,7 @@ fn kind_for_all_shards(base: &Base, command: &Command) -> Option<OrderKind> {
         (CommandId::Wait | CommandId::Waitaof, _) => Some(OrderKind::Replicas),
         (CommandId::Randomkey, _) => None,
         _ if command.has(Properties::LABELLED) => Some(OrderKind::Query),
-        _ if uses_indexes(command) => Some(OrderKind::Search),
+        _ if uses_indexes(command) || command.id == CommandId::FtCursorRead => Some(OrderKind::Search),
         (_, Targets::Database(_)) if !base.config().cluster_forwarding_split && all_keep_order(base) => {
             Some(OrderKind::Command)
         }

@@ -26,7 +26,7 @@ use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request};
 use shoal_query::{Answer, Kind, Plan};
-use shoal_search::{Asker, Catalogue, DatabaseIndexes, Reach, Role, shard};
+use shoal_search::{Asker, Catalogue, DatabaseIndexes, Reach, Role, read_cursor, shard};
 use shoal_server_core::Session;
 use shoal_spanning::ALIVE_MS;
 use shoal_spanning::plans::uses_indexes;
@@ -195,9 +195,8 @@ impl Search {
 
     fn next_phase(&mut self, line: &mut Line<'_, '_>, order: &Order) -> Result<Phase, ErrorReply> {
         Ok(match std::mem::replace(&mut self.phase, Phase::Pausing) {
-            // The shards check the definition, but no dictionary. Only an exchange shows whether an error is final.
-            Phase::New if matches!(self.role, Role::Query(kind) if !matches!(kind, Kind::SpellCheck | Kind::Explain | Kind::ExplainCli)) =>
-            {
+            // Only an exchange shows whether an error is final.
+            Phase::New if !needs_exchange(self.role) => {
                 let catalogue = DatabaseIndexes::catalogue_of(line.below.keys().database(self.database));
                 self.read(line.below, order, &catalogue).unwrap_or(Phase::Pausing)
             }
@@ -239,13 +238,20 @@ impl Search {
         catalogue: &Catalogue,
     ) -> Result<Phase, ErrorReply> {
         let (command, request) = checked_request(below, order, catalogue)?;
-        let Role::Query(kind) = self.role else {
-            return written(self.is_resp3, |reply| catalogue.list(command.id, request.argument(1), reply))
-                .map(Phase::Ended);
-        };
-        self.digest = catalogue.subject(request.argument(1))?.1;
+        let (arguments, mut plan) = (Arguments::of(command, request), None);
         let asker = asker(below, below.now, self.database, self.is_resp3);
-        let plan = asker.plan(catalogue, kind, Arguments::of(command, request))?;
+        let reply = written(self.is_resp3, |reply| {
+            plan = match self.role {
+                Role::Query(kind) => Some(asker.plan(catalogue, kind, arguments)?),
+                Role::Cursor => {
+                    read_cursor((&asker.cursors, catalogue), arguments, asker.now.unix_ms(), reply)?
+                }
+                _ => return catalogue.list(command.id, index_of(order), reply),
+            };
+            Ok(())
+        })?;
+        let Some(plan) = plan else { return Ok(Phase::Ended(reply)) };
+        self.digest = catalogue.subject(index_of(order))?.1;
         Ok(self.ask(below, order, Box::new(plan)))
     }
 
@@ -253,10 +259,10 @@ impl Search {
         let Some(question) = plan.question() else { return self.join(below, plan, None) };
         let ask = Ask {
             timeout_ms: plan.timeout_ms(),
-            awaits_scan: self.role.needs_all_documents(),
+            awaits_scan: self.role.needs_all_documents() || matches!(self.role, Role::Cursor),
             question: &question.encode(),
         };
-        let head = messages::head(order.requests[0].1.get(1), self.digest, Some(ask));
+        let head = messages::head(index_of(order), self.digest, Some(ask));
         Phase::Asking(
             Sweep::new(head, plan.timeout_ms(), below.dataset().options().search.allows_partial),
             plan,
@@ -337,6 +343,19 @@ fn asker(below: &mut Below<'_>, now: Now, database: usize, is_resp3: bool) -> As
         now,
         cursors: cursors.charged_to(keys.view_memory()),
     }
+}
+
+/// The shards of a query check the definition, but no dictionary.
+fn needs_exchange(role: Role) -> bool {
+    matches!(
+        role,
+        Role::List | Role::Change | Role::Query(Kind::SpellCheck | Kind::Explain | Kind::ExplainCli)
+    )
+}
+
+fn index_of(order: &Order) -> &[u8] {
+    let (command, words) = &order.requests[0];
+    Arguments::of(command, words.request()).peek().unwrap_or_default()
 }
 
 fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange) -> Phase {
