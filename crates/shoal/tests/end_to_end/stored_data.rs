@@ -98,6 +98,14 @@ fn search_indexes_and_vector_sets_open() {
 }
 
 #[test]
+fn the_marks_of_skipped_scans_open() {
+    let mut server = server(&source("stored/format-21/skipped-scans"), "appendonly yes");
+    server.start();
+    assert_eq!(server.call(&["FT.SEARCH", "copied", "@u:{y}", "NOCONTENT"]), "1\nnew");
+    assert!(server.call(&["FT.DROPINDEX", "copied", "DD"]).contains("SKIPINITIALSCAN"));
+}
+
+#[test]
 fn the_notes_of_a_compaction_rule_open() {
     let mut server = server(&source("stored/format-19/rule-notes"), "");
     server.start();
