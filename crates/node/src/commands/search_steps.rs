@@ -1,5 +1,6 @@
 //! The forms of `FT._SHARD` as steps of a transaction across shards. They see its uncommitted changes.
 
+use super::span_steps::NOT_SERVED;
 use crate::context::NodeContext;
 use crate::dataset::Use;
 use crate::spanning::search::{read_question, take_subject};
@@ -20,6 +21,10 @@ pub(super) fn run(
     command: &'static Command,
     step: SlotCommand,
 ) -> Result<Vec<u8>, ErrorReply> {
+    // The locks do not cover the keys that have moved to the target of an open slot.
+    if context.node.base.view().is_some_and(|view| !view.migrating.is_empty() || !view.importing.is_empty()) {
+        return Err(NOT_SERVED);
+    }
     let (spans, keys, _) = context.node.base.dataset_mut().spans_and_keys();
     if step.database >= keys.database_count() {
         return Err(errors::DB_OUT_OF_RANGE);
