@@ -12,6 +12,8 @@ use crate::fields::vector::VectorField;
 use crate::storage::{Tree, varint};
 use crate::{Budget, DocumentId, Index};
 use shoal_hnsw::{LEVEL_MAX, LINKS_MAX, NodeId};
+use shoal_protocol::block_bytes;
+use shoal_store::account::{Account, Claim};
 use std::sync::Arc;
 
 const VERSION: u8 = 1;
@@ -28,6 +30,7 @@ pub struct Saved {
     next: (usize, usize),
     /// The field, the saved id, the document and the position of each adopted node. A removal can change its present id.
     adopted: Tree<(u32, NodeId, DocumentId, u32)>,
+    claim: Option<Arc<Claim>>,
 }
 
 struct SavedNode<'a> {
@@ -52,6 +55,7 @@ impl Index {
             .or_else(|| self.link_next())
             .is_some_and(|work_ns| budget.spend(work_ns).is_ok())
         {}
+        self.saved.claim.iter().for_each(|claim| claim.raise_to(self.saved.size_bytes()));
     }
 
     /// Writes the links of all graphs, in pieces of at most 1 MiB.
@@ -83,9 +87,14 @@ impl Index {
     /// Keeps a piece of [`Index::save_graphs`] until the scan has ended. Invalid data is ignored.
     pub fn load_graph(&mut self, piece: Vec<u8>) {
         if piece.first() == Some(&VERSION) && piece.len() <= PIECE_MAX_BYTES {
-            self.saved.pieces_bytes += piece.capacity();
+            self.saved.pieces_bytes += block_bytes(piece.capacity());
             self.saved.pieces.push(piece.into());
         }
+    }
+
+    /// Counts the loaded pieces for this account until they are adopted. They are not data, so they must cause no eviction.
+    pub fn charge_loaded_graphs(&mut self, account: &Account) {
+        self.saved.claim = Some(account.claim(self.saved.size_bytes()).into());
     }
 
     fn encode_node(&self, field: &VectorField, position: usize, node: NodeId) -> Option<Vec<u8>> {

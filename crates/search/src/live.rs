@@ -9,6 +9,7 @@ use shoal_json::Document;
 use shoal_protocol::Arguments;
 use shoal_query::{Condition, Filter};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::account::Account;
 use shoal_store::table::Item;
 use shoal_store::{Database, Entry, Layout, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,8 +81,9 @@ impl LiveIndex {
         fits
     }
 
-    pub fn load_graph(&mut self, piece: Vec<u8>) {
+    pub fn load_graph(&mut self, piece: Vec<u8>, account: &Account) {
         self.index.load_graph(piece);
+        self.index.charge_loaded_graphs(account);
     }
 
     /// `old_fields` is their number before FT.ALTER.

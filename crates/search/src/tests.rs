@@ -3,6 +3,7 @@
 use crate::{Catalogue, DatabaseIndexes, FAMILY, Room, upkeep};
 use shoal_protocol::{Arguments, OwnedRequest};
 use shoal_store::module::Family;
+use shoal_store::snapshot::Loaded;
 use shoal_store::testing::Fixture;
 use shoal_store::{Keyspace, Layout};
 
@@ -214,4 +215,26 @@ fn pages_that_only_a_snapshot_needs_are_not_data() {
     assert!(fixture.keyspace.snapshot_memory().bytes() > 20_000);
     drop(census);
     assert_eq!(fixture.keyspace.snapshot_memory().bytes(), 0);
+}
+
+#[test]
+fn stored_graphs_are_not_data_while_they_load() {
+    let mut fixture =
+        fixture(Layout::Single, "FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE INT8 DIM 4 DISTANCE_METRIC L2");
+    (0..300).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:04}")));
+    let (now, mut loaded) = (fixture.now(), Loaded::default());
+    upkeep::catch_up(&mut (&mut fixture.keyspace).into(), now, true);
+    upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || true);
+    fixture
+        .keyspace
+        .database(0)
+        .indexes()
+        .unwrap()
+        .freeze()
+        .save(&mut |field| loaded.search.push((0, field)));
+    run(&mut fixture, "FT.DROPINDEX i");
+    upkeep::load(&mut (&mut fixture.keyspace).into(), &loaded, now);
+    assert!(fixture.keyspace.view_memory().bytes() > 3000);
+    upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || true);
+    assert_eq!(fixture.keyspace.view_memory().bytes(), 0);
 }

@@ -106,6 +106,7 @@ pub fn load(keys: &mut Keys<'_>, loaded: &Loaded, now: Now) -> Vec<String> {
     for number in databases.split_off(&keys.database_count()).into_keys() {
         warnings.push(format!("The search indexes of database {number} were not loaded {MORE_DATABASES}"));
     }
+    let account = keys.view_memory().clone();
     for (number, fields) in databases {
         let records = fields.iter().filter_map(|stored| {
             if let Stored::Record(record) = stored { Some(record.clone()) } else { None }
@@ -116,7 +117,7 @@ pub fn load(keys: &mut Keys<'_>, loaded: &Loaded, now: Now) -> Vec<String> {
                 if let Stored::Graph { index, piece } = stored
                     && let Some(live) = indexes.live_mut(index)
                 {
-                    live.load_graph(piece.clone());
+                    live.load_graph(piece.clone(), &account);
                 }
             }
         });
