@@ -139,6 +139,11 @@ impl Cursors {
         self.lock().retain(|_, cursor| cursor.opening.index != index);
     }
 
+    /// The indexes that have cursors.
+    pub fn indexes(&self) -> BTreeSet<Vec<u8>> {
+        self.lock().values().map(|cursor| cursor.opening.index.clone()).collect()
+    }
+
     /// The number of all cursors, and of those of the index.
     pub fn counts(&self, index: &[u8]) -> (usize, usize) {
         let cursors = self.lock();

@@ -233,6 +233,9 @@ impl DatabaseIndexes {
         }
         self.has_work |= self.live.values().any(LiveIndex::lacks_memory);
         self.cursors.expire(now.unix_ms());
+        for name in self.cursors.indexes() {
+            self.live.get_mut(&name).into_iter().for_each(|live| live.keep_alive(now));
+        }
         self.flushed.retain(|_, until| *until.get_or_insert(now.monotonic.plus_ms(FLUSH_MS)) > now.monotonic);
     }
 }

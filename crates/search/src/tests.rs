@@ -238,3 +238,15 @@ fn stored_graphs_are_not_data_while_they_load() {
     upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || true);
     assert_eq!(fixture.keyspace.view_memory().bytes(), 0);
 }
+
+#[test]
+fn an_open_cursor_keeps_a_temporary_index() {
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i TEMPORARY 5 SCHEMA t TAG; HSET a t x; HSET b t y");
+    run(&mut fixture, "FT.AGGREGATE i * LOAD * WITHCURSOR COUNT 1 MAXIDLE 10000");
+    for overdue in [0, 1] {
+        fixture.now_ms += 6000;
+        let now = fixture.now();
+        upkeep::tick(&mut (&mut fixture.keyspace).into(), now, true);
+        assert_eq!(DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap().overdue(now).count(), overdue);
+    }
+}

@@ -22,7 +22,7 @@ impl Touches {
         while self.calls.next(line).is_some() {}
         let leader = owner_of(line.below.view().map(AsRef::as_ref), 0)
             .filter(|leader| Some(*leader) != myself(line.below));
-        let Some(leader) = leader.filter(|_| self.calls.is_empty() && !line.below.is_replica()) else {
+        let Some(leader) = leader.filter(|_| self.calls.is_empty()) else {
             return;
         };
         let since = std::mem::replace(&mut self.reported_at, line.below.now.monotonic);
