@@ -266,6 +266,7 @@ impl Eviction {
             if keys % KEYS_PER_LOOK != 0 {
                 continue;
             }
+            free_evicted_documents(below);
             if housekeeping.apparent_excess_bytes(below) == 0 {
                 break;
             }
@@ -275,6 +276,7 @@ impl Eviction {
             }
         }
         below.end_nested(outer);
+        free_evicted_documents(below);
         below.free_garbage();
         let duration_us = below.host.stopwatch_us().saturating_sub(began_us);
         below.base.core.record_latency(below.now, "eviction-cycle", duration_us);
@@ -291,6 +293,11 @@ fn evict_key(below: &mut Below<'_>, victim: &Victim, own: Own<'_>) {
         frees_elsewhere: below.core.config.lazyfree_lazy_eviction,
     };
     delete_by_server(below, victim.database, &victim.key, deletion, own);
+}
+
+/// A document can have more memory in the search indexes than in its key.
+fn free_evicted_documents(below: &mut Below<'_>) {
+    shoal_search::upkeep::catch_up(&mut below.base.dataset.keys_and_options().0, below.now, true);
 }
 
 /// The form of a policy for the store, or `None` if the policy forbids eviction.
