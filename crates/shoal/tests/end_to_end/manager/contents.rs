@@ -4,6 +4,8 @@ use crate::support::driver::Driver;
 use crate::support::{Cluster, Kind, SHOAL};
 use std::process::Command;
 
+const KEY_OF_SLOT_0: &str = "06S";
+
 fn pair(first: Kind) -> Cluster {
     let cluster = Cluster::start(vec![Cluster::setup(first), Cluster::setup(Kind::Shoal)]);
     cluster.join(2);
@@ -36,10 +38,11 @@ fn missing_users_are_named_and_functions_move_with_slots() {
 fn vector_sets_move_from_redis() {
     let cluster = pair(Kind::Redis8);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
-    assert_eq!(source.call(&["VADD", "{b}vectors", "VALUES", "1", "1", "x"]), "1");
-    let (text, is_ok) = manage(&cluster, "drain", &[&source.address()]);
+    assert_eq!(source.call(&["VADD", KEY_OF_SLOT_0, "VALUES", "1", "1", "x"]), "1");
+    let words = ["--cluster-from", "all", "--cluster-to", &cluster.id(1), "--cluster-slots", "1"];
+    let (text, is_ok) = manage(&cluster, "reshard", &words);
     assert!(is_ok, "{text}");
-    assert_eq!(target.call(&["VSIM", "{b}vectors", "ELE", "x"]), "x");
+    assert_eq!(target.call(&["VSIM", KEY_OF_SLOT_0, "ELE", "x"]), "x");
 }
 
 #[test]
