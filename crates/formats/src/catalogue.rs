@@ -1,8 +1,8 @@
 //! The records that define search indexes, aliases, synonyms and dictionaries. Snapshots, replicas and other shards get the same
 //! form. See `docs/development/search.md`.
 
-use shoal_protocol::encoded::{array_reply, bulk_reply};
 use shoal_protocol::scanner::{bulk, elements};
+use shoal_protocol::value::encode_request;
 use std::str::FromStr;
 
 /// The auxiliary field of a snapshot for [`Stored::Record`]. Other servers ignore it.
@@ -105,7 +105,9 @@ impl Stored {
 }
 
 fn join<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
-    array_reply(&Vec::from_iter(words.into_iter().map(bulk_reply)))
+    let mut bytes = Vec::new();
+    encode_request(&Vec::from_iter(words), &mut bytes);
+    bytes
 }
 
 fn split(bytes: &[u8]) -> Option<Vec<&[u8]>> {

@@ -105,7 +105,7 @@ fn plan(kind: Kind, words: &[&[u8]], is_resp3: bool) -> Result<Plan, ErrorReply>
         is_resp3,
         is_alone: false,
         seed: 0,
-        dictionary: &|name| Some(Arc::new([name.to_vec()].into())),
+        dictionary: &|name| Some([name.to_vec()].into_iter().collect()),
         cursors: &Cursors::default(),
         now_ms: 0,
     };

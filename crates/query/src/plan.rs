@@ -151,6 +151,12 @@ impl Plan {
         self.warnings.insert(text.to_owned());
     }
 
+    /// The work of [`Self::finish`] that does not depend on the answers.
+    pub fn own_work_ns(&self) -> usize {
+        let Command::SpellCheck(spelling) = &self.question.request.command else { return 0 };
+        self.dictionaries.work_ns(spelling)
+    }
+
     /// Joins the last answers and replies. The work is the sum of their [`Answer::work_ns`].
     ///
     /// # Errors

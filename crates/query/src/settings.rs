@@ -2,7 +2,6 @@
 
 use crate::Cursors;
 use shoal_index::{Definition, Synonyms};
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -31,8 +30,8 @@ pub struct Subject {
     pub synonyms: Arc<Synonyms>,
 }
 
-/// The terms of FT.DICTADD.
-pub type Dictionary = Arc<BTreeSet<Vec<u8>>>;
+/// The terms of FT.DICTADD. Clones share them.
+pub type Dictionary = rpds::RedBlackTreeSetSync<Vec<u8>>;
 
 /// The state of the node and of the client.
 pub struct Circumstances<'a> {

@@ -62,6 +62,11 @@ impl DatabaseIndexes {
         Self::of(database).map(|own| own.catalogue.clone()).unwrap_or_default()
     }
 
+    /// Deletions count too.
+    pub fn has_records(&self) -> bool {
+        self.catalogue.digest() != 0
+    }
+
     pub fn cursors(&self) -> &Cursors {
         &self.cursors
     }

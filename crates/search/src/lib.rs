@@ -28,7 +28,7 @@ mod tentative;
 mod tests;
 pub mod upkeep;
 
-pub use catalogue::{Catalogue, Decision, Reach, Role};
+pub use catalogue::{Catalogue, Decision, Merger, Page, Reach, Role};
 pub use cursors::read_cursor;
 pub use indexes::DatabaseIndexes;
 pub use purge::delete_slice;

@@ -206,7 +206,8 @@ impl Run {
                 Phase::Loading(_) | Phase::Ended => return Ok(()),
                 Phase::Computing(task) => task.compute(index, budget)?,
                 Phase::Answered(answer) => {
-                    budget.spend(answer.work_ns()).map(|()| Need::Nothing).map_err(|_| Stop::Exhausted)?
+                    let work_ns = answer.work_ns() + self.plan.as_ref().map_or(0, |plan| plan.own_work_ns());
+                    budget.spend(work_ns).map(|()| Need::Nothing).map_err(|_| Stop::Exhausted)?
                 }
                 Phase::Planning => Need::Nothing,
             };

@@ -1,6 +1,6 @@
 //! `FT._SHARD`: the requests of other nodes. The node chooses the slots for ASK and PURGE, and begins their replies.
 
-use crate::catalogue::{Catalogue, Decision};
+use crate::catalogue::{Catalogue, Decision, Page};
 use crate::commands::apply;
 use crate::indexes::{Age, DatabaseIndexes};
 use crate::running::{self, Goal};
@@ -75,6 +75,23 @@ pub fn take_records(arguments: Arguments<'_>) -> Result<Vec<Record>, ErrorReply>
 
 pub(crate) fn records(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
     write_records(&DatabaseIndexes::catalogue_of(context.database()), arguments, context.reply)
+}
+
+pub(crate) fn page(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+    let catalogue = DatabaseIndexes::catalogue_of(context.database());
+    if arguments.take_i64()?.cast_unsigned() == catalogue.digest() {
+        context.reply.null();
+    } else {
+        Page::of(&catalogue, take_records(arguments)?.first()).write(context.reply);
+    }
+    Ok(())
+}
+
+pub(crate) fn forget(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
+    crate::upkeep::forget(context, context.database_index);
+    context.propagate_only_deletions();
+    context.reply.ok();
+    Ok(())
 }
 
 pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {

@@ -4,6 +4,7 @@ use crate::catalogue::Decision;
 use crate::commands::merge;
 use crate::indexes::{Age, DatabaseIndexes, SLICE_NS};
 use crate::room::Room;
+use crate::shard::COMMAND;
 use shoal_formats::catalogue::{Record, Stored};
 use shoal_index::Budget;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, errors};
@@ -76,9 +77,13 @@ pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
     for_each(keys, |indexes, _, _| indexes.tick(now, is_leading));
 }
 
-/// Empties the catalogues of a node that leaves its cluster without keys. They would change the indexes of its next cluster.
-pub fn forget(keys: &mut Keys<'_>) {
-    for_each(keys, |indexes, _, _| *indexes = DatabaseIndexes::default());
+/// Empties a catalogue that does not belong to the cluster of its node. It would change the indexes there when the node gets slots.
+pub fn forget(context: &mut KeyContext<'_, '_>, database: usize) {
+    let old: DatabaseIndexes =
+        context.keyspace.with_indexes(database, |indexes, _, _| std::mem::take(indexes));
+    if old.has_records() {
+        context.effects.propagate_deletion(database, OwnedRequest::new([COMMAND, b"FORGET"]));
+    }
 }
 
 /// Drops the TEMPORARY indexes that were not used for their time. Their documents stay. Returns their names.

@@ -28,6 +28,11 @@ pub(crate) struct Indexer {
     must_resume: bool,
 }
 
+/// Whether this node can change a catalogue by itself now.
+pub(crate) fn may_change_catalogue(base: &Base) -> bool {
+    !base.is_replica() && !base.is_loading() && !base.pauses().holds_data() && !base.takes_copy()
+}
+
 impl Indexer {
     #[inline]
     pub fn has_work(&self, base: &Base) -> bool {
@@ -72,10 +77,8 @@ impl Indexer {
             return;
         }
         self.purging.retain(|_, (_, at)| below.now.monotonic.ms_since(*at) < PURGE_IDLE_MS);
-        let may_write =
-            !below.is_replica() && !below.is_loading() && !below.pauses().holds_data() && !below.takes_copy();
-        let is_leading =
-            may_write && below.view().map_or(!below.is_cluster(), |view| view.is_ok && view.owns(0));
+        let is_leading = may_change_catalogue(below)
+            && below.view().map_or(!below.is_cluster(), |view| view.is_ok && view.owns(0));
         upkeep::tick(&mut below.base.dataset_mut().keys_and_options().0, below.now, is_leading);
         if is_leading {
             for name in below.base.change(below.now, Cause::Server, None, upkeep::drop_overdue) {

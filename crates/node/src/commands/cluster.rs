@@ -1,5 +1,6 @@
 //! CLUSTER: commands that change state go to the cluster state machine. Commands that only read use the view.
 
+use crate::base::Cause;
 use crate::cluster::{client_network, endpoint};
 use crate::context::NodeContext;
 use crate::host::BusTraffic;
@@ -242,8 +243,14 @@ pub(super) fn reset(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>)
     arguments.finish()?;
     let database_is_empty = context.keys().is_empty();
     run(context, ClusterCommand::Reset { kind, database_is_empty })?;
+    for database in context.keys().indexed().to_vec() {
+        let own = Some((context.handle, &mut *context.session));
+        context
+            .node
+            .base
+            .change(context.now, Cause::Server, own, |keys| shoal_search::upkeep::forget(keys, database));
+    }
     let Parts { below, cluster, .. } = &mut context.parts();
-    shoal_search::upkeep::forget(&mut below.dataset_mut().keys_and_options().0);
     cluster.healing.as_mut().and_then(|healing| healing.turn(below, Default::default(), Coordination::reset));
     context.node.replication.quorum.start_again(context.now.monotonic);
     Ok(())

@@ -9,6 +9,8 @@ use shoal_protocol::{ErrorReply, Reply};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+const COMPARISON_NS: usize = 600;
+
 /// The dictionaries of TERMS.
 #[derive(Debug, Default)]
 pub struct Dictionaries {
@@ -23,6 +25,12 @@ impl Dictionaries {
         };
         let find_all = |names: &BTreeSet<Vec<u8>>| names.iter().map(find_one).collect::<Result<_, _>>();
         Ok(Self { included: find_all(&spelling.included)?, excluded: find_all(&spelling.excluded)? })
+    }
+
+    /// The work of [`Self::write_corrections`].
+    pub fn work_ns(&self, spelling: &Spelling) -> usize {
+        let terms = |dictionaries: &[Dictionary]| dictionaries.iter().map(Dictionary::size).sum::<usize>();
+        (terms(&self.excluded) + terms(&self.included) * spelling.words.len()) * COMPARISON_NS
     }
 
     /// The score of a suggestion is the share of the documents that have it.

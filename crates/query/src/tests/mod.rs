@@ -83,8 +83,7 @@ impl World {
             is_alone,
             seed: 7,
             dictionary: &|name| {
-                (name == b"words")
-                    .then(|| Arc::new([b"rad".to_vec(), b"rod".to_vec(), "Straße".into()].into()))
+                (name == b"words").then(|| ["rad", "rod", "Straße"].into_iter().map(Vec::from).collect())
             },
             cursors: &self.cursors,
             now_ms: 0,

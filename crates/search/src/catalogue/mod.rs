@@ -2,28 +2,34 @@
 
 mod changes;
 mod lists;
+mod pages;
 mod roles;
 
 pub use changes::Decision;
+pub use pages::{Merger, Page};
 pub use roles::{Reach, Role};
 
+use pages::Place;
+use rpds::RedBlackTreeSetSync as SharedSet;
 use shoal_formats::catalogue::{Kind, Name, Record};
 use shoal_index::{Definition, Synonyms};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, CommandId, ErrorReply};
 use shoal_query::{Dictionary, Subject};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The limit for the records that clients create. The newest deletions are kept in the same number.
 const RECORDS_MAX: usize = 1 << 19;
 
+/// Clones share their records, so a change of one is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Catalogue {
-    records: BTreeMap<Name, Record>,
+    records: SharedSet<Arc<Record>>,
+    places: SharedSet<Place>,
     /// The records without words, the oldest first.
-    deletions: BTreeSet<(u64, Name)>,
+    deletions: SharedSet<(u64, Arc<Record>)>,
     digest: u64,
     highest_version: u64,
     /// The parsed forms of the records.
@@ -47,33 +53,33 @@ impl Catalogue {
     }
 
     pub fn records(&self) -> impl ExactSizeIterator<Item = &Record> {
-        self.records.values()
+        self.records.iter().map(Arc::as_ref)
     }
 
     /// The number of records that are not deletions.
     pub fn live_len(&self) -> usize {
-        self.records.len() - self.deletions.len()
+        self.records.size() - self.deletions.size()
     }
 
     /// Returns false if the catalogue has this record already, or a newer one.
     pub fn merge(&mut self, record: &Record) -> bool {
-        if self.records.get(&record.name).is_some_and(|known| known >= record) {
-            return false;
+        match self.find(record.name.clone()).cloned() {
+            Some(known) if *known >= *record => return false,
+            Some(known) => self.count(&known, false),
+            None => {}
         }
-        self.forget(&record.name);
         self.highest_version = self.highest_version.max(record.version);
-        self.count(record, true);
-        self.records.insert(record.name.clone(), record.clone());
+        self.count(&Arc::new(record.clone()), true);
         self.keep_deletions(RECORDS_MAX);
         true
     }
 
     /// Drops the oldest deletions. A server without other shards needs none.
     pub(crate) fn keep_deletions(&mut self, count: usize) {
-        while self.deletions.len() > count
-            && let Some((_, name)) = self.deletions.pop_first()
+        while self.deletions.size() > count
+            && let Some((_, oldest)) = self.deletions.first().cloned()
         {
-            self.forget(&name);
+            self.count(&oldest, false);
         }
     }
 
@@ -120,36 +126,37 @@ impl Catalogue {
     }
 
     fn words(&self, kind: Kind, owner: &[u8], part: &[u8]) -> Option<&[Vec<u8>]> {
-        self.records.get(&Name::new(kind, owner, part))?.words.as_deref()
+        self.find(Name::new(kind, owner, part))?.words.as_deref()
     }
 
     /// The names of one kind that are not deleted, of one owner or of all.
     fn names<'a>(&'a self, kind: Kind, owner: Option<&'a [u8]>) -> impl Iterator<Item = &'a Name> {
-        let later = self.records.range(Name::new(kind, owner.unwrap_or_default(), b"")..);
-        let own = later
-            .take_while(move |(name, _)| name.kind == kind && owner.is_none_or(|owner| name.owner == owner));
-        own.filter(|(_, record)| record.words.is_some()).map(|(name, _)| name)
+        let later = self.records.range(lowest_record(Name::new(kind, owner.unwrap_or_default(), b""))..);
+        let is_own = move |name: &Name| name.kind == kind && owner.is_none_or(|owner| name.owner == owner);
+        let own = later.take_while(move |record| is_own(&record.name));
+        own.filter(|record| record.words.is_some()).map(|record| &record.name)
     }
 
     fn aliases_of<'a>(&'a self, index: &'a [u8]) -> impl Iterator<Item = &'a Name> {
         self.names(Kind::Alias, None).filter(move |alias| self.target_of(&alias.owner) == Some(index))
     }
 
-    fn forget(&mut self, name: &Name) {
-        if let Some(old) = self.records.remove(name) {
-            self.count(&old, false);
-        }
+    fn find(&self, name: Name) -> Option<&Arc<Record>> {
+        let lowest = lowest_record(name);
+        self.records.range::<Record, _>(&lowest..).next().filter(|record| record.name == lowest.name)
     }
 
-    /// Adds a record to all that derives from the records, or takes it out.
-    fn count(&mut self, record: &Record, is_added: bool) {
-        let (Name { kind, owner, part }, hash) = (&record.name, xxh3_64(&record.encode()));
+    /// Adds a record with all that derives from it, or takes it out.
+    fn count(&mut self, record: &Arc<Record>, is_added: bool) {
+        let (Name { kind, owner, part }, hash) = (&record.name, hash_of(record));
+        toggle(&mut self.records, record.clone(), is_added);
+        toggle(&mut self.places, Place::of(record.clone()), is_added);
         self.digest ^= hash;
         match (&record.words, kind) {
-            (None, _) => toggle(&mut self.deletions, (record.version, record.name.clone()), is_added),
+            (None, _) => toggle(&mut self.deletions, (record.version, record.clone()), is_added),
             (Some(_), Kind::Alias) => {}
             (Some(_), Kind::Word) => {
-                let words = Arc::make_mut(self.dictionaries.entry(owner.clone()).or_default());
+                let words = self.dictionaries.entry(owner.clone()).or_default();
                 toggle(words, part.clone(), is_added);
                 if words.is_empty() {
                     self.dictionaries.remove(owner);
@@ -194,6 +201,18 @@ fn not_found(name: &[u8]) -> ErrorReply {
     )
 }
 
-fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T, is_added: bool) {
-    _ = if is_added { set.insert(item) } else { set.remove(&item) };
+fn lowest_record(name: Name) -> Record {
+    Record { name, version: 0, words: None }
+}
+
+fn hash_of(record: &Record) -> u64 {
+    xxh3_64(&record.encode())
+}
+
+fn toggle<T: Ord + Clone>(set: &mut SharedSet<T>, item: T, is_added: bool) {
+    if is_added {
+        set.insert_mut(item);
+    } else {
+        set.remove_mut(&item);
+    }
 }

@@ -59,7 +59,7 @@ impl Reach {
             FtAliasdelifx => FtAliasdel,
             FtAlterifnx => FtAlter,
             FtCreateifnx => FtCreate,
-            FtDropindexifx | FtShardChange | FtShardPurge => FtDropindex,
+            FtDropindexifx | FtShardChange | FtShardForget | FtShardPurge => FtDropindex,
             FtShardAsk => FtSearch,
             _ => id,
         }

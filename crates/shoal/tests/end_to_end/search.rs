@@ -290,11 +290,29 @@ fn a_change_is_refused_while_a_shard_takes_no_writes() {
 
 #[test]
 fn a_reset_node_forgets_the_catalogue_of_its_cluster() {
-    let nodes = Forwarded::start(2, 0, "");
+    let mut nodes = Forwarded::start(2, 0, "appendonly yes");
     nodes.call(&format!("{CREATE}; FT.DROPINDEX shop; FT.DICTADD words a"));
-    let node = &nodes.cluster.nodes[1];
-    let replies = node.connect().pipeline(&requests("CLUSTER RESET HARD; FT._SHARD RECORDS"));
-    assert!(replies[0] == "OK" && !replies[1].contains("shop"), "{replies:?}");
+    nodes.cluster.nodes[0].kill();
+    let node = &mut nodes.cluster.nodes[1];
+    assert_eq!(call(node, "CLUSTER RESET HARD"), "OK");
+    for _ in 0..2 {
+        assert!(!call(node, "FT._SHARD RECORDS").contains("shop"));
+        node.stop();
+        node.start();
+    }
+}
+
+#[test]
+fn a_node_without_slots_follows_a_large_dictionary_and_a_flush() {
+    let (nodes, alone) = (shards(2, 0, ""), Cluster::start(vec![Cluster::setup(Kind::Shoal)]));
+    let (first, late) = (&nodes.cluster.nodes[0], &alone.nodes[0]);
+    nodes.call(&format!("FT.DICTADD d{}", String::from_iter((0..1000).map(|n| format!(" w{n}")))));
+    call(first, &format!("CLUSTER MEET 127.0.0.1 {} {}", late.port(), late.bus_port()));
+    let agree = || call(late, "FT._SHARD RECORDS") == call(first, "FT._SHARD RECORDS");
+    wait_for("all records", LATER, agree);
+    assert_eq!(nodes.call("FLUSHALL; FT.CREATE other SCHEMA t TAG"), "OK");
+    wait_for("only the new record", LATER, agree);
+    assert_eq!(nodes.call("FT._LIST"), "other");
 }
 
 #[test]

@@ -1,27 +1,21 @@
-//! Makes the catalogues of some primaries equal. It reads all, and then sends each the records that it lacks.
+//! Makes the catalogues of some primaries equal. Each round reads a page of all, and then sends each the records that it lacks.
 
-use super::messages::records_unless;
-use super::touches::Touches;
-use crate::base::{Base, Below};
+use super::messages::page_unless;
+use crate::base::Base;
 use crate::spanning::calls::{Calls, Line, is_failing, is_passing};
-use crate::spanning::links::{Links, Owner};
-use crate::spanning::myself;
 use shoal_cluster::NodeFlags;
 use shoal_formats::catalogue::Record;
 use shoal_protocol::encoded::is_null;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_search::shard::merge_words;
-use shoal_search::{Catalogue, DatabaseIndexes};
+use shoal_search::{Catalogue, DatabaseIndexes, Merger, Page};
 use shoal_spanning::Peer;
-use shoal_state_machine::Monotonic;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const REPLY_MS: u64 = 3000;
-/// The time between two comparisons with nodes that seem to agree.
-const REPEAT_MS: u64 = 1000;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Primary {
     pub peer: Peer,
     /// A flush of all shards misses a node without slots, so its records do not count.
@@ -32,24 +26,15 @@ pub(super) struct Primary {
 pub(super) struct Exchange {
     reading: Calls<Primary>,
     writing: Calls<Primary>,
-    /// The records of each node. `None` if they are those of `catalogue`.
-    found: Vec<(Primary, Option<BTreeSet<Record>>)>,
-    /// The catalogue of this node, and then the common one.
-    catalogue: Arc<Catalogue>,
+    /// The nodes that have answered in each round.
+    nodes: Vec<Primary>,
+    /// The answers of this round. `None` means the common catalogue.
+    pages: Vec<(Primary, Option<Page>)>,
+    merger: Box<Merger<Primary>>,
     pub has_source: bool,
     pub lacks_shard: bool,
     /// The error of a shard. A lasting one is preferred.
     pub refusal: Option<Vec<u8>>,
-}
-
-/// The regular exchanges of a primary, each with one other node. New nodes come first.
-#[derive(Default)]
-pub(in crate::spanning) struct Comparisons {
-    running: Option<(usize, Exchange)>,
-    /// The time of the last exchange for each node and database.
-    compared_at: BTreeMap<(Peer, usize), Monotonic>,
-    repeat_at: Monotonic,
-    touches: Touches,
 }
 
 pub(super) fn primaries(base: &Base) -> Vec<Primary> {
@@ -72,21 +57,18 @@ pub(super) fn records_in(reply: &[u8]) -> Option<BTreeSet<Record>> {
 impl Exchange {
     pub fn begin(line: &mut Line<'_, '_>, nodes: &[Primary]) -> Self {
         let catalogue = DatabaseIndexes::catalogue_of(line.below.keys().database(line.database));
-        let words = records_unless(&catalogue);
-        let mut reading = Calls::new();
-        for node in nodes.iter().filter(|node| !node.is_failing) {
-            reading.send(line, node.peer, &words, REPLY_MS, *node);
-        }
-        let lacks_shard = nodes.iter().any(|node| node.is_failing && node.has_slots);
-        Self {
-            reading,
+        let mut exchange = Self {
+            reading: Calls::new(),
             writing: Calls::new(),
-            found: Vec::new(),
-            catalogue,
+            nodes: nodes.iter().filter(|node| !node.is_failing).copied().collect(),
+            pages: Vec::new(),
+            merger: Box::new(Merger::new(Arc::unwrap_or_clone(catalogue))),
             has_source: false,
-            lacks_shard,
+            lacks_shard: nodes.iter().any(|node| node.is_failing && node.has_slots),
             refusal: None,
-        }
+        };
+        exchange.read(line);
+        exchange
     }
 
     /// Also finds the shards that take no writes now. They would miss a change, and then fail each query.
@@ -101,7 +83,7 @@ impl Exchange {
     /// Sends the records of a change to the nodes that have answered. The others get them in a later exchange.
     pub fn spread(&mut self, line: &mut Line<'_, '_>, records: &BTreeSet<Record>) {
         let words = merge_words(records, true);
-        for (node, _) in self.found.iter().filter(|_| !records.is_empty()) {
+        for node in self.nodes.iter().filter(|_| !records.is_empty()) {
             self.writing.send(line, node.peer, &words, REPLY_MS, *node);
         }
     }
@@ -110,9 +92,9 @@ impl Exchange {
     pub fn advance(&mut self, line: &mut Line<'_, '_>) -> bool {
         while let Some((node, reply)) = self.reading.next(line) {
             match reply {
-                Some(reply) if is_null(&reply) => self.found.push((node, None)),
-                Some(ref reply) if let Some(records) = records_in(reply) => {
-                    self.found.push((node, Some(records)));
+                Some(reply) if is_null(&reply) => self.pages.push((node, None)),
+                Some(ref reply) if let Some(page) = Page::read(reply) => {
+                    self.pages.push((node, Some(page)));
                 }
                 _ => self.record_failure(node, reply),
             }
@@ -125,12 +107,20 @@ impl Exchange {
                 self.record_failure(node, reply);
             }
         }
-        self.reading.is_empty() && self.writing.is_empty()
+        if self.is_idle() && self.has_source && self.merger.after().is_some() {
+            self.read(line);
+        }
+        self.is_idle()
     }
 
     /// The common catalogue, after the end.
-    pub fn take_catalogue(&mut self) -> Arc<Catalogue> {
-        std::mem::take(&mut self.catalogue)
+    pub fn take_catalogue(&mut self) -> Catalogue {
+        std::mem::take(&mut self.merger.common)
+    }
+
+    /// Whether this node has a record that none of the shards has, after the end.
+    pub fn has_foreign_record(&self) -> bool {
+        self.merger.has_dropped && self.has_source && !self.lacks_shard
     }
 
     pub fn cancel(&mut self, line: &mut Line<'_, '_>) {
@@ -144,67 +134,28 @@ impl Exchange {
         self.refusal = refusals.min_by_key(|reply| is_passing(reply));
     }
 
+    fn is_idle(&self) -> bool {
+        self.reading.is_empty() && self.writing.is_empty()
+    }
+
+    fn read(&mut self, line: &mut Line<'_, '_>) {
+        let words = page_unless(&self.merger.common, self.merger.after());
+        for node in &self.nodes {
+            self.reading.send(line, node.peer, &words, REPLY_MS, *node);
+        }
+    }
+
     fn correct(&mut self, line: &mut Line<'_, '_>) {
-        let sources = self.found.iter().filter(|(node, _)| node.has_slots).map(|(_, records)| records);
-        self.has_source = sources.clone().next().is_some();
-        let own = self.catalogue.clone();
-        if sources.clone().all(Option::is_some) {
-            self.catalogue = Arc::default();
+        self.nodes = self.pages.iter().map(|(node, _)| *node).collect();
+        self.has_source = self.nodes.iter().any(|node| node.has_slots);
+        for (node, missing) in self.merger.take(std::mem::take(&mut self.pages), |node| node.has_slots) {
+            self.writing.send(
+                line,
+                node.peer,
+                &merge_words(missing.iter().map(Arc::as_ref), false),
+                REPLY_MS,
+                node,
+            );
         }
-        for record in sources.flatten().flatten() {
-            Arc::make_mut(&mut self.catalogue).merge(record);
-        }
-        for (node, records) in &self.found {
-            let known: BTreeSet<&Record> = match records {
-                Some(records) => records.iter().collect(),
-                None if own.digest() == self.catalogue.digest() => continue,
-                None => own.records().collect(),
-            };
-            let missing = Vec::from_iter(self.catalogue.records().filter(|record| !known.contains(record)));
-            if !missing.is_empty() {
-                self.writing.send(line, node.peer, &merge_words(missing, false), REPLY_MS, *node);
-            }
-        }
-    }
-}
-
-impl Comparisons {
-    pub fn tick(&mut self, below: &mut Below<'_>, links: &mut Links) {
-        self.advance(below, links);
-        self.touches.tick(below, links);
-        if self.running.is_some() || below.keys().indexed().is_empty() || below.is_loading() {
-            return;
-        }
-        let (nodes, keys, now) = (primaries(below), below.keys(), below.now.monotonic);
-        let Some(own) = nodes.iter().find(|node| node.has_slots && Some(node.peer) == myself(below)) else {
-            return;
-        };
-        let others = BTreeMap::from_iter(
-            nodes
-                .iter()
-                .filter(|node| !node.is_failing && node.peer != own.peer)
-                .map(|node| (node.peer, *node)),
-        );
-        self.compared_at.retain(|(peer, _), _| others.contains_key(peer));
-        let used = keys
-            .indexed()
-            .iter()
-            .filter(|&&number| DatabaseIndexes::catalogue_of(keys.database(number)).digest() != 0);
-        let pairs = used.flat_map(|&number| others.keys().map(move |&peer| (peer, number)));
-        let oldest = pairs.min_by_key(|pair| self.compared_at.get(pair));
-        if let Some((peer, database)) =
-            oldest.filter(|pair| now >= self.repeat_at || !self.compared_at.contains_key(pair))
-        {
-            self.compared_at.insert((peer, database), now);
-            self.repeat_at = now.plus_ms(REPEAT_MS);
-            let line = &mut Line { below, links, owner: Owner::Catalogues, database };
-            self.running = Some((database, Exchange::begin(line, &[*own, others[&peer]])));
-        }
-    }
-
-    pub fn advance(&mut self, below: &mut Below<'_>, links: &mut Links) {
-        self.running.take_if(|(database, exchange)| {
-            exchange.advance(&mut Line { below, links, owner: Owner::Catalogues, database: *database })
-        });
     }
 }

@@ -6,6 +6,7 @@
 //!  reply: [answered slots, [[target, slots, key …] …], answer]
 //! ```
 
+use shoal_formats::catalogue::Record;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::{Arguments, ErrorReply, Reply, SlotRanges, SlotSet, errors};
 use shoal_query::Subject;
@@ -57,6 +58,14 @@ pub(super) fn head(index: &[u8], digest: u64, ask: Option<Ask<'_>>) -> Vec<Vec<u
 /// The request RECORDS of a node with this catalogue.
 pub(super) fn records_unless(known: &Catalogue) -> Vec<Vec<u8>> {
     vec![COMMAND.into(), b"RECORDS".into(), number(known.digest())]
+}
+
+/// The request PAGE of a node with this catalogue.
+pub(super) fn page_unless(known: &Catalogue, after: Option<&Record>) -> Vec<Vec<u8>> {
+    [COMMAND.into(), b"PAGE".into(), number(known.digest())]
+        .into_iter()
+        .chain(after.map(Record::encode))
+        .collect()
 }
 
 /// Reads the index and its digest.

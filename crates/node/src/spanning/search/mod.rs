@@ -5,13 +5,14 @@
 //!  change:  exchange ─▶ (sweep that deletes) ─▶ the owner of the first slot decides ─▶ spread
 //! ```
 
+mod comparisons;
 mod exchange;
 mod messages;
 pub(super) mod nested;
 mod sweep;
 mod touches;
 
-pub(super) use exchange::Comparisons;
+pub(super) use comparisons::Comparisons;
 pub(crate) use messages::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
 
 use super::calls::{Calls, Line, is_passing};
@@ -34,8 +35,9 @@ use shoal_state_machine::{Monotonic, Now};
 use shoal_store::long_read::{Job, Pending};
 use sweep::Sweep;
 
-/// Another thread joins answers of more bytes.
+/// Another thread joins answers of more bytes, or with more work.
 const JOINED_HERE_BYTES: usize = 64 * 1024;
+const JOINED_HERE_NS: usize = 1_000_000;
 const PAUSE_MAX_MS: u64 = 200;
 
 /// The text is that of Redis.
@@ -272,7 +274,8 @@ impl Search {
     fn join(&self, below: &mut Below<'_>, mut plan: Box<Plan>, answers: Option<Vec<Vec<u8>>>) -> Phase {
         let (is_resp3, elapsed_us) =
             (self.is_resp3, below.now.monotonic.since(self.began_at).as_micros() as u64);
-        let is_small = answers.iter().flatten().map(Vec::len).sum::<usize>() <= JOINED_HERE_BYTES;
+        let is_small = answers.iter().flatten().map(Vec::len).sum::<usize>() <= JOINED_HERE_BYTES
+            && plan.own_work_ns() <= JOINED_HERE_NS;
         let join = move || {
             if let Some(answers) = answers {
                 plan.take(
