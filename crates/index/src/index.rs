@@ -34,6 +34,8 @@ pub struct Index {
     stamp_bases: Paged<u64>,
     /// The time of the last synonyms that skipped the existing documents.
     synonyms_since: u64,
+    /// The value of `synonyms_since` at the last change of each older document.
+    renewals: Paged<u64>,
     is_ranked_by_key: bool,
     pub(crate) scores: Paged<Option<f32>>,
     pub(crate) payloads: Blobs,
@@ -66,6 +68,7 @@ impl Index {
             keys: Names::default(),
             stamp_bases: Paged::default(),
             synonyms_since: 0,
+            renewals: Paged::default(),
             is_ranked_by_key: false,
             scores: Paged::default(),
             payloads: Blobs::default(),
@@ -107,7 +110,6 @@ impl Index {
             return work_ns;
         }
         let (id, stamp) = match known {
-            Some(id) if (1..self.synonyms_since).contains(&self.stamp(id)) => (id, stamp),
             Some(id) => (id, self.stamp(id)),
             None => {
                 self.failures.remove(key);
@@ -115,6 +117,9 @@ impl Index {
                 (self.keys.add(key), stamp)
             }
         };
+        if known.is_some() && (1..self.synonyms_since).contains(&stamp) {
+            self.renewals.set(id, self.synonyms_since);
+        }
         self.write(id, key, &document, stamp)
     }
 
@@ -124,6 +129,7 @@ impl Index {
         let Some(id) = self.keys.find(key) else { return KEY_NS };
         let work_ns = self.write(id, key, &Document::default(), 0);
         self.keys.remove(id);
+        self.renewals.set(id, 0);
         let group = id / STAMP_GROUP;
         if !(0..STAMP_GROUP).any(|member| self.keys.has(group * STAMP_GROUP + member)) {
             self.stamp_bases.set(group, 0);
@@ -132,7 +138,7 @@ impl Index {
         work_ns
     }
 
-    /// Lets older documents get a new stamp with their next change, so that synonyms from this time apply to them.
+    /// Applies the synonyms up to this time to each older document from its next change. The order of the documents stays.
     pub fn renew_stamps_before(&mut self, stamp: u64) {
         self.synonyms_since = self.synonyms_since.max(stamp);
     }
@@ -235,6 +241,11 @@ impl Index {
         }
     }
 
+    /// Whether synonyms from this time apply to the document.
+    pub(crate) fn has_synonyms_of(&self, id: DocumentId, since: u64) -> bool {
+        !(1..since).contains(&self.stamp(id).max(self.renewals.at(id)))
+    }
+
     pub(crate) fn stream(&self, id: DocumentId) -> &[u8] {
         record(&self.keys, id).1
     }
@@ -245,6 +256,7 @@ impl Index {
             + size_of_val(&self.fields[..])
             + self.keys.size_bytes()
             + self.stamp_bases.size_bytes()
+            + self.renewals.size_bytes()
             + self.scores.size_bytes()
             + self.payloads.size_bytes()
             + self.expiries.size_bytes()

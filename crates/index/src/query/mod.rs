@@ -20,7 +20,7 @@ use shoal_store::geohash::Point;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// The groups of each folded term. A term of a document is in a group if the stamp of the document is 0, or at least the number.
+/// The groups of each folded term. A group applies to the documents with the stamp 0, and to those written since its number.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Synonyms(pub BTreeMap<String, Vec<(String, u64)>>);
 

@@ -36,7 +36,7 @@ struct Word<'a> {
 #[derive(Clone, Copy)]
 enum Condition {
     Always,
-    StampedSince(u64),
+    WrittenSince(u64),
     /// The word has the stem in the language of the document. The last answer is kept.
     Stemmed(Option<(Language, bool)>),
 }
@@ -71,7 +71,7 @@ impl<'a> TermMatcher<'a> {
                     if let Some(word) = texts.words.names.find(member.as_bytes()) {
                         matcher.add(
                             word,
-                            if *since > 0 { Condition::StampedSince(*since) } else { Condition::Always },
+                            if *since > 0 { Condition::WrittenSince(*since) } else { Condition::Always },
                         );
                     }
                 }
@@ -194,7 +194,7 @@ impl Word<'_> {
         let language = index.texts.languages.at(id);
         Ok(match self.condition {
             Condition::Always => true,
-            Condition::StampedSince(since) => !(1..since).contains(&index.stamp(id)),
+            Condition::WrittenSince(since) => index.has_synonyms_of(id, since),
             Condition::Stemmed(Some((last, has_stem))) if last == language => has_stem,
             Condition::Stemmed(_) => {
                 budget.spend(LOOKUP_NS)?;

@@ -419,3 +419,17 @@ fn a_large_field_is_read_again_only_after_its_change() {
     put(&mut documents, 1, &document.replace("t2000", "other"));
     check(&documents, &options(""), "1 <- @a:{other} -@a:{t2000}");
 }
+
+#[test]
+fn a_changed_document_gets_new_synonyms_and_keeps_its_place() {
+    let synonyms = Synonyms(["baby", "child"].map(|term| (term.into(), vec![("g".into(), 5)])).into());
+    // Scans and expired fields pass the stamp 0.
+    for stamp in [9, 0] {
+        let mut index = index("SCHEMA t TEXT", &["t=baby"; 3]);
+        index.renew_stamps_before(5);
+        index.update(&hash_entry(b"2", &[("t", b"baby")]), 0, stamp);
+        assert_eq!([0, 1, 2].map(|id| index.arrival(id)), [1, 2, 3]);
+        let query = Query::parse(b"child", index.definition(), &synonyms, &options("")).unwrap();
+        assert!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().eq(["2"]));
+    }
+}
