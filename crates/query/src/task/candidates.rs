@@ -10,8 +10,9 @@ const SORTED_NS: usize = 1500;
 
 #[derive(Debug, Default)]
 pub struct Candidates {
-    /// In a portion, the first match is at the end.
     pub list: Vec<Candidate>,
+    /// The list is a whole portion, with its first match at the end.
+    pub is_portion: bool,
     /// The number of all matches.
     pub total: u64,
     /// One record for each candidate, with all its distances.
@@ -76,6 +77,7 @@ impl Candidates {
         if portion.is_some() && searched.is_ok() {
             budget.spend(self.list.len() * SORTED_NS)?;
             self.list.sort_unstable_by(|left, right| index.break_tie(right.id, left.id));
+            self.is_portion = true;
         }
         searched
     }

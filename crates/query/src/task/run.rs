@@ -131,11 +131,12 @@ impl Run {
         Some(row)
     }
 
-    /// Makes this row the last one of a portion that is full.
+    /// Makes this row the last one of a portion that is full or late.
     fn limit_portion(&mut self, row: &Row, context: &Context<'_>) {
         self.taken += 1;
         let left = self.candidates.list.len() + self.batch.len();
-        let is_full = self.kept_bytes >= Portion::max_bytes(&context.question.request.header);
+        let is_full = self.kept_bytes >= Portion::max_bytes(&context.question.request.header)
+            || context.is_late && self.taken >= LATE_ROWS_MAX as u64;
         if (is_full || left == 0) && self.taken < self.candidates.total {
             self.candidates.list.clear();
             self.batch.clear();
@@ -145,7 +146,7 @@ impl Run {
     }
 
     fn shorten_if_late(&mut self, context: &Context<'_>) {
-        if context.is_late {
+        if context.is_late && !self.candidates.is_portion {
             self.candidates.list.truncate(LATE_ROWS_MAX);
             if self.phase == Phase::Complete && !self.late_slots.is_empty() {
                 self.table.rows.truncate(self.finished_rows + LATE_ROWS_MAX);
@@ -215,7 +216,7 @@ impl Run {
     }
 
     fn pass(&mut self, mut row: Row, context: &mut Context<'_>) -> Outcome {
-        if context.question.portion().is_some() && !context.is_late {
+        if self.candidates.is_portion {
             self.limit_portion(&row, context);
         }
         let (leading, rest) = context.selection.split();

@@ -85,3 +85,24 @@ fn expired_fields_are_hidden() {
     world.store.now_ms += 11;
     world.check(Search, "hat -> [:1 a [t hat v ab]]\n hat RETURN 1 other -> [:1 a []]");
 }
+
+#[test]
+fn a_cursor_continues_after_a_timeout_in_its_loading() {
+    let mut world = World::new("SCHEMA t TAG", &[]);
+    (0..1002).for_each(|number| world.write(&format!("HSET {number} t {number}"), 0));
+    world.settings.allows_partial = true;
+    let mut plan = world.plan(Aggregate, "* LOAD 1 t WITHCURSOR", true).unwrap();
+    let mut task = world.task(plan.question().unwrap()).unwrap();
+    assert_eq!(task.compute(&world.whole, &mut Budget::unlimited()).unwrap(), Need::Documents);
+    task.time_out().unwrap();
+    plan.take(vec![world.complete(task, &world.whole, 1).unwrap()]).unwrap();
+    let first = world.show(|reply| plan.finish(0, reply));
+    assert_fits(&first, "[[:1002 [t 0] .. [t 999]] :..");
+    let id = first.rsplit(':').next().unwrap().trim_end_matches(']').parse().unwrap();
+    let second = world.show(|reply| {
+        let mut plan = world.cursors.read(b"index", id, None, 0, reply)?.unwrap();
+        plan.take(vec![world.complete(world.task(plan.question().unwrap())?, &world.whole, 1)?])?;
+        plan.finish(0, reply)
+    });
+    assert_eq!(second, "[[:1002 [t 1000] [t 1001]] :0]");
+}
