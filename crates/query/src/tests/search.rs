@@ -81,3 +81,15 @@ fn highlights_and_summaries() {
     );
     World::new("NOHL SCHEMA t TEXT", &[]).check(Search, "king SUMMARIZE -> -..Cannot use highlight..");
 }
+
+#[test]
+fn only_whole_phrases_are_marked() {
+    World::new("SCHEMA t TEXT u TEXT", &["HSET a t 'x x x of Y z y' u 'x y'"]).check(
+        Search,
+        r#"'"x y"' HIGHLIGHT TAGS ( ) -> [:1 a [t x x (x) of (Y) z y u (x) (y)]]
+        '@t:"x y" z' HIGHLIGHT TAGS ( ) -> [:1 a [t x x (x) of (Y) (z) y u x y]]
+        '"x x"' HIGHLIGHT TAGS ( ) -> [:1 a [t (x) (x) (x) of Y z y u x y]]
+        '"x x y z" y' HIGHLIGHT TAGS ( ) -> [:1 a [t x (x) (x) of (Y) (z) (y) u x (y)]]
+        '"x y z z" | "y z"' HIGHLIGHT TAGS ( ) -> [:1 a [t x x x of (Y) (z) y u x y]]"#,
+    );
+}
