@@ -218,6 +218,11 @@ impl Index {
             .then_with(|| compare_keys(self.key(left), self.key(right)))
     }
 
+    /// The name of the language of a document.
+    pub fn language(&self, id: DocumentId) -> &'static [u8] {
+        self.texts.languages.at(id).name().as_bytes()
+    }
+
     pub fn has_vectors(&self) -> bool {
         self.fields.iter().any(|field| field.vectors().is_some())
     }

@@ -70,6 +70,10 @@ impl Language {
         definition.language.as_ref().and_then(|name| Self::named(name.as_bytes())).unwrap_or_default()
     }
 
+    pub fn name(self) -> &'static str {
+        LANGUAGES[usize::from(self.0)].0
+    }
+
     pub fn stem(self, word: &str) -> Cow<'_, str> {
         if word.len() > NATURAL_MAX_BYTES {
             return word.into();

@@ -58,7 +58,6 @@ pub struct Query {
     pub(crate) max_expansions: usize,
     pub(crate) tanh_factor: f64,
     distance_names: Vec<String>,
-    language: Language,
     stop_words: StopWords,
 }
 
@@ -191,6 +190,18 @@ impl Query {
 
     /// The byte ranges of the words in a field's text that match a term, or are in a whole phrase.
     pub fn marks(&self, definition: &Definition, field: usize, text: &str) -> Vec<Range<usize>> {
+        self.marks_in(None, definition, field, text)
+    }
+
+    /// Like [`Self::marks`], with the name of the document's language. The default is the language of the index.
+    pub fn marks_in(
+        &self,
+        language: Option<&[u8]>,
+        definition: &Definition,
+        field: usize,
+        text: &str,
+    ) -> Vec<Range<usize>> {
+        let language = language.and_then(Language::named).unwrap_or_else(|| Language::of(definition));
         let mask = definition.mask_of(field);
         let (mut terms, mut phrases, mut pending) = (Vec::new(), Vec::new(), vec![&self.root]);
         while let Some(clause) = pending.pop() {
@@ -215,7 +226,7 @@ impl Query {
         }
         let is_marked = |word: &str| {
             plain.contains(word)
-                || !stems.is_empty() && self.language.root(word).is_some_and(|stem| stems.contains(&*stem))
+                || !stems.is_empty() && language.root(word).is_some_and(|stem| stems.contains(&*stem))
                 || !sounds.is_empty() && language::sound(word).is_some_and(|sound| sounds.contains(&*sound))
                 || patterns.iter().any(|pattern| pattern.matches(word.as_bytes()))
                 || fuzzy.iter().any(|(text, distance)| edit_distance(text, word, *distance).is_some())

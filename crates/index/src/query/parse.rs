@@ -89,7 +89,6 @@ impl Query {
             payload: options.payload.clone().unwrap_or_default(),
             max_expansions: options.max_expansions,
             tanh_factor: options.tanh_factor,
-            language: parser.language,
             stop_words: parser.stop_words,
         })
     }

@@ -82,6 +82,7 @@ pub enum Origin {
     Stored(Part),
     /// The words that match the query, in these text fields.
     MatchedTerms(Vec<(usize, Part)>),
+    Language,
     Explanation,
     Computed,
 }

@@ -1,11 +1,11 @@
 //! HIGHLIGHT and SUMMARIZE. They change only the rows of the final page.
 
 use crate::limits::Meter;
-use crate::pipeline::Row;
+use crate::pipeline::{Row, Slot};
 use crate::request::Listing;
 use crate::value::{Fields, Value};
 use shoal_index::definition::{Definition, Kind};
-use shoal_index::{Query, split_words};
+use shoal_index::split_words;
 use shoal_protocol::{ErrorReply, Outcome};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +15,8 @@ use std::ops::Range;
 pub struct Markup {
     pub highlight: Option<Highlight>,
     pub summary: Option<Summary>,
+    /// The language of each document, if the index has LANGUAGE_FIELD.
+    pub language: Option<Slot>,
     /// The text fields of the schema, by their names in the reply.
     fields: BTreeMap<Vec<u8>, usize>,
 }
@@ -74,9 +76,11 @@ impl Markup {
         definition: &Definition,
         meter: &mut Meter,
     ) -> Outcome {
-        let mut rewrite =
-            |name: &[u8], text: &[u8]| self.rewrite(name, text, &listing.scored().query, definition, meter);
+        let query = &listing.scored().query;
         for row in rows {
+            let language = self.language.and_then(|slot| row.value(slot).as_text()).map(<[u8]>::to_vec);
+            let marks = |field, text: &str| query.marks_in(language.as_deref(), definition, field, text);
+            let mut rewrite = |name: &[u8], text: &[u8]| self.rewrite(name, text, marks, meter);
             for property in listing.shape.properties.iter().flatten() {
                 match row.values.get_mut(property.slot) {
                     Some(Value::Text(text)) => *text = rewrite(&property.name, text)?,
@@ -99,8 +103,7 @@ impl Markup {
         &self,
         name: &[u8],
         text: &[u8],
-        query: &Query,
-        definition: &Definition,
+        marks: impl Fn(usize, &str) -> Vec<Range<usize>>,
         meter: &mut Meter,
     ) -> Result<Vec<u8>, ErrorReply> {
         let (Some(field), Ok(valid)) = (self.fields.get(name), str::from_utf8(text)) else {
@@ -115,8 +118,7 @@ impl Markup {
         let tags =
             highlight.map(|highlight| highlight.tags.each_ref().map(Vec::as_slice)).unwrap_or_default();
         meter.release(text.len());
-        let mut writer =
-            Writer { text, marks: &query.marks(definition, *field, valid), tags, out: Vec::new(), meter };
+        let mut writer = Writer { text, marks: &marks(*field, valid), tags, out: Vec::new(), meter };
         match summary {
             Some(summary) => summary.write(&mut writer)?,
             None => writer.copy(0..text.len())?,

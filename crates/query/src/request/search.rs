@@ -42,10 +42,13 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let page = search.page(&mut layout)?;
     let shape = Shape { is_expanded: options.is_expanded, ..search.shape(&page, &mut layout)? };
     let steps = steps(page, &query, options.header.is_alone);
-    let mut listing = Listing::new(Selection { query, origins: layout.origins, steps }, shape);
     if let Some(markup) = &mut search.markup {
         markup.name_fields(layout.definition, search.returned.as_deref())?;
+        if layout.definition.language_field.is_some() {
+            markup.language = Some(layout.add(Origin::Language)?);
+        }
     }
+    let mut listing = Listing::new(Selection { query, origins: layout.origins, steps }, shape);
     listing.markup = search.markup;
     Ok(listing)
 }

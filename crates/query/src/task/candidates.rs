@@ -119,6 +119,7 @@ impl Candidates {
     fn cell<'a>(&self, candidate: &Candidate, origin: &Origin, context: &Context<'a>) -> Cell<'a> {
         match origin {
             Origin::Key => Cell::Text(context.index.key(candidate.id)),
+            Origin::Language => Cell::Text(context.index.language(candidate.id)),
             Origin::Score => Cell::Number(candidate.score),
             Origin::Column(field) => context.index.column(*field, candidate.id),
             Origin::Distance(position) => {

@@ -271,7 +271,7 @@ impl Context<'_> {
             outcome = slots.iter().try_for_each(|&slot| {
                 let value = match &self.selection.origins[slot] {
                     Origin::Stored(part) => part.read(entry, self.scope.now_ms, self.meter)?,
-                    Origin::MatchedTerms(fields) => self.matched_terms(fields, entry)?,
+                    Origin::MatchedTerms(fields) => self.matched_terms(fields, row, entry)?,
                     _ => return Ok(()),
                 };
                 row.set(slot, value, self.meter)
@@ -306,13 +306,23 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn matched_terms(&mut self, fields: &[(usize, Part)], entry: &Entry) -> Result<Value, ErrorReply> {
+    fn matched_terms(
+        &mut self,
+        fields: &[(usize, Part)],
+        row: &Row,
+        entry: &Entry,
+    ) -> Result<Value, ErrorReply> {
         let (mut terms, mut seen) = (Vec::new(), BTreeSet::new());
         for (field, part) in fields {
             let value = part.read(entry, self.scope.now_ms, self.meter)?;
             let text = String::from_utf8_lossy(value.as_text().unwrap_or_default());
             self.meter.work(text.len() * MARKED_BYTE_NS);
-            let marks = self.selection.query.marks(&self.question.request.subject.definition, *field, &text);
+            let marks = self.selection.query.marks_in(
+                Some(self.index.language(row.id)),
+                self.index.definition(),
+                *field,
+                &text,
+            );
             let words = marks.into_iter().filter_map(|mark| text.get(mark)).map(fold);
             terms.extend(words.filter(|word| seen.insert(word.clone())).map(Value::text));
         }

@@ -93,3 +93,15 @@ fn only_whole_phrases_are_marked() {
         '"x y z z" | "y z"' HIGHLIGHT TAGS ( ) -> [:1 a [t x x x of (Y) (z) y u x y]]"#,
     );
 }
+
+#[test]
+fn marks_use_the_language_of_the_document() {
+    let world = World::new(
+        "LANGUAGE_FIELD l SCHEMA t TEXT",
+        &["HSET a t Kinder l german", "HSET b t 'kinder kinds'"],
+    );
+    world.check(Search, "kind RETURN 1 t HIGHLIGHT TAGS ( ) -> [:2 a [t (Kinder)] b [t kinder (kinds)]]");
+    world.check(crate::Kind::Aggregate, "kind APPLY matched_terms() AS m -> [:2 [m [kinder]] [m [kinds]]]");
+    World::new("SCHEMA t TEXT", &["HSET a t walking"])
+        .check(Search, "walk LANGUAGE german HIGHLIGHT TAGS ( ) -> [:1 a [t (walking)]]");
+}
