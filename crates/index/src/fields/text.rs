@@ -9,8 +9,9 @@ use crate::definition::{Definition, Kind};
 use crate::language::{self, Language, StopWords};
 use crate::storage::{Blobs, Counts, Dictionary, FieldMask, Paged, Posting, packed, varint};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash, Hasher};
 use std::ops::Range;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 /// The distance between two values of a JSON array, as in Redis.
 const VALUE_GAP: u32 = 100;
@@ -34,7 +35,8 @@ pub struct Texts {
     pub lengths: Counts,
     /// The highest frequency of each long document.
     peaks: Counts,
-    /// The fingerprint of each long value, and its start and end among the numbers of the stream.
+    /// The fingerprint of all values, if they are long together.
+    /// Then the fingerprint of each long value, and its start and end among the numbers of the stream.
     long_values: Blobs,
     pub total_length: u64,
 }
@@ -122,8 +124,14 @@ impl Texts {
         old: &[u8],
         stop_words: &StopWords,
     ) -> Vec<u8> {
-        let mut stream = Vec::with_capacity(old.len());
-        let (old_ranges, mut long_values) = (self.long_value_ranges(id), Vec::new());
+        let mut long_values = Vec::new();
+        if let Some(fingerprint) = common_fingerprint(values) {
+            if varint::all(self.long_values.at(id)).next() == Some(fingerprint) {
+                return old.to_vec();
+            }
+            varint::push(&mut long_values, fingerprint);
+        }
+        let (mut stream, old_ranges) = (Vec::with_capacity(old.len()), self.long_value_ranges(id));
         let old_numbers = if old_ranges.is_empty() { Vec::new() } else { packed::decode(old).collect() };
         let mut old = tokens(old).peekable();
         for (field, text) in values {
@@ -198,7 +206,7 @@ impl Texts {
     }
 
     fn long_value_ranges(&self, id: u32) -> BTreeMap<u64, Range<usize>> {
-        let mut numbers = varint::all(self.long_values.at(id));
+        let mut numbers = varint::all(self.long_values.at(id)).skip(1);
         std::iter::from_fn(|| Some((numbers.next()?, numbers.next()? as usize..numbers.next()? as usize)))
             .collect()
     }
@@ -249,6 +257,15 @@ impl Texts {
             self.roots.set(root, Posting::new(*word, count.saturating_add_signed(step)));
         }
     }
+}
+
+fn common_fingerprint(values: &[(u8, impl AsRef<[u8]>)]) -> Option<u64> {
+    let bytes: usize = values.iter().map(|value| value.1.as_ref().len()).sum();
+    (bytes >= LONG_VALUE_BYTES).then(|| {
+        let mut hasher = Xxh3Default::new();
+        values.iter().for_each(|(field, text)| (field, text.as_ref()).hash(&mut hasher));
+        hasher.finish()
+    })
 }
 
 fn find(words: &[Posting], id: u32) -> Option<Posting> {

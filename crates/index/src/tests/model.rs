@@ -359,5 +359,14 @@ fn an_unchanged_long_text_is_not_split_again() {
     let (mut index, values) = (index(SCHEMA, &[]), [(0, "the moon ".repeat(300))]);
     let first = index.texts.stream(0, &values, &[], &index.schema.stop_words);
     // Without stop words, a second split would find more words.
+    let second =
+        index.texts.stream(0, &[(0, &*values[0].1), (1, "fish")], &first, &crate::language::StopWords::NONE);
+    assert_eq!(crate::fields::text::tokens(&second).count(), 301);
+}
+
+#[test]
+fn many_unchanged_short_texts_are_not_split_again() {
+    let (mut index, values) = (index(SCHEMA, &[]), [(0, "the moon"); 300]);
+    let first = index.texts.stream(0, &values, &[], &index.schema.stop_words);
     assert_eq!(index.texts.stream(0, &values, &first, &crate::language::StopWords::NONE), first);
 }
