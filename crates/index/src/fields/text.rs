@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 /// The distance between two values of a JSON array, as in Redis.
 const VALUE_GAP: u32 = 100;
+const RECENT_WORDS_MAX: usize = 1 << 16;
 const POSTING_NS: usize = 3500;
 /// The highest frequency of a shorter stream is counted when a query needs it.
 const LONG_STREAM_BYTES: usize = 160;
@@ -77,22 +78,37 @@ impl TextRules {
     }
 
     /// The different words of a stream, ordered by their ids.
-    fn summary(&self, stream: &[u8]) -> Vec<Posting> {
+    pub fn summary(&self, stream: &[u8]) -> Vec<Posting> {
         let posting = |token: Token| Posting {
             id: token.word,
             frequency: self.weights[usize::from(token.field)],
             fields: 1 << token.field,
         };
-        let mut words = Vec::with_capacity(stream.len() / 2 + 1);
-        words.extend(tokens(stream).map(posting));
-        words.sort_unstable_by_key(|word| word.id);
-        words.dedup_by(|next, kept| {
+        let merge = |next: &mut Posting, kept: &mut Posting| {
             if next.id == kept.id {
                 kept.frequency = kept.frequency.saturating_add(next.frequency);
                 kept.fields |= next.fields;
             }
             next.id == kept.id
-        });
+        };
+        let capacity = (stream.len() / 2 + 1).min(RECENT_WORDS_MAX);
+        let mut words = Vec::with_capacity(capacity);
+        if stream.len() < LONG_STREAM_BYTES {
+            words.extend(tokens(stream).map(posting));
+        } else {
+            // The places of recent words merge most repetitions before the sort.
+            let mut places = vec![0_u32; capacity.next_power_of_two()];
+            let mask = places.len() - 1;
+            for mut next in tokens(stream).map(posting) {
+                let place = &mut places[next.id as usize & mask];
+                if !words.get_mut(*place as usize).is_some_and(|kept| merge(&mut next, kept)) {
+                    *place = words.len() as u32;
+                    words.push(next);
+                }
+            }
+        }
+        words.sort_unstable_by_key(|word| word.id);
+        words.dedup_by(merge);
         words
     }
 }

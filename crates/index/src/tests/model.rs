@@ -370,3 +370,12 @@ fn many_unchanged_short_texts_are_not_split_again() {
     let first = index.texts.stream(0, &values, &[], &index.schema.stop_words);
     assert_eq!(index.texts.stream(0, &values, &first, &crate::language::StopWords::NONE), first);
 }
+
+#[test]
+fn repeated_words_need_no_room_in_a_summary() {
+    // The last two words share a place among the recent words.
+    let numbers = [vec![1; 200_000], [2, 2 + (1 << 16)].repeat(3)].concat();
+    let words = index(SCHEMA, &[]).schema.rules.summary(&crate::storage::packed::encode(&numbers));
+    assert!(words.iter().map(|word| word.frequency).eq([600_000, 9, 9]));
+    assert!(words.capacity() < numbers.len() / 2);
+}
