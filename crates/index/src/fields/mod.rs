@@ -11,6 +11,7 @@ use shape::Shape;
 use vector::VectorField;
 
 const VALUE_NS: usize = 800;
+const COMPARISON_NS: usize = 100;
 const SIGN: u64 = 1 << 63;
 
 #[derive(Clone, Debug)]
@@ -63,9 +64,7 @@ impl FieldIndex {
             Structure::Text => 0,
             Structure::Tags(dictionary, lists) => set_tags(dictionary, lists, id, &values.tags),
             Structure::Numbers(numbers) => {
-                let count = numbers.of(id).count().max(values.numbers.len());
-                numbers.set(id, &values.numbers);
-                count
+                return numbers.set(id, &values.numbers) * VALUE_NS + values.numbers.len() * COMPARISON_NS;
             }
             Structure::Shapes(keys, shapes) => {
                 keys.set(id, values.shape.as_ref().map(Shape::key).as_slice());

@@ -28,18 +28,29 @@ impl Numbers {
             .chain(varint::all(self.further.at(id)))
     }
 
-    pub fn set(&mut self, id: u32, numbers: &[u64]) {
+    /// Returns the count of the added and removed numbers.
+    pub fn set(&mut self, id: u32, numbers: &[u64]) -> usize {
         if self.of(id).eq(numbers.iter().copied()) {
-            return;
+            return 0;
         }
-        for old in self.of(id).collect::<Vec<_>>() {
-            self.ordered.remove(key(old, id));
+        let mut all =
+            Vec::from_iter(self.of(id).map(|old| (old, false)).chain(numbers.iter().map(|new| (*new, true))));
+        all.sort_unstable();
+        all.dedup();
+        let mut changes = 0;
+        for equal in all.chunk_by(|left, right| left.0 == right.0) {
+            match *equal {
+                [(new, true)] => self.ordered.insert(key(new, id), ()),
+                [(old, false)] => self.ordered.remove(key(old, id)),
+                _ => continue,
+            }
+            changes += 1;
         }
-        numbers.iter().for_each(|number| self.ordered.insert(key(*number, id), ()));
         let mut further = Vec::new();
         numbers.iter().skip(1).for_each(|number| varint::push(&mut further, *number));
         self.first.set(id, numbers.first().copied().unwrap_or(0));
         self.further.set(id, &further);
+        changes
     }
 
     pub fn count_in(&self, range: &Range<u64>) -> usize {

@@ -379,3 +379,14 @@ fn repeated_words_need_no_room_in_a_summary() {
     assert!(words.iter().map(|word| word.frequency).eq([600_000, 9, 9]));
     assert!(words.capacity() < numbers.len() / 2);
 }
+
+#[test]
+fn only_the_changed_numbers_of_a_list_are_indexed_again() {
+    let field = &mut index("SCHEMA n NUMERIC", &[]).fields[0];
+    let mut values = crate::document::Values::default();
+    values.numbers.extend((1..=1000).chain([1]));
+    let first_ns = field.set(0, b"1", &values);
+    values.numbers[..3].fill(2000);
+    assert!(field.set(0, b"1", &values) * 5 < first_ns);
+    assert_eq!(field.records(), 999);
+}
