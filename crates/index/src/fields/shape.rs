@@ -56,6 +56,13 @@ enum Place {
     Outside,
 }
 
+/// The edges of a shape in runs, each with a box around it.
+struct Border<'a> {
+    surface: Surface,
+    runs: Vec<([Point; 2], &'a [Point])>,
+    near: Vec<Edge>,
+}
+
 impl Shape {
     pub fn parse(text: &[u8], is_flat: bool) -> Option<Self> {
         let (kind, rest) = str::from_utf8(text).ok()?.split_once('(')?;
@@ -117,12 +124,8 @@ impl Shape {
 
     pub fn relates(&self, relation: Relation, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
         budget.spend(self.work_ns() + other.work_ns())?;
-        let is_apart = |axis| {
-            let (own, other) = (self.extent(axis), other.extent(axis));
-            own.1 < other.0 || other.1 < own.0
-        };
         match relation {
-            _ if (0..3).any(is_apart) => Ok(relation == Relation::Disjoint),
+            _ if are_apart(&self.bounds, &other.bounds) => Ok(relation == Relation::Disjoint),
             Relation::Within => self.is_within(other, budget),
             Relation::Contains => other.is_within(self, budget),
             Relation::Intersects => self.intersects(other, budget),
@@ -135,10 +138,9 @@ impl Shape {
     }
 
     fn intersects(&self, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
-        let surface = self.surface;
+        let (surface, mut border) = (self.surface, Border::of(other));
         for edge in self.edges() {
-            budget.spend(other.work_ns())?;
-            if other.edges().any(|second| {
+            if border.near(edge, budget)?.iter().copied().any(|second| {
                 surface.crosses(edge, second)
                     || surface.is_on(second, edge[0])
                     || surface.is_on(edge, second[0])
@@ -170,19 +172,29 @@ impl Shape {
 
     /// Whether a piece of the border is inside or outside the other shape.
     fn border_reaches(&self, place: Place, other: &Self, budget: &mut Budget) -> Result<bool, Exhausted> {
-        let surface = self.surface;
+        let (surface, mut border, mut free_end) = (self.surface, Border::of(other), None);
         for edge in self.edges() {
-            if other.edges().any(|second| surface.crosses(edge, second)) {
+            let near = border.near(edge, budget)?;
+            if near.iter().any(|second| surface.crosses(edge, *second)) {
                 return Ok(true);
             }
-            let corners = other.edges().map(|second| second[0]).filter(|corner| surface.is_on(edge, *corner));
+            let corners = near.iter().map(|second| second[0]).filter(|corner| surface.is_on(edge, *corner));
             let mut cuts: Vec<_> = corners.chain(edge).collect();
+            // Connected edges that do not touch the other border are in the same place.
+            let is_free = cuts.len() == 2
+                && !near.iter().any(|second| edge.iter().any(|end| surface.is_on(*second, *end)));
+            let last_end = std::mem::replace(&mut free_end, is_free.then_some(edge[1]));
+            if is_free && last_end == Some(edge[0]) {
+                continue;
+            }
             cuts.sort_by(|a, b| length(minus(*a, edge[0])).total_cmp(&length(minus(*b, edge[0]))));
             for &[from, to] in cuts.array_windows() {
-                budget.spend(2 * other.work_ns())?;
-                let is_shared =
-                    other.edges().any(|second| surface.is_on(second, from) && surface.is_on(second, to));
-                if !is_shared && other.place(surface.middle([from, to])) == place {
+                budget.spend(near.len() * ARC_NS)?;
+                if near.iter().any(|second| surface.is_on(*second, from) && surface.is_on(*second, to)) {
+                    continue;
+                }
+                budget.spend(other.work_ns())?;
+                if other.place(surface.middle([from, to])) == place {
                     return Ok(true);
                 }
             }
@@ -209,6 +221,27 @@ impl Shape {
     fn work_ns(&self) -> usize {
         let edge_ns = if self.surface == Surface::Plane { EDGE_NS } else { ARC_NS };
         self.rings.iter().map(Vec::len).sum::<usize>() * edge_ns
+    }
+}
+
+impl<'a> Border<'a> {
+    fn of(shape: &'a Shape) -> Self {
+        let runs = shape.rings.iter().flat_map(|ring| {
+            let (last, step) = (ring.len() - 1, ring.len().isqrt());
+            (0..last).step_by(step).map(move |first| &ring[first..=last.min(first + step)])
+        });
+        let surface = shape.surface;
+        Self { surface, runs: runs.map(|run| (surface.bounds(run), run)).collect(), near: Vec::new() }
+    }
+
+    /// The edges that can touch this one.
+    fn near(&mut self, edge: Edge, budget: &mut Budget) -> Result<&[Edge], Exhausted> {
+        let bounds = self.surface.bounds(&edge);
+        let runs = self.runs.iter().filter(|run| !are_apart(&run.0, &bounds));
+        self.near.clear();
+        self.near.extend(runs.flat_map(|run| run.1.array_windows::<2>()));
+        budget.spend(self.runs.len() * EDGE_NS + self.near.len() * ARC_NS)?;
+        Ok(&self.near)
     }
 }
 
@@ -293,6 +326,10 @@ impl Surface {
             && start * self.side(second, first[0]) < 0.0
             && start * self.side(second, first[1]) > 0.0
     }
+}
+
+fn are_apart(a: &[Point; 2], b: &[Point; 2]) -> bool {
+    (0..3).any(|axis| a[1][axis] < b[0][axis] || b[1][axis] < a[0][axis])
 }
 
 fn width(class: i32) -> f64 {

@@ -433,3 +433,23 @@ fn a_changed_document_gets_new_synonyms_and_keeps_its_place() {
         assert!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().eq(["2"]));
     }
 }
+
+#[test]
+fn large_polygons_do_not_compare_all_pairs_of_edges() {
+    use crate::fields::shape::{Relation, Shape};
+    for is_flat in [true, false] {
+        let circle = |center: f64, radius: f64| {
+            let points = (0..2000).map(|step| (f64::from(step) * 0.18).to_radians().sin_cos());
+            let points = points.map(|(x, y)| format!("{} {}", center + radius * x, radius * y));
+            Shape::parse(format!("POLYGON(({}))", Vec::from_iter(points).join(",")).as_bytes(), is_flat)
+                .unwrap()
+        };
+        for (center, radius, is_within) in
+            [(0.0, 9.0, true), (0.0, 5.0, true), (4.1, 9.0, false), (0.0, 4.0, false)]
+        {
+            let (own, other) = (circle(0.0, 5.0), circle(center, radius));
+            let relates = |relation| own.relates(relation, &other, &mut Budget::of_ns(80_000_000)).unwrap();
+            assert_eq!([Relation::Within, Relation::Intersects].map(relates), [is_within, true]);
+        }
+    }
+}
