@@ -17,6 +17,8 @@ use shoal_store::account::{Account, Claim};
 use std::sync::Arc;
 
 const VERSION: u8 = 1;
+/// A snapshot copies each piece several times. Only a long key gives a larger one.
+const PIECE_BYTES: usize = 32 << 10;
 const PIECE_MAX_BYTES: usize = 1 << 20;
 const NODE_NS: usize = 2000;
 const BYTE_NS: usize = 80;
@@ -72,7 +74,7 @@ impl Index {
             let nodes = (0..self.keys.end()).flat_map(|id| field.nodes(id).enumerate());
             let nodes = nodes.filter_map(|(position, node)| self.encode_node(field, position, node));
             for node in nodes.filter(|node| header_bytes + node.len() <= PIECE_MAX_BYTES) {
-                if piece.len() + node.len() > PIECE_MAX_BYTES {
+                if piece.len() > header_bytes && piece.len() + node.len() > PIECE_BYTES {
                     write(&piece);
                     piece.truncate(header_bytes);
                 }

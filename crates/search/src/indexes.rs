@@ -19,6 +19,8 @@ use std::sync::Arc;
 
 /// The time in which a client must flush all shards to drop their indexes.
 const FLUSH_MS: u64 = 5000;
+/// The copies of a piece of a graph on its way into a snapshot.
+const SAVING_BYTES: usize = 256 << 10;
 /// The upkeep that a command does at once. So a small database has a complete index even inside a transaction.
 pub(crate) const SLICE_NS: usize = 1_000_000;
 
@@ -238,6 +240,10 @@ impl DatabaseIndexes {
         }
         self.has_work |= self.live.values().any(LiveIndex::lacks_memory);
         self.cursors.expire(now.unix_ms());
+        self.live
+            .values_mut()
+            .filter(|live| live.scan_position().is_some())
+            .for_each(|live| live.keep_alive(now));
         for name in self.cursors.indexes() {
             self.live.get_mut(&name).into_iter().for_each(|live| live.keep_alive(now));
         }
@@ -278,6 +284,7 @@ impl FrozenIndexes for Frozen {
     }
 
     fn save(&self, write: &mut dyn FnMut(Stored)) {
+        let _buffers = self.claim.as_ref().map(|claim| claim.account().claim(SAVING_BYTES));
         self.catalogue.records().for_each(|record| write(Stored::Record(record.clone())));
         for (name, index) in &self.indexes {
             index.save_graphs(&mut |piece| {

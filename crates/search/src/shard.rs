@@ -4,6 +4,7 @@ use crate::catalogue::{Catalogue, Decision, Page};
 use crate::commands::apply;
 use crate::indexes::{Age, DatabaseIndexes};
 use crate::running::{self, Goal};
+use crate::upkeep;
 use shoal_formats::catalogue::Record;
 use shoal_index::Scope;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply, SlotSet, errors};
@@ -88,19 +89,16 @@ pub(crate) fn page(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_
 }
 
 pub(crate) fn forget(context: &mut KeyContext<'_, '_>, _: Arguments<'_>) -> Outcome {
-    crate::upkeep::forget(context, context.database_index);
+    upkeep::forget(context, context.database_index);
     context.propagate_only_deletions();
     context.reply.ok();
     Ok(())
 }
 
 pub(crate) fn touch(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
-    let now = context.now;
-    context.keyspace.with_indexes(context.database_index, |indexes: &mut DatabaseIndexes, _, _| {
-        for name in arguments.rest() {
-            indexes.live_mut(name).into_iter().for_each(|live| live.keep_alive(now));
-        }
-    });
+    for name in arguments.rest() {
+        upkeep::keep_alive(&mut context.keyspace, context.database_index, name, context.now);
+    }
     context.reply.ok();
     Ok(())
 }

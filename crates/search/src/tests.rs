@@ -240,6 +240,17 @@ fn stored_graphs_are_not_data_while_they_load() {
 }
 
 #[test]
+fn a_temporary_index_outlives_its_first_scan() {
+    let mut fixture = fixture(Layout::Single, "HSET a t x");
+    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x")));
+    run(&mut fixture, "FT.CREATE i TEMPORARY 1 SCHEMA t TAG");
+    fixture.now_ms += 2000;
+    let now = fixture.now();
+    upkeep::tick(&mut (&mut fixture.keyspace).into(), now, true);
+    assert_eq!(DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap().overdue(now).count(), 0);
+}
+
+#[test]
 fn an_open_cursor_keeps_a_temporary_index() {
     let mut fixture = fixture(Layout::Single, "FT.CREATE i TEMPORARY 5 SCHEMA t TAG; HSET a t x; HSET b t y");
     run(&mut fixture, "FT.AGGREGATE i * LOAD * WITHCURSOR COUNT 1 MAXIDLE 10000");

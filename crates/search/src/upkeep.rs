@@ -20,6 +20,8 @@ use std::collections::BTreeMap;
 pub struct Totals {
     pub indexes: usize,
     pub scanning: usize,
+    /// The scans that lack memory.
+    pub paused: usize,
     pub linking: usize,
     pub documents: usize,
     pub size_bytes: usize,
@@ -71,6 +73,13 @@ pub fn prepare(keys: &mut Keys<'_>, database: usize, query: Arguments<'_>, now: 
         }
         live.refresh_due(keys, now, &mut Budget::of_ns(SLICE_NS)).is_err().then_some(Delay::ExpiredFields)
     })
+}
+
+/// Counts a use of a TEMPORARY index.
+pub fn keep_alive(keys: &mut Keys<'_>, database: usize, name: &[u8], now: Now) {
+    keys.with_indexes(database, |indexes: &mut DatabaseIndexes, _, _| {
+        indexes.live_mut(name).into_iter().for_each(|live| live.keep_alive(now));
+    });
 }
 
 pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
@@ -144,6 +153,7 @@ pub fn totals(keys: &Keyspace) -> Totals {
     for (_, live) in databases.flat_map(DatabaseIndexes::iter) {
         totals.indexes += 1;
         totals.scanning += usize::from(live.is_scanning());
+        totals.paused += usize::from(live.lacks_memory());
         totals.linking += usize::from(live.index().has_work());
         totals.documents += live.index().len();
         totals.size_bytes += live.index().size_bytes();

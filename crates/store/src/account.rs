@@ -244,6 +244,11 @@ impl Claim {
     }
 
     #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) == 0
+    }
+
+    #[inline]
     pub fn raise_to(&self, bytes: usize) {
         if bytes > self.bytes.load(Ordering::Relaxed) {
             let before = self.bytes.fetch_max(bytes, Ordering::Relaxed);

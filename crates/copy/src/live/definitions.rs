@@ -9,9 +9,14 @@ use crate::side::{Shard, Side};
 use shoal_backup::{ErrorKind, Outcome};
 use shoal_formats::catalogue::Record;
 use shoal_manager::definitions::{Catalogue, Definitions, RECORDS, Words, describe, loss_text, title_of};
+use shoal_planner::facts::Facts;
 use shoal_protocol::CommandId;
+use shoal_protocol::info::info_count;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const SCAN_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn names(side: &mut Side) -> Outcome<Names> {
     let mut names = Names::new();
@@ -91,6 +96,31 @@ pub(super) fn apply(side: &mut Side, steps: &[Step], is_foreign: bool) -> Outcom
         equalise(side, database)?;
     }
     Ok(warnings)
+}
+
+/// Waits for a moment if an index still scans the keys. Returns false if none does.
+///
+/// # Errors
+/// An index does not fit. An open destination would evict keys for it, or refuse its queries.
+pub(super) fn await_scans(side: &mut Side) -> Outcome<bool> {
+    let mut is_scanning = false;
+    for shard in side.serving() {
+        is_scanning |= side.at(&shard, |link| {
+            let info = link.client.text(&["INFO", "memory", "search"])?;
+            let (facts, has) = (Facts::read(&info, ""), |name| info_count(&info, name) > 0);
+            let would_evict =
+                facts.evicts && (1..facts.counted_memory_bytes).contains(&facts.memory_max_bytes);
+            if has("search_number_of_paused_indexes") || would_evict && has("search_number_of_indexes") {
+                return Err(ErrorKind::Refused
+                    .error("the search indexes do not fit beside the keys. Raise maxmemory."));
+            }
+            Ok(has("search_number_of_active_indexes_indexing"))
+        })?;
+    }
+    if is_scanning {
+        std::thread::sleep(SCAN_PAUSE);
+    }
+    Ok(is_scanning)
 }
 
 /// Gives each primary the newest records of all, and returns them. Closed nodes do not exchange them.

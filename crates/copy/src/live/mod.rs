@@ -253,7 +253,7 @@ impl Run<'_> {
                 return Ok(end);
             }
         }
-        self.writer.open_for_clients(&[])?;
+        self.writer.open_after_scans()?;
         let (name, time) = (self.writer.name(), time::show(self.writer.record().time_ms));
         tell(
             &self.writer.operator,

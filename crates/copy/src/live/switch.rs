@@ -8,7 +8,7 @@
 //! the switch. So the next process reopens the source if this one ends before the last step.
 
 use super::batch::{Filter, Flow, Halt, Step};
-use super::destination::Note;
+use super::destination::{Destination, Note};
 use super::fence::Fence;
 use super::follower::{Changed, Follower};
 use super::mail::{self, Answer, Request};
@@ -74,6 +74,7 @@ impl Switch<'_, '_> {
         let back = self.check(&mut sides)?;
         let mut verification = Verification::new(sides, &self.filter.choice);
         self.catch_up()?;
+        self.await_scans()?;
         if is_scanned {
             self.say("The source is read with SCAN, so all keys are compared while its writes pause.");
         } else {
@@ -138,6 +139,16 @@ impl Switch<'_, '_> {
         let (back, warning) = way_back::open(self.filter, self.follower.writer)?;
         warning.iter().for_each(|text| self.say(text));
         Ok(Some(back))
+    }
+
+    fn await_scans(&mut self) -> Switching {
+        if self.writer().persist(Destination::await_scans)? {
+            self.say("Waiting for the search indexes of the destination. The source still takes writes.");
+            while self.writer().persist(Destination::await_scans)? {
+                self.catch_up()?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns `None` if the user has stopped the writers.

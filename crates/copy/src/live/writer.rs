@@ -125,6 +125,12 @@ impl Writer {
         }
     }
 
+    /// Lets clients write when the search indexes are complete.
+    pub fn open_after_scans(&mut self) -> Flow {
+        while self.persist(Destination::await_scans)? {}
+        self.open_for_clients(&[])
+    }
+
     /// Lets clients write, after these last steps.
     pub fn open_for_clients(&mut self, steps: &[Step]) -> Flow {
         self.position.is_switching = false;

@@ -19,12 +19,12 @@ use crate::search::Scorer;
 use crate::storage::FieldMask;
 use phrases::Phrases;
 use shoal_store::geohash::Point;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// The groups of each folded term. A group applies to the documents with the stamp 0, and to those written since its number.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Synonyms(pub BTreeMap<String, Vec<(String, u64)>>);
+pub struct Synonyms(pub rpds::RedBlackTreeMapSync<String, Vec<(String, u64)>>);
 
 /// The options of a command and the directives that change the meaning of a query.
 #[derive(Clone, Debug)]

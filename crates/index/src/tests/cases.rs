@@ -241,7 +241,10 @@ fn languages_and_synonyms_apply_to_their_documents() {
     put(&mut index, 1, "t=Kinder baby");
     check(&index, &options(""), "<- kind");
     let synonyms = Synonyms(
-        [("baby", 2), ("child", 0)].map(|(term, since)| (term.into(), vec![("g".into(), since)])).into(),
+        [("baby", 2), ("child", 0)]
+            .map(|(term, since)| (term.into(), vec![("g".into(), since)]))
+            .into_iter()
+            .collect(),
     );
     let query = Query::parse(b"child", index.definition(), &synonyms, &options("")).unwrap();
     assert_eq!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().collect::<String>(), "23");
@@ -422,7 +425,8 @@ fn a_large_field_is_read_again_only_after_its_change() {
 
 #[test]
 fn a_changed_document_gets_new_synonyms_and_keeps_its_place() {
-    let synonyms = Synonyms(["baby", "child"].map(|term| (term.into(), vec![("g".into(), 5)])).into());
+    let synonyms =
+        Synonyms(["baby", "child"].map(|term| (term.into(), vec![("g".into(), 5)])).into_iter().collect());
     // Scans and expired fields pass the stamp 0.
     for stamp in [9, 0] {
         let mut index = index("SCHEMA t TEXT", &["t=baby"; 3]);

@@ -21,9 +21,16 @@ pub(super) fn refuse_others(cluster: &mut Cluster, saved: &Definitions, existing
     Ok(())
 }
 
-/// Warns of each definition that the destination cannot take.
-pub(super) fn restore(cluster: &mut Cluster, saved: &Definitions, existing: Existing) -> Outcome {
-    let Some(member) = cluster.members.iter_mut().find(|member| has_slots(member)) else { return Ok(()) };
+/// Returns a warning for each definition that the destination cannot take.
+pub(super) fn restore(
+    cluster: &mut Cluster,
+    saved: &Definitions,
+    existing: Existing,
+) -> Outcome<Vec<String>> {
+    let mut warnings = Vec::new();
+    let Some(member) = cluster.members.iter_mut().find(|member| has_slots(member)) else {
+        return Ok(warnings);
+    };
     for (&database, catalogue) in &saved.0 {
         let mut refused = BTreeMap::<Title, String>::new();
         if databases::has(member, database)? {
@@ -43,11 +50,9 @@ pub(super) fn restore(cluster: &mut Cluster, saved: &Definitions, existing: Exis
             );
         }
         let texts = refused.iter().map(|(title, reason)| loss_text(database, title, reason));
-        for text in texts.chain(catalogue.clone().take_unknown(database)) {
-            cluster.operator.warn(&text);
-        }
+        warnings.extend(texts.chain(catalogue.clone().take_unknown(database)));
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// The commands for the selected database. Definitions that the backup lacks stay.

@@ -102,6 +102,8 @@ pub struct Destination {
     existing: (Existing, Existing),
     is_partial: bool,
     has_looked: bool,
+    /// The search definitions, as far as they are known before the keys.
+    definitions: Definitions,
 }
 
 impl Existing {
@@ -138,6 +140,7 @@ impl Destination {
             existing: (existing, existing),
             is_partial,
             has_looked: false,
+            definitions: Definitions::default(),
         })
     }
 
@@ -173,7 +176,7 @@ impl Destination {
             let arrival = *arrivals.entry(member.node.address()).or_default();
             room::require(member, arrival)?;
         }
-        self.has_looked = true;
+        (self.has_looked, self.definitions) = (true, definitions);
         Ok(Look { arrivals, expired, unserved })
     }
 
@@ -208,6 +211,10 @@ impl Destination {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         let (mut existing, mut first) = (self.existing.0, None);
         let mut evictions = Evictions::new(delivery);
+        // The indexes then grow with the keys, while their memory is watched.
+        if evictions.are_possible() {
+            indexes::restore(delivery.cluster, &self.definitions, self.existing.1)?;
+        }
         let mut rewound = None;
         for _ in 0..PASSES_MAX {
             let processes = delivery.processes();
@@ -224,7 +231,8 @@ impl Destination {
             evictions.check(delivery)?;
             if processes.is_subset(&delivery.processes()) {
                 let libraries = restore_libraries(delivery.cluster, &libraries, self.existing.1)?;
-                indexes::restore(delivery.cluster, &definitions, self.existing.1)?;
+                let warnings = indexes::restore(delivery.cluster, &definitions, self.existing.1)?;
+                warnings.iter().for_each(|text| self.context.operator.warn(text));
                 if let Some(address) = rewound.filter(|_| existing == Existing::Keep) {
                     fail!(
                         Node: "[ERR] {address} has restarted with the keys of its last snapshot. Keys that were missing before can \
@@ -255,7 +263,7 @@ impl Destination {
 pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     check::show_clean(&mut cluster)?;
-    let databases = databases_in(snapshots, context)?;
+    let (databases, definitions) = contents_of(snapshots, context)?;
     let delivery = &mut Delivery::new(&mut cluster, context, None)?;
     databases.into_iter().try_for_each(|index| require_database(delivery, index))?;
     let existing = (
@@ -269,6 +277,7 @@ pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outco
         existing,
         is_partial: false,
         has_looked: false,
+        definitions,
     };
     let Restored { keys, expired, kept, libraries, .. } = destination
         .send(snapshots, |path| log!(context.operator, Information, ">>> Restoring {}\n", name_of(path)))?;
@@ -320,20 +329,20 @@ pub(crate) fn planned(
     Ok(steps)
 }
 
-/// The databases that the snapshots use. It refuses a snapshot that cannot be restored whole, before the first key is sent.
-fn databases_in(snapshots: &[PathBuf], context: &Context) -> Outcome<BTreeSet<u64>> {
-    let mut databases = BTreeSet::new();
+/// The databases and search definitions of the snapshots. It refuses a snapshot that cannot be restored whole, before the first key is sent.
+fn contents_of(snapshots: &[PathBuf], context: &Context) -> Outcome<(BTreeSet<u64>, Definitions)> {
+    let (mut databases, mut definitions) = (BTreeSet::new(), Definitions::default());
     for path in snapshots {
         files::read_all(path, "Checking", &context.operator, |event| {
             match event {
                 RdbEvent::Open(open) if open.is_foreign() => refuse_module(open.key)?,
                 RdbEvent::SelectDatabase(index) => _ = databases.insert(index),
-                _ => {}
+                _ => definitions.see(&event),
             }
             Ok(())
         })?;
     }
-    Ok(databases)
+    Ok((databases, definitions))
 }
 
 fn require_database(delivery: &mut Delivery<'_>, index: u64) -> Outcome {

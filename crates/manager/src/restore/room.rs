@@ -48,6 +48,10 @@ impl Evictions {
         Self { last: first.clone(), first, unchecked_bytes: 0 }
     }
 
+    pub fn are_possible(&self) -> bool {
+        !self.first.is_empty()
+    }
+
     /// Records a value that was sent, and asks the nodes if that is due.
     ///
     /// # Errors
@@ -75,7 +79,7 @@ impl Evictions {
     /// # Errors
     /// A node has evicted keys.
     pub fn check(&mut self, delivery: &mut Delivery<'_>) -> Outcome {
-        if self.first.is_empty() {
+        if !self.are_possible() {
             return Ok(());
         }
         delivery.finish()?;

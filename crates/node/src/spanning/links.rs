@@ -8,11 +8,12 @@ use crate::change_log::encoded;
 use crate::clients::login;
 use crate::cluster::address_of;
 use crate::host::Action;
-use shoal_protocol::OutputBuffer;
 use shoal_protocol::scanner::ReplyScanner;
+use shoal_protocol::{OutputBuffer, block_bytes};
 use shoal_server_core::{ClientCore, ClientKind, Close, Handle, Identity, LINK_NAME};
 use shoal_spanning::{Message, Peer, SpanId, Verb};
 use shoal_state_machine::Monotonic;
+use shoal_store::account::Claim;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of unused connections to a node.
@@ -60,6 +61,8 @@ struct Link {
     /// The owners, with the replies that they have not taken yet.
     owners: BTreeMap<Owner, VecDeque<Vec<u8>>>,
     usage: Usage,
+    /// Large replies are not data, so they must cause no eviction.
+    memory: Claim,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -173,6 +176,7 @@ impl Links {
             scanner: ReplyScanner::default(),
             owners: BTreeMap::new(),
             usage,
+            memory: below.keys().view_memory().claim(0),
         };
         let config = below.config();
         if link.is_own {
@@ -232,10 +236,9 @@ impl Links {
     /// The next reply that the owner wants, if it has arrived.
     pub fn receive(&mut self, id: LinkId, owner: Owner) -> Result<Option<Vec<u8>>, Lost> {
         let link = self.links.get_mut(&id).ok_or(Lost)?;
-        match link.owners.get_mut(&owner).ok_or(Lost)?.pop_front() {
-            None if link.is_lost => Err(Lost),
-            reply => Ok(reply),
-        }
+        let reply = link.owners.get_mut(&owner).ok_or(Lost)?.pop_front();
+        link.review_memory();
+        if reply.is_none() && link.is_lost { Err(Lost) } else { Ok(reply) }
     }
 
     /// Drops the replies to all requests so far.
@@ -275,6 +278,7 @@ impl Links {
         for id in self.links.keys().copied().collect::<Vec<_>>() {
             let Some(link) = self.links.get_mut(&id) else { continue };
             link.unsent.shrink();
+            link.review_memory();
             let limit_ms = if link.expected.is_empty() { SPARE_MS } else { DRAIN_MS };
             let is_useless = match link.usage {
                 Usage::Alone => continue,
@@ -387,10 +391,20 @@ impl Links {
 }
 
 impl Link {
+    /// Ends the claim after the last reply has left.
+    fn review_memory(&mut self) {
+        if !self.memory.is_empty() && self.input.is_empty() && self.owners.values().all(VecDeque::is_empty) {
+            self.memory = self.memory.account().claim(0);
+        }
+    }
+
     /// Takes received bytes. The error is the reason why the connection is useless.
     fn read(&mut self, bytes: &[u8], news: &mut BTreeSet<Owner>) -> Result<(), &'static str> {
         const NOT_REDIS: &str = "It does not speak the protocol of Redis.";
         self.input.extend_from_slice(bytes);
+        if self.input.len() > INPUT_KEPT_BYTES {
+            self.memory.raise_to(block_bytes(self.input.capacity()));
+        }
         let mut start = 0;
         while let Some(length) = self.scanner.end(&self.input[start..]).map_err(|_| NOT_REDIS)? {
             let reply = &self.input[start..start + length];

@@ -27,8 +27,6 @@ const EXPANSION_WARNING: &str = "Max prefix expansions limit was reached";
 const SCAN_WARNING: &str = "The index is still being built, so results can be missing";
 /// The memory of a term in a list, besides its text.
 const TERM_BYTES: usize = 64;
-/// A shard does not know the dictionaries that the plan searches. So it assumes large ones.
-const DICTIONARY_NS: usize = 10_000_000;
 
 /// The state of an index on this shard.
 #[derive(Clone, Copy, Debug, Default)]
@@ -162,9 +160,6 @@ impl Task {
         let bytes = self.meter.used_bytes();
         self.answer.work_ns = match &self.question.request.command {
             Command::Rows(listing) => listing.join_work_ns(rows, bytes),
-            Command::SpellCheck(spelling) if spelling.included.len() + spelling.excluded.len() > 0 => {
-                DICTIONARY_NS
-            }
             _ => bytes,
         };
         if !self.tables.is_empty() {

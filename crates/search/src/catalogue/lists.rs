@@ -13,7 +13,7 @@ impl Catalogue {
         let names: Vec<_> = match id {
             CommandId::FtSyndump => {
                 let terms = &self.subject(name)?.0.synonyms.0;
-                reply.map(terms.len());
+                reply.map(terms.size());
                 for (term, groups) in terms {
                     reply.field(term).bulks(groups.iter().map(|(group, _)| group));
                 }

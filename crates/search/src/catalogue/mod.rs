@@ -187,9 +187,11 @@ impl Parsed {
             |[group, since]: &[Vec<u8>; 2]| (text(group), parse_i64(since).unwrap_or(0).unsigned_abs());
         let terms = &mut Arc::make_mut(&mut self.synonyms).0;
         match words {
-            Some(words) => terms.insert(text(&name.part), words.as_chunks().0.iter().map(group).collect()),
-            None => terms.remove(&text(&name.part)),
-        };
+            Some(words) => {
+                terms.insert_mut(text(&name.part), words.as_chunks().0.iter().map(group).collect())
+            }
+            None => _ = terms.remove_mut(&text(&name.part)),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Search indexes, together with the other features.
 
 mod carrying;
+mod evictions;
 
 use crate::proxy::pool::{Program, Proxy};
 use crate::support::driver::Driver;

@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// The elements from which the size of an old value is estimated.
 const SAMPLES: usize = 5;
+/// A text whose words are all new needs about this multiple of its size.
+const DOCUMENT_FACTOR: usize = 10;
 
 /// The indexes of one database.
 pub trait Indexes: Any + Debug + Send {
@@ -74,6 +76,11 @@ impl Indexing {
     /// Chooses the keys whose changes are noted.
     pub fn watch(&mut self, prefixes: Vec<Vec<u8>>) {
         self.prefixes = Prefixes::new(prefixes);
+    }
+
+    /// Estimates the memory of a value with its index entries, as a multiple of its own.
+    pub(crate) fn memory_factor(&self, entry: &Entry) -> usize {
+        if is_document(entry) && self.prefixes.cover(entry.key()) { DOCUMENT_FACTOR } else { 1 }
     }
 
     pub fn has_changes(&self) -> bool {

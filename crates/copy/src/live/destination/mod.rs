@@ -276,6 +276,11 @@ impl Destination {
         }
     }
 
+    /// See [`definitions::await_scans`].
+    pub fn await_scans(&mut self) -> Outcome<bool> {
+        Ok(!self.is_foreign() && definitions::await_scans(&mut self.side)?)
+    }
+
     pub fn require_database(&mut self, number: u64) -> Outcome {
         for shard in self.side.serving().iter().filter(|_| number >= self.databases) {
             if !self.side.at(shard, |link| Ok(link.select(number)? && link.select(0)?))? {

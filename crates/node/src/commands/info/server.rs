@@ -87,6 +87,7 @@ pub(super) fn search(facts: &mut Facts<'_>, lines: &mut Lines) {
     let totals = shoal_search::upkeep::totals(facts.node.keyspace());
     lines.field("search_number_of_indexes", totals.indexes);
     lines.field("search_number_of_active_indexes_indexing", totals.scanning);
+    lines.field("search_number_of_paused_indexes", totals.paused);
     lines.field("search_number_of_linking_indexes", totals.linking);
     lines.field("search_total_num_docs_in_indexes", totals.documents);
     lines.field("search_used_memory_indexes", totals.size_bytes);

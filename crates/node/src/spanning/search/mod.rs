@@ -25,14 +25,16 @@ use exchange::{Exchange, primaries, records_in};
 use messages::Ask;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request};
+use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request, block_bytes};
 use shoal_query::{Answer, Kind, Plan};
-use shoal_search::{Asker, Catalogue, DatabaseIndexes, Reach, Role, read_cursor, shard};
+use shoal_search::{Asker, Catalogue, DatabaseIndexes, Reach, Role, read_cursor, shard, upkeep};
 use shoal_server_core::Session;
 use shoal_spanning::ALIVE_MS;
 use shoal_spanning::plans::uses_indexes;
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::account::Claim;
 use shoal_store::long_read::{Job, Pending};
+use std::sync::Arc;
 use sweep::Sweep;
 
 /// Another thread joins answers of more bytes, or with more work.
@@ -62,6 +64,8 @@ pub(super) struct Search {
     /// The digest of the index that the plan knows, or whose documents are deleted.
     digest: u64,
     phase: Phase,
+    /// The answers and the reply are not data, so they must cause no eviction.
+    memory: Arc<Claim>,
 }
 
 enum Phase {
@@ -136,7 +140,18 @@ impl Search {
         let (role, &Session { database, is_resp3, .. }) =
             (Role::of(order.requests[0].0)?, order.session(below)?);
         let (began_at, retries) = (below.now.monotonic, Retries::default());
-        Some(Self { owner, role, database, is_resp3, began_at, retries, digest: 0, phase: Phase::New })
+        let memory = below.keys().view_memory().claim(0).into();
+        Some(Self {
+            owner,
+            role,
+            database,
+            is_resp3,
+            began_at,
+            retries,
+            digest: 0,
+            phase: Phase::New,
+            memory,
+        })
     }
 
     pub fn wake_at(&self, now: Monotonic) -> Monotonic {
@@ -151,6 +166,12 @@ impl Search {
 
     /// Returns the reply for the client at the end.
     pub fn advance(&mut self, below: &mut Below<'_>, links: &mut Links, order: &Order) -> Option<Vec<u8>> {
+        if matches!(self.phase, Phase::Asking(..))
+            && below.now.monotonic.ms_since(self.began_at) > PAUSE_MAX_MS
+        {
+            let keys = &mut below.base.dataset_mut().keys_and_options().0;
+            upkeep::keep_alive(keys, self.database, index_of(order), below.now);
+        }
         let line = &mut Line { below, links, owner: self.owner, database: self.database };
         loop {
             let failure = match self.has_waited(line, order) {
@@ -190,7 +211,9 @@ impl Search {
             Phase::New | Phase::Ended(_) => Ok(true),
             Phase::Pausing => self.retries.is_due(line.below),
             Phase::Exchanging(exchange) => Ok(exchange.advance(line)),
-            Phase::Asking(sweep, _) => sweep.advance(line),
+            Phase::Asking(sweep, _) => sweep.advance(line).inspect(|_| {
+                self.memory.raise_to(sweep.answers.iter().map(|answer| block_bytes(answer.len())).sum());
+            }),
             Phase::Joining(pending) => Ok(pending.is_ready()),
         }
     }
@@ -276,6 +299,7 @@ impl Search {
             (self.is_resp3, below.now.monotonic.since(self.began_at).as_micros() as u64);
         let is_small = answers.iter().flatten().map(Vec::len).sum::<usize>() <= JOINED_HERE_BYTES
             && plan.own_work_ns() <= JOINED_HERE_NS;
+        let memory = self.memory.clone();
         let join = move || {
             if let Some(answers) = answers {
                 plan.take(
@@ -289,7 +313,9 @@ impl Search {
             if plan.question().is_some() {
                 return Ok(Joined::Unfinished(plan));
             }
-            written(is_resp3, |reply| plan.finish(elapsed_us, reply)).map(Joined::Reply)
+            let reply = written(is_resp3, |reply| plan.finish(elapsed_us, reply))?;
+            memory.raise_to(block_bytes(reply.capacity()));
+            Ok(Joined::Reply(reply))
         };
         let (job, pending) = Job::new(|_| join().unwrap_or_else(|error| Joined::Reply(error_reply(&error))));
         if is_small {

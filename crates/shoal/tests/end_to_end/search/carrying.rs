@@ -79,7 +79,7 @@ fn command(line: &str) -> Command {
 }
 
 /// Returns the output, as an error if the exit code is not 0.
-fn run(line: &str) -> Result<String, String> {
+pub(super) fn run(line: &str) -> Result<String, String> {
     let output = command(line).output().unwrap();
     if output.status.success() { Ok(text(&output)) } else { Err(text(&output)) }
 }

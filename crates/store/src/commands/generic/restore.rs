@@ -102,7 +102,8 @@ pub fn restore_within(
     }
     if let Some(room_bytes) = room_bytes {
         let freed_bytes = before.map_or(0, |found| context.database().entry(found).size_bytes(0));
-        if entry.size_bytes(0).saturating_sub(freed_bytes) > room_bytes {
+        let factor = context.database().indexing().map_or(1, |indexing| indexing.memory_factor(&entry));
+        if entry.size_bytes(0).saturating_sub(freed_bytes) * factor > room_bytes {
             return Err(NO_ROOM);
         }
     }
