@@ -106,6 +106,13 @@ fn the_marks_of_skipped_scans_open() {
 }
 
 #[test]
+fn a_forgotten_catalogue_stays_forgotten() {
+    let mut server = server(&source("stored/format-22/forgotten"), "appendonly yes");
+    server.start();
+    assert_eq!(server.call(&["FT._LIST"]), "new");
+}
+
+#[test]
 fn the_notes_of_a_compaction_rule_open() {
     let mut server = server(&source("stored/format-19/rule-notes"), "");
     server.start();

@@ -27,7 +27,8 @@ fn tagged_server() -> Server {
 }
 
 fn leave_room(server: &Server, bytes: i64) {
-    let used_bytes: i64 = server.info("memory", "used_memory").unwrap().parse().unwrap();
+    let field = |name| server.info("memory", name).unwrap().parse::<i64>().unwrap();
+    let used_bytes = field("used_memory") - field("mem_not_counted_for_evict");
     assert_eq!(call(server, &format!("CONFIG SET maxmemory {}", used_bytes + bytes)), "OK");
 }
 
