@@ -14,6 +14,7 @@ use crate::requests::Requests;
 use crate::scripts::Scripts;
 use crate::shutdown::Shutdown;
 use crate::spanning::Spanning;
+use crate::spanning::awaits_shards;
 use shoal_cluster::MachineMessage;
 use shoal_protocol::request::ProtocolError;
 use shoal_protocol::{Request, RequestReader};
@@ -224,6 +225,7 @@ impl ClientService for Node {
     fn has_deferred_request(&self, handle: Handle) -> bool {
         let session = self.base.session(handle);
         session.is_some_and(|session| self.base.budget().pace.has_deferred(handle, session))
+            || session.is_some_and(|session| self.indexer.holds(session) || awaits_shards(session))
             || self.base.dataset().spans.is_waiting(handle.0)
                 && session.is_some_and(|session| session.is_deferred)
             || self

@@ -139,6 +139,10 @@ impl Cursors {
         self.lock().retain(|_, cursor| cursor.opening.index != index);
     }
 
+    pub fn index_of(&self, id: u64) -> Option<Vec<u8>> {
+        Some(self.lock().get(&id)?.opening.index.clone())
+    }
+
     /// The indexes that have cursors.
     pub fn indexes(&self) -> BTreeSet<Vec<u8>> {
         self.lock().values().map(|cursor| cursor.opening.index.clone()).collect()

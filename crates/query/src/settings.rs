@@ -43,6 +43,7 @@ pub struct Circumstances<'a> {
     pub seed: u64,
     pub dictionary: &'a dyn Fn(&[u8]) -> Option<Dictionary>,
     pub cursors: &'a Cursors,
+    /// The monotonic time.
     pub now_ms: u64,
 }
 

@@ -78,6 +78,11 @@ impl DatabaseIndexes {
         self.iter().filter(move |(_, live)| live.is_temporary_and_used_since(since)).map(|(name, _)| name)
     }
 
+    /// The names of the TEMPORARY indexes with queries since the last call.
+    pub(crate) fn take_queried(&mut self) -> impl Iterator<Item = &Vec<u8>> {
+        self.live.iter_mut().filter_map(|(name, live)| live.take_new_use().then_some(name))
+    }
+
     pub(crate) fn overdue(&self, now: Now) -> impl Iterator<Item = &Vec<u8>> {
         self.iter().filter(move |(_, live)| live.is_overdue(now, self.leads_since)).map(|(name, _)| name)
     }
@@ -149,12 +154,19 @@ impl DatabaseIndexes {
             }
         }
         for record in records.iter().filter(|record| record.name.kind == Kind::Synonym) {
-            let since_us =
-                record.words.iter().flatten().skip(1).step_by(2).filter_map(|since| parse_i64(since)).max();
-            self.live
-                .get_mut(&record.name.owner)
-                .into_iter()
-                .for_each(|live| live.see_synonym(since_us.unwrap_or(0).unsigned_abs()));
+            let since_us = record
+                .words
+                .iter()
+                .flatten()
+                .skip(1)
+                .step_by(2)
+                .filter_map(|since| parse_i64(since))
+                .max()
+                .unwrap_or(0)
+                .unsigned_abs();
+            // The time is that of another clock, and later changes must come after it.
+            self.last_stamp = self.last_stamp.max(since_us);
+            self.live.get_mut(&record.name.owner).into_iter().for_each(|live| live.see_synonym(since_us));
         }
         indexing.watch(self.routes.prefixes());
         as_garbage(dropped)
@@ -174,11 +186,14 @@ impl DatabaseIndexes {
         now: Now,
         mut left_ns: usize,
     ) {
-        for key in indexing.take_changes() {
+        for (key, is_written) in indexing.take_changes() {
             self.last_stamp = now.unix_us.max(self.last_stamp + 1);
             let exists = keys.find(&key).is_some();
             for name in self.routes.names_for(&key) {
-                let Some(live) = self.live.get_mut(name) else { continue };
+                let Some(live) = self.live.get_mut(name).filter(|live| is_written || !live.has_skipped(&key))
+                else {
+                    continue;
+                };
                 if exists {
                     live.refresh(keys, &key, now, self.last_stamp);
                     live.remove_retired();
@@ -239,7 +254,7 @@ impl DatabaseIndexes {
             self.leads_since = now.monotonic;
         }
         self.has_work |= self.live.values().any(LiveIndex::lacks_memory);
-        self.cursors.expire(now.unix_ms());
+        self.cursors.expire(now.monotonic.as_ms());
         self.live
             .values_mut()
             .filter(|live| live.scan_position().is_some())

@@ -29,7 +29,7 @@ mod tests;
 pub mod upkeep;
 
 pub use catalogue::{Catalogue, Decision, Merger, Page, Reach, Role};
-pub use cursors::read_cursor;
+pub use cursors::{cursor_prefixes, read_cursor};
 pub use indexes::DatabaseIndexes;
 pub use purge::delete_slice;
 pub use room::Room;

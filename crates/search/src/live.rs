@@ -29,6 +29,7 @@ pub(crate) struct LiveIndex {
     has_uninvited: bool,
     scan: Option<Scan>,
     uses: u64,
+    reported_uses: u64,
     used_at: Monotonic,
     pub purge: Purge,
 }
@@ -55,6 +56,7 @@ impl LiveIndex {
             has_uninvited: has_slots,
             scan: None,
             uses: 0,
+            reported_uses: 0,
             used_at: now.monotonic,
             purge: Purge::default(),
         }
@@ -103,6 +105,11 @@ impl LiveIndex {
         !(definition.keeps_documents || self.has_uninvited && definition.skips_initial_scan)
     }
 
+    /// Whether SKIPINITIALSCAN leaves this key out until its value changes.
+    pub fn has_skipped(&self, key: &[u8]) -> bool {
+        self.index.definition().skips_initial_scan && !self.index.contains(key)
+    }
+
     pub fn see_synonym(&mut self, since_us: u64) {
         self.index.renew_stamps_before(since_us);
     }
@@ -128,6 +135,12 @@ impl LiveIndex {
 
     pub fn is_temporary_and_used_since(&self, since: Monotonic) -> bool {
         self.index.definition().temporary_s.is_some() && self.used_at >= since
+    }
+
+    /// Whether a TEMPORARY index has had queries since the last call.
+    pub fn take_new_use(&mut self) -> bool {
+        std::mem::replace(&mut self.reported_uses, self.uses) != self.uses
+            && self.index.definition().temporary_s.is_some()
     }
 
     /// Whether a TEMPORARY index was not used for its time.

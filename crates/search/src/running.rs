@@ -98,8 +98,15 @@ impl Asker {
         let (subject, _) = catalogue.subject(arguments.take()?)?;
         let Self { settings, is_resp3, is_alone, seed, now, ref cursors } = *self;
         let dictionary = &|name: &[u8]| catalogue.dictionary(name);
-        let circumstances =
-            Circumstances { settings, is_resp3, is_alone, seed, dictionary, cursors, now_ms: now.unix_ms() };
+        let circumstances = Circumstances {
+            settings,
+            is_resp3,
+            is_alone,
+            seed,
+            dictionary,
+            cursors,
+            now_ms: now.monotonic.as_ms(),
+        };
         Plan::new(kind, &Vec::from_iter(arguments.rest()), subject, &circumstances)
     }
 }

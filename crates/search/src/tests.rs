@@ -261,3 +261,20 @@ fn an_open_cursor_keeps_a_temporary_index() {
         assert_eq!(DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap().overdue(now).count(), overdue);
     }
 }
+
+#[test]
+fn a_skipped_key_stays_out_until_its_value_changes() {
+    let mut fixture =
+        fixture(Layout::Single, "HSET a t x; HSET b t x; FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG");
+    run(&mut fixture, "HGETEX a FIELDS 1 t; HSETNX a t y; HDEL a u; EXPIRE a 100; HSET b t y; HDEL b u");
+    assert!(fixture.run("HINCRBY a t 1").starts_with('-'));
+    fixture.check_all(&[("FT.DROPINDEX i DD", "+OK"), ("KEYS *", r#"["a"]"#)]);
+}
+
+#[test]
+fn synonyms_apply_to_later_changes_when_the_clock_is_behind() {
+    let mut fixture =
+        fixture(Layout::Single, "FT.CREATE i SCHEMA t TEXT; FT.SYNUPDATE i g SKIPINITIALSCAN car auto");
+    fixture.now_ms -= 1000;
+    fixture.check_all(&[("HSET a t car", ":1"), ("FT.SEARCH i auto NOCONTENT", r#"[:1 "a"]"#)]);
+}

@@ -82,6 +82,26 @@ pub fn keep_alive(keys: &mut Keys<'_>, database: usize, name: &[u8], now: Now) {
     });
 }
 
+/// The words with which a replica reports queries of TEMPORARY indexes: a database and a name for each.
+pub fn take_uses(keys: &mut Keys<'_>) -> Vec<Vec<u8>> {
+    let mut words = Vec::new();
+    for number in keys.indexed().to_vec() {
+        keys.with_indexes(number, |indexes: &mut DatabaseIndexes, _, _| {
+            words.extend(indexes.take_queried().flat_map(|name| [number.to_string().into(), name.clone()]));
+        });
+    }
+    words
+}
+
+/// Takes the words of [`take_uses`].
+pub fn see_uses(keys: &mut Keys<'_>, mut words: Arguments<'_>, now: Now) {
+    while let (Ok(number), Ok(name)) = (words.take_count(0, errors::SYNTAX), words.take()) {
+        if keys.indexed().contains(&number) {
+            keep_alive(keys, number, name, now);
+        }
+    }
+}
+
 pub fn tick(keys: &mut Keys<'_>, now: Now, is_leading: bool) {
     for_each(keys, |indexes, _, _| indexes.tick(now, is_leading));
 }

@@ -26,14 +26,12 @@ use crate::field_expiry::{FieldExpiry, first_field_expiry_ms, is_timed_hash, use
 use crate::hasher::Hasher;
 use crate::known_keys::{KNOWN_MAX, KnownKeys};
 use crate::mover::Mover;
-use crate::sharing::Since;
 use crate::table::{DUE_PER_SEARCH, Item, ItemMut, ItemRef, NO_DEADLINE, Statistics, Table};
 use crate::types::Collection;
 use labels::Labels;
 use listing::Listings;
 use shoal_protocol::Features;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
-use std::any::Any;
 use std::sync::Arc;
 use tally::Measure;
 use walk::Walk;
@@ -193,21 +191,28 @@ impl Database {
         run: impl FnOnce(&mut T, &mut Indexing, &Self) -> R,
     ) -> R {
         let mut indexing = self.indexing.take().unwrap_or_default();
-        let mut indexes = indexing.indexes.take().unwrap_or_else(|| Box::<T>::default());
-        let own = (&mut *indexes as &mut dyn Any).downcast_mut().expect("one crate has indexes");
-        let (since, result) = (Since::now(), run(own, &mut indexing, self));
-        indexing.charge(since.left_bytes());
-        indexing.indexes = Some(indexes);
+        let result = indexing.lend(|own, indexing| run(own, indexing, self));
         self.indexing = Some(indexing);
         result
     }
 
     #[inline]
     fn note_for_indexes(&mut self, found: Found) {
+        self.show_to_indexes(found, Indexing::note_old);
+    }
+
+    /// Follows an edit that has changed nothing.
+    #[inline]
+    pub(crate) fn note_same(&mut self, found: Found) {
+        self.show_to_indexes(found, Indexing::note_same);
+    }
+
+    #[inline]
+    fn show_to_indexes(&mut self, found: Found, note: impl FnOnce(&mut Indexing, &Entry)) {
         if let Some(indexing) = &mut self.indexing
             && let Some(table) = &self.tables[usize::from(found.slot())]
         {
-            indexing.note_old(&table.item(found.position()));
+            note(indexing, &table.item(found.position()));
         }
     }
 
@@ -620,6 +625,7 @@ impl Database {
     /// Sets or removes an expiry, in milliseconds since 1970.
     pub fn set_expiry(&mut self, found: Found, expiry_ms: Option<u64>) {
         self.note_for_indexes(found);
+        self.note_same(found);
         self.record_expiry(found, expiry_ms);
         let mut entry = self.entry_mut(found);
         let before = entry.expiry_ms().is_some();

@@ -103,11 +103,18 @@ impl Indexer {
         let has_time =
             options.search.timeout_ms == 0 || now.monotonic.ms_since(since) < options.search.timeout_ms;
         match queries.iter().find_map(|query| upkeep::prepare(keys, session.database, *query, now)) {
-            Some(Delay::Scan) if has_time => _ = self.waiting.insert(session.id, since),
+            Some(Delay::Scan) if has_time => {}
             Some(Delay::ExpiredFields) => self.must_resume = true,
             _ => return false,
         }
+        self.waiting.insert(session.id, since);
         true
+    }
+
+    /// Whether the request of a client waits for an index.
+    pub fn holds(&self, session: &Session) -> bool {
+        session.is_deferred
+            && (self.waiting.contains_key(&session.id) || self.purging.contains_key(&session.id))
     }
 
     /// Deletes a slice of the documents of an index. Returns true if the command must wait for further slices.

@@ -226,16 +226,7 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 greeting(context).valkey_version = Some(major);
             }
             // `ack` and `getack` have no reply.
-            b"ack" => {
-                let parse = |word| parse_i64(word).and_then(|offset| u64::try_from(offset).ok());
-                let offset = parse(value);
-                let synced = if arguments.take_keyword("fack") { parse(arguments.take()?) } else { None };
-                if let Some(offset) = offset.filter(|_| context.session.kind == ClientKind::Replica) {
-                    let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
-                    replication.primary.acknowledged(below, context.handle, context.session, offset, synced);
-                }
-                return Ok(());
-            }
+            b"ack" => return acknowledge(context, value, arguments),
             b"getack" => return Ok(()),
             b"backup" => begin_backup(context, value)?,
             b"forget-member" => forget_member(context, value)?,
@@ -310,6 +301,17 @@ fn parse_filter(value: &[u8]) -> Result<WithoutKeys, ErrorReply> {
         _ if value.eq_ignore_ascii_case(b"functions") => Ok(WithoutKeys::Functions),
         _ => Err(ErrorReply::with_words("ERR Unsupported rdb-filter-only option: {}", &[value])),
     }
+}
+
+fn acknowledge(context: &mut NodeContext<'_>, offset: &[u8], mut arguments: Arguments<'_>) -> Outcome {
+    let parse = |word| parse_i64(word).and_then(|offset| u64::try_from(offset).ok());
+    let synced = if arguments.take_keyword("fack") { parse(arguments.take()?) } else { None };
+    if let Some(offset) = parse(offset).filter(|_| context.session.kind == ClientKind::Replica) {
+        let Parts { below, replication, .. } = &mut context.node.parts(context.now, context.host);
+        replication.primary.acknowledged(below, context.handle, context.session, offset, synced);
+        shoal_search::upkeep::see_uses(&mut below.dataset_mut().keys_and_options().0, arguments, context.now);
+    }
+    Ok(())
 }
 
 fn parse_switch(value: &[u8]) -> Result<bool, ErrorReply> {

@@ -50,7 +50,7 @@ use script::Interpreters;
 use search::Comparisons;
 use shoal_cluster::ClusterView;
 use shoal_protocol::encoded::{bulk_reply, invalidation};
-use shoal_protocol::{Command, ErrorReply, OutputBuffer, Reply, Request, SlotRanges};
+use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Reply, Request, SlotRanges};
 use shoal_server_core::info::Lines;
 use shoal_server_core::{ClientCore, Handle, Identity, Session, TrackingSummary};
 use shoal_spanning::plans::may_write;
@@ -441,4 +441,12 @@ fn answer(node: &mut dyn Surroundings, order: &Order, reply: &[u8], read_keys: &
 
 pub(crate) fn error_reply(error: &ErrorReply) -> Vec<u8> {
     [b"-", error.as_bytes(), b"\r\n"].concat()
+}
+
+/// Whether a client waits after [`Spanning::order_for`]. These commands block for no other reason.
+pub(crate) fn awaits_shards(session: &Session) -> bool {
+    session.is_blocked
+        && session
+            .last_command
+            .is_some_and(|command| command.family.is_some() || command.id == CommandId::Exec)
 }

@@ -188,7 +188,7 @@ impl Parsed {
         let terms = &mut Arc::make_mut(&mut self.synonyms).0;
         match words {
             Some(words) => {
-                terms.insert_mut(text(&name.part), words.as_chunks().0.iter().map(group).collect())
+                terms.insert_mut(text(&name.part), words.as_chunks().0.iter().map(group).collect());
             }
             None => _ = terms.remove_mut(&text(&name.part)),
         }

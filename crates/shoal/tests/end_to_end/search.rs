@@ -7,6 +7,8 @@ use crate::proxy::pool::{Program, Proxy};
 use crate::support::driver::Driver;
 use crate::support::lines::{Forwarded, call, requests};
 use crate::support::{Cluster, Connection, Kind, LATER, Server, wait_for};
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
 use std::thread;
 
 const CREATE: &str = "FT.CREATE shop ON JSON PREFIX 1 item: SCHEMA $.text AS text TEXT $.n AS n NUMERIC \
@@ -334,4 +336,53 @@ fn a_cursor_returns_more_rows_than_a_query_can_hold() {
         });
         assert_eq!(keys, Vec::from_iter((40..200).map(|n| format!("item:{n}"))));
     }
+}
+
+#[test]
+fn the_requests_of_a_client_that_has_closed_still_run() {
+    let (server, nodes) = (Server::shoal(""), shards(2, 0, ""));
+    call(&server, CREATE);
+    fill(&mut server.connect(), 1000);
+    for server in [&server, &nodes.cluster.nodes[0]] {
+        let (mut stream, mut replies) = (TcpStream::connect(server.address()).unwrap(), String::new());
+        stream.set_read_timeout(Some(LATER)).unwrap();
+        stream.write_all(b"FT.DROPINDEX shop DD\r\nFT._LIST\r\nINCR b\r\n").unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+        stream.read_to_string(&mut replies).unwrap();
+        assert_eq!(replies, "+OK\r\n*0\r\n:1\r\n");
+    }
+}
+
+#[test]
+fn a_cursor_keeps_its_index_and_its_rights_when_the_alias_moves() {
+    let nodes = shards(2, 0, "");
+    let node = &nodes.cluster.nodes[0];
+    let first = call(node, "FT.ALIASADD s shop; FT.AGGREGATE s * LOAD 1 @__key WITHCURSOR COUNT 1");
+    let read = format!("FT.CURSOR READ s {}", first.lines().last().unwrap());
+    call(node, "FT.CREATE next PREFIX 1 new: SCHEMA t TAG; FT.ALIASUPDATE s next");
+    node.call(&["ACL", "SETUSER", "u", "on", "nopass", "~new:*", "+@all"]);
+    assert!(call(node, &format!("AUTH u x; {read}")).starts_with("NOPERM"));
+    assert!(call(node, &read).contains("item:1"));
+}
+
+#[test]
+fn the_timeout_of_a_query_applies_to_a_paused_shard() {
+    let nodes = shards(2, 0, "");
+    let ([node, paused], query) =
+        ([0, 1].map(|index| &nodes.cluster.nodes[index]), format!("{COUNT} TIMEOUT 1000"));
+    call(paused, "CLIENT PAUSE 600000 ALL");
+    assert!(call(node, &query).starts_with("SEARCH_TIMEOUT"));
+    assert_eq!(call(node, &format!("FT.CONFIG SET ON_TIMEOUT return; {query}")), call(node, "DBSIZE"));
+}
+
+#[test]
+fn queries_at_a_replica_keep_a_temporary_index() {
+    let primary = Server::shoal("repl-diskless-sync-delay 0");
+    let replica = Server::shoal(&format!("replicaof 127.0.0.1 {}", primary.port()));
+    replica.wait_until_it_follows(&primary);
+    call(
+        &primary,
+        "FT.CREATE shop TEMPORARY 5 SCHEMA t TAG; FT.CREATE idle TEMPORARY 6 SCHEMA t TAG; WAIT 1 0",
+    );
+    wait_for("the end of the idle index", LATER, || call(&replica, &format!("{COUNT}; FT._LIST")) == "shop");
 }

@@ -394,11 +394,19 @@ impl<'a, 'r> KeyContext<'a, 'r> {
             self.keyspace.0.database_mut(self.database_index).edit(found, |collection: &mut T| {
                 (edit(collection, editor), T::TYPE != Type::Stream && collection.is_empty())
             });
-        self.record(key, edited?);
+        self.record_edit(found, key, edited)?;
         if is_empty {
             self.remove_empty(found, key);
         }
         Ok(())
+    }
+
+    #[inline]
+    fn record_edit(&mut self, found: Found, key: &[u8], edited: Edited) -> Outcome {
+        if !edited.as_ref().is_ok_and(|change| change.is_observed || change.count > 0) {
+            self.database_mut().note_same(found);
+        }
+        edited.map(|change| self.record(key, change))
     }
 
     fn remove_empty(&mut self, found: Found, key: &[u8]) {

@@ -67,8 +67,7 @@ impl<'r> KeyContext<'_, 'r> {
                 ValueMut::Module(module) => module.downcast_mut().map(|value| edit(value, editor)),
                 _ => None,
             });
-        self.record(key, edited.expect("callers have looked at the type")?);
-        Ok(())
+        self.record_edit(found, key, edited.expect("callers have looked at the type"))
     }
 
     /// Checks a size that a client has chosen, before the memory is allocated. A replica obeys its primary.

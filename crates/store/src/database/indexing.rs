@@ -2,6 +2,7 @@
 
 use crate::account::Claim;
 use crate::entry::{Entry, Value};
+use crate::sharing::Since;
 use crate::table::Item;
 use shoal_formats::catalogue::Stored;
 use std::any::Any;
@@ -40,11 +41,19 @@ pub struct Indexing {
     /// `None` while [`crate::Keyspace::with_indexes`] has lent them.
     pub(crate) indexes: Option<Box<dyn Indexes>>,
     prefixes: Prefixes,
-    /// The keys that have changed in this turn, with the order of their first changes.
-    changed: BTreeMap<Box<[u8]>, usize>,
+    /// The keys that have changed in this turn.
+    changed: BTreeMap<Box<[u8]>, Note>,
     snapshot: SnapshotCharge,
     /// One for each long query.
     moments: Vec<(Prefixes, Weak<Mutex<OldValues>>)>,
+}
+
+#[derive(Debug)]
+struct Note {
+    /// The place of the first change among those of other keys.
+    order: usize,
+    /// The changes of the value. A new expiry and a refused edit do not count.
+    writes: usize,
 }
 
 /// The parts of the indexes that only a snapshot still needs.
@@ -87,11 +96,11 @@ impl Indexing {
         !self.changed.is_empty()
     }
 
-    /// Returns the changed keys in the order of their first changes.
-    pub fn take_changes(&mut self) -> impl Iterator<Item = Box<[u8]>> + use<> {
+    /// Returns the changed keys in the order of their first changes, and whether their values were written.
+    pub fn take_changes(&mut self) -> impl Iterator<Item = (Box<[u8]>, bool)> + use<> {
         let mut keys = Vec::from_iter(std::mem::take(&mut self.changed));
-        keys.sort_unstable_by_key(|(_, order)| *order);
-        keys.into_iter().map(|(key, _)| key)
+        keys.sort_unstable_by_key(|(_, note)| note.order);
+        keys.into_iter().map(|(key, note)| (key, note.writes > 0))
     }
 
     /// Begins to keep old values. The moment is lost if they exceed `room_bytes`, and after a flush.
@@ -107,6 +116,16 @@ impl Indexing {
         self.moments.iter().any(|(_, old)| old.as_ptr() == Arc::as_ptr(&moment.0))
     }
 
+    /// Creates the indexes on first use.
+    pub(super) fn lend<T: Indexes + Default, R>(&mut self, run: impl FnOnce(&mut T, &mut Self) -> R) -> R {
+        let mut indexes = self.indexes.take().unwrap_or_else(|| Box::<T>::default());
+        let own = (&mut *indexes as &mut dyn Any).downcast_mut().expect("one crate has indexes");
+        let (since, result) = (Since::now(), run(own, self));
+        self.charge(since.left_bytes());
+        self.indexes = Some(indexes);
+        result
+    }
+
     pub(super) fn charge_snapshot(&mut self, frozen: &mut dyn FrozenIndexes, claim: Arc<Claim>) {
         self.snapshot =
             SnapshotCharge { claim: Arc::downgrade(&claim), bytes: 0, max_bytes: frozen.size_bytes() };
@@ -114,7 +133,7 @@ impl Indexing {
     }
 
     /// Counts the parts that changes of the indexes have left to a snapshot, and to the newest query. They must not cause evictions.
-    pub(super) fn charge(&mut self, left_bytes: usize) {
+    fn charge(&mut self, left_bytes: usize) {
         if let Some(claim) = self.snapshot.claim.upgrade() {
             self.snapshot.bytes = self.snapshot.max_bytes.min(self.snapshot.bytes + left_bytes);
             claim.raise_to(self.snapshot.bytes);
@@ -128,8 +147,17 @@ impl Indexing {
     #[inline(never)]
     pub(super) fn note_new(&mut self, entry: &Entry) {
         let key = entry.key();
-        if is_document(entry) && self.prefixes.cover(key) && !self.changed.contains_key(key) {
-            self.changed.insert(key.into(), self.changed.len());
+        if is_document(entry) && self.prefixes.cover(key) {
+            let first = Note { order: self.changed.len(), writes: 0 };
+            self.changed.entry(key.into()).or_insert(first).writes += 1;
+        }
+    }
+
+    /// Follows [`Self::note_old`] if the value stays as it was.
+    #[inline(never)]
+    pub(super) fn note_same(&mut self, entry: &Entry) {
+        if let Some(note) = self.changed.get_mut(entry.key()).filter(|_| is_document(entry)) {
+            note.writes = note.writes.saturating_sub(1);
         }
     }
 

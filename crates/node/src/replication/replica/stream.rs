@@ -110,6 +110,9 @@ impl Incoming {
         words.extend(
             aof.synced_offset().into_iter().flat_map(|offset| ["FACK".to_owned(), offset.to_string()]),
         );
+        // Other servers ignore further pairs of words.
+        let uses = shoal_search::upkeep::take_uses(&mut base.dataset_mut().keys_and_options().0);
+        let words = Vec::from_iter(words.into_iter().map(String::into_bytes).chain(uses));
         if !self.is_pre_psync {
             base.write_to(self.handle, &mut None, &encoded(&words));
         }

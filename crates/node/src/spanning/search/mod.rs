@@ -27,7 +27,9 @@ use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request, block_bytes};
 use shoal_query::{Answer, Kind, Plan};
-use shoal_search::{Asker, Catalogue, DatabaseIndexes, Reach, Role, read_cursor, shard, upkeep};
+use shoal_search::{
+    Asker, Catalogue, DatabaseIndexes, Reach, Role, cursor_prefixes, read_cursor, shard, upkeep,
+};
 use shoal_server_core::Session;
 use shoal_spanning::ALIVE_MS;
 use shoal_spanning::plans::uses_indexes;
@@ -40,6 +42,8 @@ use sweep::Sweep;
 /// Another thread joins answers of more bytes, or with more work.
 const JOINED_HERE_BYTES: usize = 64 * 1024;
 const JOINED_HERE_NS: usize = 1_000_000;
+/// The time by which an answer may be later than TIMEOUT.
+const TRAVEL_MS: u64 = 1000;
 const PAUSE_MAX_MS: u64 = 200;
 
 /// The text is that of Redis.
@@ -113,7 +117,13 @@ pub(crate) fn check_reach(
     if base.core().is_unrestricted(session) {
         return Ok(());
     }
-    let reach = Reach::of(catalogue, command.id, Arguments::of(command, request))?;
+    let arguments = Arguments::of(command, request);
+    let mut reach = Reach::of(catalogue, command.id, arguments)?;
+    if matches!(Role::of(command), Some(Role::Cursor)) {
+        reach.prefixes.extend(
+            cursor_prefixes(base.keys().database(session.database), catalogue, arguments).unwrap_or_default(),
+        );
+    }
     base.core()
         .allows_prefixes(
             session,
@@ -269,14 +279,14 @@ impl Search {
             plan = match self.role {
                 Role::Query(kind) => Some(asker.plan(catalogue, kind, arguments)?),
                 Role::Cursor => {
-                    read_cursor((&asker.cursors, catalogue), arguments, asker.now.unix_ms(), reply)?
+                    read_cursor((&asker.cursors, catalogue), arguments, asker.now.monotonic, reply)?
                 }
                 _ => return catalogue.list(command.id, index_of(order), reply),
             };
             Ok(())
         })?;
         let Some(plan) = plan else { return Ok(Phase::Ended(reply)) };
-        self.digest = catalogue.subject(index_of(order))?.1;
+        self.digest = catalogue.subject(&plan.subject().name)?.1;
         Ok(self.ask(below, order, Box::new(plan)))
     }
 
@@ -287,11 +297,16 @@ impl Search {
             awaits_scan: self.role.needs_all_documents() || matches!(self.role, Role::Cursor),
             question: &question.encode(),
         };
-        let head = messages::head(index_of(order), self.digest, Some(ask));
-        Phase::Asking(
-            Sweep::new(head, plan.timeout_ms(), below.dataset().options().search.allows_partial),
-            plan,
-        )
+        // The shards check an alias too, but a cursor stays with its index.
+        let name = if matches!(self.role, Role::Cursor) { &plan.subject().name } else { index_of(order) };
+        let (settings, timeout_ms) = (below.dataset().options().search, plan.timeout_ms());
+        let mut sweep =
+            Sweep::new(messages::head(name, self.digest, Some(ask)), timeout_ms, settings.allows_partial);
+        // Only the default limit lets a query wait for a failover or a first scan.
+        if ![0, settings.timeout_ms].contains(&timeout_ms) {
+            sweep.deadline = Some(below.now.monotonic.plus_ms(timeout_ms).plus_ms(TRAVEL_MS));
+        }
+        Phase::Asking(sweep, plan)
     }
 
     fn join(&self, below: &mut Below<'_>, mut plan: Box<Plan>, answers: Option<Vec<Vec<u8>>>) -> Phase {

@@ -10,7 +10,9 @@ use crate::spanning::carrier::failover_ms;
 use crate::spanning::error_reply;
 use shoal_protocol::SlotSet;
 use shoal_protocol::scanner::bulk;
+use shoal_query::TIMEOUT_ERROR;
 use shoal_spanning::Peer;
+use shoal_state_machine::Monotonic;
 
 pub(super) struct Sweep {
     head: Vec<Vec<u8>>,
@@ -19,6 +21,7 @@ pub(super) struct Sweep {
     calls: Calls<(Peer, Share)>,
     /// The shares that their owners must still answer.
     missing: Vec<Share>,
+    pub deadline: Option<Monotonic>,
     pub retries: Retries,
     pub answers: Vec<Vec<u8>>,
     pub has_gap: bool,
@@ -32,6 +35,7 @@ impl Sweep {
             allows_gaps,
             calls: Calls::new(),
             missing: vec![Share::of(SlotSet::full())],
+            deadline: None,
             retries: Retries::default(),
             answers: Vec::new(),
             has_gap: false,
@@ -46,7 +50,13 @@ impl Sweep {
         if self.calls.is_empty() && !self.missing.is_empty() && self.retries.is_due(line.below)? {
             std::mem::take(&mut self.missing).into_iter().for_each(|share| self.ask_owners(line, share));
         }
-        Ok(self.calls.is_empty() && self.missing.is_empty())
+        let has_ended = self.calls.is_empty() && self.missing.is_empty();
+        if has_ended || self.deadline.is_none_or(|deadline| line.below.now.monotonic < deadline) {
+            return Ok(has_ended);
+        }
+        self.cancel(line);
+        self.has_gap = true;
+        if self.allows_gaps { Ok(true) } else { Err(TIMEOUT_ERROR.into()) }
     }
 
     pub fn is_pausing(&self) -> bool {
