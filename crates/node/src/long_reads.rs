@@ -11,7 +11,8 @@
 //! frees them. So the limits disconnect a client only for the size of its replies, as in Redis.
 
 use crate::base::{Base, Below};
-use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply, Request};
+use shoal_protocol::command::Properties;
+use shoal_protocol::{Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request};
 use shoal_server_core::{Close, Handle, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::long_read::{LongRead, Progress};
@@ -21,6 +22,8 @@ use std::collections::{BTreeMap, VecDeque};
 const TURN_US: u64 = 250;
 /// The time between two measurements of the memory that reads hold.
 const REVIEW_MS: u64 = 10;
+/// The most clients without further input whose searches continue. Most such clients have given up, but TCP does not show that.
+const ENDED_SEARCHERS_MAX: usize = 4;
 /// A client that holds less is not hurried for the total of all clients.
 const SMALL_BYTES: u64 = 64 * 1024;
 
@@ -205,6 +208,21 @@ impl LongReads {
                 exceeds(limit.hard_bytes) || exceeds(limit.soft_bytes) || is_full && exceeds(SMALL_BYTES);
             below.core_mut().record_client_memory(handle);
         }
+    }
+
+    /// Whether the reads of a client may continue after the end of its input.
+    pub fn may_outlast_input(&self, base: &Base, client: Handle) -> bool {
+        let searches = |reader: &Reader| {
+            reader.reads.iter().any(|running| {
+                running.command.has(Properties::INDEXED) || running.command.id == CommandId::FtShardAsk
+            })
+        };
+        let has_ended = |handle| base.core().close_of(handle) == Close::AfterReply;
+        let others = self
+            .readers
+            .iter()
+            .filter(|(handle, reader)| **handle != client && has_ended(**handle) && searches(reader));
+        !self.readers.get(&client).is_some_and(searches) || others.count() < ENDED_SEARCHERS_MAX
     }
 
     /// Ends the reads of a client.

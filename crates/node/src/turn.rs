@@ -269,6 +269,7 @@ impl ClientService for Node {
             session.kind == ClientKind::Normal
                 && session.close != Close::Now
                 && (is_holding && !session.output.is_approved() || session.output.has_gap())
+                && self.long_reads.may_outlast_input(&self.base, handle)
         });
         if must_wait {
             self.base.core_mut().close(handle, Close::AfterReply);

@@ -208,8 +208,8 @@ impl DatabaseIndexes {
         }
     }
 
-    /// Continues all scans, and then the other work. Returns the indexes whose scans now pause for lack of memory.
-    pub(crate) fn work(
+    /// Continues all scans. Returns the indexes whose scans now pause for lack of memory.
+    pub(crate) fn scan(
         &mut self,
         keys: &Database,
         now: Now,
@@ -224,9 +224,18 @@ impl DatabaseIndexes {
             .iter_mut()
             .filter_map(|(name, live)| live.fit_into(room).then(|| name.clone()))
             .collect();
-        self.has_work = self.continue_scans(keys, now, budget).is_err()
-            || self.live.values_mut().any(|live| live.work(budget).is_err());
+        _ = budget.spend(0).and_then(|()| self.continue_scans(keys, now, budget));
         paused
+    }
+
+    /// Continues the work for which no query waits.
+    pub(crate) fn work(&mut self, budget: &mut Budget<'_>) {
+        self.has_work = self.has_work
+            && (budget.spend(0).is_err()
+                || self
+                    .live
+                    .values_mut()
+                    .any(|live| live.scan_position().is_some() || live.work(budget).is_err()));
     }
 
     /// The most advanced scan ends first. Newer indexes meanwhile gather at one position.

@@ -278,3 +278,38 @@ fn synonyms_apply_to_later_changes_when_the_clock_is_behind() {
     fixture.now_ms -= 1000;
     fixture.check_all(&[("HSET a t car", ":1"), ("FT.SEARCH i auto NOCONTENT", r#"[:1 "a"]"#)]);
 }
+
+#[test]
+fn a_scan_does_not_wait_for_the_graph_of_another_database() {
+    let mut fixture =
+        fixture(Layout::Single, "FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE INT8 DIM 4 DISTANCE_METRIC L2");
+    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:04}")));
+    run(&mut fixture, "FT.INFO i; SELECT 1");
+    (0..12_000).for_each(|n| run(&mut fixture, &format!("SET s{n} x")));
+    run(&mut fixture, "FT.CREATE j PREFIX 1 d SCHEMA t TAG");
+    assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 1);
+    let (now, mut instalments) = (fixture.now(), 0..8);
+    upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || instalments.next().is_some());
+    assert_eq!(upkeep::totals(&fixture.keyspace).scanning, 0);
+}
+
+#[test]
+fn phrases_and_hyphens_match_as_they_are_written() {
+    let mut fixture = fixture(
+        Layout::Single,
+        "FT.CREATE i SCHEMA t TEXT u TEXT; HSET a t brand,new u york,t-shirt; HSET b t new,york,has,new,pizza; HSET c u new,new,york,pizza",
+    );
+    for (query, expected) in [
+        (r#""new york""#, "bc"),
+        (r#"("new york" pizza)=>{$slop:0}"#, "c"),
+        ("@u:t-shirt", "a"),
+        ("new -pizza", "a"),
+    ] {
+        let reply = fixture.run_words(&["FT.SEARCH", "i", query, "NOCONTENT", "DIALECT", "2"].map(Vec::from));
+        assert_eq!(
+            String::from_iter("abc".chars().filter(|key| reply.contains(&(*key as u8)))),
+            expected,
+            "{query}"
+        );
+    }
+}

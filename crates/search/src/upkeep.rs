@@ -50,7 +50,7 @@ pub fn catch_up(keys: &mut Keys<'_>, now: Now, frees_at_once: bool) {
     });
 }
 
-/// Continues scans and graphs while `may_continue` returns true. Returns the indexes whose scans now pause for lack of memory.
+/// Continues the scans of all databases, and then their graphs, while `may_continue` returns true. Returns the indexes whose scans now pause for lack of memory.
 pub fn work(
     keys: &mut Keys<'_>,
     now: Now,
@@ -58,7 +58,8 @@ pub fn work(
     may_continue: &mut dyn FnMut() -> bool,
 ) -> Vec<Vec<u8>> {
     let (mut budget, mut paused) = (Budget::renewed_by(may_continue), Vec::new());
-    for_each(keys, |indexes, _, database| paused.extend(indexes.work(database, now, room, &mut budget)));
+    for_each(keys, |indexes, _, database| paused.extend(indexes.scan(database, now, room, &mut budget)));
+    for_each(keys, |indexes, _, _| indexes.work(&mut budget));
     paused
 }
 

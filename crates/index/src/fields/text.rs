@@ -296,6 +296,7 @@ fn peak(words: &[Posting]) -> u32 {
     words.iter().map(|word| word.frequency).max().unwrap_or(0)
 }
 
+#[inline]
 pub fn tokens(stream: &[u8]) -> impl Iterator<Item = Token> {
     let mut numbers = packed::decode(stream);
     let (mut position, mut field) = (0_u32, 0);

@@ -288,7 +288,7 @@ impl Clause {
 }
 
 impl Nearness {
-    const EXACT: Self = Self { slop: Some(0), is_in_order: true };
+    pub const EXACT: Self = Self { slop: Some(0), is_in_order: true };
 }
 
 impl From<Test> for Clause {

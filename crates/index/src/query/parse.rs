@@ -204,7 +204,7 @@ impl Parser<'_> {
         Ok(clause)
     }
 
-    /// One term, or in dialect 1 a series of words. The parts of `3.14` or `covid-19` are a series in all dialects.
+    /// One term, or in dialect 1 a series of words. The parts of `3.14` or `t-shirt` are a series in all dialects.
     fn terms(&mut self) -> Found {
         if let [b'*', rest @ ..] = self.input.rest()
             && !rest.first().is_some_and(|byte| is_in_word(*byte) || b"$\"'".contains(byte))
@@ -224,7 +224,7 @@ impl Parser<'_> {
             self.count_clauses(usize::from(self.input.at > start))?;
             let word = self.term()?;
             self.push_parts(word, &mut clauses);
-            if !self.input.is_old && !self.input.is_inside_number() {
+            if !self.input.is_old && !self.input.is_inside_compound() {
                 break;
             }
         }

@@ -57,7 +57,7 @@ impl<'a> Scanner<'a> {
             let follows_word = self.follows_word();
             let has_meaning = match self.rest() {
                 [] | [b'=', b'>', ..] => true,
-                [b'-', b'0'..=b'9', ..] => !follows_word,
+                [b'-', next, ..] if is_in_word(*next) => !follows_word,
                 [b'\'', rest @ ..] => !self.is_old && !follows_word && rest.contains(&b'\''),
                 [byte, ..] => is_in_word(*byte) || b"()[]{}|-~@:;*%$\"".contains(byte),
             };
@@ -68,9 +68,14 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Whether a dot or a hyphen joins digits to the last word.
-    pub fn is_inside_number(&self) -> bool {
-        self.follows_word() && matches!(self.rest(), [b'.' | b'-', b'0'..=b'9', ..])
+    /// Whether a dot joins digits to the last word, or a hyphen joins another word.
+    pub fn is_inside_compound(&self) -> bool {
+        self.follows_word()
+            && match self.rest() {
+                [b'.', next, ..] => next.is_ascii_digit(),
+                [b'-', next, ..] => is_in_word(*next),
+                _ => false,
+            }
     }
 
     fn follows_word(&self) -> bool {

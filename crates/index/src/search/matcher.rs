@@ -6,7 +6,7 @@ use super::filter::Filter;
 use super::term::TermMatcher;
 use super::{ITEM_NS, STEP_NS, Work, positions};
 use crate::query::Nearness;
-use crate::storage::{Cursor, END, Tree};
+use crate::storage::{Cursor, END, FieldMask, Tree};
 use crate::{Budget, Index};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -41,6 +41,8 @@ pub struct Intersection<'a> {
     /// The positions of the children, from the rarest.
     order: Vec<usize>,
     nearness: Nearness,
+    /// The words of an exact phrase, with their fields.
+    pub phrase: Option<Vec<(u32, FieldMask)>>,
 }
 
 pub struct Union<'a> {
@@ -144,7 +146,13 @@ impl<'a> Intersection<'a> {
     pub fn new(children: Vec<Matcher<'a>>, nearness: Nearness) -> Self {
         let mut order: Vec<_> = (0..children.len()).collect();
         order.sort_by_key(|at| children[*at].estimate);
-        Self { children, order, nearness }
+        let word = |child: &Matcher| {
+            if let Operator::Term(term) = &child.operator { term.quoted_word() } else { None }
+        };
+        let phrase = (nearness == Nearness::EXACT && children.len() > 1)
+            .then(|| children.iter().map(word).collect())
+            .flatten();
+        Self { children, order, nearness, phrase }
     }
 
     /// The children, unless their positions matter.
@@ -163,6 +171,9 @@ impl<'a> Intersection<'a> {
         }
         if self.nearness == Nearness::default() {
             return Ok(id);
+        }
+        if let Some(words) = &self.phrase {
+            return Ok(id + u32::from(!positions::has_phrase(index.stream(id), words, budget)?));
         }
         let lists = positions::of_each(index, id, self.children.iter(), budget)?;
         Ok(id + u32::from(!positions::are_near(&lists, self.nearness, budget)?))

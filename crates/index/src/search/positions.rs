@@ -1,9 +1,10 @@
 //! The distances between the terms of a match.
 
-use super::matcher::{Matcher, Operator};
+use super::matcher::{Intersection, Matcher, Operator};
 use super::{ITEM_NS, STEP_NS, Work};
 use crate::fields::text::{Token, tokens};
 use crate::query::Nearness;
+use crate::storage::FieldMask;
 use crate::{Budget, Index};
 
 const STREAM_BYTE_NS: usize = 3;
@@ -29,6 +30,33 @@ pub fn of_each<'m, 'a: 'm>(
         lists.extend(Some(positions).filter(|positions| !positions.is_empty()));
     }
     Ok(lists)
+}
+
+/// The first position of each place at which one value has these words in a row. `tokens` may lack other words.
+fn phrase_starts(words: &[(u32, FieldMask)], tokens: &[Token]) -> impl Iterator<Item = u32> {
+    let is_phrase = move |run: &&[Token]| {
+        run.iter().zip(words).enumerate().all(|(offset, (token, (word, fields)))| {
+            (token.word, token.field) == (*word, run[0].field)
+                && (token.position - run[0].position) as usize == offset
+                && fields >> token.field & 1 == 1
+        })
+    };
+    tokens.windows(words.len()).filter(is_phrase).map(|run| run[0].position)
+}
+
+/// Reads a document only up to the first occurrence.
+pub fn has_phrase(stream: &[u8], words: &[(u32, FieldMask)], budget: &mut Budget) -> Work<bool> {
+    budget.spend(ITEM_NS + words.len() + stream.len() * STREAM_BYTE_NS)?;
+    let sieve = words.iter().fold(0_u64, |sieve, (word, _)| sieve | 1 << (word % u64::BITS));
+    let mut kept = Vec::new();
+    for token in tokens(stream).filter(|token| sieve >> (token.word % u64::BITS) & 1 == 1) {
+        budget.spend(words.len())?;
+        kept.push(token);
+        if phrase_starts(words, &kept[kept.len().saturating_sub(words.len())..]).next().is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether one position of each list is near enough to the others.
@@ -74,6 +102,13 @@ pub fn penalty(root: &Matcher, id: u32, budget: &mut Budget) -> Work<f64> {
 }
 
 fn collect(clause: &Matcher, tokens: &[Token], positions: &mut Vec<u32>, budget: &mut Budget) -> Work {
+    if let Operator::All(Intersection { phrase: Some(words), .. }) = &clause.operator {
+        budget.spend(tokens.len() * words.len())?;
+        // The first and the last word are the nearest ones to other clauses.
+        positions
+            .extend(phrase_starts(words, tokens).flat_map(|start| [start, start + (words.len() as u32 - 1)]));
+        return Ok(());
+    }
     if let Operator::Term(term) = &clause.operator {
         term.add_positions(tokens, positions, budget)?;
     }

@@ -23,6 +23,7 @@ pub struct TermMatcher<'a> {
     pub rarity: f64,
     /// The frequency in the present match.
     pub frequency: u32,
+    is_quoted: bool,
 }
 
 #[derive(Clone)]
@@ -77,11 +78,10 @@ impl<'a> TermMatcher<'a> {
                 }
             }
             _ => {
-                return Ok(texts
-                    .words
-                    .names
-                    .find(term.text.as_bytes())
-                    .map(|word| Self::of_word(index, word)));
+                return Ok(texts.words.names.find(term.text.as_bytes()).map(|word| Self {
+                    is_quoted: matches!(term.form, Form::Quoted),
+                    ..Self::of_word(index, word)
+                }));
             }
         }
         Ok(Some(matcher).filter(|matcher| !matcher.words.is_empty()))
@@ -167,6 +167,11 @@ impl<'a> TermMatcher<'a> {
         Ok(())
     }
 
+    /// The only word of a quoted term, and the fields in which it counts.
+    pub fn quoted_word(&self) -> Option<(u32, FieldMask)> {
+        self.words.first().filter(|_| self.is_quoted).map(|word| (word.cursor.term, self.fields))
+    }
+
     fn empty(index: &'a Index, sign: &'static str, text: &'a str) -> Self {
         let all = FieldMask::MAX;
         Self {
@@ -179,6 +184,7 @@ impl<'a> TermMatcher<'a> {
             documents: None,
             rarity: 0.0,
             frequency: 0,
+            is_quoted: false,
         }
     }
 

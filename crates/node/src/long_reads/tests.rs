@@ -316,3 +316,17 @@ fn a_tiny_output_limit_tears_no_reply() {
     fixture.check_all(&[("MULTI", "+OK"), ("LRANGE l 0 -1", "+QUEUED")]);
     assert_eq!(fixture.run("EXEC").matches('v').count(), 2000);
 }
+
+#[test]
+fn only_a_few_searches_outlast_the_input_of_their_clients() {
+    let (mut fixture, _) = with_reader(&[], &[]);
+    let first = fixture.first();
+    fixture.send_as(first, &["CONFIG", "SET", "reply-slice-size", "1"]);
+    fixture.send_as(first, &["FT.CREATE", "i", "SCHEMA", "t", "TAG"]);
+    let query = OwnedRequest::new(["FT.SEARCH", "i", "*"]);
+    let stays = [(); 5].map(|()| fixture.connect()).map(|client| {
+        fixture.node.execute(fixture.host.clock, &mut fixture.host, client, query.as_request());
+        fixture.node.input_ended(client)
+    });
+    assert_eq!(stays, [true, true, true, true, false]);
+}

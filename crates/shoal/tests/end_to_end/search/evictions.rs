@@ -75,5 +75,5 @@ fn the_answers_of_shards_and_a_moved_document_evict_nothing() {
     });
     call(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {}", nodes.cluster.id(0)));
     let reply = call(source, &format!("MIGRATE 127.0.0.1 {} d{{b}} 0 9000", target.port()));
-    assert!(reply.contains("OOM") && evicted(target) == 0, "{reply}");
+    assert!(reply.contains("OOM") && evicted(target) == 0, "{reply}\n{}", call(target, "INFO memory stats"));
 }
