@@ -107,6 +107,15 @@ impl Question {
 }
 
 impl Answer {
+    /// The memory of its rows.
+    pub fn size_bytes(&self) -> usize {
+        if let Content::Tables(tables) = &self.content {
+            tables.iter().map(Table::size_bytes).sum()
+        } else {
+            0
+        }
+    }
+
     /// The bytes for another node.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION];

@@ -155,6 +155,7 @@ pub(crate) fn begin(
                         elsewhere_us: 0,
                         rows: account.claim(0),
                     };
+                    parcel.claim_rows();
                     Ok(Some(LongRun { moment, parcel: Some(Box::new(parcel)), pending: None }))
                 }
             }
@@ -322,11 +323,18 @@ impl Parcel {
     }
 
     fn end_step(&mut self, result: Result<(), Stop>, spent_us: u64) -> Outcome {
-        self.rows.raise_to(match &self.run.phase {
-            Phase::Computing(task) | Phase::Loading(task) => task.size_bytes(),
-            _ => self.output.own_bytes(),
-        });
+        self.claim_rows();
         self.run.account(result, spent_us)
+    }
+
+    /// Growing buffers can take twice the size of their contents.
+    fn claim_rows(&self) {
+        let bytes = match &self.run.phase {
+            Phase::Computing(task) | Phase::Loading(task) => task.size_bytes(),
+            Phase::Answered(answer) => answer.size_bytes(),
+            _ => self.output.len(),
+        };
+        self.rows.raise_to(2 * bytes);
     }
 }
 

@@ -293,7 +293,9 @@ fn leaf(rng: &mut Rng) -> (String, Predicate) {
         0 => (format!("@t{field}:{word}"), Box::new(move |plain| has(plain, field))),
         1 => (
             format!("\"{word} {other}\""),
-            Box::new(move |plain| plain.texts.concat().windows(2).any(|pair| pair == [word, other])),
+            Box::new(move |plain| {
+                plain.texts.iter().flat_map(|text| text.windows(2)).any(|pair| pair == [word, other])
+            }),
         ),
         2 => (format!("@t{field}:({word} {other})=>{{$slop:1;$inorder:true}}"), Box::new(is_near)),
         3 => ("*alk*".into(), any_word(|own| own.contains("alk"))),

@@ -434,6 +434,7 @@ fn answer(node: &mut dyn Surroundings, order: &Order, reply: &[u8], read_keys: &
         }
         session.is_blocked = false;
         session.output.extend(output);
+        below.core_mut().record_client_memory(order.client);
         below.core_mut().clients.mark_pending(order.client);
         below.ask(Action::Resume(order.client));
     }

@@ -73,6 +73,7 @@ fn the_answers_of_shards_and_a_moved_document_evict_nothing() {
         wait_for("the end of the queries", LATER, || evicted(target) > 0 || query.is_finished());
         assert!(query.join().unwrap());
     });
+    assert_eq!(evicted(target), 0);
     call(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {}", nodes.cluster.id(0)));
     let reply = call(source, &format!("MIGRATE 127.0.0.1 {} d{{b}} 0 9000", target.port()));
     assert!(reply.contains("OOM") && evicted(target) == 0, "{reply}\n{}", call(target, "INFO memory stats"));
