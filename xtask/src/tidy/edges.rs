@@ -102,6 +102,7 @@ const PURE_LIBRARIES: &[&str] = &[
     "saphyr-parser",
     "sha1",
     "regex-automata",
+    "rpds",
     "rphonetic",
     "ryu",
     "sha1_smol",
