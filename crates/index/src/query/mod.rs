@@ -4,7 +4,6 @@ mod brackets;
 mod explain;
 mod names;
 mod parse;
-mod phrases;
 mod scanner;
 mod terms;
 mod vectors;
@@ -17,9 +16,8 @@ use crate::language::{self, Language, StopWords};
 use crate::pattern::{Pattern, edit_distance};
 use crate::search::Scorer;
 use crate::storage::FieldMask;
-use phrases::Phrases;
 use shoal_store::geohash::Point;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The groups of each folded term. A group applies to the documents with the stamp 0, and to those written since its number.
@@ -188,7 +186,7 @@ impl Query {
         self.root.leaves(true).into_iter().filter_map(word).collect()
     }
 
-    /// The byte ranges of the words in a field's text that match a term, or are in a whole phrase.
+    /// The byte ranges of the words in a field's text that match a term.
     pub fn marks(&self, definition: &Definition, field: usize, text: &str) -> Vec<Range<usize>> {
         self.marks_in(None, definition, field, text)
     }
@@ -203,15 +201,10 @@ impl Query {
     ) -> Vec<Range<usize>> {
         let language = language.and_then(Language::named).unwrap_or_else(|| Language::of(definition));
         let mask = definition.mask_of(field);
-        let (mut terms, mut phrases, mut pending) = (Vec::new(), Vec::new(), vec![&self.root]);
-        while let Some(clause) = pending.pop() {
-            match &clause.test {
-                Test::Text(fields, term) if fields & mask != 0 => terms.push(term),
-                Test::Not(_) => {}
-                _ if let Some(phrase) = clause.phrase(mask) => phrases.push(phrase),
-                _ => pending.extend(clause.children()),
-            }
-        }
+        let terms = self.root.leaves(false).into_iter().filter_map(|test| match test {
+            Test::Text(fields, term) if fields & mask != 0 => Some(term),
+            _ => None,
+        });
         let [mut plain, mut stems, mut sounds] = [const { BTreeSet::<&str>::new() }; 3];
         let (mut patterns, mut fuzzy) = (Vec::new(), Vec::new());
         for Term { text, form } in terms {
@@ -231,19 +224,11 @@ impl Query {
                 || patterns.iter().any(|pattern| pattern.matches(word.as_bytes()))
                 || fuzzy.iter().any(|(text, distance)| edit_distance(text, word, *distance).is_some())
         };
-        let longest = phrases.iter().map(Vec::len).max().unwrap_or(0);
-        let (mut phrases, mut marks, mut unmarked) = (Phrases::new(&phrases), Vec::new(), VecDeque::new());
-        let words = language::words(text.as_bytes()).filter(|word| !self.stop_words.contains(&word.1));
-        for (position, (range, word)) in words.enumerate() {
-            unmarked.push_back((position, range));
-            let length = phrases.advance(&word).max(is_marked(&word).into());
-            while let Some((_, range)) = unmarked.pop_back_if(|word| position - word.0 < length) {
-                marks.push(range);
-            }
-            unmarked.pop_front_if(|word| position - word.0 >= longest);
-        }
-        marks.sort_unstable_by_key(|mark| mark.start);
-        marks
+        let words = language::words(text.as_bytes());
+        words
+            .filter(|(_, word)| !self.stop_words.contains(word) && is_marked(word))
+            .map(|word| word.0)
+            .collect()
     }
 }
 
@@ -262,16 +247,6 @@ impl Clause {
             Test::Not(child) | Test::Optional(child) => std::slice::from_mut(child),
             _ => &mut [],
         }
-    }
-
-    /// The words of the clause, if it is an exact phrase for one of these fields.
-    fn phrase(&self, mask: FieldMask) -> Option<Vec<&str>> {
-        let Test::All(children, Nearness::EXACT) = &self.test else { return None };
-        let words = children.iter().map(|child| match &child.test {
-            Test::Text(fields, Term { text, form: Form::Quoted }) if fields & mask != 0 => Some(&**text),
-            _ => None,
-        });
-        words.collect()
     }
 
     fn leaves(&self, with_negated: bool) -> Vec<&Test> {

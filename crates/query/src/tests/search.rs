@@ -83,15 +83,9 @@ fn highlights_and_summaries() {
 }
 
 #[test]
-fn only_whole_phrases_are_marked() {
-    World::new("SCHEMA t TEXT u TEXT", &["HSET a t 'x x x of Y z y' u 'x y'"]).check(
-        Search,
-        r#"'"x y"' HIGHLIGHT TAGS ( ) -> [:1 a [t x x (x) of (Y) z y u (x) (y)]]
-        '@t:"x y" z' HIGHLIGHT TAGS ( ) -> [:1 a [t x x (x) of (Y) (z) y u x y]]
-        '"x x"' HIGHLIGHT TAGS ( ) -> [:1 a [t (x) (x) (x) of Y z y u x y]]
-        '"x x y z" y' HIGHLIGHT TAGS ( ) -> [:1 a [t x (x) (x) of (Y) (z) (y) u x (y)]]
-        '"x y z z" | "y z"' HIGHLIGHT TAGS ( ) -> [:1 a [t x x x of (Y) (z) y u x y]]"#,
-    );
+fn the_words_of_a_phrase_are_marked_everywhere_as_in_redis() {
+    World::new("SCHEMA t TEXT u TEXT", &["HSET a t 'y z' u 'x y'"])
+        .check(Search, r#"'"x y"' HIGHLIGHT TAGS ( ) -> [:1 a [t (y) z u (x) (y)]]"#);
 }
 
 #[test]
