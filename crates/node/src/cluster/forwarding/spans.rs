@@ -263,6 +263,7 @@ impl Forwarding {
         let (Some(session), Origin::Client(expected)) = (order.session(below), &order.origin) else { return };
         let (database, is_resp3) = (session.database, session.is_resp3);
         self.upstream.answer(below.core_mut(), expected, Answer::Reply(reply));
+        below.core_mut().record_client_memory(client);
         if is_resp3 && !read_keys.is_empty() {
             self.upstream.enqueue(below.core_mut(), client, &invalidation(read_keys));
         }
