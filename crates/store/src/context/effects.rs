@@ -25,6 +25,12 @@ impl Change {
     pub const QUIET: Self = Self { count: 1, event: None, is_observed: true };
     pub const DELETION: Self = Self::new(EventClass::Generic, "del");
 
+    /// Whether the value has changed.
+    #[inline]
+    pub(super) const fn is_some(self) -> bool {
+        self.is_observed || self.count > 0
+    }
+
     /// One change, with its keyspace event.
     pub const fn new(class: EventClass, event: &'static str) -> Self {
         Self { event: Some((class, event)), ..Self::QUIET }

@@ -394,19 +394,14 @@ impl<'a, 'r> KeyContext<'a, 'r> {
             self.keyspace.0.database_mut(self.database_index).edit(found, |collection: &mut T| {
                 (edit(collection, editor), T::TYPE != Type::Stream && collection.is_empty())
             });
-        self.record_edit(found, key, edited)?;
+        if !edited.as_ref().is_ok_and(|change| change.is_some()) {
+            self.database_mut().note_same(found);
+        }
+        self.record(key, edited?);
         if is_empty {
             self.remove_empty(found, key);
         }
         Ok(())
-    }
-
-    #[inline]
-    fn record_edit(&mut self, found: Found, key: &[u8], edited: Edited) -> Outcome {
-        if !edited.as_ref().is_ok_and(|change| change.is_observed || change.count > 0) {
-            self.database_mut().note_same(found);
-        }
-        edited.map(|change| self.record(key, change))
     }
 
     fn remove_empty(&mut self, found: Found, key: &[u8]) {
@@ -735,7 +730,7 @@ impl<'a, 'r> KeyContext<'a, 'r> {
     #[inline]
     fn record_in(&mut self, database_index: usize, key: &[u8], change: Change) {
         self.effects.0.dirty += change.count;
-        if self.options.lrm && (change.count > 0 || change.is_observed) {
+        if self.options.lrm && change.is_some() {
             crate::access::record_change(self.keyspace.0.database_mut(database_index), key, self.now);
         }
         if change.is_observed && self.effects.track_changed_keys {

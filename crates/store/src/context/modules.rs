@@ -67,7 +67,12 @@ impl<'r> KeyContext<'_, 'r> {
                 ValueMut::Module(module) => module.downcast_mut().map(|value| edit(value, editor)),
                 _ => None,
             });
-        self.record_edit(found, key, edited.expect("callers have looked at the type"))
+        let edited = edited.expect("callers have looked at the type");
+        if !edited.as_ref().is_ok_and(|change| change.is_some()) {
+            self.database_mut().note_same(found);
+        }
+        self.record(key, edited?);
+        Ok(())
     }
 
     /// Checks a size that a client has chosen, before the memory is allocated. A replica obeys its primary.
