@@ -31,7 +31,7 @@ pub mod upkeep;
 pub use catalogue::{Catalogue, Decision, Merger, Page, Reach, Role};
 pub use cursors::{cursor_prefixes, read_cursor};
 pub use indexes::DatabaseIndexes;
-pub use purge::delete_slice;
+pub use purge::{OTHER_INDEX, delete_slice};
 pub use room::Room;
 pub use running::Asker;
 pub use tentative::Tentative;

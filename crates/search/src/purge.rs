@@ -11,6 +11,9 @@ use shoal_store::{Change, Database, KeyContext};
 const SLICE_KEYS: usize = 256;
 const SLICES_PER_KEY: usize = 16;
 
+pub const OTHER_INDEX: ErrorReply = ErrorReply::new(
+    "ERR The index has changed while its documents were deleted, and some may be left. The name can now mean another index, so check it with FT.INFO",
+);
 const UNINVITED: ErrorReply = ErrorReply::new(
     "ERR DD could delete the keys that SKIPINITIALSCAN had left out, because a restart, a copy or a move of slots adds them. Drop the index without DD",
 );

@@ -3,11 +3,15 @@
 use crate::catalogue::{Catalogue, Decision, Page};
 use crate::commands::apply;
 use crate::indexes::{Age, DatabaseIndexes};
+use crate::purge::OTHER_INDEX;
 use crate::running::{self, Goal};
 use crate::upkeep;
 use shoal_formats::catalogue::Record;
 use shoal_index::Scope;
-use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, Reply, SlotSet, errors};
+use shoal_protocol::number::parse_i64;
+use shoal_protocol::{
+    Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Reply, SlotSet, errors,
+};
 use shoal_query::{Question, Subject};
 use shoal_store::KeyContext;
 use std::sync::Arc;
@@ -115,9 +119,20 @@ pub(crate) fn merge(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     Ok(())
 }
 
-/// The reply has that of the command, and then the records.
-pub(crate) fn change(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
+/// The reply has that of the command, and then the records. The digest of the emptied index follows `FT.DROPINDEX … DD`.
+pub(crate) fn change(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -> Outcome {
+    let mut arguments = arguments;
     let command = Command::lookup(arguments.take()?).ok_or(errors::SYNTAX)?;
+    let plain;
+    if let (CommandId::FtDropindex | CommandId::FtDropindexifx, &[name, _, digest]) =
+        (command.id, &Vec::from_iter(arguments.rest())[..])
+    {
+        let digest = parse_i64(digest).ok_or(errors::SYNTAX)?.cast_unsigned();
+        let subject = DatabaseIndexes::catalogue_of(context.database()).subject(name);
+        subject.ok().filter(|(_, own)| *own == digest).ok_or(OTHER_INDEX)?;
+        plain = OwnedRequest::new([name]);
+        arguments = Arguments::new(plain.as_request(), 0);
+    }
     let decision = Decision::new(
         &DatabaseIndexes::catalogue_of(context.database()),
         command.id,

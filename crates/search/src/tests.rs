@@ -313,3 +313,18 @@ fn phrases_and_hyphens_match_as_they_are_written() {
         );
     }
 }
+
+#[test]
+fn the_end_of_a_deletion_does_not_drop_a_newer_index() {
+    let mut fixture = fixture(Layout::PerSlot, "FT.CREATE i SCHEMA t TAG");
+    let end = |fixture: &Fixture| {
+        let (_, digest) = DatabaseIndexes::catalogue_of(fixture.keyspace.database(0)).subject(b"i").unwrap();
+        format!("FT._SHARD CHANGE FT.DROPINDEX i DD {}", digest.cast_signed())
+    };
+    let late = end(&fixture);
+    run(&mut fixture, "FT.DROPINDEX i; FT.CREATE i SCHEMA t TAG");
+    assert!(fixture.run(&late).contains("has changed"));
+    let own = end(&fixture);
+    run(&mut fixture, &own);
+    fixture.check("FT._LIST", "[]");
+}

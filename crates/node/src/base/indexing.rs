@@ -3,15 +3,12 @@
 use super::{Base, Below, Cause};
 use shoal_protocol::{Arguments, ErrorReply};
 use shoal_search::upkeep::{self, Delay};
-use shoal_search::{DatabaseIndexes, Room, delete_slice};
+use shoal_search::{DatabaseIndexes, OTHER_INDEX, Room, delete_slice};
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::context::Evicts;
 use std::collections::BTreeMap;
 
-pub(crate) const OTHER_INDEX: ErrorReply = ErrorReply::new(
-    "ERR The index has changed while its documents were deleted. Check it, and drop it again",
-);
 /// The pause after which a deletion counts as given up.
 const PURGE_IDLE_MS: u64 = 60_000;
 const SLICE_US: u64 = 500;

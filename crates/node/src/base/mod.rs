@@ -20,7 +20,7 @@ pub(crate) use budget::{Backlogs, Holder};
 pub(crate) use defragmentation::Defragmentation;
 pub(crate) use eviction::{Eviction, Housekeeping, Pressure};
 pub(crate) use expiry::Expiry;
-pub(crate) use indexing::{Indexer, OTHER_INDEX, may_change_catalogue};
+pub(crate) use indexing::{Indexer, may_change_catalogue};
 pub(crate) use pause::{
     Gate, Hold, NO_MAJORITY, PauseKind, PauseReason, inspects_keys, is_paused, may_write, needed_access,
 };

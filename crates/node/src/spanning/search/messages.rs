@@ -134,7 +134,7 @@ impl Coverage {
     }
 }
 
-fn number(value: u64) -> Vec<u8> {
+pub(super) fn number(value: u64) -> Vec<u8> {
     value.cast_signed().to_string().into_bytes()
 }
 

@@ -19,7 +19,7 @@ use super::calls::{Calls, Line, is_passing};
 use super::carrier::failover_ms;
 use super::error_reply;
 use super::links::{Links, Owner};
-use crate::base::{Base, Below, OTHER_INDEX};
+use crate::base::{Base, Below};
 use crate::cluster::Order;
 use exchange::{Exchange, primaries, records_in};
 use messages::Ask;
@@ -28,7 +28,7 @@ use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request, block_bytes};
 use shoal_query::{Answer, Kind, Plan};
 use shoal_search::{
-    Asker, Catalogue, DatabaseIndexes, Reach, Role, cursor_prefixes, read_cursor, shard, upkeep,
+    Asker, Catalogue, DatabaseIndexes, OTHER_INDEX, Reach, Role, cursor_prefixes, read_cursor, shard, upkeep,
 };
 use shoal_server_core::Session;
 use shoal_spanning::ALIVE_MS;
@@ -260,7 +260,7 @@ impl Search {
                 Joined::Unfinished(plan) => self.ask(line.below, order, plan),
                 Joined::Reply(reply) => Phase::Ended(reply),
             },
-            Phase::Purging(_, exchange) => ask_leader(line, order, exchange),
+            Phase::Purging(_, exchange) => ask_leader(line, order, exchange, Some(self.digest)),
             Phase::Spreading(_, reply) | Phase::Ended(reply) => Phase::Ended(reply),
         })
     }
@@ -349,13 +349,14 @@ impl Search {
     ) -> Result<Phase, ErrorReply> {
         let catalogue = exchange.take_catalogue();
         let (command, request) = checked_request(line.below, order, &catalogue)?;
-        if !catalogue.purges(command.id, Arguments::of(command, request)) {
-            return Ok(ask_leader(line, order, exchange));
-        }
-        let (_, digest) = catalogue.subject(request.argument(1))?;
-        if ![0, digest].contains(&std::mem::replace(&mut self.digest, digest)) {
+        let digest = catalogue.subject(request.argument(1)).map_or(0, |(_, digest)| digest);
+        if ![0, digest].contains(&self.digest) {
             return Err(OTHER_INDEX);
         }
+        if !catalogue.purges(command.id, Arguments::of(command, request)) {
+            return Ok(ask_leader(line, order, exchange, None));
+        }
+        self.digest = digest;
         Ok(Phase::Purging(Sweep::new(messages::head(request.argument(1), digest, None), 0, false), exchange))
     }
 
@@ -402,7 +403,8 @@ fn index_of(order: &Order) -> &[u8] {
     Arguments::of(command, words.request()).peek().unwrap_or_default()
 }
 
-fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange) -> Phase {
+/// `purged` is the digest of the index whose documents were deleted.
+fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange, purged: Option<u64>) -> Phase {
     let view = line.below.view().map(|view| &**view);
     let Some(leader) = (0..SLOT_COUNT).find_map(|slot| super::owner_of(view, slot)) else {
         return Phase::Pausing;
@@ -411,7 +413,13 @@ fn ask_leader(line: &mut Line<'_, '_>, order: &Order, exchange: Exchange) -> Pha
     let words =
         [shard::COMMAND, b"CHANGE", command.name.as_bytes()].into_iter().chain(request.iter().skip(1));
     let mut calls = Calls::new();
-    calls.send(line, leader, &Vec::from_iter(words.map(Vec::from)), failover_ms(line.below), ());
+    calls.send(
+        line,
+        leader,
+        &Vec::from_iter(words.map(Vec::from).chain(purged.map(messages::number))),
+        failover_ms(line.below),
+        (),
+    );
     Phase::Changing(calls, exchange)
 }
 
