@@ -5,10 +5,12 @@ mod explain;
 mod names;
 mod parse;
 mod scanner;
+mod synonyms;
 mod terms;
 mod vectors;
 
 pub use explain::Outline;
+pub use synonyms::Synonyms;
 
 use crate::Definition;
 use crate::fields::shape::{Relation, Shape};
@@ -19,10 +21,6 @@ use crate::storage::FieldMask;
 use shoal_store::geohash::Point;
 use std::collections::BTreeSet;
 use std::ops::Range;
-
-/// The groups of each folded term. A group applies to the documents with the stamp 0, and to those written since its number.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Synonyms(pub rpds::RedBlackTreeMapSync<String, Vec<(String, u64)>>);
 
 /// The options of a command and the directives that change the meaning of a query.
 #[derive(Clone, Debug)]

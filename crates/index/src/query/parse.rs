@@ -101,8 +101,7 @@ impl Parser<'_> {
             return Err(self.input.syntax_error());
         }
         let mut root = root.unwrap_or(Test::Nothing.into());
-        let groups = self.synonym_groups(&root);
-        self.expand(&mut root, &groups)?;
+        self.expand(&mut root)?;
         let mut filters = self.filters()?;
         if filters.is_empty() {
             return Ok(root);

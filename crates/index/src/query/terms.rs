@@ -8,16 +8,12 @@ use crate::language::{self, fold, fold_bytes, unescape};
 use crate::pattern::Pattern;
 use crate::storage::FieldMask;
 use shoal_protocol::ErrorReply;
-use std::collections::{BTreeMap, BTreeSet};
 
 const FUZZY_DISTANCE_MAX: usize = 3;
 const PATTERN_MAX_BYTES: usize = 1024;
 const NEEDS_INDEX_EMPTY: ErrorReply = ErrorReply::new(
     "SEARCH_SYNTAX Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
 );
-
-/// The terms of some groups of synonyms, each with its first stamp.
-type Groups<'a> = BTreeMap<&'a String, Vec<(String, u64)>>;
 
 impl<'a> Parser<'a> {
     pub fn term(&mut self) -> Found {
@@ -181,33 +177,10 @@ impl<'a> Parser<'a> {
         )
     }
 
-    /// Finds the groups of all words in one pass over the synonyms.
-    pub fn synonym_groups(&self, root: &Clause) -> Groups<'a> {
-        let synonyms = &self.synonyms.0;
-        if synonyms.is_empty() || self.options.is_verbatim {
-            return Groups::new();
-        }
-        let words = root.leaves(true).into_iter().filter_map(|test| match test {
-            Test::Text(_, term) => Some(&term.text),
-            _ => None,
-        });
-        let words: BTreeSet<_> = words.collect();
-        let wanted = words.into_iter().filter_map(|word| synonyms.get(word)).flatten();
-        let mut groups: Groups = wanted.map(|(group, _)| (group, Vec::new())).collect();
-        if !groups.is_empty() {
-            for (term, memberships) in synonyms {
-                for (group, stamp) in memberships {
-                    groups.entry(group).and_modify(|members| members.push((term.clone(), *stamp)));
-                }
-            }
-        }
-        groups
-    }
-
     /// Replaces each word with the union of its forms.
-    pub fn expand(&mut self, clause: &mut Clause, groups: &Groups) -> Parsed<()> {
+    pub fn expand(&mut self, clause: &mut Clause) -> Parsed<()> {
         let Test::Text(fields, Term { text: word, form: Form::Word { is_phonetic } }) = &clause.test else {
-            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child, groups));
+            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child));
         };
         if *is_phonetic == Some(true) && fields & self.rules.sounded == 0 {
             return Err(error("QUERY_BAD", "field does not support phonetics"));
@@ -216,8 +189,8 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         let mut forms = vec![clause.test.clone().into()];
-        for (group, _) in self.synonyms.0.get(word).into_iter().flatten() {
-            let members = groups[group].clone();
+        for (group, _) in self.synonyms.groups_of(word) {
+            let members = self.synonyms.members_of(group);
             self.count_clauses(members.len())?;
             forms.push(text(*fields, group.clone(), Form::Group(members)));
         }

@@ -174,7 +174,7 @@ fn all_work_of_the_parser_has_a_limit() {
 #[test]
 fn long_queries_work_with_many_synonyms() {
     let pairs = (0..20_000).map(|number| (format!("w{number}"), vec![((number / 2).to_string(), 0)]));
-    let (synonyms, index) = (Synonyms(pairs.collect()), index("SCHEMA t TEXT", &["t=w1", "t=w2"]));
+    let (synonyms, index) = (Synonyms::from_iter(pairs), index("SCHEMA t TEXT", &["t=w1", "t=w2"]));
     let query = Query::parse(&b"w0 ".repeat(1000), index.definition(), &synonyms, &options("")).unwrap();
     assert_eq!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().collect::<String>(), "1");
 }
@@ -240,11 +240,8 @@ fn languages_and_synonyms_apply_to_their_documents() {
     check(&index, &options(""), "1 <- kind");
     put(&mut index, 1, "t=Kinder baby");
     check(&index, &options(""), "<- kind");
-    let synonyms = Synonyms(
-        [("baby", 2), ("child", 0)]
-            .map(|(term, since)| (term.into(), vec![("g".into(), since)]))
-            .into_iter()
-            .collect(),
+    let synonyms = Synonyms::from_iter(
+        [("baby", 2), ("child", 0)].map(|(term, since)| (term.into(), vec![("g".into(), since)])),
     );
     let query = Query::parse(b"child", index.definition(), &synonyms, &options("")).unwrap();
     assert_eq!(hits(&index, &query, &Scope::default(), Scores::Local).into_keys().collect::<String>(), "23");
@@ -425,8 +422,7 @@ fn a_large_field_is_read_again_only_after_its_change() {
 
 #[test]
 fn a_changed_document_gets_new_synonyms_and_keeps_its_place() {
-    let synonyms =
-        Synonyms(["baby", "child"].map(|term| (term.into(), vec![("g".into(), 5)])).into_iter().collect());
+    let synonyms = Synonyms::from_iter(["baby", "child"].map(|term| (term.into(), vec![("g".into(), 5)])));
     // Scans and expired fields pass the stamp 0.
     for stamp in [9, 0] {
         let mut index = index("SCHEMA t TEXT", &["t=baby"; 3]);

@@ -12,9 +12,9 @@ impl Catalogue {
     pub fn list(&self, id: CommandId, name: &[u8], reply: &mut Reply<'_>) -> Outcome {
         let names: Vec<_> = match id {
             CommandId::FtSyndump => {
-                let terms = &self.subject(name)?.0.synonyms.0;
-                reply.map(terms.size());
-                for (term, groups) in terms {
+                let synonyms = self.subject(name)?.0.synonyms;
+                reply.map(synonyms.terms().len());
+                for (term, groups) in synonyms.terms() {
                     reply.field(term).bulks(groups.iter().map(|(group, _)| group));
                 }
                 return Ok(());

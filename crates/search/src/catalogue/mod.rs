@@ -185,13 +185,8 @@ impl Parsed {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let group =
             |[group, since]: &[Vec<u8>; 2]| (text(group), parse_i64(since).unwrap_or(0).unsigned_abs());
-        let terms = &mut Arc::make_mut(&mut self.synonyms).0;
-        match words {
-            Some(words) => {
-                terms.insert_mut(text(&name.part), words.as_chunks().0.iter().map(group).collect());
-            }
-            None => _ = terms.remove_mut(&text(&name.part)),
-        }
+        let groups = words.unwrap_or_default().as_chunks().0.iter().map(group).collect();
+        Arc::make_mut(&mut self.synonyms).set(text(&name.part), groups);
     }
 }
 
