@@ -252,14 +252,15 @@ fn a_first_scan_pauses_before_the_memory_is_full() {
     call(&server, &Vec::from_iter((0..2000).map(|n| format!("HSET d{n} t {}", text(n)))).join("; "));
     let used_bytes: usize = server.info("memory", "used_memory").unwrap().parse().unwrap();
     call(&server, &format!("CONFIG SET maxmemory {}", used_bytes + used_bytes / 8));
-    let refusal = call(&server, &format!("FT.CREATE shop SCHEMA t TAG t AS u TAG; {COUNT}"));
+    let refusal =
+        call(&server, &format!("FT.CREATE shop PREFIX 4 d2 d3 d4 d5 SCHEMA t TAG t AS u TAG; {COUNT}"));
     assert!(
         refusal.contains("does not fit") && call(&server, "FT.INFO shop").contains("OOM failure"),
         "{refusal}"
     );
     assert_eq!(call(&server, "SET a 1"), "OK");
     call(&server, "CONFIG SET maxmemory 0");
-    wait_for("the end of the scan", LATER, || call(&server, COUNT) == "2000");
+    wait_for("the end of the scan", LATER, || call(&server, COUNT) == "444");
 }
 
 #[test]
