@@ -1,8 +1,8 @@
 //! The questions of a plan, and the answers of the shards.
 
-use crate::pipeline::{Row, Table};
+use crate::pipeline::{Origin, Row, Table};
 use crate::portion::{Mark, Portion};
-use crate::request::{Header, Request};
+use crate::request::{Command, Header, Request};
 use crate::wire::{Input, Wire, put_variant, wire_struct};
 use crate::{Condition, Kind, Settings, Subject};
 use shoal_index::{Facts, Failure, Statistics};
@@ -93,6 +93,21 @@ impl Question {
         }
         let request = Arc::new(Request::parse(header, &words, subject)?);
         Ok(Self { request, round, statistics: statistics.map(Arc::new), score_divisor, portion })
+    }
+
+    /// Whether the answer depends on the index of the field at this position, or of a later one.
+    pub fn reads_fields_from(&self, first: usize) -> bool {
+        let definition = &self.request.subject.definition;
+        let is_late_column = |origin: &Origin| matches!(origin, Origin::Column(field) if *field >= first);
+        match &self.request.command {
+            Command::Rows(listing) => listing.selections.iter().any(|selection| {
+                selection.query.reads_fields_from(first, definition)
+                    || selection.origins.iter().any(is_late_column)
+            }),
+            Command::TagValues(field) => *field >= first,
+            Command::Info | Command::SpellCheck(_) => true,
+            Command::Explain(_) => false,
+        }
     }
 
     /// The portion that this round wants.

@@ -71,8 +71,7 @@ fn run(context: &mut KeyContext<'_, '_>, id: CommandId, arguments: Arguments<'_>
             };
             let plan = asker.plan(&catalogue, kind, arguments)?;
             let scope = Scope { now_ms: context.now.unix_ms(), ..Scope::default() };
-            let words = Role::Query(kind).needs_all_documents().then_some(arguments);
-            running::begin(context, catalogue.resolve(name)?, scope, Goal::Reply(Box::new(plan)), words)
+            running::begin(context, catalogue.resolve(name)?, scope, Goal::Reply(Box::new(plan)))
         }
         Some(Role::Change) => {
             let decision = Decision::new(&catalogue, id, arguments, context.now.unix_us)?;

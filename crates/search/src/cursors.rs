@@ -63,13 +63,7 @@ pub(crate) fn read(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>) -
     if !subject.definition.fields.starts_with(&plan.subject().definition.fields) {
         return Err(ErrorReply::new("ERR The index of the cursor was dropped"));
     }
-    running::begin(
-        context,
-        &subject.name,
-        Scope { now_ms, ..Scope::default() },
-        Goal::Reply(Box::new(plan)),
-        Some(arguments),
-    )
+    running::begin(context, &subject.name, Scope { now_ms, ..Scope::default() }, Goal::Reply(Box::new(plan)))
 }
 
 pub(crate) fn delete(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {

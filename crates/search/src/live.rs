@@ -3,11 +3,10 @@
 use crate::indexes::Age;
 use crate::room::Room;
 use crate::scan::{Position, Scan};
-use shoal_index::definition::{Kind, Source};
+use shoal_index::definition::Source;
 use shoal_index::{Budget, Definition, DocumentId, Exhausted, Index};
 use shoal_json::Document;
-use shoal_protocol::Arguments;
-use shoal_query::{Condition, Filter};
+use shoal_query::{Condition, Filter, Question};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::account::Account;
 use shoal_store::table::Item;
@@ -188,13 +187,13 @@ impl LiveIndex {
         Ok(())
     }
 
-    /// Must precede each query.
-    pub fn prepare(&mut self, keys: &Database, now: Now, words: Option<Arguments<'_>>) -> Condition {
+    /// Must precede each query. The condition leaves out a scan for fields that the question does not read.
+    pub fn prepare(&mut self, keys: &Database, now: Now, question: Option<&Question>) -> Condition {
         _ = self.refresh_due(keys, now, &mut Budget::unlimited());
         (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
         let share = |scan: Scan| (scan.position.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
-        let scanned =
-            self.scan.filter(|_| words.is_none_or(|words| self.is_incomplete_for(words))).map(share);
+        let reads = |first| question.is_none_or(|question| question.reads_fields_from(first));
+        let scanned = self.scan.filter(|_| self.is_incomplete_for(reads)).map(share);
         Condition { scanned, lacks_memory: self.lacks_memory(), uses: self.uses }
     }
 
@@ -216,18 +215,9 @@ impl LiveIndex {
         self.scan = self.scan.zip(next).map(|(scan, position)| Scan { position, ..scan });
     }
 
-    /// Whether a query could miss documents. After FT.ALTER, it must contain the name of a new field, unless that has text.
-    pub fn is_incomplete_for(&self, words: Arguments<'_>) -> bool {
-        let Some(complete) = self.scan.and_then(|scan| scan.complete_fields) else {
-            return self.is_scanning();
-        };
-        let unescaped = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace('\\', "");
-        let words = Vec::from_iter(words.rest().map(unescaped));
-        let is_named = |name: &String| words.iter().any(|word| word.contains(&unescaped(name.as_bytes())));
-        let mut new = self.index.definition().fields.iter().skip(complete);
-        new.any(|field| {
-            matches!(field.kind, Kind::Text { .. }) || is_named(&field.name) || is_named(&field.identifier)
-        })
+    /// Whether a query could miss documents. After FT.ALTER, `reads_fields_from` gets the position of the first new field.
+    pub fn is_incomplete_for(&self, reads_fields_from: impl FnOnce(usize) -> bool) -> bool {
+        self.scan.is_some_and(|scan| scan.complete_fields.is_none_or(reads_fields_from))
     }
 
     /// Removes retired documents. Links vectors too, if the scan has ended.

@@ -111,15 +111,18 @@ impl Asker {
     }
 }
 
+impl Goal {
+    /// The question of the first round, if there is a round.
+    pub fn question(&self) -> Option<Question> {
+        match self {
+            Self::Reply(plan) => plan.question(),
+            Self::Answer { question, .. } => Some(question.clone()),
+        }
+    }
+}
+
 /// Writes the reply, or leaves it to a long read. The catalogue has the definition of the index.
-/// With its `words`, a query ignores a scan for fields that it does not use.
-pub(crate) fn begin(
-    context: &mut KeyContext<'_, '_>,
-    name: &[u8],
-    scope: Scope,
-    goal: Goal,
-    words: Option<Arguments<'_>>,
-) -> Outcome {
+pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope, goal: Goal) -> Outcome {
     let (now, slice_bytes, reply) = (context.now, context.access.slice_bytes, &mut *context.reply);
     let (room_bytes, account) =
         (context.options.search.memory_max_bytes, context.keyspace.view_memory().clone());
@@ -128,7 +131,7 @@ pub(crate) fn begin(
         |indexes: &mut DatabaseIndexes, indexing, keys| {
             indexes.catch_up(indexing, keys, now);
             let live = indexes.live_mut(name).expect("each definition has an index");
-            let condition = live.prepare(keys, now, words);
+            let condition = live.prepare(keys, now, goal.question().as_ref());
             let (mut run, index) = (Run::new(goal, scope, condition)?, live.index());
             if slice_bytes == 0 {
                 return run.finish_here(index, &Values(keys, None), reply).map(|()| None);

@@ -5,7 +5,7 @@ use crate::commands::apply;
 use crate::indexes::{Age, DatabaseIndexes};
 use crate::purge::OTHER_INDEX;
 use crate::running::{self, Goal};
-use crate::upkeep;
+use crate::upkeep::{self, Upcoming};
 use shoal_formats::catalogue::Record;
 use shoal_index::Scope;
 use shoal_protocol::number::parse_i64;
@@ -21,13 +21,19 @@ pub const COMMAND: &[u8] = b"FT._SHARD";
 /// The question of ASK.
 #[derive(Debug)]
 pub struct Asked<'a> {
+    pub index: &'a [u8],
     pub question: &'a [u8],
     pub timeout_ms: u64,
-    /// The arguments of ASK, if the question needs all documents.
-    pub words: Option<Arguments<'a>>,
+    /// The question needs all documents.
+    pub awaits_scan: bool,
 }
 
-impl Asked<'_> {
+impl<'a> Asked<'a> {
+    /// Returns `None` if the question never waits for its index.
+    pub fn upcoming(&self) -> Option<Upcoming<'a>> {
+        self.awaits_scan.then_some(Upcoming::Question { index: self.index, encoded: self.question })
+    }
+
     pub(crate) fn goal(&self, subject: &Subject) -> Result<Goal, ErrorReply> {
         Ok(Goal::Answer {
             question: Question::decode(self.question, subject.clone())?,
@@ -53,7 +59,7 @@ pub fn answer(
     (slots, skipped_keys): (SlotSet, Vec<Vec<u8>>),
 ) -> Outcome {
     let scope = Scope { now_ms: context.now.unix_ms(), slots: Some(Arc::new(slots)), skipped_keys };
-    running::begin(context, &subject.name, scope, asked.goal(subject)?, asked.words)
+    running::begin(context, &subject.name, scope, asked.goal(subject)?)
 }
 
 /// The reply to RECORDS.

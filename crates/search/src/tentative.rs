@@ -57,11 +57,8 @@ impl Tentative<'_> {
         let goal = asked.goal(subject)?;
         let scope = Scope { now_ms: self.now.unix_ms(), slots: Some(self.slots.clone()), ..Scope::default() };
         self.with_index(keys, subject, self.is_flushed, |live, ground| {
-            Run::new(goal, scope, live.prepare(ground, self.now, asked.words))?.finish_here(
-                live.index(),
-                &Values(self, ground),
-                reply,
-            )
+            let condition = live.prepare(ground, self.now, goal.question().as_ref());
+            Run::new(goal, scope, condition)?.finish_here(live.index(), &Values(self, ground), reply)
         })
     }
 

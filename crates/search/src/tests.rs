@@ -1,7 +1,9 @@
 //! The commands and the upkeep, on the keys of one server.
 
+use crate::upkeep::{Delay, Upcoming};
 use crate::{Catalogue, DatabaseIndexes, FAMILY, Room, upkeep};
 use shoal_protocol::{Arguments, OwnedRequest};
+use shoal_query::{Kind, Settings};
 use shoal_store::module::Family;
 use shoal_store::snapshot::Loaded;
 use shoal_store::testing::Fixture;
@@ -151,10 +153,8 @@ fn many_expired_fields_delay_a_query_for_several_slices() {
     fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:3000]");
     fixture.now_ms += 10;
     let now = fixture.now();
-    let query = OwnedRequest::new(["i"]);
-    let delays = (0..100).map_while(|_| {
-        upkeep::prepare(&mut (&mut fixture.keyspace).into(), 0, Arguments::new(query.as_request(), 0), now)
-    });
+    let query = Upcoming::Question { index: b"i", encoded: b"" };
+    let delays = (0..100).map_while(|_| upkeep::prepare(&mut (&mut fixture.keyspace).into(), 0, query, now));
     assert!((2..100).contains(&delays.count()));
     fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:0]");
 }
@@ -169,8 +169,34 @@ fn old_fields_answer_during_the_scan_for_a_new_one() {
         String::from_utf8_lossy(&fixture.run_words(&["FT.SEARCH", "i", r"@new\-tag:{y}"].map(Vec::from)))
             .contains("NOT_READY")
     );
-    run(&mut fixture, "FT.ALTER i SCHEMA ADD words TEXT");
-    assert!(fixture.run("FT.SEARCH i y").contains("NOT_READY"));
+}
+
+#[test]
+fn only_the_queries_that_read_a_new_field_wait_for_its_scan() {
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG old TEXT");
+    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x old y words z n 1")));
+    run(&mut fixture, "FT.ALTER i SCHEMA ADD words TEXT n NUMERIC");
+    let (now, settings) = (fixture.now(), Settings::default());
+    for (rest, waits) in [
+        ("*", false),
+        ("@t:{words} RETURN 1 n", false),
+        ("@old:y", false),
+        ("y INFIELDS 1 old", false),
+        ("y", true),
+        ("-@words:z", true),
+        ("* FILTER n 0 1", true),
+        ("* SORTBY n", true),
+    ] {
+        let line = format!("FT.SEARCH i {rest}");
+        let words = OwnedRequest::new(line.split(' '));
+        let query = Upcoming::Command(Kind::Search, Arguments::new(words.as_request(), 1), &settings);
+        let delay = upkeep::prepare(&mut (&mut fixture.keyspace).into(), 0, query, now);
+        assert_eq!(
+            (delay == Some(Delay::Scan), fixture.run(&line).contains("NOT_READY")),
+            (waits, waits),
+            "{rest}"
+        );
+    }
 }
 
 #[test]

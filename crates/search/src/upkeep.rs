@@ -1,13 +1,15 @@
 //! The work on indexes that no command asks for.
 
-use crate::catalogue::Decision;
+use crate::catalogue::{Catalogue, Decision};
 use crate::commands::merge;
 use crate::indexes::{Age, DatabaseIndexes, SLICE_NS};
 use crate::room::Room;
+use crate::running::Asker;
 use crate::shard::COMMAND;
 use shoal_formats::catalogue::{Record, Stored};
 use shoal_index::Budget;
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, errors};
+use shoal_query::{Cursors, Kind, Question, Settings};
 use shoal_state_machine::Now;
 use shoal_store::context::Keys;
 use shoal_store::database::Indexing;
@@ -32,6 +34,37 @@ pub enum Delay {
     Scan,
     /// Further calls of [`prepare`] end it.
     ExpiredFields,
+}
+
+/// A query that has not begun, and that needs all documents of its index.
+#[derive(Clone, Copy, Debug)]
+pub enum Upcoming<'a> {
+    /// The arguments of a client begin with the name of the index.
+    Command(Kind, Arguments<'a>, &'a Settings),
+    /// The question of another node.
+    Question { index: &'a [u8], encoded: &'a [u8] },
+}
+
+impl<'a> Upcoming<'a> {
+    fn index(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Command(_, arguments, _) => arguments.peek(),
+            Self::Question { index, .. } => Some(index),
+        }
+    }
+
+    fn question(self, catalogue: &Catalogue, now: Now) -> Option<Question> {
+        match self {
+            Self::Command(kind, arguments, &settings) => {
+                let cursors = Cursors::default();
+                let asker = Asker { settings, is_resp3: true, is_alone: true, seed: 0, now, cursors };
+                asker.plan(catalogue, kind, arguments).ok()?.question()
+            }
+            Self::Question { index, encoded } => {
+                Question::decode(encoded, catalogue.subject(index).ok()?.0).ok()
+            }
+        }
+    }
 }
 
 #[inline]
@@ -64,12 +97,14 @@ pub fn work(
 }
 
 /// Does a slice of the work that must precede a query. Returns the reason why the query should wait.
-/// `query` begins with the name of the index.
-pub fn prepare(keys: &mut Keys<'_>, database: usize, query: Arguments<'_>, now: Now) -> Option<Delay> {
+pub fn prepare(keys: &mut Keys<'_>, database: usize, query: Upcoming<'_>, now: Now) -> Option<Delay> {
     keys.database(database).indexes()?;
+    let catalogue = DatabaseIndexes::catalogue_of(keys.database(database));
     keys.with_indexes(database, |indexes: &mut DatabaseIndexes, _, keys| {
-        let live = indexes.live_mut(query.peek()?).filter(|live| !live.lacks_memory())?;
-        if live.is_incomplete_for(query) {
+        let live = indexes.live_mut(query.index()?).filter(|live| !live.lacks_memory())?;
+        // An invalid query gets its error at once.
+        let reads = |first| query.question(&catalogue, now).is_some_and(|own| own.reads_fields_from(first));
+        if live.is_incomplete_for(reads) {
             return Some(Delay::Scan);
         }
         live.refresh_due(keys, now, &mut Budget::of_ns(SLICE_NS)).is_err().then_some(Delay::ExpiredFields)

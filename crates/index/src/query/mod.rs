@@ -168,6 +168,24 @@ impl Query {
         self.scorer.uses_statistics() && self.root.leaves(false).iter().any(is_scored)
     }
 
+    /// Whether the matches depend on the field at this position, or on a later one.
+    pub fn reads_fields_from(&self, first: usize, definition: &Definition) -> bool {
+        let texts = (first..definition.fields.len()).fold(0, |mask, field| mask | definition.mask_of(field));
+        let reads = |test: &Test| match test {
+            Test::Text(fields, _) => fields & texts != 0,
+            Test::Tags(field, _)
+            | Test::Numbers(field, _)
+            | Test::Circle(field, _)
+            | Test::Shape(field, ..)
+            | Test::Missing(field) => *field >= first,
+            Test::Radius(_, probe) => probe.field >= first,
+            Test::Nothing | Test::Everything | Test::Keys(_) => false,
+            Test::All(..) | Test::Any(_) | Test::Not(_) | Test::Optional(_) => false,
+        };
+        self.nearest.as_ref().is_some_and(|(_, probe)| probe.field >= first)
+            || self.root.leaves(true).into_iter().any(reads)
+    }
+
     /// Whether the caller must divide the scores by the best one.
     pub fn is_normalised(&self) -> bool {
         self.scorer == Scorer::Bm25Normalised

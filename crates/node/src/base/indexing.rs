@@ -1,8 +1,8 @@
 //! Gives the search indexes their time, and lets commands wait for long work.
 
 use super::{Base, Below, Cause};
-use shoal_protocol::{Arguments, ErrorReply};
-use shoal_search::upkeep::{self, Delay};
+use shoal_protocol::ErrorReply;
+use shoal_search::upkeep::{self, Delay, Upcoming};
 use shoal_search::{DatabaseIndexes, OTHER_INDEX, Room, delete_slice};
 use shoal_server_core::{Handle, Session};
 use shoal_state_machine::{Monotonic, Now};
@@ -93,7 +93,7 @@ impl Indexer {
         base: &mut Base,
         now: Now,
         session: &Session,
-        queries: &[Arguments<'_>],
+        queries: &[Upcoming<'_>],
     ) -> bool {
         let (keys, options) = &mut base.dataset_mut().keys_and_options();
         let since = self.waiting.remove(&session.id).unwrap_or(now.monotonic);

@@ -47,8 +47,8 @@ pub(super) fn run(
             let ((asked, _), subject) =
                 (read_question(arguments)?, take_subject(&catalogue, &mut arguments)?);
             let prepare =
-                |words| upkeep::prepare(&mut (&mut *keys).into(), step.database, words, indexes.now);
-            if asked.words.and_then(prepare) == Some(Delay::Scan) {
+                |query| upkeep::prepare(&mut (&mut *keys).into(), step.database, query, indexes.now);
+            if asked.upcoming().and_then(prepare) == Some(Delay::Scan) {
                 return Err(NOT_READY);
             }
             indexes.answer(keys, &subject, &asked, reply)

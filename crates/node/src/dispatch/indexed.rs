@@ -7,6 +7,8 @@ use crate::context::{Caller, Source};
 use crate::node::Node;
 use crate::spanning::search::{check_reach, needs_all_shards, read_question};
 use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Request, errors};
+use shoal_query::Settings;
+use shoal_search::upkeep::Upcoming;
 use shoal_search::{Catalogue, DatabaseIndexes, Role};
 use shoal_server_core::{ClientKind, Handle, Session};
 use shoal_spanning::plans::uses_indexes;
@@ -79,11 +81,12 @@ fn work_for(
     keys: &RequestKeys<'_>,
 ) -> Result<bool, ErrorReply> {
     let (Node { base, indexer, .. }, command, request) = (node, keys.command, keys.request);
+    let settings = base.dataset().options().search;
     let awaited = match &session.transaction {
         Some(transaction) if command.id == CommandId::Exec => transaction
             .queue
             .iter()
-            .filter_map(|(command, request)| whole_query(command, request.as_request()))
+            .filter_map(|(command, request)| upcoming(command, request.as_request(), &settings))
             .collect(),
         Some(_) => Vec::new(),
         None if matches!(Role::of(command), Some(Role::Change)) && !base.is_cluster() => {
@@ -92,16 +95,21 @@ fn work_for(
                 && check_reach(base, session, &catalogue, command, request).is_ok()
                 && indexer.purge(base, now, (handle, session), request.argument(1))?);
         }
-        None => Vec::from_iter(whole_query(command, request)),
+        None => Vec::from_iter(upcoming(command, request, &settings)),
     };
     Ok(!awaited.is_empty() && indexer.must_wait(base, now, session, &awaited))
 }
 
-/// The arguments of a request that needs all documents of its index.
-fn whole_query<'r>(command: &Command, request: Request<'r>) -> Option<Arguments<'r>> {
+/// Returns `None` unless the request needs all documents of its index.
+fn upcoming<'r>(command: &Command, request: Request<'r>, settings: &'r Settings) -> Option<Upcoming<'r>> {
     let arguments = Arguments::of(command, request);
     if command.id == CommandId::FtShardAsk {
-        return read_question(arguments).ok()?.0.words;
+        return read_question(arguments).ok()?.0.upcoming();
     }
-    Role::of(command)?.needs_all_documents().then_some(arguments)
+    match Role::of(command)? {
+        role @ Role::Query(kind) if role.needs_all_documents() => {
+            Some(Upcoming::Command(kind, arguments, settings))
+        }
+        _ => None,
+    }
 }

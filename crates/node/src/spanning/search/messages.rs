@@ -83,12 +83,10 @@ pub(crate) fn take_subject(
 }
 
 /// Reads the arguments of ASK. Returns those of the share too.
-pub(crate) fn read_question(all: Arguments<'_>) -> Result<(Asked<'_>, Arguments<'_>), ErrorReply> {
-    let mut rest = all;
-    let (_index, _digest) = (rest.take()?, rest.take()?);
+pub(crate) fn read_question(mut rest: Arguments<'_>) -> Result<(Asked<'_>, Arguments<'_>), ErrorReply> {
+    let (index, _digest) = (rest.take()?, rest.take()?);
     let (timeout_ms, awaits_scan) = (rest.take_i64()?.cast_unsigned(), rest.take_i64()? != 0);
-    let words = awaits_scan.then_some(all);
-    Ok((Asked { question: rest.take()?, timeout_ms, words }, rest))
+    Ok((Asked { index, question: rest.take()?, timeout_ms, awaits_scan }, rest))
 }
 
 impl Share {
