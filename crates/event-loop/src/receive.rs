@@ -94,7 +94,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         }
         if service.is_waiting(handle) {
             // A client that waits is not read. If it has disconnected, it need not wait any more, unless a request has arrived before.
-            if is_read_closed && !service.has_deferred_request(handle) {
+            if is_read_closed && !service.see_hang_up(handle) {
                 let awaits_last_replies =
                     service.core().close_of(handle) == Close::AfterReply && service.input_ended(handle);
                 if !awaits_last_replies {
@@ -184,7 +184,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
                 self.queue(handle);
                 return;
             }
-            if service.has_deferred_request(handle) || service.input_ended(handle) {
+            if service.see_hang_up(handle) || service.input_ended(handle) {
                 return;
             }
             if service.has_output(handle) {

@@ -23,7 +23,7 @@ const TURN_US: u64 = 250;
 /// The time between two measurements of the memory that reads hold.
 const REVIEW_MS: u64 = 10;
 /// The most clients without further input whose searches continue. Most such clients have given up, but TCP does not show that.
-const ENDED_SEARCHERS_MAX: usize = 4;
+pub(crate) const ENDED_SEARCHERS_MAX: usize = 4;
 /// A client that holds less is not hurried for the total of all clients.
 const SMALL_BYTES: u64 = 64 * 1024;
 
@@ -212,17 +212,19 @@ impl LongReads {
 
     /// Whether the reads of a client may continue after the end of its input.
     pub fn may_outlast_input(&self, base: &Base, client: Handle) -> bool {
-        let searches = |reader: &Reader| {
-            reader.reads.iter().any(|running| {
-                running.command.has(Properties::INDEXED) || running.command.id == CommandId::FtShardAsk
-            })
-        };
+        let Some(own) = self.readers.get(&client) else { return true };
+        // A node cancels its question by closing the link.
+        if own.reads.iter().any(|running| running.command.id == CommandId::FtShardAsk) {
+            return false;
+        }
+        let searches =
+            |reader: &Reader| reader.reads.iter().any(|running| running.command.has(Properties::INDEXED));
         let has_ended = |handle| base.core().close_of(handle) == Close::AfterReply;
         let others = self
             .readers
             .iter()
             .filter(|(handle, reader)| **handle != client && has_ended(**handle) && searches(reader));
-        !self.readers.get(&client).is_some_and(searches) || others.count() < ENDED_SEARCHERS_MAX
+        !searches(own) || others.count() < ENDED_SEARCHERS_MAX
     }
 
     /// Ends the reads of a client.

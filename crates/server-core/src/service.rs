@@ -126,6 +126,12 @@ pub trait ClientService: Service<Host: CoreHost> {
         false
     }
 
+    /// Records that a client has closed its side. Returns true if a request that has arrived before must still run.
+    fn see_hang_up(&mut self, handle: Handle) -> bool {
+        self.core_mut().clients.session_mut(handle).into_iter().for_each(|own| own.has_ended_input = true);
+        self.has_deferred_request(handle)
+    }
+
     /// A client sends no more input. Returns true if it still has to get replies. The service then closes the connection itself.
     fn input_ended(&mut self, _handle: Handle) -> bool {
         false

@@ -288,6 +288,8 @@ pub struct Session {
     pub is_blocked: bool,
     /// The next command is deferred, for example by CLIENT PAUSE. The server will retry it.
     pub is_deferred: bool,
+    /// The client has closed its side of the connection. It may still read.
+    pub has_ended_input: bool,
     pub last_command: Option<&'static Command>,
     pub watches: Watches,
     pub last_write: LastWrite,
@@ -330,6 +332,7 @@ impl Session {
             is_monitor: false,
             is_blocked: false,
             is_deferred: false,
+            has_ended_input: false,
             last_command: None,
             watches: Watches::default(),
             last_write: LastWrite::default(),

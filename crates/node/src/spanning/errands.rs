@@ -137,7 +137,7 @@ impl Errand {
                 })
             }
             Kind::Searching(search) => {
-                let reply = search.advance(&mut node.below(), &mut tools.links, &orders[0]);
+                let reply = search.advance(&mut node.below(), tools, &orders[0]);
                 self.wake_at = search.wake_at(now);
                 Some(self.end_query(node, &orders[0], reply?))
             }

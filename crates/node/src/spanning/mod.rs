@@ -47,7 +47,7 @@ use prefixes::Prefixes;
 use program::Program;
 use recoveries::Recoveries;
 use script::Interpreters;
-use search::Comparisons;
+use search::{Comparisons, Orphans};
 use shoal_cluster::ClusterView;
 use shoal_protocol::encoded::{bulk_reply, invalidation};
 use shoal_protocol::{Command, CommandId, ErrorReply, OutputBuffer, Reply, Request, SlotRanges};
@@ -83,6 +83,7 @@ struct Tools {
     interpreters: Interpreters,
     watches: Watches,
     prefixes: Prefixes,
+    orphans: Orphans,
     last_id: SpanId,
 }
 
@@ -122,6 +123,7 @@ impl Spanning {
             interpreters: Interpreters::default(),
             watches: Watches::default(),
             prefixes: Prefixes::default(),
+            orphans: Orphans::default(),
             last_id: SpanId { process, number: 0 },
         };
         Self {

@@ -355,6 +355,25 @@ fn the_requests_of_a_client_that_has_closed_still_run() {
 }
 
 #[test]
+fn only_a_few_queries_of_closed_clients_wait_for_the_shards() {
+    let nodes = shards(2, 0, "");
+    let [node, paused] = [0, 1].map(|index| &nodes.cluster.nodes[index]);
+    call(paused, "CLIENT PAUSE 600000 ALL");
+    for port in [node.port(), nodes.ports[0].number()] {
+        let streams = [(); 6].map(|()| {
+            let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+            stream.write_all(format!("{COUNT} TIMEOUT 0\r\nINCR b\r\n").as_bytes()).unwrap();
+            stream.shutdown(Shutdown::Write).unwrap();
+            stream
+        });
+        // The four of the ordinary port keep their places.
+        let stopped = if port == node.port() { "2" } else { "8" };
+        wait_for("the requests behind the stopped queries", LATER, || call(node, "GET b") == stopped);
+        drop(streams);
+    }
+}
+
+#[test]
 fn a_cursor_keeps_its_index_and_its_rights_when_the_alias_moves() {
     let nodes = shards(2, 0, "");
     let node = &nodes.cluster.nodes[0];

@@ -232,7 +232,7 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
         let is_waiting = ClientService::is_waiting(program, handle);
         if is_waiting && has_hang_up {
             // A client that waits is not read. So its unread requests end with its connection.
-            connection.is_ended = !(program.has_deferred_request(handle)
+            connection.is_ended = !(program.see_hang_up(handle)
                 || program.core().close_of(handle) == Close::AfterReply && program.input_ended(handle));
             return;
         }
@@ -245,7 +245,7 @@ impl<S: Wired, H: NodeHost> Wiring<'_, S, H> {
             connection.input = Input::Drained;
         }
         if connection.input == Input::Drained {
-            connection.is_ended = !(program.has_deferred_request(handle) || program.input_ended(handle));
+            connection.is_ended = !(program.see_hang_up(handle) || program.input_ended(handle));
         }
     }
 

@@ -9,20 +9,23 @@ mod comparisons;
 mod exchange;
 mod messages;
 pub(super) mod nested;
+mod orphans;
 mod sweep;
 mod touches;
 
 pub(super) use comparisons::Comparisons;
 pub(crate) use messages::{Coverage, PURGED, Share, UNFINISHED, read_question, take_subject};
+pub(super) use orphans::Orphans;
 
 use super::calls::{Calls, Line, is_passing};
 use super::carrier::failover_ms;
-use super::error_reply;
-use super::links::{Links, Owner};
+use super::links::Owner;
+use super::{Tools, error_reply};
 use crate::base::{Base, Below};
 use crate::cluster::Order;
 use exchange::{Exchange, primaries, records_in};
 use messages::Ask;
+use orphans::Permit;
 use shoal_protocol::scanner::elements;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{Arguments, Command, ErrorReply, Outcome, OutputBuffer, Reply, Request, block_bytes};
@@ -45,6 +48,8 @@ const JOINED_HERE_NS: usize = 1_000_000;
 /// The time by which an answer may be later than TIMEOUT.
 const TRAVEL_MS: u64 = 1000;
 const PAUSE_MAX_MS: u64 = 200;
+/// A query that ends within this time needs no care for its client or its TEMPORARY index.
+const SHORT_QUERY_MS: u64 = 200;
 
 /// The text is that of Redis.
 const FORBIDDEN: ErrorReply =
@@ -70,6 +75,7 @@ pub(super) struct Search {
     phase: Phase,
     /// The answers and the reply are not data, so they must cause no eviction.
     memory: Arc<Claim>,
+    permit: Option<Permit>,
 }
 
 enum Phase {
@@ -161,6 +167,7 @@ impl Search {
             digest: 0,
             phase: Phase::New,
             memory,
+            permit: None,
         })
     }
 
@@ -175,16 +182,11 @@ impl Search {
     }
 
     /// Returns the reply for the client at the end.
-    pub fn advance(&mut self, below: &mut Below<'_>, links: &mut Links, order: &Order) -> Option<Vec<u8>> {
-        if matches!(self.phase, Phase::Asking(..))
-            && below.now.monotonic.ms_since(self.began_at) > PAUSE_MAX_MS
-        {
-            let keys = &mut below.base.dataset_mut().keys_and_options().0;
-            upkeep::keep_alive(keys, self.database, index_of(order), below.now);
-        }
-        let line = &mut Line { below, links, owner: self.owner, database: self.database };
+    pub fn advance(&mut self, below: &mut Below<'_>, tools: &mut Tools, order: &Order) -> Option<Vec<u8>> {
+        let line = &mut Line { below, links: &mut tools.links, owner: self.owner, database: self.database };
         loop {
-            let failure = match self.has_waited(line, order) {
+            let admitted = self.follow_long_query(line.below, &tools.orphans, order);
+            let failure = match admitted.map_err(Failure::from).and_then(|()| self.has_waited(line, order)) {
                 Ok(false) => return None,
                 Ok(true) => match self.next_phase(line, order) {
                     Ok(Phase::Ended(reply)) => return Some(reply),
@@ -205,6 +207,21 @@ impl Search {
                 return Some(reply);
             }
         }
+    }
+
+    /// Keeps a TEMPORARY index alive, and asks for a permit if the client has closed its side.
+    fn follow_long_query(&mut self, below: &mut Below<'_>, orphans: &Orphans, order: &Order) -> Outcome {
+        if !matches!(self.phase, Phase::Asking(..))
+            || below.now.monotonic.ms_since(self.began_at) <= SHORT_QUERY_MS
+        {
+            return Ok(());
+        }
+        let keys = &mut below.base.dataset_mut().keys_and_options().0;
+        upkeep::keep_alive(keys, self.database, index_of(order), below.now);
+        if self.permit.is_none() && order.session(below).is_some_and(|session| session.has_ended_input) {
+            self.permit = Some(orphans.admit()?);
+        }
+        Ok(())
     }
 
     /// Takes replies. Returns true at the end of the phase.
