@@ -11,9 +11,11 @@ use std::collections::BTreeMap;
 
 /// The pause after which a deletion counts as given up.
 const PURGE_IDLE_MS: u64 = 60_000;
-const SLICE_US: u64 = 500;
-/// The bound of a slice whose clock stands still.
-const INSTALMENTS_MAX: usize = 16;
+/// A slice is as long as the other work since the last one, within these limits. So busy clients cannot starve a scan.
+const SLICE_MIN_US: u64 = 500;
+const SLICE_MAX_US: u64 = 10_000;
+/// The least time that counts for an instalment. It bounds a slice whose clock stands still.
+const INSTALMENT_MIN_US: u64 = 31;
 
 #[derive(Debug, Default)]
 pub(crate) struct Indexer {
@@ -23,6 +25,8 @@ pub(crate) struct Indexer {
     purging: BTreeMap<u64, (u64, Monotonic)>,
     /// A deferred command continues its work in the next turn.
     must_resume: bool,
+    /// The end of the last slice, if it has left work.
+    paused_at_us: Option<u64>,
 }
 
 /// Whether this node can change a catalogue by itself now.
@@ -51,7 +55,10 @@ impl Indexer {
         let room = Room { used_bytes, limit_bytes, refuses_writes: !is_replica && !evicts };
         // Retired documents would cause further evictions.
         upkeep::catch_up(keys, below.now, evicts && room.is_exceeded());
-        let (until_us, mut instalments) = (below.host.stopwatch_us() + SLICE_US, 0..INSTALMENTS_MAX);
+        let began_us = below.host.stopwatch_us();
+        let slice_us =
+            began_us.saturating_sub(self.paused_at_us.unwrap_or(began_us)).clamp(SLICE_MIN_US, SLICE_MAX_US);
+        let (until_us, mut instalments) = (began_us + slice_us, 0..slice_us / INSTALMENT_MIN_US);
         let mut has_time = || instalments.next().is_some() && below.host.stopwatch_us() < until_us;
         for name in upkeep::work(keys, below.now, room, &mut has_time) {
             below.warn(&format!(
@@ -59,6 +66,7 @@ impl Indexer {
                 name.escape_ascii()
             ));
         }
+        self.paused_at_us = upkeep::has_work(below.keys()).then(|| below.host.stopwatch_us());
         if std::mem::take(&mut self.must_resume) {
             below.resume_deferred();
         }
@@ -144,5 +152,27 @@ impl Indexer {
             self.waiting.clear();
             base.resume_deferred();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Fixture;
+    use shoal_search::upkeep::totals;
+
+    #[test]
+    fn a_scan_gets_as_much_time_as_the_clients() {
+        let turns_of_scan = |client_ms| {
+            let mut fixture = Fixture::new();
+            fixture.run("DEBUG POPULATE 200000");
+            fixture.host.stopwatch_step_us = 100;
+            fixture.run("FT.CREATE i SCHEMA t TAG");
+            let has_ended = |_: &usize| {
+                fixture.advance_ms(client_ms);
+                totals(fixture.node.keyspace()).scanning == 0
+            };
+            (1..1000).find(has_ended).expect("the scan ends")
+        };
+        assert!(turns_of_scan(10) * 3 < turns_of_scan(0));
     }
 }
