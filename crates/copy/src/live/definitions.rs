@@ -14,9 +14,6 @@ use shoal_protocol::CommandId;
 use shoal_protocol::info::info_count;
 use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-const SCAN_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn names(side: &mut Side) -> Outcome<Names> {
     let mut names = Names::new();
@@ -98,11 +95,11 @@ pub(super) fn apply(side: &mut Side, steps: &[Step], is_foreign: bool) -> Outcom
     Ok(warnings)
 }
 
-/// Waits for a moment if an index still scans the keys. Returns false if none does.
+/// Whether an index still scans the keys.
 ///
 /// # Errors
 /// An index does not fit. An open destination would evict keys for it, or refuse its queries.
-pub(super) fn await_scans(side: &mut Side) -> Outcome<bool> {
+pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
     let mut is_scanning = false;
     for shard in side.serving() {
         is_scanning |= side.at(&shard, |link| {
@@ -116,9 +113,6 @@ pub(super) fn await_scans(side: &mut Side) -> Outcome<bool> {
             }
             Ok(has("search_number_of_active_indexes_indexing"))
         })?;
-    }
-    if is_scanning {
-        std::thread::sleep(SCAN_PAUSE);
     }
     Ok(is_scanning)
 }

@@ -1,7 +1,7 @@
 //! The commands that know only the destination: `shoal copy switch`, `open` and `reset`.
 
 use super::batch::{Flow, Halt};
-use super::destination::{Note, new_token};
+use super::destination::{Destination, Note, new_token};
 use super::mail::{self, Answer, Request, SwitchOptions};
 use super::notices::seconds_text;
 use super::plan::key_count;
@@ -109,6 +109,13 @@ pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outc
     let advice = " --force opens it in any case.";
     if !is_forced {
         require_whole(writer, advice)?;
+        // The source is lost, so the clients must not wait for a scan.
+        if writer
+            .persist(Destination::is_scanning)
+            .map_err(|error| error.reworded(|text| text.to_owned() + advice))?
+        {
+            operator.print("The search indexes are still being built. Their queries wait until then.");
+        }
         if !await_standstill(writer)? || writer.position.loss.is_none() && source_answers(writer) {
             let (source, name) = (&writer.peer, writer.name());
             return Err(refusal(format!(

@@ -276,9 +276,19 @@ impl Destination {
         }
     }
 
-    /// See [`definitions::await_scans`].
+    /// See [`definitions::is_scanning`].
+    pub fn is_scanning(&mut self) -> Outcome<bool> {
+        Ok(!self.is_foreign() && definitions::is_scanning(&mut self.side)?)
+    }
+
+    /// Like [`Self::is_scanning`], but waits for a moment before it returns true.
     pub fn await_scans(&mut self) -> Outcome<bool> {
-        Ok(!self.is_foreign() && definitions::await_scans(&mut self.side)?)
+        const PAUSE: Duration = Duration::from_millis(100);
+        let is_scanning = self.is_scanning()?;
+        if is_scanning {
+            std::thread::sleep(PAUSE);
+        }
+        Ok(is_scanning)
     }
 
     pub fn require_database(&mut self, number: u64) -> Outcome {

@@ -4,6 +4,7 @@ use crate::support::driver::text;
 use crate::support::lines::{Forwarded, call};
 use crate::support::{Daemon, LATER, SHOAL, Server, directory};
 use serde_json::Value as Json;
+use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -53,14 +54,11 @@ fn a_copy_follows_the_definitions() {
     for option in ["", " --scan"] {
         let (source, nodes, scratch) =
             (Server::shoal(SOURCE_LINES), Forwarded::start(2, 0, ""), directory().unwrap());
-        let (sides, log) = (format!("{} {}", source.address(), nodes.address()), scratch.path().join("log"));
         let all_have = |word: &str| {
             nodes.cluster.nodes.iter().all(|node| call(node, "FT._SHARD RECORDS").contains(word))
         };
         call(&source, "FT.CREATE old SCHEMA year NUMERIC");
-        let line = format!("copy {sides} --follow --spool {}{option}", scratch.path().display());
-        let _copy = Daemon::spawn(&mut command(&line), &log).unwrap();
-        wait("the copy is whole", || std::fs::read_to_string(&log).unwrap().contains("has all keys"));
+        let _copy = follow(&format!("{} {}{option}", source.address(), nodes.address()), scratch.path());
         assert!(all_have("year"));
         call(&source, &format!("FLUSHALL; {BOOKS}; FT.ALTER books SCHEMA ADD genre TAG"));
         wait("the new field arrives", || all_have("genre"));
@@ -70,6 +68,15 @@ fn a_copy_follows_the_definitions() {
             ["books", "nemo", "1\nbook"]
         );
     }
+}
+
+/// Starts `shoal copy --follow`, and waits until it has all keys.
+pub(super) fn follow(arguments: &str, scratch: &Path) -> Daemon {
+    let (line, log) =
+        (format!("copy {arguments} --follow --spool {}", scratch.display()), scratch.join("log"));
+    let copy = Daemon::spawn(&mut command(&line), &log).unwrap();
+    wait("the copy is whole", || std::fs::read_to_string(&log).unwrap().contains("has all keys"));
+    copy
 }
 
 fn command(line: &str) -> Command {

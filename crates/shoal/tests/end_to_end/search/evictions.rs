@@ -1,6 +1,6 @@
 //! Search must not evict more keys than its indexes need.
 
-use super::carrying::run;
+use super::carrying::{follow, run};
 use crate::support::lines::{Forwarded, call};
 use crate::support::{LATER, Server, directory, wait_for};
 use std::thread;
@@ -57,6 +57,19 @@ fn a_restore_and_a_copy_stop_if_the_index_does_not_fit() {
         let text = run(&format!("{start} {}", destination.address())).unwrap_err();
         assert!(text.contains("Raise maxmemory") && evicted(&destination) == 0, "{text}");
     }
+}
+
+#[test]
+fn a_standby_whose_index_does_not_fit_opens_only_by_force() {
+    let (mut source, standby, scratch) = (tagged_server(), Server::shoal(EVICTING), directory().unwrap());
+    let _copy = follow(&format!("{} {}", source.address(), standby.address()), scratch.path());
+    standby.wait_for_info("search", "search_number_of_active_indexes_indexing", "0");
+    source.kill();
+    leave_room(&standby, -1_500_000);
+    let open = format!("copy open {}", standby.address());
+    let text = run(&open).unwrap_err();
+    assert!(text.contains("Raise maxmemory. --force") && evicted(&standby) == 0, "{text}");
+    run(&format!("{open} --force")).unwrap();
 }
 
 #[test]
