@@ -10,8 +10,8 @@ use shoal_protocol::ErrorReply;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Both sides derive the slots of the rows from the command. So a change of that layout needs a new version too.
-const VERSION: u8 = 2;
+/// Both sides derive the slots and the steps from the command. So a change of these needs a new version too.
+const VERSION: u8 = 3;
 const HEADER_MAX_BYTES: usize = 128;
 
 pub(crate) const BAD_MESSAGE: ErrorReply =

@@ -48,7 +48,7 @@ pub struct Row {
 
 #[derive(Debug, Default)]
 pub struct Table {
-    /// The number of rows, with those that a limit has removed.
+    /// The number of rows, with those that a limit has removed after the last filter.
     pub total: u64,
     pub rows: Vec<Row>,
     /// The last match of a portion, if the shard has further ones.
@@ -203,9 +203,10 @@ impl Table {
                     for mut row in std::mem::take(&mut self.rows) {
                         if step.keeps(&mut row, meter)? {
                             self.rows.push(row);
-                        } else {
-                            self.total = self.total.saturating_sub(1);
                         }
+                    }
+                    if matches!(step, Step::Filter(_)) {
+                        self.total = self.rows.len() as u64;
                     }
                 }
             }
@@ -267,6 +268,10 @@ impl Page {
 
     pub fn highest(slot: Slot, count: usize) -> Self {
         Self { keys: vec![SortKey { slot, is_descending: true }], offset: 0, count }
+    }
+
+    pub fn is_unlimited(&self) -> bool {
+        self.count == Self::ALL.count
     }
 
     pub fn end(&self) -> usize {

@@ -5,6 +5,7 @@
 use super::layout::Layout;
 use super::options::{Options, take_limit};
 use super::reducers::GroupClause;
+use super::steps::Steps;
 use super::words::Words;
 use super::{CursorOptions, DEFAULT_COUNT, Listing, Shape};
 use crate::Kind;
@@ -19,15 +20,14 @@ const DEFAULT_CURSOR_COUNT: usize = 1000;
 pub struct Clauses<'a> {
     list: Vec<Clause<'a>>,
     loads_all: bool,
-    /// The position of the page since the last GROUPBY. As in Redis, SORTBY and LIMIT form one step there.
-    page: Option<usize>,
 }
 
 enum Clause<'a> {
     Load(Words<'a>),
     Apply { text: &'a [u8], name: &'a [u8] },
     Filter(&'a [u8]),
-    Page { keys: Option<Words<'a>>, limit: Option<(usize, usize)> },
+    Sort { keys: Words<'a>, max: Option<usize> },
+    Limit { offset: usize, count: usize },
     Group(GroupClause<'a>),
 }
 
@@ -55,6 +55,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     steps.extend(clauses.compile(
         &mut layout,
         options,
+        Steps::new(false),
         if cursor.is_some() { usize::MAX } else { DEFAULT_COUNT },
     )?);
     let properties = (!no_content).then_some(layout.shown);
@@ -77,11 +78,11 @@ impl<'a> Clauses<'a> {
             self.list.push(Clause::Filter(text));
         } else if words.keyword("GROUPBY") {
             self.list.push(Clause::Group(GroupClause::take(words)?));
-            self.page = None;
         } else if words.keyword("SORTBY") {
             self.take_sort(words)?;
         } else if words.keyword("LIMIT") {
-            self.set_limit(take_limit(words, options.header.settings.max_aggregate_results)?);
+            let (offset, count) = take_limit(words, options.header.settings.max_aggregate_results)?;
+            self.list.push(Clause::Limit { offset, count });
         } else {
             options.take(words)?;
         }
@@ -92,19 +93,11 @@ impl<'a> Clauses<'a> {
         self.loads_all || self.list.iter().any(|clause| matches!(clause, Clause::Load(_)))
     }
 
-    /// Returns the position of the page after the last GROUPBY, and adds it if necessary.
-    pub fn ensure_page(&mut self) -> usize {
-        *self.page.get_or_insert_with(|| {
-            self.list.push(Clause::Page { keys: None, limit: None });
-            self.list.len() - 1
-        })
-    }
-
-    /// A page without LIMIT or MAX has `default_count` rows.
     pub fn compile(
         self,
         layout: &mut Layout<'_>,
         options: &Options<'_>,
+        mut steps: Steps,
         default_count: usize,
     ) -> Result<Vec<Step>, ErrorReply> {
         let mut size_bytes = 0;
@@ -115,28 +108,22 @@ impl<'a> Clauses<'a> {
                 .map(|()| expression)
         };
         layout.loads_all = self.loads_all;
-        let mut steps = Vec::new();
         for clause in self.list {
             match clause {
                 Clause::Load(_) if layout.group_width.is_some() => {}
                 Clause::Load(list) => layout.load(list)?,
                 Clause::Apply { text, name } => {
                     let expression = parse(text, layout)?;
-                    steps.push(Step::Apply(expression, layout.add_shown(name, Origin::Computed)?));
+                    steps.apply(Step::Apply(expression, layout.add_shown(name, Origin::Computed)?));
                 }
-                Clause::Filter(text) => {
-                    steps.push(Step::Filter(parse(text, layout)?));
-                }
-                Clause::Page { keys, limit } => {
-                    let keys = keys.map_or(Ok(Vec::new()), |list| layout.sort_keys(list))?;
-                    let (offset, count) = limit.unwrap_or((0, default_count));
-                    steps.push(Step::Page(Page { keys, offset, count }));
-                }
-                Clause::Group(group) => steps.push(Step::Group(group.compile(layout, options.header.seed)?)),
+                Clause::Filter(text) => steps.filter(Step::Filter(parse(text, layout)?)),
+                Clause::Sort { keys, max } => steps.sort(layout.sort_keys(keys)?, max)?,
+                Clause::Limit { offset, count } => steps.limit(offset, count),
+                Clause::Group(group) => steps.group(group.compile(layout, options.header.seed)?),
             }
         }
         layout.add_whole()?;
-        Ok(steps)
+        Ok(steps.finish(default_count))
     }
 
     fn has_late_load(&self) -> bool {
@@ -145,25 +132,13 @@ impl<'a> Clauses<'a> {
     }
 
     fn take_sort(&mut self, words: &mut Words<'a>) -> Outcome {
-        let position = self.ensure_page();
-        let Clause::Page { keys: None, limit } = self.list.remove(position) else {
+        if matches!(self.list.last(), Some(Clause::Sort { max: None, .. })) {
             return Err("SEARCH_PARSE_ARGS Multiple SORTBY steps are not allowed. Sort multiple fields in a single step".into());
-        };
-        self.page = Some(self.list.len());
-        self.list.push(Clause::Page { keys: Some(words.list()?), limit });
-        if words.keyword("MAX")
-            && let count @ 1.. = words.count()?
-        {
-            self.set_limit((limit.map_or(0, |(offset, _)| offset), count));
         }
+        let keys = words.list()?;
+        let max = words.keyword("MAX").then(|| words.count()).transpose()?;
+        self.list.push(Clause::Sort { keys, max: max.filter(|count| *count > 0) });
         Ok(())
-    }
-
-    fn set_limit(&mut self, new: (usize, usize)) {
-        let position = self.ensure_page();
-        if let Clause::Page { limit, .. } = &mut self.list[position] {
-            *limit = Some(new);
-        }
     }
 }
 

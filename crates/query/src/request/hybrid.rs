@@ -3,6 +3,7 @@
 use super::aggregate::{Clauses, take_cursor};
 use super::layout::Layout;
 use super::options::Options;
+use super::steps::Steps;
 use super::words::{OUT_OF_BOUNDS, Words, string};
 use super::{DEFAULT_COUNT, Listing, Shape};
 use crate::pipeline::{Fusion, KEY_NAME, Method, Origin, Page, SCORE_NAME, Selection, Step};
@@ -74,8 +75,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     {
         alias.map_or(Ok(()), |alias| layout.show(alias, slot))?;
     }
-    clauses.ensure_page();
-    let steps = clauses.compile(&mut layout, options, DEFAULT_COUNT)?;
+    let steps = clauses.compile(&mut layout, options, Steps::new(true), DEFAULT_COUNT)?;
     let selection = |query, origin, page: Page| {
         let mut origins = layout.origins.clone();
         origins[page.keys[0].slot] = origin;

@@ -6,6 +6,7 @@ mod layout;
 mod options;
 mod reducers;
 mod search;
+mod steps;
 mod words;
 
 use crate::limits::SPELLING_DISTANCE_MAX;

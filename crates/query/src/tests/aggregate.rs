@@ -45,7 +45,7 @@ fn steps() {
         * SORTBY 2 @s DESC MAX 2 -> [:4 [s bee] [s ant]]
         * SORTBY 3 @g @n ASC LIMIT 1 2 -> [:4 [g x n 10] [g y n 3]]
         * APPLY @n*2 AS n FILTER @n>6 -> [:2 [n 20] [n 16]]
-        * SORTBY 1 @n FILTER @n>3 LIMIT 0 2 -> [:3 [n 8]]
+        * SORTBY 1 @n FILTER @n>3 LIMIT 0 2 -> [:2 [n 8] [n 10]]
         hat APPLY @n+1 AS x -> [:1 []]
         hat ADDSCORES SCORER DOCSCORE -> [:1 [__score 1]]
         '*=>[KNN 2 @v $x AS far]' LOAD 1 far FILTER @far>0 PARAMS 2 x aa -> [:1 [far 1]]
@@ -116,6 +116,31 @@ fn loaded_numbers_equal_those_of_the_index() {
     for load in ["", "LOAD 1 n"] {
         world.check(Aggregate, &format!("* {load} GROUPBY 0 REDUCE AVG 1 n AS x -> [:1 [x 6]]"));
     }
+}
+
+#[test]
+fn steps_keep_their_order() {
+    let mut world = World::new("SCHEMA n NUMERIC", &[]);
+    (1..=30).for_each(|number| world.write(&format!("HSET {number:02} n {number}"), number % 3));
+    world.check(
+        Aggregate,
+        "* SORTBY 1 @n FILTER @n>20 LIMIT 1 2 -> [:10 [n 22] [n 23]]
+        * SORTBY 1 @n FILTER @n>15 -> [:15 [n 16] .. [n 25]]
+        * SORTBY 1 @n APPLY -@n AS m FILTER @m<-29 -> [:1 [n 30 m -30]]
+        * SORTBY 1 @n MAX 5 FILTER @n>3 LIMIT 0 9 -> [:2 [n 4] [n 5]]
+        * SORTBY 1 @n LIMIT 0 3 FILTER @n>2 -> [:1 [n 3]]
+        * LIMIT 0 5 FILTER @n>2 LIMIT 1 1 -> [:3 [n 4]]
+        * LIMIT 0 3 FILTER @n>1 SORTBY 2 @n DESC -> [:2 [n 3] [n 2]]
+        * SORTBY 2 @n DESC LIMIT 0 2 SORTBY 1 @n -> [:30 [n 29] [n 30]]
+        * SORTBY 2 @n DESC APPLY @n%2 AS m SORTBY 1 @m MAX 2 -> [:30 [n 30 m 0] [n 28 m 0]]
+        * SORTBY 1 @n GROUPBY 0 REDUCE COUNT 0 AS c -> [:1 [c 30]]
+        * SORTBY 2 @n DESC GROUPBY 0 REDUCE COUNT 0 AS c REDUCE FIRST_VALUE 1 n AS x -> [:1 [c 30 x 30]]
+        * SORTBY 1 @n MAX 4 GROUPBY 0 REDUCE COUNT 0 AS c -> [:1 [c 4]]
+        * GROUPBY 1 @n SORTBY 1 @n FILTER @n>28 LIMIT 0 1 -> [:2 [n 29]]
+        * SORTBY 1 @n MAX 1 LIMIT 2 2 -> [:30 [n 3] [n 4]]
+        * LIMIT 1 2 SORTBY 2 @n DESC -> [:30 [n 29] [n 28]]
+        * SORTBY 1 @n LIMIT 0 1 LIMIT 1 1 -> [:30 [n 2]]",
+    );
 }
 
 #[test]

@@ -14,6 +14,8 @@ fn hybrid() {
         SEARCH none VSIM @v aa FILTER @g:{x} LOAD 1 @n -> ..[[n 8] [n 10]]..
         SEARCH none VSIM @v aa RANGE 2 RADIUS 5 FILTER 3 @g:{x} POLICY ADHOC LOAD 1 @n -> ..[[n 8]]..
         SEARCH red VSIM @v aa GROUPBY 1 @g REDUCE SUM 1 @n AS x LIMIT 0 1 -> ..:3 +results [[g x x 18]]..
+        SEARCH red VSIM @v aa LOAD 1 @n SORTBY 1 @n FILTER @n>3 LIMIT 0 1 -> ..:2 +results [[n 8]]..
+        SEARCH none VSIM @v aa LOAD 1 @v LIMIT 0 2 SORTBY 2 @v DESC -> ..[[v ab] [v aa]]..
         SEARCH red -> -..VSIM argument is required
         SEARCH red VSIM @t aa -> -..VECTOR field `t`
         SEARCH red VSIM @v $x -> -..Parameter not found `x`

@@ -42,6 +42,7 @@ fn shards_and_a_scan_agree() {
         for _ in 0..4 {
             let (query, matches) = query(&documents, rng);
             world.is_resp3 = false;
+            (0..4).for_each(|_| compare_steps_with_scan(&world, &query, matches.clone(), rng));
             compare_with_scan(&world, &query, matches, rng);
             world.is_resp3 = rng.bool();
             for (kind, line) in commands(&query, rng) {
@@ -160,6 +161,45 @@ fn compare_with_scan(world: &World, query: &str, mut matches: Vec<&Document>, rn
     let rows: String = sums.iter().map(|(group, sum)| format!(" [g g{group} sum {sum}]")).collect();
     let line = format!("{query} FILTER @n>0 APPLY 2*@n AS m GROUPBY 1 @g REDUCE SUM 1 @m AS sum");
     assert_eq!(world.run(Kind::Aggregate, &line), format!("[:{}{rows}]", sums.len()), "{line}");
+}
+
+/// Runs sorts and limits one after the other, with a filter between each two.
+fn compare_steps_with_scan(world: &World, query: &str, mut rows: Vec<&Document>, rng: &mut Rng) {
+    let mut line = format!("{query} LOAD 2 @__key @g");
+    let (mut total, mut is_sorted, mut is_limited) = (rows.len(), false, false);
+    for position in 0..rng.usize(1..4) {
+        if position > 0 {
+            let group = rng.u8(..4);
+            line += &format!(r#" FILTER "@g!='g{group}'""#);
+            rows.retain(|row| row.group != group);
+            total = rows.len();
+        }
+        if rng.bool() {
+            if !std::mem::replace(&mut is_sorted, true) {
+                rows.sort_by_key(|row| (row.stamp, &row.key));
+            }
+            let (direction, sign) = rng.choice([("ASC", 1), ("DESC", -1)]).unwrap();
+            line += &format!(" SORTBY 2 @g {direction}");
+            rows.sort_by_key(|row| sign * i32::from(row.group));
+        }
+        if rng.bool() {
+            let (offset, count) = (rng.usize(..3), rng.usize(1..20));
+            line += &format!(" LIMIT {offset} {count}");
+            rows = rows.into_iter().skip(offset).take(count).collect();
+            is_limited = true;
+        }
+    }
+    if is_sorted && !is_limited {
+        rows.truncate(10);
+    }
+    let rows: String = rows.iter().map(|row| format!(" [__key {} g g{}]", row.key, row.group)).collect();
+    let reply = world.run(Kind::Aggregate, &line);
+    // The distance of KNN is the first property of a row.
+    let parts = reply.split("__v_score ").enumerate();
+    let reply: String = parts
+        .map(|(position, part)| if position == 0 { part } else { part.split_once(' ').unwrap().1 })
+        .collect();
+    assert_eq!(reply, format!("[:{total}{rows}]"), "{line}");
 }
 
 fn commands(query: &str, rng: &mut Rng) -> [(Kind, String); 3] {

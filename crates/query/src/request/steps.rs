@@ -1,0 +1,80 @@
+//! Arranges the steps of FT.AGGREGATE and FT.HYBRID.
+//!
+//! Steps act in their written order. But users of Redis describe one page with several clauses, so these join:
+//! a LIMIT replaces the MAX or LIMIT before it, and a LIMIT of unordered rows belongs to the SORTBY after it.
+//! A FILTER or a GROUPBY between two clauses keeps them apart.
+
+use crate::limits::{self, PROPERTIES_MAX};
+use crate::pipeline::{Grouping, Page, Reducer, SortKey, Step};
+use shoal_protocol::Outcome;
+
+#[derive(Default)]
+pub struct Steps {
+    list: Vec<Step>,
+    /// The last page, and its position in the list. Only APPLY has followed it.
+    page: Option<(usize, Page)>,
+    /// The keys that have ordered the rows since the last GROUPBY. An empty list means the ranking of FT.HYBRID.
+    order: Option<Vec<SortKey>>,
+    /// The command has given a limit since the last GROUPBY.
+    has_limit: bool,
+    is_hybrid: bool,
+}
+
+impl Steps {
+    pub fn new(is_hybrid: bool) -> Self {
+        Self { order: is_hybrid.then(Vec::new), is_hybrid, ..Self::default() }
+    }
+
+    pub fn apply(&mut self, step: Step) {
+        self.list.push(step);
+    }
+
+    /// A sort without a limit moves behind the filter. The rows are the same, and the shards can drop most of them.
+    pub fn filter(&mut self, step: Step) {
+        let sort = self.page.take_if(|(_, page)| page.is_unlimited());
+        self.close_page();
+        self.list.push(step);
+        self.page = sort.map(|(_, page)| (self.list.len(), page));
+    }
+
+    pub fn group(&mut self, grouping: Grouping) {
+        let needs_order = grouping.reducers.iter().any(|reducer| matches!(reducer, Reducer::Pick(_)));
+        self.page.take_if(|(_, page)| page.is_unlimited() && !needs_order);
+        self.close_page();
+        self.list.push(Step::Group(grouping));
+        (self.order, self.has_limit) = (None, false);
+    }
+
+    /// Equal rows keep the order of an earlier sort.
+    pub fn sort(&mut self, mut keys: Vec<SortKey>, max: Option<usize>) -> Outcome {
+        let joined = self.page.take_if(|(_, page)| page.is_unlimited() || self.order.is_none());
+        self.close_page();
+        keys.extend(self.order.iter().flatten());
+        limits::check(keys.len(), PROPERTIES_MAX, "sort keys")?;
+        self.order = Some(keys.clone());
+        let Page { offset, count, .. } = joined.map_or(Page::ALL, |(_, page)| page);
+        self.page = Some((self.list.len(), Page { keys, offset, count: max.unwrap_or(count) }));
+        self.has_limit |= max.is_some();
+        Ok(())
+    }
+
+    pub fn limit(&mut self, offset: usize, count: usize) {
+        let (_, page) = self.page.get_or_insert((self.list.len(), Page::ALL));
+        (page.offset, page.count, self.has_limit) = (offset, count, true);
+    }
+
+    /// A reply of SORTBY or FT.HYBRID has `default_count` rows, unless the command has given a limit.
+    pub fn finish(mut self, default_count: usize) -> Vec<Step> {
+        if !self.has_limit && (self.is_hybrid || self.order.is_some()) {
+            self.limit(0, default_count);
+        }
+        self.close_page();
+        self.list
+    }
+
+    fn close_page(&mut self) {
+        if let Some((position, page)) = self.page.take() {
+            self.list.insert(position, Step::Page(page));
+        }
+    }
+}
