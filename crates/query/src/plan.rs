@@ -110,6 +110,11 @@ impl Plan {
         self.question.timeout_ms()
     }
 
+    /// Whether [`Self::timeout_ms`] is a limit that the command has set with TIMEOUT.
+    pub fn has_own_timeout(&self) -> bool {
+        self.question.request.has_own_timeout
+    }
+
     /// The question of the present round, or `None` if [`Self::finish`] can follow.
     pub fn question(&self) -> Option<Question> {
         (!self.is_answered).then(|| self.question.clone())

@@ -46,6 +46,8 @@ pub struct Request {
     pub words: Vec<u8>,
     pub subject: Subject,
     pub timeout_ms: u64,
+    /// The command has a TIMEOUT other than 0.
+    pub has_own_timeout: bool,
     /// A timeout gives a partial result with a warning, and not an error.
     pub warns_of_timeout: bool,
     pub command: Command,
@@ -128,7 +130,8 @@ impl Request {
             header.settings.allows_partial || shows_warnings && options.timeout_ms.is_some();
         let mut words = Vec::with_capacity(all_words.iter().map(|word| word.len() + size_of::<u32>()).sum());
         all_words.iter().for_each(|word| put_bytes(word, &mut words));
-        Ok(Self { header, words, subject, timeout_ms, warns_of_timeout, command })
+        let has_own_timeout = matches!(options.timeout_ms, Some(1..));
+        Ok(Self { header, words, subject, timeout_ms, has_own_timeout, warns_of_timeout, command })
     }
 
     pub fn selections(&self, round: Round) -> &[Selection] {

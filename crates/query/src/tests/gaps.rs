@@ -24,6 +24,10 @@ fn timeouts() {
     let mut world = World::shop();
     let plan = world.plan(Search, "* TIMEOUT 3", true).unwrap();
     assert_eq!(plan.timeout_ms(), 3);
+    let usual = format!("* TIMEOUT {}", world.settings.timeout_ms);
+    for (line, expected) in [(usual.as_str(), true), ("* TIMEOUT 0", false), ("*", false)] {
+        assert_eq!(world.plan(Search, line, true).unwrap().has_own_timeout(), expected, "{line}");
+    }
     assert_fits(
         &world.task(plan.question().unwrap()).unwrap().time_out().unwrap_err().to_string(),
         "..search-timeout..",
