@@ -38,17 +38,9 @@ struct Page {
     suggestions: Vec<Suggestion>,
 }
 
-/// Removes the differences of case. The step through upper case unites forms such as `ß` and `ss`, or `ς` and `σ`.
+/// Suggestions match as the words of an index do.
 pub(super) fn fold(text: &[u8]) -> String {
-    let text = String::from_utf8_lossy(text);
-    if text.is_ascii() {
-        return text.to_ascii_lowercase();
-    }
-    text.chars()
-        .flat_map(char::to_lowercase)
-        .flat_map(char::to_uppercase)
-        .flat_map(char::to_lowercase)
-        .collect()
+    shoal_index::fold(&String::from_utf8_lossy(text))
 }
 
 impl Suggestion {

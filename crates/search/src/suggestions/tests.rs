@@ -49,6 +49,21 @@ fn case_is_folded_in_all_scripts() {
 }
 
 #[test]
+fn letters_are_folded_as_in_the_index() {
+    let mut fixture = filled(&["cafés 2", "cafe\u{301}s 1", "İzmir 1", "ılık 1"]);
+    // Spellings that fold alike stay separate entries in the stored form.
+    let dump = fixture.run_words(&["DUMP", "k"]);
+    let payload = &dump[dump.iter().position(|byte| *byte == b'\n').unwrap() + 1..dump.len() - 2];
+    assert_eq!(fixture.run_words(&[b"RESTORE".as_slice(), b"k", b"0", payload, b"REPLACE"]), b"+OK\r\n");
+    fixture.check("FT.SUGLEN k", ":4");
+    for prefix in ["CAFÉ", "cafe\u{301}"] {
+        assert_eq!(suggest(&mut fixture, prefix), "cafés cafe\u{301}s");
+    }
+    assert_eq!(suggest(&mut fixture, "iz"), "İzmir");
+    assert_eq!(suggest(&mut fixture, "ı"), "ılık");
+}
+
+#[test]
 fn suggestions_are_changed_and_deleted() {
     let mut fixture = filled(&["Ab 1 PAYLOAD p", "c 1"]);
     fixture.check("FT.SUGADD k Ab 2 INCR", ":2");
