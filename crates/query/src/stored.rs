@@ -27,6 +27,11 @@ pub enum Part {
         payload: Option<String>,
     },
     Json(Path, Format),
+    /// The list of all matches, with the elements of those that are arrays.
+    Elements {
+        path: Path,
+        is_distinct: bool,
+    },
 }
 
 /// The form of JSON values in a reply.
@@ -85,12 +90,19 @@ impl Part {
             (Self::Hash { payload }, StoredValue::Hash(hash)) => {
                 Value::Fields(read_hash(hash, payload.as_deref(), now_ms))
             }
-            (Self::Json(path, format), StoredValue::Module(module)) => {
+            (Self::Json(path, _) | Self::Elements { path, .. }, StoredValue::Module(module)) => {
                 let Some(document) = module.downcast::<Document>() else { return Ok(Value::Missing) };
                 if !path.is_static() {
                     meter.work(entry.size_bytes(1));
                 }
-                read_json(path, document.root(), *format, meter)?
+                let mut nodes = Vec::new();
+                path.for_each_match(document.root(), |node| nodes.push(node))?;
+                match self {
+                    Self::Json(_, format) => read_json(path, nodes, *format, meter)?,
+                    _ => {
+                        read_elements(nodes, matches!(self, Self::Elements { is_distinct: true, .. }), meter)?
+                    }
+                }
             }
             _ => Value::Missing,
         })
@@ -122,9 +134,32 @@ fn read_hash(hash: &Hash, payload: Option<&str>, now_ms: u64) -> Fields {
     sorted
 }
 
-fn read_json(path: &Path, root: Node<'_>, format: Format, meter: &mut Meter) -> Result<Value, ErrorReply> {
-    let mut nodes = Vec::new();
-    path.for_each_match(root, |node| nodes.push(node))?;
+fn read_elements(nodes: Vec<Node<'_>>, is_distinct: bool, meter: &mut Meter) -> Result<Value, ErrorReply> {
+    let (used_bytes, mut elements) = (meter.used_bytes(), Vec::new());
+    let mut add = |node| {
+        let value = scalar(node);
+        meter.reserve(value.size_bytes()).map(|()| elements.push(value))
+    };
+    for node in nodes {
+        match node.content() {
+            Content::Array => node.children().try_for_each(|child| add(child.node))?,
+            _ => add(node)?,
+        }
+    }
+    meter.release_to(used_bytes);
+    if is_distinct {
+        elements.sort_unstable();
+        elements.dedup();
+    }
+    Ok(Value::List(elements))
+}
+
+fn read_json(
+    path: &Path,
+    nodes: Vec<Node<'_>>,
+    format: Format,
+    meter: &mut Meter,
+) -> Result<Value, ErrorReply> {
     let Some(&first) = nodes.first() else { return Ok(Value::Missing) };
     if format == Format::FirstMatch {
         return Ok(match scalar(first) {

@@ -105,12 +105,12 @@ impl Reducer {
     pub fn add(&self, state: &mut State, row: &Row, meter: &mut Meter) -> Outcome {
         let values = match self {
             Self::Count => &[Value::Number(1.0)],
-            Self::Statistic(slot, Statistic::Deviation) | Self::Quantile(slot, _) | Self::List(slot) => {
-                row.value(*slot).elements()
-            }
-            Self::Statistic(slot, _) | Self::Min(slot) | Self::Max(slot) | Self::CountDistinct(slot) => {
-                std::slice::from_ref(row.value(*slot).plain())
-            }
+            Self::Statistic(slot, _)
+            | Self::Quantile(slot, _)
+            | Self::Min(slot)
+            | Self::Max(slot)
+            | Self::CountDistinct(slot)
+            | Self::List(slot) => row.value(*slot).elements(),
             Self::Pick(pick) => {
                 return pick.project(row).map_or(Ok(()), |kept| pick.keep(state, kept, meter));
             }

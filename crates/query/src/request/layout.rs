@@ -136,6 +136,30 @@ impl<'a> Layout<'a> {
         self.property(without_at(words.word()?))
     }
 
+    pub fn take_all_values(&mut self, words: &mut Words<'_>) -> Result<Slot, ErrorReply> {
+        self.all_values(without_at(words.word()?), false)
+    }
+
+    /// Returns a slot with all values of a property. The usual slot has only the first match of a JSON path.
+    pub fn all_values(&mut self, name: &[u8], is_distinct: bool) -> Result<Slot, ErrorReply> {
+        let slot = self.property(name)?;
+        let kind = self.definition.field_named(name).map(|field| &self.definition.fields[field].kind);
+        // A path with one match can lead to an array. Only a read shows that, and a column must stay fast.
+        let (part, opens_array) = match self.origins.get(slot).filter(|_| self.group_width.is_none()) {
+            Some(Origin::Column(_)) => (self.part(name), false),
+            Some(Origin::Stored(part)) => {
+                (part.clone(), matches!(kind, Some(Kind::Tag { .. } | Kind::Text { .. } | Kind::Numeric)))
+            }
+            _ => return Ok(slot),
+        };
+        match part {
+            Part::Json(path, _) if opens_array || !path.is_static() => {
+                self.add(Origin::Stored(Part::Elements { path, is_distinct }))
+            }
+            _ => Ok(slot),
+        }
+    }
+
     pub fn sort_keys(&mut self, mut list: Words<'_>) -> Result<Vec<SortKey>, ErrorReply> {
         let mut keys = Vec::new();
         while !list.is_empty() {

@@ -37,7 +37,7 @@ impl<'a> GroupClause<'a> {
             let error =
                 "SEARCH_PARSE_ARGS Bad arguments for GROUPBY: Unknown property `{}`. Did you mean `@{}`?";
             let name = key.strip_prefix(b"@").ok_or_else(|| ErrorReply::with_words(error, &[key, key]))?;
-            grouping.keys.push(layout.property(name)?);
+            grouping.keys.push(layout.all_values(name, true)?);
             names.push(name.to_vec());
         }
         for call in self.calls {
@@ -69,13 +69,15 @@ impl Call<'_> {
         let reducer = match &self.function.to_ascii_uppercase()[..] {
             b"COUNT" if words.is_empty() => Reducer::Count,
             b"COUNT" => return Err("SEARCH_ATTR_BAD Count accepts 0 values only".into()),
-            b"COUNT_DISTINCT" | b"COUNT_DISTINCTISH" => Reducer::CountDistinct(layout.take_property(words)?),
-            b"SUM" => Reducer::Statistic(layout.take_property(words)?, Statistic::Sum),
-            b"AVG" => Reducer::Statistic(layout.take_property(words)?, Statistic::Average),
-            b"STDDEV" => Reducer::Statistic(layout.take_property(words)?, Statistic::Deviation),
-            b"MIN" => Reducer::Min(layout.take_property(words)?),
-            b"MAX" => Reducer::Max(layout.take_property(words)?),
-            b"TOLIST" => Reducer::List(layout.take_property(words)?),
+            b"COUNT_DISTINCT" | b"COUNT_DISTINCTISH" => {
+                Reducer::CountDistinct(layout.take_all_values(words)?)
+            }
+            b"SUM" => Reducer::Statistic(layout.take_all_values(words)?, Statistic::Sum),
+            b"AVG" => Reducer::Statistic(layout.take_all_values(words)?, Statistic::Average),
+            b"STDDEV" => Reducer::Statistic(layout.take_all_values(words)?, Statistic::Deviation),
+            b"MIN" => Reducer::Min(layout.take_all_values(words)?),
+            b"MAX" => Reducer::Max(layout.take_all_values(words)?),
+            b"TOLIST" => Reducer::List(layout.take_all_values(words)?),
             b"QUANTILE" => quantile(words, layout)?,
             b"FIRST_VALUE" => {
                 let (slot, mut page) = (layout.take_property(words)?, Page { count: 1, ..Page::ALL });
@@ -105,7 +107,7 @@ impl Call<'_> {
 }
 
 fn quantile(words: &mut Words<'_>, layout: &mut Layout<'_>) -> Result<Reducer, ErrorReply> {
-    let (slot, share) = (layout.take_property(words)?, words.number()?);
+    let (slot, share) = (layout.take_all_values(words)?, words.number()?);
     if !(0.0..=1.0).contains(&share) {
         return Err("SEARCH_PARSE_ARGS Percentage must be between 0.0 and 1.0".into());
     }

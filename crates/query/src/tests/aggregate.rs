@@ -144,6 +144,26 @@ fn steps_keep_their_order() {
 }
 
 #[test]
+fn groups_use_all_values_of_a_json_field() {
+    let writes = [
+        r#"JSON.SET a $ '{"g":["x","y","y"],"n":[1,2,2]}'"#,
+        r#"JSON.SET b $ '{"g":["y"],"n":[7]}'"#,
+        r#"JSON.SET c $ '{"g":[]}'"#,
+    ];
+    for tags in ["$.g[*] AS g TAG", "$.g[*] AS g TAG SORTABLE", "$.g AS g TAG"] {
+        let world = World::new(&format!("ON JSON SCHEMA {tags} $.n[*] AS n NUMERIC"), &writes);
+        for options in ["", "LOAD 2 g n", "LOAD 6 $.g[*] AS g $.n[*] AS n DIALECT 3", "LIMIT 0 9"] {
+            let table = format!(
+                "* {options} GROUPBY 1 @g REDUCE COUNT 0 AS c -> [:3 [g x c 1] [g y c 2] [g nil c 1]]
+                * {options} GROUPBY 0 REDUCE SUM 1 n AS s REDUCE TOLIST 1 n AS l -> [:1 [s 12 l [1 2 7]]]
+                @g:{{x}} {options} GROUPBY 0 REDUCE MAX 1 n AS m REDUCE COUNT_DISTINCT 1 g AS c -> [:1 [m 2 c 2]]"
+            );
+            world.check(Aggregate, &table);
+        }
+    }
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
