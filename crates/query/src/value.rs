@@ -110,7 +110,7 @@ impl Value {
         }
     }
 
-    /// The order of SORTBY and of expressions. Like the index, it compares numbers as doubles.
+    /// Compares numbers as doubles, like the index.
     pub fn cmp_rounded(&self, other: &Self) -> Ordering {
         match (self.plain(), other.plain()) {
             (Self::Number(left) | Self::Exact(left, _), Self::Number(right) | Self::Exact(right, _)) => {

@@ -9,7 +9,7 @@ mod time;
 
 use crate::limits::Meter;
 use crate::pipeline::Slot;
-use crate::value::{Value, compare_numbers};
+use crate::value::Value;
 use functions::{Body, Function};
 use shoal_protocol::ErrorReply;
 use std::borrow::Cow;
@@ -138,10 +138,12 @@ fn is_nan(value: &Value) -> bool {
 /// Compares a text with a number as numbers, or returns `None`. Null is less than all other values.
 fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     Some(match (left, right) {
-        (Value::Number(_) | Value::Exact(..), Value::Text(_))
-        | (Value::Text(_), Value::Number(_) | Value::Exact(..)) => {
-            compare_numbers(left.to_number()?, right.to_number()?)
+        (Value::Number(_) | Value::Exact(..), Value::Text(text)) => {
+            compare(left, &Value::exact(right.to_number()?, text))?
         }
+        (Value::Text(_), Value::Number(_) | Value::Exact(..)) => compare(right, left)?.reverse(),
+        // A computed number is rounded, so only two exact ones can differ in their last digits.
+        (Value::Exact(..), Value::Exact(..)) => left.cmp(right),
         (Value::Null, _) | (_, Value::Null) => right.is_absent().cmp(&left.is_absent()),
         _ => left.cmp_rounded(right),
     })

@@ -4,7 +4,7 @@ use super::functions::{Body, Function};
 use super::{Expression, Names, Node, OPERAND_NS, Operator};
 use crate::limits::{self, EXPRESSION_DEPTH_MAX, EXPRESSION_MAX_BYTES};
 use crate::pipeline::Slot;
-use crate::value::Value;
+use crate::value::{Value, is_large_integer};
 use shoal_protocol::number::parse_f64_prefix;
 use shoal_protocol::{ErrorReply, Outcome};
 use std::cmp::Ordering;
@@ -88,8 +88,9 @@ impl Parser<'_> {
         if !b"(!+-@$'\"".contains(&first) {
             let (number, length) =
                 parse_f64_prefix(self.rest).filter(|(_, length)| *length > 0).ok_or_else(|| self.error())?;
+            let exact = is_large_integer(number).then(|| Value::exact(number, &self.rest[..length]));
             self.rest = &self.rest[length..];
-            return Ok(Node::Literal(Value::Number(number)));
+            return Ok(Node::Literal(exact.unwrap_or(Value::Number(number))));
         }
         self.rest = after;
         match first {

@@ -130,8 +130,7 @@ impl Row {
     pub fn compare(&self, other: &Self, keys: &[SortKey]) -> Ordering {
         for key in keys {
             let (left, right) = (self.value(key.slot), other.value(key.slot));
-            let order =
-                left.is_absent().cmp(&right.is_absent()).then_with(|| key.direct(left.cmp_rounded(right)));
+            let order = left.is_absent().cmp(&right.is_absent()).then_with(|| key.direct(left.cmp(right)));
             if order.is_ne() {
                 return order;
             }

@@ -25,6 +25,11 @@ impl<T> Top<T> {
         Some(loser)
     }
 
+    /// The last item of the order. The list must be full.
+    pub fn last(&self) -> Option<&T> {
+        self.0.first()
+    }
+
     /// The items, in no special order.
     pub fn into_items(self) -> Vec<T> {
         self.0

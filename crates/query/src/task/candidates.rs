@@ -1,8 +1,8 @@
 //! The matches of a query before they become rows. A match needs no allocation of its own.
 
 use super::run::Context;
-use crate::pipeline::{Origin, Page, Row, Top};
-use crate::value::{Value, compare_numbers};
+use crate::pipeline::{Origin, Page, Row, SortKey, Top};
+use crate::value::{Value, compare_numbers, is_large_integer};
 use shoal_index::{Best, Budget, Cell, DocumentId, Exhausted, Searched};
 use std::cmp::Ordering;
 
@@ -43,6 +43,7 @@ impl Candidates {
         let after = portion.and_then(|portion| portion.after.as_ref());
         let (mut top, mut record, capacity) =
             (Top::default(), 0, portion.map_or(page.end(), |portion| portion.matches_max));
+        let (mut undecided, mut last_record) = (Vec::new(), 0);
         let is_by_score = page.keys.first().is_some_and(|key| {
             key.is_descending && matches!(context.selection.origins[key.slot], Origin::Score)
         });
@@ -67,13 +68,17 @@ impl Candidates {
             let candidate = Candidate { id: hit.id, record, score };
             let loser =
                 top.offer(candidate, capacity, |left, right| self.compare(left, right, page, context));
-            record = loser.map_or(record + 1, |loser| loser.record);
+            let free = loser.filter(|loser| !self.holds(*loser, &top, &mut undecided, page, context));
+            last_record += u32::from(free.is_none());
+            record = free.map_or(last_record, |loser| loser.record);
             if let Some(loser) = loser.filter(|_| is_by_score) {
                 losing_score = loser.score;
             }
         });
         self.total += best.map_or(0, |best| best.omitted());
+        undecided.retain(|loser| self.is_undecided(loser, &top, page, context));
         self.list = top.into_items();
+        self.list.append(&mut undecided);
         if portion.is_some() && searched.is_ok() {
             budget.spend(self.list.len() * SORTED_NS)?;
             self.list.sort_unstable_by(|left, right| index.break_tie(right.id, left.id));
@@ -99,9 +104,58 @@ impl Candidates {
         })
     }
 
-    /// The order of [`Row::compare`].
+    /// Keeps a loser that can still be on the page. The kept losers all have the same rounded values.
+    #[inline]
+    fn holds(
+        &self,
+        loser: Candidate,
+        top: &Top<Candidate>,
+        undecided: &mut Vec<Candidate>,
+        page: &Page,
+        context: &Context<'_>,
+    ) -> bool {
+        if !self.is_undecided(&loser, top, page, context) {
+            return false;
+        }
+        if undecided.first().is_some_and(|first| !self.is_undecided(first, top, page, context)) {
+            undecided.clear();
+        }
+        undecided.push(loser);
+        true
+    }
+
+    /// Whether a loser ties with the end of the page in a large integer. Only the documents have its last digits.
+    #[inline]
+    fn is_undecided(
+        &self,
+        loser: &Candidate,
+        top: &Top<Candidate>,
+        page: &Page,
+        context: &Context<'_>,
+    ) -> bool {
+        let Some(last) = top.last() else { return false };
+        let rounded = page.keys.iter().position(|key| {
+            let Origin::Column(field) = context.selection.origins[key.slot] else { return false };
+            matches!(context.index.column(field, last.id), Cell::Number(number) if is_large_integer(number))
+        });
+        rounded.is_some_and(|end| self.compare_values(loser, last, &page.keys[..=end], context).is_eq())
+    }
+
+    /// The order of [`Row::compare`], with rounded integers.
     fn compare(&self, left: &Candidate, right: &Candidate, page: &Page, context: &Context<'_>) -> Ordering {
-        for key in &page.keys {
+        self.compare_values(left, right, &page.keys, context)
+            .then_with(|| context.index.break_tie(left.id, right.id))
+    }
+
+    #[inline]
+    fn compare_values(
+        &self,
+        left: &Candidate,
+        right: &Candidate,
+        keys: &[SortKey],
+        context: &Context<'_>,
+    ) -> Ordering {
+        for key in keys {
             let origin = &context.selection.origins[key.slot];
             let order = match (self.cell(left, origin, context), self.cell(right, origin, context)) {
                 (Cell::Number(left), Cell::Number(right)) => key.direct(compare_numbers(left, right)),
@@ -112,7 +166,7 @@ impl Candidates {
                 return order;
             }
         }
-        context.index.break_tie(left.id, right.id)
+        Ordering::Equal
     }
 
     #[inline]

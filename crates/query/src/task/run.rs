@@ -2,7 +2,6 @@
 
 use super::candidates::Candidates;
 use super::{Documents, EXPANSION_ERROR, Need, Stop};
-use crate::Kind;
 use crate::limits::Meter;
 use crate::message::Question;
 use crate::pipeline::{Groups, Origin, Page, Row, Selection, Slot, Step, Table, Top};
@@ -280,14 +279,14 @@ impl Context<'_> {
         outcome
     }
 
-    /// The field of a slot whose integer can differ from that of the document. FT.SEARCH uses columns only for sorting.
+    /// The field of a slot whose integer can differ from that of the document.
     fn rounded_field(&self, row: &Row, slot: Slot) -> Option<usize> {
         let (Value::Exact(number, _), Origin::Column(field)) =
             (row.value(slot), &self.selection.origins[slot])
         else {
             return None;
         };
-        (is_large_integer(*number) && self.question.request.header.kind != Kind::Search).then_some(*field)
+        is_large_integer(*number).then_some(*field)
     }
 
     fn restore_integers(&mut self, row: &mut Row, documents: &dyn Documents) -> Outcome {

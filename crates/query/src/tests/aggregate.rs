@@ -164,6 +164,28 @@ fn groups_use_all_values_of_a_json_field() {
 }
 
 #[test]
+fn large_integers_keep_their_order() {
+    let id = |last: usize| format!("12345678901234567{last:02}");
+    let mut world = World::new("SCHEMA n NUMERIC", &["HSET small n 1", "HSET large n 2e18"]);
+    for last in [5, 9, 1, 7, 3, 8, 2, 6, 4] {
+        world.write(&format!("HSET k{last} n {}", id(last)), last % 3);
+    }
+    world.check(
+        crate::Kind::Search,
+        "* SORTBY n NOCONTENT LIMIT 0 3 -> [:11 small k1 k2]
+        * SORTBY n DESC NOCONTENT LIMIT 2 2 -> [:11 k8 k7]",
+    );
+    let [third, fourth] = [3, 4].map(id);
+    let table = format!(
+        "* SORTBY 1 @n LIMIT 3 1 -> [:11 [n {third}]]
+        * FILTER @n=={third} -> [:1 [n {third}]]
+        * FILTER @n>$last SORTBY 1 @n MAX 1 PARAMS 2 last {third} -> [:7 [n {fourth}]]
+        * FILTER @n==@n+0 LIMIT 0 0 -> [:11]"
+    );
+    world.check(Aggregate, &table);
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
