@@ -106,6 +106,7 @@ impl Function {
         Ok(match self.body {
             Body::Exists | Body::Case => Value::truth(!first.is_absent()),
             _ if arguments.iter().any(|value| matches!(**value, Value::Missing)) => Value::Missing,
+            _ if first.is_absent() && self.name != "to_str" => Value::Null,
             Body::MatchedTerms if first.elements().is_empty() => Value::Null,
             Body::MatchedTerms => {
                 let count =

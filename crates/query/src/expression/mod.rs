@@ -105,6 +105,7 @@ impl Operator {
             _ if matches!(left, Value::Missing) || matches!(right, Value::Missing) => Value::Missing,
             Self::Equal => Value::truth(compare(left, right) == Some(Ordering::Equal)),
             Self::NotEqual => Value::truth(compare(left, right) != Some(Ordering::Equal)),
+            _ if left.is_absent() || right.is_absent() => Value::Missing,
             Self::Order(_) if is_nan(left) || is_nan(right) => Value::truth(false),
             Self::Order(holds) => Value::truth(holds(compare(left, right).ok_or(NOT_A_NUMBER)?)),
             Self::Arithmetic(compute) => {
@@ -135,7 +136,7 @@ fn is_nan(value: &Value) -> bool {
     matches!(value, Value::Number(number) if number.is_nan())
 }
 
-/// Compares a text with a number as numbers, or returns `None`. Null is less than all other values.
+/// Compares a text with a number as numbers, or returns `None`.
 fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     Some(match (left, right) {
         (Value::Number(_) | Value::Exact(..), Value::Text(text)) => {
@@ -144,7 +145,6 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
         (Value::Text(_), Value::Number(_) | Value::Exact(..)) => compare(right, left)?.reverse(),
         // A computed number is rounded, so only two exact ones can differ in their last digits.
         (Value::Exact(..), Value::Exact(..)) => left.cmp(right),
-        (Value::Null, _) | (_, Value::Null) => right.is_absent().cmp(&left.is_absent()),
         _ => left.cmp_rounded(right),
     })
 }

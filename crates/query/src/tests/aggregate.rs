@@ -186,6 +186,21 @@ fn large_integers_keep_their_order() {
 }
 
 #[test]
+fn null_is_not_a_small_number() {
+    let writes = [r#"JSON.SET a $ '{"n":null,"t":null}'"#, r#"JSON.SET b $ '{"n":3,"t":"x"}'"#];
+    World::new("ON JSON SCHEMA $.n AS n NUMERIC $.t AS t TAG", &writes).check(
+        Aggregate,
+        r#"* FILTER @n<10 -> [:1 [n 3]]
+        * LOAD 1 n FILTER @n<10 -> [:1 [n 3]]
+        * GROUPBY 1 @n FILTER @n<10 -> [:1 [n 3]]
+        * LOAD 1 n FILTER @n==NULL -> [:1 [n nil]]
+        * LOAD 1 n APPLY @n*2 AS x -> [:2 [n nil] [n 3 x 6]]
+        * LOAD 1 n APPLY abs(@n) AS n -> [:2 [n nil] [n 3]]
+        * FILTER "startswith(@t,'x')" -> [:1 [t x]]"#,
+    );
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
