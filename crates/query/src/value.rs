@@ -63,6 +63,10 @@ impl Value {
         matches!(self.plain(), Self::Missing | Self::Null)
     }
 
+    pub fn is_nan(&self) -> bool {
+        matches!(self, Self::Number(number) if number.is_nan())
+    }
+
     pub fn is_true(&self) -> bool {
         match self.plain() {
             Self::Number(number) | Self::Exact(number, _) => *number != 0.0,

@@ -106,7 +106,7 @@ impl Operator {
             Self::Equal => Value::truth(compare(left, right) == Some(Ordering::Equal)),
             Self::NotEqual => Value::truth(compare(left, right) != Some(Ordering::Equal)),
             _ if left.is_absent() || right.is_absent() => Value::Missing,
-            Self::Order(_) if is_nan(left) || is_nan(right) => Value::truth(false),
+            Self::Order(_) if left.is_nan() || right.is_nan() => Value::truth(false),
             Self::Order(holds) => Value::truth(holds(compare(left, right).ok_or(NOT_A_NUMBER)?)),
             Self::Arithmetic(compute) => {
                 let (left, right) = left.to_number().zip(right.to_number()).ok_or(NOT_A_NUMBER)?;
@@ -130,10 +130,6 @@ fn call<'a>(function: &Function, nodes: &'a [Node], values: &'a [Value], meter: 
     meter.release_to(used_bytes);
     meter.reserve(result.heap_bytes())?;
     Ok(Cow::Owned(result))
-}
-
-fn is_nan(value: &Value) -> bool {
-    matches!(value, Value::Number(number) if number.is_nan())
 }
 
 /// Compares a text with a number as numbers, or returns `None`.

@@ -126,11 +126,12 @@ impl Row {
         size_of::<Self>() + self.key.len() + self.values.iter().map(Value::size_bytes).sum::<usize>()
     }
 
-    /// Rows without a value are last in both directions.
+    /// Rows with NaN, and then those without a value, are last in both directions.
     pub fn compare(&self, other: &Self, keys: &[SortKey]) -> Ordering {
         for key in keys {
             let (left, right) = (self.value(key.slot), other.value(key.slot));
-            let order = left.is_absent().cmp(&right.is_absent()).then_with(|| key.direct(left.cmp(right)));
+            let gaps = |value: &Value| (value.is_absent(), value.is_nan());
+            let order = gaps(left).cmp(&gaps(right)).then_with(|| key.direct(left.cmp(right)));
             if order.is_ne() {
                 return order;
             }

@@ -168,13 +168,17 @@ impl Reducer {
             return Ok(());
         }
         // An empty field has no number in the index either.
-        let Some(number) = value.to_number().filter(|_| value.as_text() != Some(b"")) else { return Ok(()) };
+        let Some(number) =
+            value.to_number().filter(|number| !number.is_nan() && value.as_text() != Some(b""))
+        else {
+            return Ok(());
+        };
         match (self, state) {
             (_, State::Extreme(extreme)) => {
                 let value = value.as_text().map_or_else(|| value.clone(), |text| Value::exact(number, text));
                 let is_better =
                     if matches!(self, Self::Min(_)) { value < *extreme } else { value > *extreme };
-                if is_better && !number.is_nan() {
+                if is_better {
                     *extreme = value;
                 }
             }

@@ -158,7 +158,9 @@ impl Candidates {
         for key in keys {
             let origin = &context.selection.origins[key.slot];
             let order = match (self.cell(left, origin, context), self.cell(right, origin, context)) {
-                (Cell::Number(left), Cell::Number(right)) => key.direct(compare_numbers(left, right)),
+                (Cell::Number(left), Cell::Number(right)) => {
+                    left.is_nan().cmp(&right.is_nan()).then(key.direct(compare_numbers(left, right)))
+                }
                 (Cell::Text(left), Cell::Text(right)) => key.direct(left.cmp(right)),
                 (left, right) => matches!(left, Cell::Missing).cmp(&matches!(right, Cell::Missing)),
             };

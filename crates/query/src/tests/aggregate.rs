@@ -201,6 +201,16 @@ fn null_is_not_a_small_number() {
 }
 
 #[test]
+fn nan_counts_as_no_number() {
+    let averages = "* GROUPBY 1 @g REDUCE AVG 1 n AS x";
+    let table = format!(
+        "{averages} SORTBY 2 @x DESC -> [:3 [g x x 9] [g y x 3] [g nil x nan]]
+        {averages} GROUPBY 0 REDUCE SUM 1 x AS y REDUCE QUANTILE 2 x 1 AS z -> [:1 [y 12 z 9]]"
+    );
+    World::shop().check(Aggregate, &table);
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
