@@ -115,7 +115,7 @@ impl Function {
             }
             Body::Number(compute) => Value::Number(first.to_number().map_or(f64::NAN, compute)),
             Body::Time(compute) => {
-                let time = first.to_number().filter(|seconds| *seconds >= 0.0).and_then(time::of_seconds);
+                let time = first.to_number().and_then(time::of_seconds);
                 time.map_or(Value::Null, |time| Value::Number(compute(time) as f64))
             }
             Body::General(compute) => compute(&mut call)?,

@@ -13,7 +13,7 @@ const DEFAULT_YEAR: i32 = 1900;
 const FIRST_SHORT_YEAR: i32 = 70;
 
 pub fn of_seconds(seconds: f64) -> Option<DateTime<Utc>> {
-    DateTime::from_timestamp(seconds as i64, 0).filter(|_| seconds.is_finite())
+    DateTime::from_timestamp(seconds.floor() as i64, 0).filter(|_| seconds.is_finite())
 }
 
 pub fn start_of_day(time: DateTime<Utc>) -> i64 {

@@ -30,6 +30,7 @@ const EXPRESSIONS: &str = r"1 + 2*3^2 - 7 % 4 -> 16
     timefmt(1700000000) -> 2023-11-14T22:13:20Z
     timefmt(month(1700000000), '%F %T') -> 2023-11-01 00:00:00
     parsetime('2023-11-14', '%Y-%m-%d') == day(1700000000) -> 1
+    format('%s %s %s', year(-0.5), day(-1), dayofmonth(-86401)) -> 1969 -86400 30
     minute(3725) + hour(3725) -> 7320
     format('%s %s %s %s %s', year(0), monthofyear(0), dayofyear(0), dayofmonth(0), dayofweek(0)) -> 1970 0 0 1 4
     geodistance('0,0', 1, 0) -> 111226.3";
