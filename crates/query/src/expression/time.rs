@@ -2,7 +2,7 @@
 
 use super::functions::{Call, Computed};
 use crate::value::Value;
-use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
+use chrono::format::{Fixed, Item, Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{DateTime, NaiveDate, Timelike, Utc};
 
 /// The text for one byte of a pattern.
@@ -36,7 +36,13 @@ pub fn parse(call: &mut Call<'_>) -> Computed {
 
 fn parse_seconds(text: &[u8], pattern: &[u8]) -> Option<i64> {
     let mut parsed = Parsed::new();
-    let items = StrftimeItems::new(str::from_utf8(pattern).ok()?);
+    let items = StrftimeItems::new(str::from_utf8(pattern).ok()?).map(|item| match item {
+        // `%z` of `strptime` also reads `Z`.
+        Item::Fixed(Fixed::TimezoneOffset | Fixed::TimezoneOffsetColon) => {
+            Item::Fixed(Fixed::TimezoneOffsetZ)
+        }
+        other => other,
+    });
     parse_and_remainder(&mut parsed, str::from_utf8(text).ok()?, items).ok()?;
     if let Some(seconds) = parsed.timestamp() {
         return Some(seconds);

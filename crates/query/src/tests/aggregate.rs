@@ -212,6 +212,17 @@ fn nan_counts_as_no_number() {
 }
 
 #[test]
+fn zones_are_parsed_in_their_usual_forms() {
+    let world = World::shop();
+    for time in ["01:00Z", "03:00+02:00", "00:00-0100"] {
+        world.check(
+            Aggregate,
+            &format!(r#"hat APPLY "parsetime('1970 {time}','%Y %R%z')" AS x -> [:1 [x 3600]]"#),
+        );
+    }
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
