@@ -308,6 +308,9 @@ fn quantile(mut numbers: Vec<f64>, share: f64) -> f64 {
     if numbers.is_empty() {
         return f64::NAN;
     }
-    let rank = ((share * numbers.len() as f64).ceil() as usize).clamp(1, numbers.len());
+    // The product can be just above a whole number, as with 0.55 * 100.
+    let count = numbers.len() as f64;
+    let nearest = (share * count).round();
+    let rank = (nearest as usize + usize::from(nearest / count < share)).clamp(1, numbers.len());
     *numbers.select_nth_unstable_by(rank - 1, |left, right| compare_numbers(*left, *right)).1
 }

@@ -223,6 +223,16 @@ fn zones_are_parsed_in_their_usual_forms() {
 }
 
 #[test]
+fn quantiles_have_the_nearest_rank() {
+    let mut world = World::new("SCHEMA n NUMERIC", &[]);
+    (1..=100).for_each(|number| world.write(&format!("HSET {number} n {number}"), number % 3));
+    for percent in 1..100 {
+        let line = format!("* GROUPBY 0 REDUCE QUANTILE 2 n 0.{percent:02} AS x -> [:1 [x {percent}]]");
+        world.check(Aggregate, &line);
+    }
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
