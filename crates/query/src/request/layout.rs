@@ -167,10 +167,23 @@ impl<'a> Layout<'a> {
             let name = word.strip_prefix(b"@").ok_or_else(|| {
                 ErrorReply::with_words("SEARCH_PARSE_ARGS MISSING ASC or DESC after sort field ({})", &[word])
             })?;
-            keys.push(SortKey { slot: self.property(name)?, is_descending: list.is_descending() });
+            keys.push(SortKey { slot: self.sorting_slot(name)?, is_descending: list.is_descending() });
             limits::check(keys.len(), PROPERTIES_MAX, "sort keys")?;
         }
         Ok(keys)
+    }
+
+    /// A loaded field of a hash is sorted by its column, if it has one. So LOAD does not change the order.
+    fn sorting_slot(&mut self, name: &[u8]) -> Result<Slot, ErrorReply> {
+        let slot = self.property(name)?;
+        match (self.origins.get(slot).filter(|_| self.group_width.is_none()), self.sorting_origin(name)) {
+            (Some(Origin::Stored(Part::Field { name: loaded, .. })), Some(Origin::Column(field)))
+                if self.definition.fields[field].identifier.as_bytes() == loaded =>
+            {
+                self.add(Origin::Column(field))
+            }
+            _ => Ok(slot),
+        }
     }
 }
 

@@ -233,6 +233,17 @@ fn quantiles_have_the_nearest_rank() {
 }
 
 #[test]
+fn load_does_not_change_the_order() {
+    let writes = ["HSET a s Bee n ''", "HSET b s ant n 1", "HSET c s Cat n 2"];
+    World::new("SCHEMA s TEXT SORTABLE n NUMERIC", &writes).check(
+        Aggregate,
+        "* LOAD 1 s SORTBY 1 @s -> [:3 [s ant] [s Bee] [s Cat]]
+        * LOAD * SORTBY 2 @n DESC MAX 1 -> [:3 [n 2 s Cat]]
+        * LOAD 3 n AS s SORTBY 1 @s MAX 1 -> [:3 [s 1]]",
+    );
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
