@@ -39,7 +39,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let query = options.parse_query(text)?;
     let mut layout = Layout::new(options);
     layout.add_distances(&query)?;
-    let page = search.page(&mut layout)?;
+    let page = search.page(&query, &mut layout)?;
     let shape = Shape { is_expanded: options.is_expanded, ..search.shape(&page, &mut layout)? };
     let steps = steps(page, &query, options.header.is_alone);
     if let Some(markup) = &mut search.markup {
@@ -93,7 +93,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn page(&self, layout: &mut Layout<'_>) -> Result<Page, ErrorReply> {
+    fn page(&self, query: &Query, layout: &mut Layout<'_>) -> Result<Page, ErrorReply> {
         let (offset, count) = self.limit.unwrap_or((0, DEFAULT_COUNT));
         if count > 0 && (self.with_scores || self.sorted.is_none()) {
             layout.score = Some(layout.add(Origin::Score)?);
@@ -108,7 +108,12 @@ impl<'a> Search<'a> {
                 Some(SortKey { slot, is_descending: self.is_descending })
             }
         };
-        Ok(Page { keys: key.into_iter().filter(|_| count > 0).collect(), offset, count })
+        // All matches of KNN often have the same score.
+        let distance = query
+            .nearest()
+            .filter(|_| self.sorted.is_none())
+            .map(|_| SortKey { slot: 0, is_descending: false });
+        Ok(Page { keys: key.into_iter().chain(distance).filter(|_| count > 0).collect(), offset, count })
     }
 
     fn shape(&self, page: &Page, layout: &mut Layout<'_>) -> Result<Shape, ErrorReply> {

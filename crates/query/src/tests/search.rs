@@ -41,6 +41,8 @@ fn vectors() {
         "'*=>[KNN 1 @v $x]' PARAMS 2 x ab -> [:1 a [__v_score 0 t hat v ab other 1]]
         '*=>[KNN 2 @v $x AS far]' PARAMS 2 x aa SORTBY far RETURN 2 v far -> [:2 c [far 0 v aa] a [far 1 v ab]]
         '*=>[KNN 2 @v $x AS far]' PARAMS 2 x aa SORTBY far LIMIT 1 5 NOCONTENT -> [:2 a]
+        '*=>[KNN 4 @v $x]' PARAMS 2 x aa SCORER DOCSCORE NOCONTENT LIMIT 0 2 -> [:4 c a]
+        '*=>[KNN 4 @v $x]' PARAMS 2 x ab NOCONTENT LIMIT 0 1 -> [:4 a]
         '*=>[KNN 3 @v $x]' PARAMS 2 x aa SORTBY n DESC NOCONTENT -> [:3 b c a]
         '@v:[VECTOR_RANGE 4 $x]=>{$YIELD_DISTANCE_AS: far}' PARAMS 2 x aa SORTBY far DESC LIMIT 0 1 RETURN 1 far -> [:3 b [far 4]]",
     );
