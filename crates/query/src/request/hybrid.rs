@@ -49,7 +49,7 @@ pub fn parse(mut words: Words<'_>, options: &mut Options<'_>) -> Result<Box<List
     let similarity = Similarity::take(&mut words)?;
     let mut combination = Combination {
         method: Method::ReciprocalRank { constant: DEFAULT_CONSTANT },
-        window: DEFAULT_WINDOW,
+        window: similarity.nearest.unwrap_or(0).max(DEFAULT_WINDOW),
         alias: None,
     };
     let (mut clauses, mut cursor) = (Clauses::default(), None);

@@ -29,6 +29,18 @@ fn hybrid() {
 }
 
 #[test]
+fn the_default_window_holds_all_nearest_documents() {
+    let mut world = World::new("SCHEMA t TEXT v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2", &[]);
+    (10..50).for_each(|number| world.write(&format!("HSET {number} t red v {number}"), number % 3));
+    world.check(
+        Kind::Hybrid,
+        "SEARCH none VSIM @v 10 KNN 2 K 30 -> [+total_results :30 ..
+        SEARCH none VSIM @v 10 KNN 2 K 30 COMBINE RRF 2 WINDOW 20 -> [+total_results :20 ..
+        SEARCH red VSIM @v 10 KNN 2 K 1 -> [+total_results :20 ..",
+    );
+}
+
+#[test]
 fn terms() {
     let mut world = World::shop();
     world.check(Kind::TagValues, "g -> [x y]\n t -> -..Not a tag field\n none -> -..No such field");
