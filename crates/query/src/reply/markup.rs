@@ -84,6 +84,19 @@ impl Markup {
             for property in listing.shape.properties.iter().flatten() {
                 match row.values.get_mut(property.slot) {
                     Some(Value::Text(text)) => *text = rewrite(&property.name, text)?,
+                    Some(Value::Matches(pair)) => match &mut **pair {
+                        (Value::Text(text), Value::Text(array)) if *array == json_array(text) => {
+                            *array = json_array(&rewrite(&property.name, text)?);
+                        }
+                        (_, Value::List(matches)) => {
+                            for value in matches {
+                                if let Value::Text(text) = value {
+                                    *text = rewrite(&property.name, text)?;
+                                }
+                            }
+                        }
+                        _ => {}
+                    },
                     Some(Value::Fields(fields)) => {
                         let mut new = Fields::default();
                         for (name, text) in fields.pairs() {
@@ -191,6 +204,20 @@ impl Writer<'_> {
         self.out.extend_from_slice(bytes);
         Ok(())
     }
+}
+
+/// The reply of dialect 3 for a path whose only match is this text.
+fn json_array(text: &[u8]) -> Vec<u8> {
+    let mut array = b"[\"".to_vec();
+    for &byte in text {
+        match b"\"\\\n\r\t\x08\x0c".iter().position(|special| *special == byte) {
+            Some(position) => array.extend([b'\\', b"\"\\nrtbf"[position]]),
+            None if byte < b' ' => array.extend(format!("\\u{byte:04x}").bytes()),
+            None => array.push(byte),
+        }
+    }
+    array.extend(b"\"]");
+    array
 }
 
 impl Default for Highlight {

@@ -85,6 +85,18 @@ fn highlights_and_summaries() {
 }
 
 #[test]
+fn json_texts_are_marked_in_all_dialects() {
+    let mut world =
+        World::new("ON JSON SCHEMA $.t AS t TEXT", &[r#"JSON.SET a $ '{"t":"old\nking \u0001"}'"#]);
+    world.check(
+        Search,
+        r#"king RETURN 1 t HIGHLIGHT TAGS ( '"' DIALECT 3 -> [:1 a [t ['old\\n(king\\' \\u0001']]]"#,
+    );
+    world.is_resp3 = true;
+    world.check(Search, "king RETURN 1 t HIGHLIGHT TAGS ( ) FORMAT EXPAND -> ..{t [old..(king)..]}..");
+}
+
+#[test]
 fn the_words_of_a_phrase_are_marked_everywhere_as_in_redis() {
     World::new("SCHEMA t TEXT u TEXT", &["HSET a t 'y z' u 'x y'"])
         .check(Search, r#"'"x y"' HIGHLIGHT TAGS ( ) -> [:1 a [t (y) z u (x) (y)]]"#);
