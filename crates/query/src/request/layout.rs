@@ -188,7 +188,7 @@ impl<'a> Layout<'a> {
 }
 
 impl Names for Layout<'_> {
-    /// A field of the schema needs no LOAD.
+    /// A field of the schema and a JSON path need no LOAD.
     fn property(&mut self, name: &[u8]) -> Result<Slot, ErrorReply> {
         self.count_uses(1)?;
         if let Some(slot) = self.find(name).or(self.score.filter(|_| name == SCORE_NAME)) {
@@ -199,7 +199,8 @@ impl Names for Layout<'_> {
         } else if name == KEY_NAME || self.loads_all && self.definition.source == Source::Hash {
             Some(self.exact_origin(name))
         } else {
-            self.sorting_origin(name)
+            let path = || Some(self.part(name)).filter(|part| matches!(part, Part::Json(..)));
+            self.sorting_origin(name).or_else(|| path().map(Origin::Stored))
         };
         self.add_shown(name, origin.ok_or_else(|| unknown_property(name))?)
     }

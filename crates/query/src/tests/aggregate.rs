@@ -244,6 +244,17 @@ fn load_does_not_change_the_order() {
 }
 
 #[test]
+fn json_paths_need_no_load() {
+    let writes = [r#"JSON.SET a $ '{"n":10}'"#, r#"JSON.SET b $ '{"n":9}'"#];
+    World::new("ON JSON SCHEMA $.t AS t TAG", &writes).check(
+        Aggregate,
+        "* SORTBY 1 @$.n -> [:2 [$.n 9] [$.n 10]]
+        * LOAD * GROUPBY 0 REDUCE TOLIST 1 @$ AS x -> [:1 [x [{'n':10} {'n':9}]]]
+        * SORTBY 1 @n -> -SEARCH_PROP_NOT_FOUND..",
+    );
+}
+
+#[test]
 fn sums_are_exact() {
     let world =
         World::new("SCHEMA n NUMERIC", &["HSET a n 1e30", "HSET b n 1", "HSET c n -1e30", "HSET d n 2"]);
