@@ -387,7 +387,7 @@ fn a_cursor_keeps_its_index_and_its_rights_when_the_alias_moves() {
 
 #[test]
 fn the_timeout_of_a_query_applies_to_a_paused_shard() {
-    let nodes = shards(2, 0, "");
+    let nodes = shards(2, 0, "search-timeout 1000");
     let ([node, paused], query) =
         ([0, 1].map(|index| &nodes.cluster.nodes[index]), format!("{COUNT} TIMEOUT 1000"));
     call(paused, "CLIENT PAUSE 600000 ALL");

@@ -320,7 +320,7 @@ impl Search {
         let mut sweep =
             Sweep::new(messages::head(name, self.digest, Some(ask)), timeout_ms, settings.allows_partial);
         // Only the default limit lets a query wait for a failover or a first scan.
-        if ![0, settings.timeout_ms].contains(&timeout_ms) {
+        if plan.has_own_timeout() {
             sweep.deadline = Some(below.now.monotonic.plus_ms(timeout_ms).plus_ms(TRAVEL_MS));
         }
         Phase::Asking(sweep, plan)
