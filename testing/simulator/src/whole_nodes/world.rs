@@ -8,7 +8,7 @@ use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::operator::{Layout, Operator};
 use super::ordering::Rounds;
-use super::plan::{Durability, Episode, Fault, Plan, Step, Topology, Values};
+use super::plan::{Durability, Episode, Fault, Plan, Step, Topology};
 use super::search::Audit;
 use super::spans::{self, Spans};
 use super::tellers::Load;
@@ -158,9 +158,7 @@ impl World {
         if self.seed % 4 == 3 {
             self.ballast.add_modules(operator, cluster, layout.primary(shard), key)?;
             cluster.clients.visitors.uses_modules = true;
-            // The memory limit has no room for indexes.
-            if cluster.settings.topology == Topology::Cluster && cluster.settings.values != Values::NearLimit
-            {
+            if cluster.settings.topology == Topology::Cluster {
                 self.search = Audit::begin(operator, cluster, &layout)?;
             }
         }

@@ -2,7 +2,7 @@
 
 use super::documents::{Document, Source};
 use super::queries::{Filter, Form, Query, States};
-use crate::whole_nodes::plan::{Step, Who};
+use crate::whole_nodes::plan::{Step, Values, Who};
 use crate::whole_nodes::tests::plan_with;
 use crate::whole_nodes::world::World;
 use shoal_protocol::value::Value;
@@ -24,6 +24,16 @@ fn short_and_long_searches_are_exact_while_the_cluster_changes() {
             report[name]
         });
         assert_ne!(counts, [0, 0], "no run has {name}");
+    }
+}
+
+#[test]
+fn searches_near_the_memory_limit_are_exact_and_evict_nothing() {
+    for step in [Step::MoveSlot { to: 1 }, Step::Command(Who { shard: 0, rank: 1 }, "CLUSTER FAILOVER")] {
+        let mut plan = plan_with(step);
+        plan.settings.values = Values::NearLimit;
+        let report = World::new(3, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"));
+        assert!(report["judged searches"] > 0 && report["failed searches"] == 0, "{report}");
     }
 }
 
