@@ -392,7 +392,7 @@ impl Session {
             killed_at: _, no_evict: _, is_blocked: _, is_deferred: _, last_command: _,
             traffic: _, library: _, memory: _, last_write: _,
             // The node checks these beside its role and its configuration.
-            choices: _,
+            choices: _, has_ended_input: _,
         } = self;
         (*kind, *reply_mode, *close) == (ClientKind::Normal, ReplyMode::On, Close::No)
             && transaction.is_none()
