@@ -118,7 +118,9 @@ pub(crate) fn share_script(
 #[inline]
 pub fn needs_primary(command: &Command) -> bool {
     use CommandId as Id;
-    let has_cursor = matches!(command.id, Id::Scan | Id::Clusterscan | Id::Hscan | Id::Sscan | Id::Zscan);
+    let has_cursor = matches!(command.id, Id::Scan | Id::Clusterscan | Id::Hscan | Id::Sscan | Id::Zscan)
+        || matches!(command.id, Id::FtAggregate | Id::FtHybrid)
+        || command.parent == Some(Id::FtCursor);
     let uses_access_times = matches!(command.id, Id::Touch | Id::ObjectIdletime | Id::ObjectFreq);
     has_cursor || uses_access_times || matches!(command.id, Id::EvalshaRo | Id::Pubsub)
 }

@@ -173,23 +173,40 @@ fn a_user_needs_rights_on_the_prefixes() {
     }
 }
 
+fn proxy_of(nodes: &Forwarded, settings: &str) -> Proxy {
+    let proxy = Proxy::start(Program::Shoal, 1, |ports| {
+        let (port, address) = (ports[0].number(), nodes.address());
+        format!("[pools.a]\nlisten = \"127.0.0.1:{port}\"\ncluster = [{address:?}]\n{settings}\n")
+    });
+    wait_for("the proxy knows the cluster", LATER, || proxy.connect().pipeline(&requests(COUNT)) == ["200"]);
+    proxy
+}
+
 #[test]
 fn a_proxy_reads_a_cursor_at_the_node_that_has_it() {
-    let nodes = shards(3, 0, "");
-    let proxy = Proxy::start(Program::Shoal, 1, |ports| {
-        format!(
-            "[pools.a]\nlisten = \"127.0.0.1:{}\"\ncluster = [{:?}]\n",
-            ports[0].number(),
-            nodes.address()
-        )
-    });
+    let nodes = shards(2, 1, "");
+    let proxy = proxy_of(&nodes, "read_from = \"all\"");
     let ask = |lines: &str| proxy.connect().pipeline(&requests(lines)).pop().unwrap();
-    wait_for("the proxy knows the cluster", LATER, || ask(COUNT) == "200");
-    let first = ask("FT.AGGREGATE shop * SORTBY 1 @n MAX 20 WITHCURSOR COUNT 1");
+    let first = ask("FT.AGGREGATE shop * SORTBY 1 @n MAX 40 WITHCURSOR COUNT 1");
     let id = first.lines().last().unwrap();
-    for n in 1..10 {
+    for n in 1..30 {
         assert!(ask(&format!("FT.CURSOR READ shop {id}")).ends_with(&format!("n\n{n}\n{id}")));
     }
+}
+
+#[test]
+fn a_waiting_search_delays_no_other_client_of_a_proxy() {
+    let nodes = shards(2, 0, "");
+    let proxy = proxy_of(&nodes, "timeout_ms = 600000");
+    let primaries = &nodes.cluster.nodes;
+    // A change of an index waits for a shard that takes no writes, and reads continue.
+    primaries.iter().for_each(|node| _ = call(node, "CLIENT PAUSE 600000 WRITE"));
+    let mut waiting = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
+    waiting.write_all(b"FT.DICTADD words a\r\n").unwrap();
+    wait_for("the waiting command", LATER, || {
+        primaries.iter().any(|node| node.info("clients", "blocked_clients").unwrap() != "0")
+    });
+    assert_eq!(proxy.connect().pipeline(&requests("EXISTS a; EXISTS b")), ["0", "0"]);
 }
 
 #[test]

@@ -5,13 +5,14 @@
 //!
 //! - A client whose recent replies were large uses [`HEAVY`].
 //! - Reads such as LRANGE can have a large reply without a warning. They use [`FOR_SLOW_READS`].
+//! - A search can wait for its index, or compute for seconds. It uses [`FOR_SEARCHES`], also without the other lanes.
 //! - Other requests use [`USUAL`].
 //!
 //! In a range, clients take the first lane on which no large reply is arriving. A client changes its lane
 //! only without open requests, so its requests keep their order.
 
 use shoal_protocol::Command;
-use shoal_protocol::command::{Categories, Flags};
+use shoal_protocol::command::{Categories, Flags, Properties};
 use std::ops::Range;
 
 /// The size from which a reply is large.
@@ -19,6 +20,7 @@ const LARGE_BYTES: usize = 256 * 1024;
 const USUAL: Range<u8> = 0..2;
 const FOR_SLOW_READS: Range<u8> = 2..4;
 const HEAVY: u8 = 4;
+const FOR_SEARCHES: u8 = 5;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lanes {
@@ -28,7 +30,7 @@ pub(crate) struct Lanes {
 }
 
 impl Lanes {
-    /// Without `has_lanes`, all clients use the first lane.
+    /// Without `has_lanes`, all requests except searches use the first lane.
     pub fn new(has_lanes: bool) -> Self {
         if has_lanes {
             Self { large_bytes: LARGE_BYTES, usual: USUAL.start, for_slow_reads: FOR_SLOW_READS.start }
@@ -51,6 +53,9 @@ impl Lanes {
     /// Corrects the chosen lane of a client whose first open request will be this command.
     #[inline]
     pub fn adapt(self, lane: u8, command: &Command) -> u8 {
+        if command.has(Properties::INDEXED) {
+            return FOR_SEARCHES;
+        }
         let is_slow_read =
             command.flags.contains(Flags::READONLY) && command.categories.0 & Categories::SLOW.0 != 0;
         if is_slow_read && lane != HEAVY { self.for_slow_reads } else { lane }
