@@ -208,7 +208,7 @@ impl DatabaseIndexes {
         }
     }
 
-    /// Continues all scans. Returns the indexes whose scans now pause for lack of memory.
+    /// Continues all scans. Returns the indexes whose builds now pause for lack of memory.
     pub(crate) fn scan(
         &mut self,
         keys: &Database,
@@ -226,6 +226,11 @@ impl DatabaseIndexes {
             .collect();
         _ = budget.spend(0).and_then(|()| self.continue_scans(keys, now, budget));
         paused
+    }
+
+    /// Frees the indexes from a snapshot that have turned out not to fit. Their new scans leave the reserve.
+    pub(crate) fn free_reserve(&mut self, keys: &Database, now: Now) -> Removed {
+        as_garbage(self.live.values_mut().filter_map(|live| live.free_reserve(keys, now)).collect())
     }
 
     /// Continues the work for which no query waits.
@@ -262,7 +267,7 @@ impl DatabaseIndexes {
         if !is_leading {
             self.leads_since = now.monotonic;
         }
-        self.has_work |= self.live.values().any(LiveIndex::lacks_memory);
+        self.has_work |= self.live.values().any(LiveIndex::is_paused);
         self.cursors.expire(now.monotonic.as_ms());
         self.live
             .values_mut()

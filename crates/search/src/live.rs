@@ -1,7 +1,7 @@
 //! One index that follows the keys of its database.
 
 use crate::indexes::Age;
-use crate::room::Room;
+use crate::room::{Build, Room};
 use crate::scan::{Position, Scan};
 use shoal_index::definition::Source;
 use shoal_index::{Budget, Definition, DocumentId, Exhausted, Index};
@@ -27,6 +27,7 @@ pub(crate) struct LiveIndex {
     /// A scan or a move of slots can have added documents that SKIPINITIALSCAN had left out.
     has_uninvited: bool,
     scan: Option<Scan>,
+    build: Option<Build>,
     uses: u64,
     reported_uses: u64,
     used_at: Monotonic,
@@ -54,6 +55,7 @@ impl LiveIndex {
             due_keys: BTreeSet::new(),
             has_uninvited: has_slots,
             scan: None,
+            build: None,
             uses: 0,
             reported_uses: 0,
             used_at: now.monotonic,
@@ -92,9 +94,9 @@ impl LiveIndex {
         let has_skipped = self.index.definition().skips_initial_scan;
         let complete_fields =
             self.scan.map_or(old_fields, |scan| scan.complete_fields).filter(|_| !has_skipped);
-        // An index that is in use must not end for a reserve of memory.
-        let age = if complete_fields.is_some() { Age::Old } else { age };
-        self.scan = Some(Scan { position: Position::default(), age, lacks_memory: false, complete_fields });
+        self.scan = Some(Scan { position: Position::default(), complete_fields });
+        let first_bytes = self.build.map_or(self.index.size_bytes(), |build| build.first_bytes);
+        self.build = Some(Build { age, first_bytes, is_paused: false });
         self.has_uninvited |= has_skipped;
     }
 
@@ -121,15 +123,30 @@ impl LiveIndex {
         self.scan.is_some()
     }
 
-    pub fn lacks_memory(&self) -> bool {
-        self.scan.is_some_and(|scan| scan.lacks_memory)
+    pub fn is_paused(&self) -> bool {
+        self.build.is_some_and(|build| build.is_paused)
     }
 
-    /// Pauses or resumes the scan. Returns true if a pause begins.
+    /// Whether documents are missing because of a pause. Vectors without links are still found.
+    pub fn lacks_memory(&self) -> bool {
+        self.is_scanning() && self.is_paused()
+    }
+
+    /// Pauses or resumes the build. Returns true if a pause begins.
     pub fn fit_into(&mut self, room: Room) -> bool {
-        let Some(scan) = &mut self.scan else { return false };
-        let lacks_memory = !room.allows_scan(scan.age, self.index.size_bytes());
-        !std::mem::replace(&mut scan.lacks_memory, lacks_memory) && lacks_memory
+        self.build = self.build.filter(|_| self.is_scanning() || self.index.has_work());
+        let Some(build) = &mut self.build else { return false };
+        let is_paused = !room.allows(*build, self.index.size_bytes());
+        !std::mem::replace(&mut build.is_paused, is_paused) && is_paused
+    }
+
+    /// Begins again if a useless index has taken the reserve of the writers. Returns the old one.
+    pub fn free_reserve(&mut self, keys: &Database, now: Now) -> Option<Self> {
+        self.build.filter(|build| build.is_paused && build.age == Age::Old)?;
+        self.scan.filter(|scan| scan.complete_fields.is_none())?;
+        let old = std::mem::replace(self, Self::new(self.index.definition().clone(), keys, now));
+        self.begin_scan(Age::New, None);
+        Some(old)
     }
 
     pub fn is_temporary_and_used_since(&self, since: Monotonic) -> bool {
@@ -208,7 +225,7 @@ impl LiveIndex {
 
     /// The position of a scan that does not pause.
     pub fn scan_position(&self) -> Option<Position> {
-        self.scan.filter(|scan| !scan.lacks_memory).map(|scan| scan.position)
+        self.scan.filter(|_| !self.is_paused()).map(|scan| scan.position)
     }
 
     pub fn move_scan(&mut self, next: Option<Position>) {
@@ -220,18 +237,22 @@ impl LiveIndex {
         self.scan.is_some_and(|scan| scan.complete_fields.is_none_or(reads_fields_from))
     }
 
-    /// Removes retired documents. Links vectors too, if the scan has ended.
+    /// Removes retired documents. Links vectors too, if the scan has ended and the memory allows it.
     pub fn work(&mut self, budget: &mut Budget<'_>) -> Result<(), Exhausted> {
         while let Some(work_ns) = self.remove_retired() {
             budget.spend(work_ns)?;
         }
-        if self.is_scanning() {
+        if self.is_scanning() || self.is_paused() {
             return Ok(());
         }
         if self.index.has_work() {
             self.index.work(budget);
         }
-        if self.index.has_work() { Err(Exhausted) } else { budget.spend(0) }
+        if self.index.has_work() {
+            return Err(Exhausted);
+        }
+        self.build = None;
+        budget.spend(0)
     }
 
     fn next_due_key(&self, now_ms: u64) -> Option<Vec<u8>> {

@@ -1,6 +1,5 @@
 //! The scan that fills an index from the existing keys.
 
-use crate::indexes::Age;
 use shoal_index::{Budget, Exhausted};
 use shoal_store::{Database, Entry};
 
@@ -11,8 +10,6 @@ const VISIT_NS: usize = 100;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scan {
     pub position: Position,
-    pub age: Age,
-    pub lacks_memory: bool,
     /// After FT.ALTER: the number of fields that have all their documents.
     pub complete_fields: Option<usize>,
 }

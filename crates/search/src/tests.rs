@@ -10,7 +10,7 @@ use shoal_store::testing::Fixture;
 use shoal_store::{Keyspace, Layout};
 
 static FAMILIES: &[&Family] = &[&FAMILY, &shoal_json::FAMILY];
-const ROOM: Room = Room { used_bytes: 0, limit_bytes: u64::MAX, refuses_writes: true };
+const ROOM: Room = Room { used_bytes: 0, limit_bytes: u64::MAX, refuses_writes: true, is_replica: false };
 
 fn fixture(layout: Layout, lines: &str) -> Fixture {
     let mut fixture = Fixture::with_families(FAMILIES);
@@ -353,4 +353,53 @@ fn the_end_of_a_deletion_does_not_drop_a_newer_index() {
     let own = end(&fixture);
     run(&mut fixture, &own);
     fixture.check("FT._LIST", "[]");
+}
+
+/// Builds all indexes beside keys that take this share of a limit of 1 MB. Returns the size of the indexes.
+fn build_beside(fixture: &mut Fixture, keys_percent: u64) -> u64 {
+    let size_bytes = |fixture: &Fixture| upkeep::totals(&fixture.keyspace).size_bytes as u64;
+    for _ in 0..5000 {
+        let room =
+            Room { used_bytes: keys_percent * 10_000 + size_bytes(fixture), limit_bytes: 1_000_000, ..ROOM };
+        let (now, keys) = (fixture.now(), &mut (&mut fixture.keyspace).into());
+        upkeep::tick(keys, now, true);
+        upkeep::work(keys, now, room, &mut || false);
+    }
+    size_bytes(fixture)
+}
+
+#[test]
+fn a_build_that_does_not_fit_leaves_room_for_the_writers() {
+    let vectors =
+        "FT.CREATE i SCHEMA v VECTOR HNSW 10 TYPE INT8 DIM 4 DISTANCE_METRIC L2 M 200 EF_CONSTRUCTION 1";
+    let tags = "FT.CREATE i SCHEMA t TAG";
+    let first = fixture(Layout::Single, tags);
+    let saved =
+        crate::shard::merge_words(DatabaseIndexes::catalogue_of(first.keyspace.database(0)).records(), false);
+    for cause in ["a new index", "a new field", "a snapshot", "a graph"] {
+        let mut fixture = fixture(Layout::Single, "SET s x");
+        if cause == "a new field" {
+            run(&mut fixture, "FT.CREATE i SCHEMA u TAG");
+        }
+        (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:04} t {n:0300}")));
+        match cause {
+            "a new index" => run(&mut fixture, tags),
+            "a new field" => run(&mut fixture, "FT.ALTER i SCHEMA ADD t TAG"),
+            "a snapshot" => _ = fixture.run_words(&saved),
+            _ => run(&mut fixture, vectors),
+        }
+        let size_bytes = build_beside(&mut fixture, 50);
+        assert!((400_000..500_000).contains(&size_bytes), "{cause}: {size_bytes}");
+    }
+}
+
+#[test]
+fn small_indexes_also_have_a_limit() {
+    let mut fixture = fixture(Layout::Single, "SET s x");
+    (0..12_000).for_each(|n| run(&mut fixture, &format!("SET s{n} x")));
+    run(&mut fixture, "FT.CREATE i PREFIX 1 d SCHEMA t TAG");
+    for (keys_percent, paused) in [(113, 1), (99, 0)] {
+        build_beside(&mut fixture, keys_percent);
+        assert_eq!(upkeep::totals(&fixture.keyspace).paused, paused);
+    }
 }

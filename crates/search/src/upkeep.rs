@@ -83,7 +83,7 @@ pub fn catch_up(keys: &mut Keys<'_>, now: Now, frees_at_once: bool) {
     });
 }
 
-/// Continues the scans of all databases, and then their graphs, while `may_continue` returns true. Returns the indexes whose scans now pause for lack of memory.
+/// Continues the scans of all databases, and then their graphs, while `may_continue` returns true. Returns the indexes whose builds now pause for lack of memory.
 pub fn work(
     keys: &mut Keys<'_>,
     now: Now,
@@ -93,6 +93,11 @@ pub fn work(
     let (mut budget, mut paused) = (Budget::renewed_by(may_continue), Vec::new());
     for_each(keys, |indexes, _, database| paused.extend(indexes.scan(database, now, room, &mut budget)));
     for_each(keys, |indexes, _, _| indexes.work(&mut budget));
+    if room.refuses_writes && !room.is_replica && room.is_exceeded() {
+        let mut freed = Vec::new();
+        for_each(keys, |indexes, _, database| freed.push(indexes.free_reserve(database, now)));
+        freed.into_iter().for_each(|removed| keys.discard_removed(removed));
+    }
     paused
 }
 

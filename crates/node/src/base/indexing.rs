@@ -50,11 +50,17 @@ impl Indexer {
     fn work(&mut self, below: &mut Below<'_>) {
         let is_replica = below.is_replica();
         let (keys, options) = &mut below.base.dataset_mut().keys_and_options();
-        let evicts = !is_replica && options.evicts != Evicts::Nothing;
+        let evicts = match options.evicts {
+            Evicts::Nothing => false,
+            Evicts::ExpiringKeys => {
+                (0..keys.database_count()).any(|number| keys.database(number).expiring_len() > 0)
+            }
+            Evicts::AllKeys => true,
+        };
         let (used_bytes, limit_bytes) = (options.memory.counted_bytes(), options.value_max_bytes);
-        let room = Room { used_bytes, limit_bytes, refuses_writes: !is_replica && !evicts };
+        let room = Room { used_bytes, limit_bytes, refuses_writes: !evicts, is_replica };
         // Retired documents would cause further evictions.
-        upkeep::catch_up(keys, below.now, evicts && room.is_exceeded());
+        upkeep::catch_up(keys, below.now, evicts && !is_replica && room.is_exceeded());
         let began_us = below.host.stopwatch_us();
         let slice_us =
             began_us.saturating_sub(self.paused_at_us.unwrap_or(began_us)).clamp(SLICE_MIN_US, SLICE_MAX_US);
@@ -62,7 +68,7 @@ impl Indexer {
         let mut has_time = || instalments.next().is_some() && below.host.stopwatch_us() < until_us;
         for name in upkeep::work(keys, below.now, room, &mut has_time) {
             below.warn(&format!(
-                "The search index '{}' does not fit into the memory, so its scan pauses. Raise maxmemory, delete keys, or drop the index.",
+                "The search index '{}' does not fit into the memory, so its build pauses. Raise maxmemory, delete keys, or drop the index.",
                 name.escape_ascii()
             ));
         }

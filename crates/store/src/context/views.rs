@@ -2,7 +2,7 @@
 
 use super::Change;
 use crate::account::Kept;
-use crate::database::{Database, Found, Indexes, Indexing, Listing};
+use crate::database::{Database, Found, Garbage, Indexes, Indexing, Listing, Removed};
 use crate::entry::Entry;
 use crate::keyspace::Keyspace;
 use crate::types::Settings;
@@ -31,6 +31,11 @@ impl Keys<'_> {
         run: impl FnOnce(&mut T, &mut Indexing, &Database) -> R,
     ) -> R {
         self.0.with_indexes(database, run)
+    }
+
+    /// Leaves the memory of dropped indexes to the shell.
+    pub fn discard_removed(&mut self, removed: Removed) {
+        self.0.discard(Garbage::Removed(removed));
     }
 
     /// See [`Entry::freeze`]. The value stays the same.
