@@ -4,6 +4,7 @@ use crate::catalogue::Catalogue;
 use crate::live::{LiveIndex, SCAN_STAMP};
 use crate::room::Room;
 use crate::routes::Routes;
+use crate::scan::Position;
 use shoal_formats::catalogue::{Kind, Record, Stored};
 use shoal_index::{Budget, Exhausted, Index};
 use shoal_protocol::number::parse_i64;
@@ -243,14 +244,24 @@ impl DatabaseIndexes {
                     .any(|live| live.scan_position().is_some() || live.work(budget).is_err()));
     }
 
-    /// The most advanced scan ends first. Newer indexes meanwhile gather at one position.
+    /// The most advanced scan ends first, while newer indexes gather at one position. But the smallest index gets each
+    /// other millisecond, so that it need not wait for a large one.
+    fn next_scan(&self, now: Now) -> Option<Position> {
+        let scans = self.live.values().filter_map(|live| Some((live.scan_position()?, live.index())));
+        if now.monotonic.as_ms().is_multiple_of(2) {
+            scans.map(|(position, _)| position).max()
+        } else {
+            scans.min_by_key(|(_, index)| index.len()).map(|(position, _)| position)
+        }
+    }
+
     fn continue_scans(
         &mut self,
         keys: &Database,
         now: Now,
         budget: &mut Budget<'_>,
     ) -> Result<(), Exhausted> {
-        while let Some(position) = self.live.values().filter_map(LiveIndex::scan_position).max() {
+        while let Some(position) = self.next_scan(now) {
             let takes_part = |live: &&mut LiveIndex| live.scan_position() == Some(position);
             let next = position.advance(keys, budget, |entry| {
                 let update =

@@ -403,3 +403,23 @@ fn small_indexes_also_have_a_limit() {
         assert_eq!(upkeep::totals(&fixture.keyspace).paused, paused);
     }
 }
+
+#[test]
+fn a_small_index_does_not_wait_for_the_scan_of_a_large_one() {
+    for database in [0, 1] {
+        let mut fixture = fixture(Layout::Single, "SET s x");
+        (0..6000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t a{n},b{n},c{n},d{n}")));
+        run(&mut fixture, &format!("FT.CREATE large SCHEMA t TAG; SELECT {database}"));
+        let work = |fixture: &mut Fixture| {
+            fixture.now_ms += 1;
+            let now = fixture.now();
+            upkeep::work(&mut (&mut fixture.keyspace).into(), now, ROOM, &mut || false);
+            upkeep::totals(&fixture.keyspace).scanning
+        };
+        (0..12_000).for_each(|n| run(&mut fixture, &format!("SET s{n} x")));
+        (0..10).for_each(|_| _ = work(&mut fixture));
+        run(&mut fixture, "FT.CREATE small PREFIX 1 none SCHEMA t TAG");
+        assert_eq!((0..1000).map(|_| work(&mut fixture)).find(|scanning| *scanning < 2), Some(1));
+        fixture.check("FT.SEARCH small *", "[:0]");
+    }
+}

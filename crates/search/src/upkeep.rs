@@ -91,7 +91,13 @@ pub fn work(
     may_continue: &mut dyn FnMut() -> bool,
 ) -> Vec<Vec<u8>> {
     let (mut budget, mut paused) = (Budget::renewed_by(may_continue), Vec::new());
-    for_each(keys, |indexes, _, database| paused.extend(indexes.scan(database, now, room, &mut budget)));
+    // The databases take turns in being the first. Each has two milliseconds, because its indexes take turns too.
+    let count = keys.indexed().len();
+    for place in (0..count).map(|step| (now.monotonic.as_ms() as usize / 2 + step) % count) {
+        keys.with_indexes(keys.indexed()[place], |indexes: &mut DatabaseIndexes, _, database| {
+            paused.extend(indexes.scan(database, now, room, &mut budget));
+        });
+    }
     for_each(keys, |indexes, _, _| indexes.work(&mut budget));
     if room.refuses_writes && !room.is_replica && room.is_exceeded() {
         let mut freed = Vec::new();
