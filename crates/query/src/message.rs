@@ -95,6 +95,11 @@ impl Question {
         Ok(Self { request, round, statistics: statistics.map(Arc::new), score_divisor, portion })
     }
 
+    /// Whether the answer has more than the counters of the index.
+    pub fn reads_documents(&self) -> bool {
+        !matches!(self.request.command, Command::Info | Command::Explain(_))
+    }
+
     /// Whether the answer depends on the index of the field at this position, or of a later one.
     pub fn reads_fields_from(&self, first: usize) -> bool {
         let definition = &self.request.subject.definition;

@@ -1,6 +1,6 @@
 //! One index that follows the keys of its database.
 
-use crate::indexes::Age;
+use crate::indexes::{Age, SLICE_NS};
 use crate::room::{Build, Room};
 use crate::scan::{Position, Scan};
 use shoal_index::definition::Source;
@@ -206,7 +206,9 @@ impl LiveIndex {
 
     /// Must precede each query. The condition leaves out a scan for fields that the question does not read.
     pub fn prepare(&mut self, keys: &Database, now: Now, question: Option<&Question>) -> Condition {
-        _ = self.refresh_due(keys, now, &mut Budget::unlimited());
+        // Other queries have waited for most of this work, but FT.INFO does not wait.
+        let work_ns = if question.is_some_and(Question::reads_documents) { usize::MAX } else { SLICE_NS };
+        _ = self.refresh_due(keys, now, &mut Budget::of_ns(work_ns));
         (self.uses, self.used_at) = (self.uses + 1, now.monotonic);
         let share = |scan: Scan| (scan.position.visited_keys as f64 / keys.len().max(1) as f64).min(0.99);
         let reads = |first| question.is_none_or(|question| question.reads_fields_from(first));

@@ -69,7 +69,7 @@ impl Tentative<'_> {
     pub fn list_documents(&self, keys: &mut Keyspace, subject: &Subject, reply: &mut Reply<'_>) -> Outcome {
         self.with_index(keys, subject, true, |live, ground| {
             check_ownership(live)?;
-            live.prepare(ground, self.now, None);
+            _ = live.refresh_due(ground, self.now, &mut Budget::unlimited());
             let all = live.index().keys_from(0).map(|(_, key)| key);
             reply.bulks(Vec::from_iter(all.filter(|key| self.slots.contains(key_slot(key)))));
             Ok(())

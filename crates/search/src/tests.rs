@@ -152,6 +152,7 @@ fn many_expired_fields_delay_a_query_for_several_slices() {
     (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x u y; HPEXPIRE d{n} 5 FIELDS 1 t")));
     fixture.check("FT.SEARCH i @t:{x} LIMIT 0 0", "[:3000]");
     fixture.now_ms += 10;
+    run(&mut fixture, "FT.INFO i; FT.EXPLAIN i *");
     let now = fixture.now();
     let query = Upcoming::Question { index: b"i", encoded: b"" };
     let delays = (0..100).map_while(|_| upkeep::prepare(&mut (&mut fixture.keyspace).into(), 0, query, now));
