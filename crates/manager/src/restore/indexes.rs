@@ -8,7 +8,14 @@ use crate::definitions::{
     Catalogue, Definitions, KEEP, RECORDS, Title, Words, describe, loss_text, title_of,
 };
 use crate::error::{Outcome, fail};
+use shoal_client::wait_for;
+use shoal_protocol::info::info_count;
+use shoal_protocol::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The time for the scans of one primary.
+const SCAN_LIMIT: Duration = Duration::from_secs(3600);
 
 /// Fails if [`restore`] would meet another definition with the same name.
 pub(super) fn refuse_others(cluster: &mut Cluster, saved: &Definitions, existing: Existing) -> Outcome {
@@ -53,6 +60,34 @@ pub(super) fn restore(
         warnings.extend(texts.chain(catalogue.clone().take_unknown(database)));
     }
     Ok(warnings)
+}
+
+/// Waits until the indexes of all primaries have their documents.
+///
+/// # Errors
+/// An index does not fit into the memory, or takes too long.
+pub(super) fn await_scans(cluster: &mut Cluster) -> Outcome {
+    for member in cluster.members.iter_mut().filter(|member| has_slots(member)) {
+        let address = member.node.address();
+        let paused = wait_for("the search indexes", SCAN_LIMIT, || {
+            // The user may lack the right to ask.
+            let info = member.call(&["INFO", "search"]).ok();
+            let count =
+                |name| info.as_ref().and_then(Value::as_text).map_or(0, |text| info_count(&text, name));
+            let paused = count("search_number_of_paused_indexes");
+            (count("search_number_of_active_indexes_indexing") <= paused).then_some(paused)
+        });
+        match paused {
+            Ok(0) => {}
+            Ok(_) => fail!(
+                "All keys are restored, but a search index does not fit into the memory of {address}. Raise maxmemory, and its scan continues."
+            ),
+            Err(_) => fail!(
+                "All keys are restored, but the search indexes of {address} are not complete yet. See FT.INFO."
+            ),
+        }
+    }
+    Ok(())
 }
 
 /// The commands for the selected database. Definitions that the backup lacks stay.

@@ -239,6 +239,9 @@ impl Destination {
                          have old values there, and were kept as existing ones."
                     );
                 }
+                if !definitions.0.is_empty() {
+                    indexes::await_scans(delivery.cluster)?;
+                }
                 let keys = (first.keys + first.unserved).saturating_sub(restored.unserved);
                 return Ok(Restored { keys, unserved: restored.unserved, libraries, ..first });
             }

@@ -60,6 +60,15 @@ fn a_restore_and_a_copy_stop_if_the_index_does_not_fit() {
 }
 
 #[test]
+fn a_restore_that_keeps_all_keys_still_fails_without_its_index() {
+    let (source, destination, scratch) = (tagged_server(), Server::shoal(""), directory().unwrap());
+    run(&format!("backup {} {}", source.address(), scratch.path().display())).unwrap();
+    leave_room(&destination, 3_000_000);
+    let text = run(&format!("restore {} {}", scratch.path().display(), destination.address())).unwrap_err();
+    assert!(text.contains("does not fit") && call(&destination, "DBSIZE") == "2000", "{text}");
+}
+
+#[test]
 fn a_standby_whose_index_does_not_fit_opens_only_by_force() {
     let (mut source, standby, scratch) = (tagged_server(), Server::shoal(EVICTING), directory().unwrap());
     let _copy = follow(&format!("{} {}", source.address(), standby.address()), scratch.path());
