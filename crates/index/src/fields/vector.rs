@@ -8,6 +8,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The work for one id in the list of a document.
 const RENUMBER_NS: usize = 20;
+/// The work to find a vector among the old ones of its document.
+const MATCH_NS: usize = 100;
 
 #[derive(Clone, Debug)]
 pub struct VectorField {
@@ -45,23 +47,27 @@ impl VectorField {
         self.nodes(id).filter_map(|node| self.graph.distance(query, node)).reduce(f32::min)
     }
 
-    /// Replaces the vectors that differ. Returns the work in nanoseconds.
+    /// Replaces the vectors that differ. A vector keeps its node at any position. Returns the work in nanoseconds.
     pub fn set(&mut self, id: u32, key: &[u8], vectors: &[Vector]) -> usize {
-        let mut nodes = Vec::from_iter(self.nodes(id));
-        let surplus = nodes.split_off(vectors.len().min(nodes.len()));
-        let mut work_ns = vectors.len() * self.graph.space().distance_ns();
-        for (at, vector) in vectors.iter().enumerate() {
-            let seed = xxh3_64_with_seed(key, at as u64);
-            if at == nodes.len() {
-                nodes.push(self.graph.add(vector, seed));
-                self.owners.set(nodes[at], id);
-            } else if !self.graph.holds(nodes[at], vector) {
-                work_ns += self.repair_ns(nodes[at]);
-                self.graph.replace(nodes[at], vector, seed);
+        let mut old = BTreeSet::from_iter(self.nodes(id).map(|node| (self.graph.fingerprint(node), node)));
+        let work_ns = (old.len() + vectors.len()) * (MATCH_NS + self.graph.space().distance_ns());
+        let mut nodes = Vec::with_capacity(vectors.len());
+        for vector in vectors {
+            let fingerprint = vector.fingerprint();
+            let next = old.range((Some(fingerprint), 0)..).next().copied();
+            if let Some(kept) = next.filter(|(_, node)| self.graph.holds(*node, vector)) {
+                old.remove(&kept);
+                nodes.push(kept.1);
+            } else {
+                // Several vectors of one key need different seeds. All of them can arrive at the same position.
+                let seed = xxh3_64_with_seed(key, if vectors.len() > 1 { fingerprint } else { 0 });
+                let node = self.graph.add(vector, seed);
+                self.owners.set(node, id);
+                nodes.push(node);
             }
         }
         self.set_nodes(id, &nodes);
-        work_ns + self.remove(surplus)
+        work_ns + self.remove(old.into_iter().map(|(_, node)| node).collect())
     }
 
     /// Removes nodes that no document lists. The last nodes get their ids. Returns the work in nanoseconds.

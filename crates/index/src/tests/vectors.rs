@@ -1,6 +1,7 @@
 //! Tests of graphs: filters, several vectors in a document, and saved links.
 
 use super::*;
+use std::collections::BTreeSet;
 
 const SCHEMA: &str =
     "SCHEMA a TAG n NUMERIC v VECTOR HNSW 10 TYPE UINT8 DIM 3 DISTANCE_METRIC L2 M 6 EF_CONSTRUCTION 16";
@@ -20,7 +21,7 @@ fn pieces(index: &Index) -> Vec<Vec<u8>> {
 }
 
 /// The linked pairs of keys.
-fn links(index: &Index) -> std::collections::BTreeSet<[&[u8]; 2]> {
+fn links(index: &Index) -> BTreeSet<[&[u8]; 2]> {
     let field = index.fields[2].vectors().unwrap();
     let pairs = field
         .graph
@@ -187,4 +188,59 @@ fn overflowing_distances_lose_no_rows() {
         let index = index(&schema, &[r#"{"v":[3e38,-3e38]}"#, r#"{"v":[-3e38,-3e38]}"#, r#"{"v":[0,0]}"#]);
         check(&index, &options(3e38_f32.to_le_bytes().repeat(2)), "123 <- *=>[KNN 3 @v $p]");
     }
+}
+
+const LIST_SCHEMA: &str =
+    "ON JSON SCHEMA $.v AS v VECTOR HNSW 10 TYPE UINT8 DIM 2 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 16";
+
+fn grid(numbers: std::ops::Range<u32>) -> Vec<[u32; 2]> {
+    numbers.map(|number| [number / 20, number % 20]).collect()
+}
+
+fn list(vectors: &[[u32; 2]]) -> String {
+    format!(r#"{{"v":{vectors:?}}}"#)
+}
+
+fn linked(documents: &[&str]) -> Index {
+    let mut index = index(LIST_SCHEMA, documents);
+    index.work(&mut Budget::unlimited());
+    index
+}
+
+fn graph(index: &Index) -> &shoal_hnsw::Graph {
+    &index.fields[0].vectors().unwrap().graph
+}
+
+#[test]
+fn vectors_keep_their_links_at_other_positions() {
+    let mut vectors = grid(0..200).repeat(2);
+    let mut first = linked(&[&list(&vectors)]);
+    vectors.remove(0);
+    put(&mut first, 1, &list(&vectors));
+    assert_eq!((graph(&first).len(), graph(&first).unlinked_len()), (399, 0));
+    vectors.insert(0, [99, 99]);
+    Rng::with_seed(1).shuffle(&mut vectors);
+    put(&mut first, 1, &list(&vectors));
+    assert_eq!((graph(&first).len(), graph(&first).unlinked_len()), (400, 1));
+    first.work(&mut Budget::unlimited());
+
+    let mut second = index(LIST_SCHEMA, &[&list(&vectors)]);
+    pieces(&first).into_iter().for_each(|piece| second.load_graph(piece));
+    second.work(&mut Budget::unlimited());
+    let [saved, restored] = [&first, &second].map(|index| {
+        let nodes = Vec::from_iter(index.fields[0].vectors().unwrap().nodes(0));
+        let position = |node| nodes.iter().position(|other| other == node);
+        let links = |node: &u32| BTreeSet::from_iter(graph(index).links(*node).flatten().map(position));
+        Vec::from_iter(nodes.iter().map(links))
+    });
+    assert!(saved == restored);
+}
+
+#[test]
+fn vectors_that_arrive_at_the_same_position_get_different_levels() {
+    let mut index = index(LIST_SCHEMA, &[]);
+    (1..60).for_each(|end| put(&mut index, 1, &list(&Vec::from_iter(grid(0..end).into_iter().rev()))));
+    index.work(&mut Budget::unlimited());
+    let levels = BTreeSet::from_iter(graph(&index).nodes().map(|node| graph(&index).links(node).len()));
+    assert!(levels.len() > 1);
 }
