@@ -44,16 +44,22 @@ struct SavedNode<'a> {
 }
 
 impl Index {
-    /// Whether saved links or unlinked vectors wait for [`Index::work`].
+    /// Whether saved links, orphans or unlinked vectors wait for [`Index::work`].
     pub fn has_work(&self) -> bool {
         !self.saved.pieces.is_empty()
-            || self.fields.iter().filter_map(FieldIndex::vectors).any(|field| field.unlinked_len() > 0)
+            || self
+                .fields
+                .iter()
+                .filter_map(FieldIndex::vectors)
+                .any(|field| field.unlinked_len() > 0 || field.has_orphans())
     }
 
-    /// Adopts saved links, and then links the other vectors. It takes at least one step. No scan may be running.
+    /// Adopts saved links, removes orphans, and then links the other vectors. Only linked nodes become orphans, so this order
+    /// bounds their number. It takes at least one step. No scan may be running.
     pub fn work(&mut self, budget: &mut Budget) {
         while self
             .adopt_next()
+            .or_else(|| self.remove_orphan())
             .or_else(|| self.link_next())
             .is_some_and(|work_ns| budget.spend(work_ns).is_ok())
         {}
@@ -112,6 +118,10 @@ impl Index {
         varint::push(&mut bytes, field.graph.fingerprint(node)?);
         varint::push_text(&mut bytes, &levels);
         (!levels.is_empty()).then_some(bytes)
+    }
+
+    fn remove_orphan(&mut self) -> Option<usize> {
+        self.fields.iter_mut().filter_map(FieldIndex::vectors_mut).find_map(VectorField::remove_orphan)
     }
 
     fn link_next(&mut self) -> Option<usize> {

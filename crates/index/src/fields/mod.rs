@@ -89,7 +89,7 @@ impl FieldIndex {
             Structure::Text => 0,
             Structure::Tags(dictionary, _) => dictionary.records,
             Structure::Numbers(numbers) | Structure::Shapes(numbers, _) => numbers.len() as u64,
-            Structure::Vectors(field) => field.graph.len() as u64,
+            Structure::Vectors(field) => field.len() as u64,
         }
     }
 

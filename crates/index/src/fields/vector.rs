@@ -1,7 +1,10 @@
 //! A VECTOR field. A JSON document can have several vectors, and its distance is that of the nearest one.
+//!
+//! The removal of a linked node repairs the graph, which is slow. So one change removes only a few of them. The others become
+//! *orphans*. Queries ignore orphans, and later slices remove them.
 
 use crate::definition::Vectors;
-use crate::storage::{Blobs, Paged, varint};
+use crate::storage::{Blobs, END, Paged, Tree, varint};
 use shoal_hnsw::{Element, Graph, Metric, NodeId, Space, Vector};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -10,14 +13,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const RENUMBER_NS: usize = 20;
 /// The work to find a vector among the old ones of its document.
 const MATCH_NS: usize = 100;
+/// The most linked nodes that one change removes at once.
+const REPAIRS_MAX: usize = 4;
+/// The work to remove a linked node, without its distances.
+const REMOVAL_NS: usize = 10_000;
 
 #[derive(Clone, Debug)]
 pub struct VectorField {
     pub graph: Graph,
     /// A flat field never links its nodes.
     pub is_flat: bool,
-    /// The document of each node.
+    /// The document of each node, or [`END`] for an orphan.
     pub owners: Paged<u32>,
+    orphans: Tree<NodeId>,
     nodes: Blobs,
 }
 
@@ -27,12 +35,30 @@ impl VectorField {
             graph: Graph::new(space(options), options.links, options.ef_construction),
             is_flat: options.algorithm == "FLAT",
             owners: Paged::default(),
+            orphans: Tree::default(),
             nodes: Blobs::default(),
         }
     }
 
     pub fn size_bytes(&self) -> usize {
-        size_of::<Self>() + self.graph.size_bytes() + self.owners.size_bytes() + self.nodes.size_bytes()
+        size_of::<Self>()
+            + self.graph.size_bytes()
+            + self.owners.size_bytes()
+            + self.orphans.size_bytes()
+            + self.nodes.size_bytes()
+    }
+
+    /// The number of vectors that belong to documents.
+    pub fn len(&self) -> usize {
+        self.graph.len() - self.orphans.len()
+    }
+
+    pub fn has_orphans(&self) -> bool {
+        self.orphans.len() > 0
+    }
+
+    pub fn owner(&self, node: NodeId) -> Option<u32> {
+        Some(self.owners.at(node)).filter(|id| *id != END)
     }
 
     pub fn unlinked_len(&self) -> usize {
@@ -67,7 +93,21 @@ impl VectorField {
             }
         }
         self.set_nodes(id, &nodes);
-        work_ns + self.remove(old.into_iter().map(|(_, node)| node).collect())
+        let (mut removed, linked): (Vec<_>, Vec<_>) =
+            old.into_iter().map(|(_, node)| node).partition(|node| self.graph.links(*node).len() == 0);
+        removed.extend(linked.iter().take(REPAIRS_MAX));
+        for &node in linked.iter().skip(REPAIRS_MAX) {
+            self.owners.set(node, END);
+            self.orphans.insert(node, ());
+        }
+        work_ns + self.remove(removed)
+    }
+
+    /// Returns the work in nanoseconds, or `None` if no orphan is left.
+    pub fn remove_orphan(&mut self) -> Option<usize> {
+        let node = self.orphans.first(|_| false)?.0;
+        self.orphans.remove(node);
+        Some(REMOVAL_NS + self.remove(vec![node]))
     }
 
     /// Removes nodes that no document lists. The last nodes get their ids. Returns the work in nanoseconds.
@@ -79,11 +119,14 @@ impl VectorField {
             let last = self.graph.id_limit() - 1;
             work_ns += self.repair_ns(node);
             self.graph.swap_remove(node);
-            if node != last {
+            if self.owner(last).is_none() && node != last {
+                self.orphans.remove(last);
+                self.orphans.insert(node, ());
+            } else if node != last {
                 let old = old_ids.remove(&last).unwrap_or(last);
                 old_ids.insert(node, old);
-                self.owners.set(node, self.owners.at(last));
             }
+            self.owners.set(node, self.owners.at(last));
             self.owners.set(last, 0);
         }
         let new_ids = BTreeMap::from_iter(old_ids.into_iter().map(|(new, old)| (old, new)));

@@ -84,7 +84,7 @@ impl<'a> Filter<'a> {
                 let found =
                     field.graph.within(&probe.vector, *radius as f32, probe.epsilon as f32, None, spend);
                 candidates
-                    .extend(found.map_err(|_| Exhausted)?.iter().map(|near| field.owners.at(near.node)));
+                    .extend(found.map_err(|_| Exhausted)?.iter().filter_map(|near| field.owner(near.node)));
             }
             _ => return Ok(()),
         }

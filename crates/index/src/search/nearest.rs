@@ -31,11 +31,11 @@ impl Reader<'_> {
         budget: &mut Budget,
     ) -> Work<BTreeMap<DocumentId, f32>> {
         let field = self.index.fields.get(probe.field).and_then(FieldIndex::vectors);
-        let Some(field) = field.filter(|field| count > 0 && !field.graph.is_empty()) else {
+        let Some(field) = field.filter(|field| count > 0 && field.len() > 0) else {
             return Ok(BTreeMap::new());
         };
         // One more vector shows whether the last place has a tie.
-        let mut wanted = count.saturating_add(1).min(field.graph.len());
+        let mut wanted = count.saturating_add(1).min(field.len());
         let is_exact = |passing: usize| {
             probe.is_exact
                 || field.graph.prefers_exact(passing.min(field.graph.len()), probe.effort.max(wanted))
@@ -44,7 +44,7 @@ impl Reader<'_> {
         let mut allowance = Budget::unlimited();
         if !self.passes_all(filter) {
             let estimate = match filter.operator {
-                Operator::Everything => field.graph.len() * self.documents() as usize / self.index.len(),
+                Operator::Everything => field.len() * self.documents() as usize / self.index.len(),
                 _ if is_exact(filter.estimate) => filter.estimate,
                 _ => self.sample(field, filter, budget)?,
             };
@@ -78,7 +78,7 @@ impl Reader<'_> {
             let is_clear = last.is_some_and(|(last, farthest)| {
                 last.1 < farthest.distance || ranked.len() - count >= TIES_MAX
             });
-            if is_clear || found.len() < wanted || wanted >= field.graph.len() {
+            if is_clear || found.len() < wanted || wanted >= field.len() {
                 return Ok(ranked.into_iter().take(count).collect());
             }
             // Several of the vectors belong to the same document, or have the same distance.
@@ -128,12 +128,12 @@ impl Reader<'_> {
         budget: &mut Budget,
         allowance: &mut Budget,
     ) -> Work<Searched> {
-        let is_open = self.passes_all(filter);
+        let is_open = self.passes_all(filter) && !field.has_orphans();
         let filter_ns = Cell::new(0);
         let shared = RefCell::new((filter, budget, Ok(())));
         let passes = |node| {
             let (filter, budget, state) = &mut *shared.borrow_mut();
-            let id = field.owners.at(node);
+            let Some(id) = field.owner(node) else { return false };
             let next = state.and_then(|()| budget.spend(JUMP_NS)).and_then(|()| filter.seek(id, budget));
             *state = next.map(drop);
             filter_ns.update(|work_ns| work_ns + JUMP_NS);

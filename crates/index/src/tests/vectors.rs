@@ -131,9 +131,9 @@ fn moved_vectors_stay_with_their_documents() {
     let mut index = index("ON JSON SCHEMA $.v AS v VECTOR HNSW 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2", &[]);
     let (mut rng, mut expected) = (Rng::with_seed(1), Hits::new());
     for _ in 0..300 {
-        let (key, vectors) = (rng.u64(1..9), Vec::from_iter((0..rng.usize(..7)).map(|_| [rng.u32(..30)])));
+        let (key, vectors) = (rng.u64(1..9), Vec::from_iter((0..rng.usize(..20)).map(|_| [rng.u32(..30)])));
         put(&mut index, key, &format!(r#"{{"v":{vectors:?}}}"#));
-        index.work(&mut Budget::of_ns(0));
+        index.work(&mut Budget::of_ns(pick(&mut rng, &[0, 0, 50_000])));
         match vectors.iter().min() {
             Some([nearest]) => expected.insert(key.to_string(), (0.0, Some(nearest.pow(2).into()))),
             None => expected.remove(&key.to_string()),
@@ -243,4 +243,38 @@ fn vectors_that_arrive_at_the_same_position_get_different_levels() {
     index.work(&mut Budget::unlimited());
     let levels = BTreeSet::from_iter(graph(&index).nodes().map(|node| graph(&index).links(node).len()));
     assert!(levels.len() > 1);
+}
+
+#[test]
+fn many_linked_vectors_are_removed_in_slices() {
+    let full = linked(&[&list(&grid(0..600)), &list(&grid(600..602)), &list(&grid(900..901))]);
+    for (mut replacement, all) in [(Vec::new(), "23"), (grid(1000..1100), "123")] {
+        // Sorted vectors give a small graph poor links.
+        Rng::with_seed(1).shuffle(&mut replacement);
+        let mut index = full.clone();
+        put(&mut index, 1, &list(&replacement));
+        assert!(graph(&index).len() > 580 + replacement.len());
+        let mut restarted = super::index(LIST_SCHEMA, &[&list(&replacement), &list(&grid(600..602))]);
+        pieces(&index).into_iter().for_each(|piece| restarted.load_graph(piece));
+        restarted.work(&mut Budget::unlimited());
+        assert_eq!(graph(&restarted).len(), 2 + replacement.len());
+        let cases = format!(
+            "2 <- *=>[KNN 1 @v $p]
+             2 <- *=>[KNN 1 @v $p HYBRID_POLICY ADHOC_BF]
+             {all} <- *=>[KNN 9 @v $p]
+             <- @v:[VECTOR_RANGE 9 $p]
+             2 <- @v:[VECTOR_RANGE 900 $p]"
+        );
+        while index.has_work() {
+            check(&index, &options([0, 0]), &cases);
+            index.work(&mut Budget::of_ns(400_000));
+        }
+        check(&index, &options([0, 0]), &cases);
+        assert_eq!(graph(&index).len(), 3 + replacement.len());
+    }
+    let mut empty = full;
+    words("1 2 3").into_iter().for_each(|key| _ = empty.remove(key));
+    check(&empty, &options([0, 0]), "<- *=>[KNN 1 @v $p]\n<- (-@v:[VECTOR_RANGE 1 $p])=>[KNN 1 @v $p]");
+    empty.work(&mut Budget::unlimited());
+    assert!(graph(&empty).is_empty());
 }
