@@ -152,13 +152,13 @@ impl Index {
     fn adopt(&mut self, at: u32, saved: &SavedNode) -> Option<()> {
         let field = self.fields.get_mut(at as usize)?.vectors_mut().filter(|field| !field.is_flat)?;
         let owner = self.keys.find(saved.key)?;
-        let node = field.nodes(owner).nth(saved.position)?;
+        let node = field.node(owner, saved.position)?;
         field.graph.fingerprint(node).filter(|fingerprint| *fingerprint == saved.fingerprint)?;
         let present = |id: u64| {
             let found = self.saved.adopted.first(|key| *key < (at, id as NodeId, 0, 0)).map(|item| item.0);
             let found = found.filter(|key| (key.0, key.1) == (at, id as NodeId));
             found
-                .and_then(|(_, _, owner, position)| field.nodes(owner).nth(position as usize))
+                .and_then(|(_, _, owner, position)| field.node(owner, position as usize))
                 .unwrap_or(NodeId::MAX)
         };
         let mut rest = saved.levels;

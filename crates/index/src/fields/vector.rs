@@ -4,7 +4,7 @@
 //! *orphans*. Queries ignore orphans, and later slices remove them.
 
 use crate::definition::Vectors;
-use crate::storage::{Blobs, END, Paged, Tree, varint};
+use crate::storage::{Blobs, END, Paged, Tree};
 use shoal_hnsw::{Element, Graph, Metric, NodeId, Space, Vector};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -66,7 +66,12 @@ impl VectorField {
     }
 
     pub fn nodes(&self, id: u32) -> impl Iterator<Item = NodeId> {
-        varint::all(self.nodes.at(id)).map(|node| node as NodeId)
+        self.nodes.at(id).as_chunks().0.iter().copied().map(NodeId::from_le_bytes)
+    }
+
+    /// The node at a position among the vectors of a document.
+    pub fn node(&self, id: u32, position: usize) -> Option<NodeId> {
+        self.nodes.at(id).as_chunks().0.get(position).copied().map(NodeId::from_le_bytes)
     }
 
     pub fn distance(&self, query: &Vector, id: u32) -> Option<f32> {
@@ -139,9 +144,7 @@ impl VectorField {
     }
 
     fn set_nodes(&mut self, id: u32, nodes: &[NodeId]) {
-        let mut list = Vec::new();
-        nodes.iter().for_each(|node| varint::push(&mut list, *node));
-        self.nodes.set(id, &list);
+        self.nodes.set(id, &Vec::from_iter(nodes.iter().flat_map(|node| node.to_le_bytes())));
     }
 
     /// The work to unlink a node. The repair compares the pairs of its neighbours.
