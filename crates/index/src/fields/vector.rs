@@ -17,6 +17,8 @@ const MATCH_NS: usize = 100;
 const REPAIRS_MAX: usize = 4;
 /// The work to remove a linked node, without its distances.
 const REMOVAL_NS: usize = 10_000;
+/// The error of a few operations with single precision on numbers near 1.
+const ROUNDING: f32 = 1e-6;
 
 #[derive(Clone, Debug)]
 pub struct VectorField {
@@ -75,7 +77,26 @@ impl VectorField {
     }
 
     pub fn distance(&self, query: &Vector, id: u32) -> Option<f32> {
-        self.nodes(id).filter_map(|node| self.graph.distance(query, node)).reduce(f32::min)
+        let distance = |node| Some(self.corrected(query, node, self.graph.distance(query, node)?));
+        self.nodes(id).filter_map(distance).reduce(f32::min)
+    }
+
+    /// Returns 0 if only rounding makes a distance negative, or separates identical vectors.
+    pub fn corrected(&self, query: &Vector, node: NodeId, distance: f32) -> f32 {
+        let is_zero =
+            distance.abs() <= self.rounding_max() && (distance < 0.0 || self.graph.holds(node, query));
+        if is_zero { 0.0 } else { distance }
+    }
+
+    /// The largest distance that counts as an error of rounding.
+    pub fn rounding_max(&self) -> f32 {
+        let space = self.graph.space();
+        match space.metric() {
+            Metric::L2 => 0.0,
+            // Larger differences can be real, because the length of a vector counts.
+            Metric::InnerProduct => ROUNDING,
+            Metric::Cosine => ROUNDING + space.dimension() as f32 * f32::EPSILON,
+        }
     }
 
     /// Replaces the vectors that differ. A vector keeps its node at any position. Returns the work in nanoseconds.

@@ -81,8 +81,8 @@ impl<'a> Filter<'a> {
             }
             (Structure::Vectors(field), Test::Radius(radius, probe)) => {
                 let spend = &mut |work_ns| budget.spend(work_ns).is_ok();
-                let found =
-                    field.graph.within(&probe.vector, *radius as f32, probe.epsilon as f32, None, spend);
+                let reach = field.rounding_max().max(*radius as f32);
+                let found = field.graph.within(&probe.vector, reach, probe.epsilon as f32, None, spend);
                 candidates
                     .extend(found.map_err(|_| Exhausted)?.iter().filter_map(|near| field.owner(near.node)));
             }

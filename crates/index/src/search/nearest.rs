@@ -55,7 +55,7 @@ impl Reader<'_> {
             }
         }
         loop {
-            let found = if let Some(nodes) = &passing {
+            let mut found = if let Some(nodes) = &passing {
                 let spend = &mut |work_ns| budget.spend(work_ns).is_ok();
                 field
                     .graph
@@ -68,9 +68,11 @@ impl Reader<'_> {
                 continue;
             };
             let mut documents = BTreeMap::new();
-            for near in &found {
+            for near in &mut found {
                 budget.spend(ITEM_NS)?;
-                documents.entry(field.owners.at(near.node)).or_insert(near.distance);
+                near.distance = field.corrected(&probe.vector, near.node, near.distance);
+                let least = documents.entry(field.owners.at(near.node)).or_insert(near.distance);
+                *least = near.distance.min(*least);
             }
             let mut ranked = Vec::from_iter(documents);
             ranked.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| self.index.break_tie(a.0, b.0)));

@@ -278,3 +278,22 @@ fn many_linked_vectors_are_removed_in_slices() {
     empty.work(&mut Budget::unlimited());
     assert!(graph(&empty).is_empty());
 }
+
+#[test]
+fn rounding_does_not_hide_an_identical_vector() {
+    let mut rng = Rng::with_seed(1);
+    for (metric, dimension) in [("COSINE", 3), ("COSINE", 300), ("L2", 300), ("IP", 30)] {
+        let schema = format!("SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM {dimension} DISTANCE_METRIC {metric}");
+        let mut index = index(&schema, &[]);
+        for key in 0..30 {
+            let numbers = Vec::from_iter((0..dimension).map(|_| rng.f32() - 0.5));
+            let length = numbers.iter().map(|number| number * number).sum::<f32>().sqrt();
+            let blob = Vec::from_iter(numbers.iter().flat_map(|number| (number / length).to_le_bytes()));
+            index.update(&hash_entry(key.to_string().as_bytes(), &[("v", &blob)]), 0, 1);
+            for text in ["@v:[VECTOR_RANGE 0 $p]=>{$YIELD_DISTANCE_AS: d}", "*=>[KNN 1 @v $p]"] {
+                let expected = Hits::from([(key.to_string(), (0.0, Some(0.0)))]);
+                assert_eq!(search(&index, text, &options(&blob)), expected, "{metric} {text}");
+            }
+        }
+    }
+}
