@@ -91,7 +91,12 @@ fn search(index: &Index, text: &[u8], dialect: u8, parameter: &[u8]) -> Option<u
     query.explain(index.definition());
     query.outline();
     let marked = String::from_utf8_lossy(parameter);
-    assert!(query.marks(index.definition(), 0, &marked).into_iter().all(|range| marked.get(range).is_some()));
+    assert!(
+        query
+            .marks_in(None, index.definition(), 0, &marked)
+            .into_iter()
+            .all(|range| marked.get(range).is_some())
+    );
     let budget = &mut Budget::of_ns(WORK_MAX_NS);
     let reader = index.reader(&Scope::default(), budget).ok()?;
     let mut ids = Vec::new();

@@ -203,11 +203,7 @@ impl Query {
     }
 
     /// The byte ranges of the words in a field's text that match a term.
-    pub fn marks(&self, definition: &Definition, field: usize, text: &str) -> Vec<Range<usize>> {
-        self.marks_in(None, definition, field, text)
-    }
-
-    /// Like [`Self::marks`], with the name of the document's language. The default is the language of the index.
+    /// `language` is the name of the document's language. The default is the language of the index.
     pub fn marks_in(
         &self,
         language: Option<&[u8]>,

@@ -115,7 +115,7 @@ fn unicode_punctuation_separates_words() {
     check(&index, &QueryOptions::default(), cases);
     check(&index, &options("it’s"), &format!("{cases}\n2 <- $p w'l’h?m*' w'*’homme'"));
     let query = parse(&index, "red shoe", &options("")).unwrap();
-    assert_eq!(query.marks(index.definition(), 0, &documents[0][2..]), [3..6, 11..16]);
+    assert_eq!(query.marks_in(None, index.definition(), 0, &documents[0][2..]), [3..6, 11..16]);
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn queries_and_fields_are_shown() {
                     @t:red\n  }\n  NUMERIC {0.000000 <= @n < 9.000000}\n}\n";
     assert_eq!(query.explain(index.definition()), expected);
     assert_eq!(query.words(), ["shoe", "red"]);
-    assert_eq!(query.marks(index.definition(), 0, "Red Shoes, shoe"), [4..9, 11..15]);
+    assert_eq!(query.marks_in(None, index.definition(), 0, "Red Shoes, shoe"), [4..9, 11..15]);
     let reader =
         index.reader(&Scope { skipped_keys: vec![b"2".into()], ..Scope::default() }, budget).unwrap();
     assert_eq!(reader.tag_values(2, budget).unwrap(), [&b"1"[..], b"new york"]);
