@@ -31,21 +31,39 @@ impl<'a> Parser<'a> {
         let is_parameter = quoted.is_none() && self.input.rest().starts_with(b"$");
         let word = quoted.map_or_else(|| self.word(), |text| Ok(unescape(text)))?;
         let is_open = [is_open_before, self.input.accept_adjacent("*")];
-        match quoted {
-            _ if is_open != [false; 2] && !self.is_long_affix(&word)? => Ok(Some(Test::Nothing.into())),
+        let whole = match quoted {
+            _ if is_open != [false; 2] && !self.is_long_affix(&word)? => {
+                return Ok(Some(Test::Nothing.into()));
+            }
             _ if word.is_empty() => {
                 if self.fields & self.rules.with_empty == 0 && self.fields != FieldMask::MAX {
                     return Err(NEEDS_INDEX_EMPTY);
                 }
-                Ok(Some(text(self.fields, String::new(), Form::Quoted)))
+                return Ok(Some(text(self.fields, String::new(), Form::Quoted)));
             }
-            Some(phrase) if is_open == [false; 2] => self.phrase(phrase),
+            Some(phrase) if is_open == [false; 2] => {
+                let whole = self.phrase(phrase, is_open, &Form::Quoted)?;
+                if !phrase.array_windows().any(|[first, next]| *first == b'\\' && is_punctuation(*next)) {
+                    return Ok(whole);
+                }
+                whole
+            }
             _ => self.split(&word, is_open, |parser, part, is_open| match is_open {
                 [false, false] if !is_parameter && parser.stop_words.contains(&part) => None,
                 [false, false] => Some(text(parser.fields, part, Form::Word { is_phonetic: None })),
                 _ => Some(parser.text_pattern(affix(part.as_bytes(), is_open))),
-            }),
+            })?,
+        };
+        self.or_parts(whole, &word, is_open, &Form::Quoted)
+    }
+
+    /// Adds the phrase of the parts of a term with punctuation. A document has the whole term only if it escapes the punctuation too.
+    fn or_parts(&mut self, whole: Option<Clause>, term: &[u8], is_open: [bool; 2], form: &Form) -> Found {
+        if !term.iter().copied().any(is_punctuation) {
+            return Ok(whole);
         }
+        let parts = self.phrase(term, is_open, form)?;
+        Ok(join(whole.into_iter().chain(parts).collect(), Test::Any))
     }
 
     /// Splits a term at Unicode separators, as in documents. Joins the clauses of the folded parts.
@@ -131,12 +149,16 @@ impl<'a> Parser<'a> {
         self.input.quoted(*quote).map(Some)
     }
 
-    fn phrase(&mut self, phrase: &[u8]) -> Found {
+    /// Only the words at the ends of the text keep the open ends of an affix.
+    fn phrase(&mut self, phrase: &[u8], is_open: [bool; 2], form: &Form) -> Found {
         let mut clauses = Vec::new();
-        for (_, word) in language::words(phrase) {
+        for (place, word) in language::words(phrase) {
             self.count_clauses(1)?;
-            if !self.stop_words.contains(&word) {
-                clauses.push(text(self.fields, word.into(), Form::Quoted));
+            let is_open = [is_open[0] && place.start == 0, is_open[1] && place.end == phrase.len()];
+            if is_open != [false; 2] {
+                clauses.push(self.text_pattern(affix(word.as_bytes(), is_open)));
+            } else if !self.stop_words.contains(&word) {
+                clauses.push(text(self.fields, word.into(), form.clone()));
             }
         }
         Ok(join(clauses, |clauses| Test::All(clauses, Nearness::EXACT)))
@@ -147,9 +169,10 @@ impl<'a> Parser<'a> {
         let word = self.word()?;
         check_pattern(&word)?;
         self.input.expect(&"%".repeat(distance))?;
-        self.split(&word, [false; 2], |parser, part, _| {
-            Some(text(parser.fields, part, Form::Fuzzy(distance)))
-        })
+        let form = Form::Fuzzy(distance);
+        let whole =
+            self.split(&word, [false; 2], |parser, part, _| Some(text(parser.fields, part, form.clone())))?;
+        self.or_parts(whole, &word, [false; 2], &form)
     }
 
     /// Reads `w'pattern'`, if it follows.
@@ -230,6 +253,11 @@ fn affix(text: &[u8], is_open: [bool; 2]) -> Tag {
         text: [before.as_bytes(), text, after.as_bytes()].concat(),
         pattern: Some(Pattern::around(text, is_open)),
     }
+}
+
+/// Whether a word has this byte only after a backslash.
+fn is_punctuation(byte: u8) -> bool {
+    byte == b'\\' || !language::is_in_word(byte)
 }
 
 fn folded(word: &[u8]) -> String {

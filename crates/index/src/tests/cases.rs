@@ -119,6 +119,40 @@ fn unicode_punctuation_separates_words() {
 }
 
 #[test]
+fn escaped_punctuation_also_finds_the_words_in_a_row() {
+    let documents = [
+        r"t=red t\-shirt",
+        "t=Red T-Shirt",
+        "t=shirt t red",
+        r"t=jo@a.org state-of-the-art C:\dir c++ l’an-2",
+    ];
+    let index = index("SCHEMA t TEXT u TEXT", &documents);
+    let cases = r#"12 <- t\-shirt
+        12 <- @t:(T\-shirt red)
+        <- @u:t\-shirt
+        34 <- -t\-shirt
+        12 <- "red t\-shirt"
+        <- "t\-shirt red"
+        12 <- (red t\-shirt)=>{$slop: 0; $inorder: true}
+        12 <- t\-sh* *t\-shirt *t\-shi* %t\-shirts%
+        2 <- red\ t\-shirt
+        4 <- jo\@a\.org state\-of\-the\-art C\:\\dir c\+\+ l’an\-2
+        <- \-
+        <- of\-the"#;
+    check(&index, &QueryOptions::default(), cases);
+    check(&index, &options("t-shirt"), &format!("{cases}\n12 <- $p $p*"));
+    let query = parse(&index, r"t\-shirt", &QueryOptions { is_verbatim: true, ..options("") }).unwrap();
+    assert_eq!(
+        query.explain(index.definition()),
+        "UNION {\n  t-shirt\n  EXACT {\n    t\n    shirt\n  }\n}\n"
+    );
+    assert_eq!(query.marks_in(None, index.definition(), 0, r"T-Shirt t\-shirt"), [0..1, 2..7, 8..16]);
+    assert!(
+        parse(&index, &r"x\-".repeat(70_000), &options("")).is_err_and(|error| error.contains("clauses"))
+    );
+}
+
+#[test]
 fn forms_of_a_letter_are_equal() {
     for forms in [
         ["straße", "STRASSE", "STRAẞE"],

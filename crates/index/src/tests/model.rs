@@ -292,7 +292,7 @@ fn leaf(rng: &mut Rng) -> (String, Predicate) {
     match rng.u8(..14) {
         0 => (format!("@t{field}:{word}"), Box::new(move |plain| has(plain, field))),
         1 => (
-            format!("\"{word} {other}\""),
+            if rng.bool() { format!("\"{word} {other}\"") } else { format!(r"{word}\-{other}") },
             Box::new(move |plain| {
                 plain.texts.iter().flat_map(|text| text.windows(2)).any(|pair| pair == [word, other])
             }),
