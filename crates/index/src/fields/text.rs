@@ -1,20 +1,18 @@
 //! The TEXT fields of an index, which share one dictionary.
 //!
-//! Each document has a *stream*: the ids of its words in the order of the text. The stream gives the positions for phrases, and the
-//! postings to remove. A word is its id plus 1. The number 0 and the number of a TEXT field begin a value.
+//! Each document has a [`stream`] of its words. The stream gives the positions for phrases, and the postings to remove.
 //!
 //! A *root* is a stem or a sound. Its postings are not documents but words. Their frequency is the number of documents that link them.
 
+use super::stream::{self, Token, tokens};
 use crate::definition::{Definition, Kind};
 use crate::language::{self, Language, StopWords};
-use crate::storage::{Blobs, Counts, Dictionary, FieldMask, Paged, Posting, packed, varint};
+use crate::storage::{Blobs, Counts, Dictionary, FieldMask, Paged, Posting, varint};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
-/// The distance between two values of a JSON array, as in Redis.
-const VALUE_GAP: u32 = 100;
 const RECENT_WORDS_MAX: usize = 1 << 16;
 const POSTING_NS: usize = 3500;
 /// The highest frequency of a shorter stream is counted when a query needs it.
@@ -49,14 +47,6 @@ pub struct TextRules {
     pub stemmed: FieldMask,
     pub sounded: FieldMask,
     pub with_empty: FieldMask,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Token {
-    pub word: u32,
-    pub position: u32,
-    /// The position of the field among the TEXT fields.
-    pub field: u8,
 }
 
 impl TextRules {
@@ -148,7 +138,7 @@ impl Texts {
             varint::push(&mut long_values, fingerprint);
         }
         let (mut stream, old_ranges) = (Vec::with_capacity(old.len()), self.long_value_ranges(id));
-        let old_numbers = if old_ranges.is_empty() { Vec::new() } else { packed::decode(old).collect() };
+        let old_numbers = if old_ranges.is_empty() { Vec::new() } else { stream::decode(old).collect() };
         let mut old = tokens(old).peekable();
         for (field, text) in values {
             if *field > 0 || !stream.is_empty() {
@@ -176,7 +166,7 @@ impl Texts {
             }
         }
         self.long_values.set(id, &long_values);
-        packed::encode(&stream)
+        stream::encode(&stream)
     }
 
     /// Changes the postings that differ between two streams of a document. Returns the work in nanoseconds.
@@ -294,21 +284,4 @@ fn difference(words: &[Posting], except: &[Posting]) -> Vec<Posting> {
 
 fn peak(words: &[Posting]) -> u32 {
     words.iter().map(|word| word.frequency).max().unwrap_or(0)
-}
-
-#[inline]
-pub fn tokens(stream: &[u8]) -> impl Iterator<Item = Token> {
-    let mut numbers = packed::decode(stream);
-    let (mut position, mut field) = (0_u32, 0);
-    std::iter::from_fn(move || {
-        loop {
-            if let Some(word) = numbers.next()?.checked_sub(1) {
-                position = position.saturating_add(1);
-                return Some(Token { word, position, field });
-            }
-            let next = numbers.next()? as u8;
-            position = position.saturating_add(if next == field { VALUE_GAP } else { 0 });
-            field = next;
-        }
-    })
 }

@@ -3,10 +3,11 @@
 //! An intersection asks its rarest clause first. Only that clause must find its next match; the others test single ids.
 
 use super::filter::Filter;
+use super::positions::Phrase;
 use super::term::TermMatcher;
 use super::{ITEM_NS, STEP_NS, Work, positions};
 use crate::query::Nearness;
-use crate::storage::{Cursor, END, FieldMask, Tree};
+use crate::storage::{Cursor, END, Tree};
 use crate::{Budget, Index};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -41,8 +42,7 @@ pub struct Intersection<'a> {
     /// The positions of the children, from the rarest.
     order: Vec<usize>,
     nearness: Nearness,
-    /// The words of an exact phrase, with their fields.
-    pub phrase: Option<Vec<(u32, FieldMask)>>,
+    pub phrase: Option<Box<Phrase>>,
 }
 
 pub struct Union<'a> {
@@ -123,7 +123,7 @@ impl<'a> Matcher<'a> {
 
     /// The children that take part in the present match, in the order of the query.
     #[inline]
-    pub fn matching(&self) -> impl Iterator<Item = &Self> {
+    pub fn matching(&self) -> impl Iterator<Item = &Self> + Clone {
         let (children, chosen) = match &self.operator {
             Operator::All(all) => (&all.children[..], None),
             Operator::Any(any) => (&any.children[..], Some(&any.matching)),
@@ -151,7 +151,8 @@ impl<'a> Intersection<'a> {
         };
         let phrase = (nearness == Nearness::EXACT && children.len() > 1)
             .then(|| children.iter().map(word).collect())
-            .flatten();
+            .flatten()
+            .map(|words| Phrase::new(words).into());
         Self { children, order, nearness, phrase }
     }
 
@@ -172,8 +173,8 @@ impl<'a> Intersection<'a> {
         if self.nearness == Nearness::default() {
             return Ok(id);
         }
-        if let Some(words) = &self.phrase {
-            return Ok(id + u32::from(!positions::has_phrase(index.stream(id), words, budget)?));
+        if let Some(phrase) = &self.phrase {
+            return Ok(id + u32::from(!phrase.is_in(index.stream(id), budget)?));
         }
         let lists = positions::of_each(index, id, self.children.iter(), budget)?;
         Ok(id + u32::from(!positions::are_near(&lists, self.nearness, budget)?))

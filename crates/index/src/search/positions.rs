@@ -2,24 +2,58 @@
 
 use super::matcher::{Intersection, Matcher, Operator};
 use super::{ITEM_NS, STEP_NS, Work};
-use crate::fields::text::{Token, tokens};
+use crate::fields::stream::{Long, Needle, Token, is_start, tokens};
 use crate::query::Nearness;
 use crate::storage::FieldMask;
 use crate::{Budget, Index};
 
 const STREAM_BYTE_NS: usize = 3;
+/// The bytes of a long stream that a search reads in one nanosecond.
+const SEARCHED_BYTES_PER_NS: usize = 4;
+/// With more different words, it is quicker to decode a long stream than to search it for each.
+const SEARCHED_WORDS_MAX: usize = 12;
+
+/// An exact phrase.
+pub struct Phrase {
+    /// The words, with their fields.
+    words: Vec<(u32, FieldMask)>,
+    needle: Needle,
+}
+
+impl Phrase {
+    pub fn new(words: Vec<(u32, FieldMask)>) -> Self {
+        Self { needle: Needle::new(words.iter().map(|word| word.0)), words }
+    }
+
+    /// Reads a document only up to the first occurrence.
+    pub fn is_in(&self, stream: &[u8], budget: &mut Budget) -> Work<bool> {
+        let Some(long) = Long::of(stream) else { return has_phrase(stream, &self.words, budget) };
+        budget.spend(ITEM_NS + self.words.len())?;
+        let fields = self.words.iter().fold(FieldMask::MAX, |fields, word| fields & word.1);
+        for (field, value) in long.values() {
+            budget.spend(STEP_NS + value.len() / SEARCHED_BYTES_PER_NS)?;
+            if fields >> field & 1 == 0 {
+                continue;
+            }
+            for start in self.needle.candidates(value) {
+                budget.spend(STEP_NS + self.words.len())?;
+                if is_start(value, start) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+}
 
 /// The ordered positions of each matching clause that has words.
 pub fn of_each<'m, 'a: 'm>(
     index: &Index,
     id: u32,
-    clauses: impl Iterator<Item = &'m Matcher<'a>>,
+    clauses: impl Iterator<Item = &'m Matcher<'a>> + Clone,
     budget: &mut Budget,
 ) -> Work<Vec<Vec<u32>>> {
-    let stream = index.stream(id);
-    budget.spend(ITEM_NS + stream.len() * STREAM_BYTE_NS)?;
-    let mut all = Vec::with_capacity(stream.len());
-    all.extend(tokens(stream));
+    let all = needed_tokens(index.stream(id), clauses.clone(), budget)?;
     let mut lists = Vec::new();
     for clause in clauses {
         let mut positions = Vec::new();
@@ -30,6 +64,36 @@ pub fn of_each<'m, 'a: 'm>(
         lists.extend(Some(positions).filter(|positions| !positions.is_empty()));
     }
     Ok(lists)
+}
+
+/// The tokens of a stream. Those that are not words of the clauses can be missing.
+fn needed_tokens<'m, 'a: 'm>(
+    stream: &[u8],
+    clauses: impl Iterator<Item = &'m Matcher<'a>>,
+    budget: &mut Budget,
+) -> Work<Vec<Token>> {
+    if let Some(long) = Long::of(stream) {
+        let mut words = Vec::new();
+        clauses.for_each(|clause| add_words(clause, &mut words));
+        words.sort_unstable();
+        words.dedup();
+        if words.len() <= SEARCHED_WORDS_MAX {
+            budget.spend((1 + words.len()) * (ITEM_NS + stream.len() / SEARCHED_BYTES_PER_NS))?;
+            let found = long.tokens_of(&words);
+            return budget.spend(found.len() * STEP_NS).map(|()| found);
+        }
+    }
+    budget.spend(ITEM_NS + stream.len() * STREAM_BYTE_NS)?;
+    let mut all = Vec::with_capacity(stream.len());
+    all.extend(tokens(stream));
+    Ok(all)
+}
+
+fn add_words(clause: &Matcher, words: &mut Vec<u32>) {
+    if let Operator::Term(term) = &clause.operator {
+        words.extend(term.present_words());
+    }
+    clause.matching().for_each(|child| add_words(child, words));
 }
 
 /// The first position of each place at which one value has these words in a row. `tokens` may lack other words.
@@ -44,8 +108,7 @@ fn phrase_starts(words: &[(u32, FieldMask)], tokens: &[Token]) -> impl Iterator<
     tokens.windows(words.len()).filter(is_phrase).map(|run| run[0].position)
 }
 
-/// Reads a document only up to the first occurrence.
-pub fn has_phrase(stream: &[u8], words: &[(u32, FieldMask)], budget: &mut Budget) -> Work<bool> {
+fn has_phrase(stream: &[u8], words: &[(u32, FieldMask)], budget: &mut Budget) -> Work<bool> {
     budget.spend(ITEM_NS + words.len() + stream.len() * STREAM_BYTE_NS)?;
     let sieve = words.iter().fold(0_u64, |sieve, (word, _)| sieve | 1 << (word % u64::BITS));
     let mut kept = Vec::new();
@@ -102,7 +165,8 @@ pub fn penalty(root: &Matcher, id: u32, budget: &mut Budget) -> Work<f64> {
 }
 
 fn collect(clause: &Matcher, tokens: &[Token], positions: &mut Vec<u32>, budget: &mut Budget) -> Work {
-    if let Operator::All(Intersection { phrase: Some(words), .. }) = &clause.operator {
+    if let Operator::All(Intersection { phrase: Some(phrase), .. }) = &clause.operator {
+        let words = &phrase.words;
         budget.spend(tokens.len() * words.len())?;
         // The first and the last word are the nearest ones to other clauses.
         positions

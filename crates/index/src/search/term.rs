@@ -1,7 +1,7 @@
 //! Matches one term. A stem, a sound or a group of synonyms has several words, whose frequencies add up.
 
 use super::{LOOKUP_NS, STEP_NS, Work};
-use crate::fields::text::Token;
+use crate::fields::stream::Token;
 use crate::language::Language;
 use crate::query::{Form, Term};
 use crate::storage::{Cursor, END, FieldMask};
@@ -155,13 +155,17 @@ impl<'a> TermMatcher<'a> {
         Ok(())
     }
 
+    /// The ids of the words in the present match.
+    pub fn present_words(&self) -> impl Iterator<Item = u32> {
+        self.words.iter().filter(|word| word.is_present).map(|word| word.cursor.term)
+    }
+
     /// Appends the positions of the term in the present match.
     pub fn add_positions(&self, tokens: &[Token], positions: &mut Vec<u32>, budget: &mut Budget) -> Work {
-        for word in self.words.iter().filter(|word| word.is_present) {
+        for word in self.present_words() {
             budget.spend(STEP_NS + tokens.len())?;
-            let found = tokens
-                .iter()
-                .filter(|token| token.word == word.cursor.term && self.fields >> token.field & 1 == 1);
+            let found =
+                tokens.iter().filter(|token| token.word == word && self.fields >> token.field & 1 == 1);
             positions.extend(found.map(|token| token.position));
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Numbers with seven bits in each byte, the lowest first.
 
-const MORE: u8 = 0x80;
+/// All bytes of a number except the last have this bit.
+pub const MORE: u8 = 0x80;
 
 pub fn push(bytes: &mut Vec<u8>, number: impl Into<u128>) {
     let mut number = number.into();
@@ -52,4 +53,12 @@ pub fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 pub fn all(mut bytes: &[u8]) -> impl Iterator<Item = u64> {
     std::iter::from_fn(move || take(&mut bytes))
+}
+
+/// The count of the numbers that end in these bytes.
+pub fn count(bytes: &[u8]) -> u32 {
+    // Sums of one byte let the compiler add many bytes at once.
+    const CHUNK_BYTES: usize = 128;
+    let count = |chunk: &[u8]| chunk.iter().map(|byte| u8::from(*byte < MORE)).sum::<u8>();
+    bytes.chunks(CHUNK_BYTES).map(|chunk| u32::from(count(chunk))).fold(0, u32::saturating_add)
 }

@@ -363,7 +363,7 @@ fn an_unchanged_long_text_is_not_split_again() {
     // Without stop words, a second split would find more words.
     let second =
         index.texts.stream(0, &[(0, &*values[0].1), (1, "fish")], &first, &crate::language::StopWords::NONE);
-    assert_eq!(crate::fields::text::tokens(&second).count(), 301);
+    assert_eq!(crate::fields::stream::tokens(&second).count(), 301);
 }
 
 #[test]
@@ -377,7 +377,7 @@ fn many_unchanged_short_texts_are_not_split_again() {
 fn repeated_words_need_no_room_in_a_summary() {
     // The last two words share a place among the recent words.
     let numbers = [vec![1; 200_000], [2, 2 + (1 << 16)].repeat(3)].concat();
-    let words = index(SCHEMA, &[]).schema.rules.summary(&crate::storage::packed::encode(&numbers));
+    let words = index(SCHEMA, &[]).schema.rules.summary(&crate::fields::stream::encode(&numbers));
     assert!(words.iter().map(|word| word.frequency).eq([600_000, 9, 9]));
     assert!(words.capacity() < numbers.len() / 2);
 }
@@ -391,4 +391,44 @@ fn only_the_changed_numbers_of_a_list_are_indexed_again() {
     values.numbers[..3].fill(2000);
     assert!(field.set(0, b"1", &values) * 5 < first_ns);
     assert_eq!(field.records(), 999);
+}
+
+#[test]
+fn phrases_do_not_decode_long_documents() {
+    // The last byte of `w200` in the stream is the whole of `w0`.
+    let long = String::from_iter((0..20_000).map(|number| format!("w{} ", number % 300)));
+    let index = index("SCHEMA t TEXT u TEXT", &[&format!("t={long} red;u=shoe w200 hat w0")]);
+    let reader = index.reader(&Scope::default(), &mut Budget::unlimited()).unwrap();
+    for (text, expected) in [
+        ("'w99 w100 w101'", 1),
+        ("'w100 w99'", 0),
+        ("'red shoe'", 0),
+        ("'w0 hat'", 0),
+        ("'hat w0'", 1),
+        ("@t:'w200 w0'", 0),
+        ("@u:'shoe w200'", 1),
+        ("(w197 red)=>{$slop: 2}", 1),
+        ("(w197 red)=>{$slop: 1}", 0),
+    ] {
+        let (query, mut found) = (parse(&index, text, &options("")).unwrap(), 0);
+        reader.search(&query, Scores::Local, &mut Budget::of_ns(50_000), &mut |_| found += 1).expect(text);
+        assert_eq!(found, expected, "{text}");
+    }
+}
+
+#[test]
+fn a_search_in_a_long_stream_equals_decoding() {
+    use crate::fields::stream::{Long, encode, tokens};
+    // The bytes of these numbers also occur inside each other, and as numbers of fields.
+    const NUMBERS: [u32; 7] = [1, 2, 127, 128, 129, 1 << 14, (1 << 14) + 129];
+    for mut rng in seeds(50) {
+        let mut numbers = Vec::from_iter((0..rng.usize(..2) * 300).map(|_| pick(&mut rng, &NUMBERS)));
+        while numbers.len() < 400 {
+            numbers.extend([0, pick(&mut rng, &[0, 1, 2, 127])]);
+            numbers.extend((0..rng.usize(..9)).map(|_| pick(&mut rng, &NUMBERS)));
+        }
+        let (stream, words) = (encode(&numbers), rng.choose_multiple(NUMBERS.map(|number| number - 1), 2));
+        let expected = Vec::from_iter(tokens(&stream).filter(|token| words.contains(&token.word)));
+        assert_eq!(Long::of(&stream).unwrap().tokens_of(&words), expected);
+    }
 }
