@@ -5,13 +5,15 @@
 //! words, and these get a score first. The others can only match a query with one clause. Most of them are just counted, because one word
 //! cannot lift them among the best.
 //!
+//! The words of the rarest clause are the *leaders*. Each match has one of them, so the other words keep only postings with marked ids.
+//!
 //! The scores equal those of the matchers in each bit, because the sums have the same order.
 
 use super::matcher::{Matcher, Operator};
 use super::score::{Scoring, document_score};
 use super::{Best, Hit, ITEM_NS, LOOKUP_NS, Reader, STEP_NS, Work};
 use crate::Budget;
-use crate::storage::{Cursor, END};
+use crate::storage::{Cursor, END, Posting};
 use std::ops::{Range, RangeInclusive};
 
 /// A set of positions in [`Sieve::words`].
@@ -37,6 +39,8 @@ pub struct Sieve<'a> {
     terms: Vec<Term>,
     /// The different words of each clause.
     words: Vec<Word<'a>>,
+    /// The positions of the leaders among the words.
+    leaders: Range<usize>,
     /// The postings of the window, word by word.
     entries: Vec<Entry>,
 }
@@ -94,9 +98,16 @@ impl<'a> Sieve<'a> {
             clauses: Vec::new(),
             terms: Vec::new(),
             words: Vec::new(),
+            leaders: 0..0,
             entries: Vec::new(),
         };
-        clauses.iter().try_for_each(|clause| sieve.add_clause(clause))?;
+        for clause in clauses {
+            let first = sieve.words.len();
+            sieve.add_clause(clause)?;
+            if clause.estimate == root.estimate {
+                sieve.leaders = first..sieve.words.len();
+            }
+        }
         (1..=root.estimate * SKEW_MAX).contains(&sieve.postings()).then_some(sieve)
     }
 
@@ -167,7 +178,8 @@ impl<'a> Sieve<'a> {
     }
 
     fn first_id_from(&mut self, id: u32) -> Option<u32> {
-        self.words.iter_mut().map(|word| word.cursor.seek(id)).min().filter(|first| *first != END)
+        let leaders = self.words[self.leaders.clone()].iter_mut();
+        leaders.map(|word| word.cursor.seek(id)).min().filter(|first| *first != END)
     }
 
     /// Reads the postings of a window. Only the visible documents with one word stay in the bitmap.
@@ -175,18 +187,28 @@ impl<'a> Sieve<'a> {
         budget.spend(LOOKUP_NS)?;
         let mut marks = Marks::new(&ids);
         self.entries.clear();
-        for word in &mut self.words {
+        let mut last = ids.start;
+        for word in &mut self.words[self.leaders.clone()] {
             let first = self.entries.len();
             word.cursor.for_each(ids.clone(), |posting| {
-                self.entries.push(Entry {
-                    id: posting.id,
-                    frequency: posting.frequency,
-                    fields: posting.fields as Fields,
-                });
+                self.entries.push(Entry::of(posting));
                 marks.add(posting.id);
             });
             word.entries = first..self.entries.len();
+            last = self.entries.last().map_or(last, |entry| last.max(entry.id));
             budget.spend(word.entries.len() * STEP_NS)?;
+        }
+        for at in (0..self.leaders.start).chain(self.leaders.end..self.words.len()) {
+            let (word, first, mut count) = (&mut self.words[at], self.entries.len(), 0);
+            word.cursor.for_each(ids.start..last + 1, |posting| {
+                count += 1;
+                if marks.has(posting.id) {
+                    self.entries.push(Entry::of(posting));
+                    marks.shared.push(posting.id);
+                }
+            });
+            word.entries = first..self.entries.len();
+            budget.spend(count * STEP_NS)?;
         }
         let hidden = &self.reader.hidden;
         let [first, end] = [ids.start, ids.end].map(|bound| hidden.partition_point(|id| *id < bound));
@@ -263,6 +285,13 @@ impl Term {
             words &= words - 1;
         }
         (fields & self.fields != 0).then_some(frequency)
+    }
+}
+
+impl Entry {
+    #[inline]
+    fn of(posting: Posting) -> Self {
+        Self { id: posting.id, frequency: posting.frequency, fields: posting.fields as Fields }
     }
 }
 

@@ -432,3 +432,13 @@ fn a_search_in_a_long_stream_equals_decoding() {
         assert_eq!(Long::of(&stream).unwrap().tokens_of(&words), expected);
     }
 }
+
+#[test]
+fn the_best_matches_skip_postings_far_from_the_rarest_word() {
+    let index = index(SCHEMA, &[&["t0=moon"; 900][..], &["t0=moon fish"; 30]].concat());
+    let (query, mut found) = (parse(&index, "moon fish", &options("")).unwrap(), 0);
+    let (mut best, budget) = (Best::new(1), &mut Budget::of_ns(25_000));
+    let reader = index.reader(&Scope::default(), budget).unwrap();
+    reader.search_best(&query, Scores::Local, Some(&mut best), budget, &mut |_| found += 1).unwrap();
+    assert_eq!(found, 30);
+}
