@@ -138,6 +138,10 @@ impl<'a> Scanner<'a> {
         Ok(text)
     }
 
+    pub fn has_parameters(&self) -> bool {
+        !self.parameters.is_empty()
+    }
+
     /// Takes a parameter, if one follows.
     pub fn parameter(&mut self) -> Parsed<Option<&'a [u8]>> {
         if self.is_old || !self.accept_adjacent("$") {

@@ -97,7 +97,7 @@ impl<'a> Parser<'a> {
         let field = position.map(|at| &self.definition.fields[at]);
         let keeps_case =
             field.is_some_and(|field| matches!(field.kind, Kind::Tag { is_case_sensitive: true, .. }));
-        let mut tags = Vec::from_iter(self.tag(keeps_case)?);
+        let mut tags = self.tag(keeps_case)?;
         while self.input.accept("|") {
             self.count_clauses(1)?;
             tags.extend(self.tag(keeps_case)?);
@@ -109,31 +109,42 @@ impl<'a> Parser<'a> {
         Ok(position.map_or(Test::Nothing, |field| Test::Tags(field, tags)))
     }
 
-    fn tag(&mut self, keeps_case: bool) -> Parsed<Option<Tag>> {
+    /// Programs escape a parameter, or pass it as it is. So it has two forms if it contains an escape.
+    fn tag(&mut self, keeps_case: bool) -> Parsed<Vec<Tag>> {
         self.input.peek();
         if let Some(pattern) = self.wildcard()? {
-            return Ok(Some(if keeps_case { wildcard(pattern) } else { wildcard(&fold_bytes(pattern)) }));
+            return Ok(vec![if keeps_case { wildcard(pattern) } else { wildcard(&fold_bytes(pattern)) }]);
         }
         let is_open_before = self.input.accept_adjacent("*");
-        let text = match self.quotation()? {
-            Some(text) => unescape(text),
-            None => {
-                self.input.text_parameter()?.map_or_else(|| self.plain_tag(), |value| Ok(value.to_vec()))?
-            }
+        let mut forms = if let Some(text) = self.quotation()? {
+            vec![unescape_tag(text)]
+        } else if let Some(value) = self.input.text_parameter()? {
+            vec![value.to_vec(), unescape_tag(value)]
+        } else {
+            vec![self.plain_tag()?]
         };
-        let text = if keeps_case { text } else { fold_bytes(&text) };
-        match [is_open_before, self.input.accept_adjacent("*")] {
-            [false, false] => Ok(Some(Tag { text, pattern: None })),
-            is_open => Ok(self.is_long_affix(&text)?.then(|| affix(&text, is_open))),
+        forms.dedup();
+        let (is_open, mut tags) = ([is_open_before, self.input.accept_adjacent("*")], Vec::new());
+        for text in forms.into_iter().map(|text| if keeps_case { text } else { fold_bytes(&text) }) {
+            if is_open == [false; 2] {
+                tags.push(Tag { text, pattern: None });
+            } else if self.is_long_affix(&text)? {
+                tags.push(affix(&text, is_open));
+            }
         }
+        Ok(tags)
     }
 
     fn plain_tag(&mut self) -> Parsed<Vec<u8>> {
+        // Dialect 1 has no parameters. A search for the name of one would silently find nothing.
+        if self.input.has_parameters() && self.input.rest().starts_with(b"$") {
+            return Err(self.input.syntax_error());
+        }
         let mut words = Vec::new();
         while let word @ [_, ..] =
             self.input.take_while(|byte| !b"{}|*".contains(&byte) && !byte.is_ascii_whitespace())
         {
-            words.push(unescape(word));
+            words.push(unescape_tag(word));
             self.input.peek();
         }
         if words.is_empty() { Err(self.input.syntax_error()) } else { Ok(words.join(&b' ')) }
@@ -253,6 +264,16 @@ fn affix(text: &[u8], is_open: [bool; 2]) -> Tag {
         text: [before.as_bytes(), text, after.as_bytes()].concat(),
         pattern: Some(Pattern::around(text, is_open)),
     }
+}
+
+/// A backslash before an ASCII letter or digit stays, as in `DOMAIN\user`.
+fn unescape_tag(text: &[u8]) -> Vec<u8> {
+    let mut bytes = text.iter().copied().peekable();
+    let next = || {
+        let byte = bytes.next()?;
+        Some(bytes.next_if(|next| byte == b'\\' && !next.is_ascii_alphanumeric()).unwrap_or(byte))
+    };
+    std::iter::from_fn(next).collect()
 }
 
 /// Whether a word has this byte only after a backslash.

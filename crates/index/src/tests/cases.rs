@@ -153,6 +153,15 @@ fn escaped_punctuation_also_finds_the_words_in_a_row() {
 }
 
 #[test]
+fn a_tag_is_found_with_and_without_its_escapes() {
+    let index = index("SCHEMA g TAG", &["g=a-b", r"g=a\-b", r"g=domain\bob", "g=$p"]);
+    check(&index, &options(r"a\-b"), "12 <- @g:{$p}\n34 <- -@g:{$p}\n12 <- @g:{$p*}");
+    check(&index, &options("a-b"), "1 <- @g:{$p}\n3 <- @g:{\"DOMAIN\\bob\"}\n3 <- @g:{domain\\\\bob}");
+    check(&index, &QueryOptions { dialect: 1, ..options("a-b") }, "Syntax error <- @g:{$p}");
+    check(&index, &QueryOptions::default(), "4 <- @g:{$p}");
+}
+
+#[test]
 fn forms_of_a_letter_are_equal() {
     for forms in [
         ["straße", "STRASSE", "STRAẞE"],
