@@ -204,16 +204,26 @@ pub fn words(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> 
     all.filter(|(_, word)| !word.is_empty())
 }
 
-/// The parts before and after the first separator that is not in ASCII.
+/// The parts before and after the first separator that is not in ASCII. A symbol ends a word too, and is a word itself.
 pub fn split_once(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut first_bytes = text.iter().enumerate().filter(|(_, byte)| **byte >= 0xc0);
     first_bytes.find_map(|(at, byte)| {
         let (character, after) = text[at..].split_at_checked(byte.leading_ones() as usize)?;
-        str::from_utf8(character).ok()?.starts_with(is_separator).then(|| (&text[..at], after))
+        let decoded = str::from_utf8(character).ok()?;
+        if decoded.starts_with(is_separator) {
+            return Some((&text[..at], after));
+        }
+        let end = if at > 0 { at } else { character.len() };
+        (decoded.starts_with(is_symbol) && end < text.len()).then(|| text.split_at(end))
     })
 }
 
-/// Spaces and usual punctuation. Symbols, emoji and joiners belong to words, so that queries can find them.
+/// Signs, currencies, arrows, shapes and emoji.
+fn is_symbol(character: char) -> bool {
+    matches!(character, '¢'..='¥' | '©' | '®' | '°' | '™' | '\u{20a0}'..='\u{20cf}' | '\u{2190}'..='\u{2bff}' | '\u{1f000}'..='\u{1faff}')
+}
+
+/// Spaces and usual punctuation. Joiners belong to words.
 fn is_separator(character: char) -> bool {
     match character {
         '¡' | '«' | '»' | '¿' => true,
@@ -224,6 +234,8 @@ fn is_separator(character: char) -> bool {
         '।' | '॥' | '፡'..='፨' => true,
         // The block General Punctuation without its joiners, and the byte order mark.
         '\u{200b}' | '\u{200e}'..='\u{205f}' | '\u{2066}'..='\u{2069}' | '\u{feff}' => true,
+        // The selectors for the style of an emoji.
+        '\u{fe0e}' | '\u{fe0f}' => true,
         // East Asian punctuation, and the wide forms of ASCII punctuation.
         '、' | '。' | '\u{3008}'..='】' | '〔'..='〟' | '・' => true,
         '！'..='／' | '：'..='＠' | '［'..='＾' | '｛'..='･' => true,

@@ -162,6 +162,12 @@ fn a_tag_is_found_with_and_without_its_escapes() {
 }
 
 #[test]
+fn a_symbol_does_not_hide_its_neighbour() {
+    let index = index("SCHEMA t TEXT", &["t=Nike® 🌱plants 5€", "t=nike ❤\u{fe0f}plants"]);
+    check(&index, &options(""), "12 <- nike plants\n1 <- nike®\n1 <- 🌱\n2 <- ❤\u{fe0f}\n1 <- \"5 €\"");
+}
+
+#[test]
 fn forms_of_a_letter_are_equal() {
     for forms in [
         ["straße", "STRASSE", "STRAẞE"],
