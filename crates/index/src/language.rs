@@ -160,6 +160,21 @@ pub fn lower_case(text: &[u8]) -> Vec<u8> {
     }
 }
 
+/// Each invalid byte becomes a private character. So words in another encoding stay different.
+pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
+    const FIRST_PRIVATE: u32 = 0xf700;
+    let private = |byte: &u8| char::from_u32(FIRST_PRIVATE + u32::from(*byte));
+    str::from_utf8(bytes).map_or_else(
+        |_| {
+            bytes
+                .utf8_chunks()
+                .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().iter().filter_map(private)))
+                .collect()
+        },
+        Cow::Borrowed,
+    )
+}
+
 pub fn fold_bytes(text: &[u8]) -> Vec<u8> {
     str::from_utf8(text).map_or_else(|_| text.to_ascii_lowercase(), |text| fold(text).into_bytes())
 }
@@ -199,7 +214,7 @@ pub fn words(text: &[u8]) -> impl Iterator<Item = (Range<usize>, Cow<'_, str>)> 
         }
         let (word, later) = split_once(rest).unwrap_or((rest, &[]));
         run.start = run.end - later.len();
-        Some((start..start + word.len(), fold(&String::from_utf8_lossy(&unescape(word))).into()))
+        Some((start..start + word.len(), fold(&decode(&unescape(word))).into()))
     });
     all.filter(|(_, word)| !word.is_empty())
 }

@@ -282,7 +282,7 @@ fn is_punctuation(byte: u8) -> bool {
 }
 
 fn folded(word: &[u8]) -> String {
-    fold(&String::from_utf8_lossy(word))
+    fold(&language::decode(word))
 }
 
 fn check_pattern(text: &[u8]) -> Parsed<()> {

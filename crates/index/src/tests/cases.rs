@@ -168,6 +168,14 @@ fn a_symbol_does_not_hide_its_neighbour() {
 }
 
 #[test]
+fn words_in_another_encoding_stay_different() {
+    let mut index = index("SCHEMA t TEXT", &[]);
+    index.update(&hash_entry(b"1", &[("t", b"\xea\xee\xf2")]), 0, 1);
+    check(&index, &options(b"\xea\xee\xf2"), "1 <- $p");
+    check(&index, &options(b"\xe4\xee\xec"), "<- $p");
+}
+
+#[test]
 fn forms_of_a_letter_are_equal() {
     for forms in [
         ["straße", "STRASSE", "STRAẞE"],
