@@ -57,7 +57,11 @@ impl<'a> Scanner<'a> {
             let follows_word = self.follows_word();
             let has_meaning = match self.rest() {
                 [] | [b'=', b'>', ..] => true,
-                [b'-', next, ..] if is_in_word(*next) => !follows_word,
+                [b'-', rest @ ..] if rest.first().copied().is_some_and(is_in_word) => {
+                    // The sign of a number is not a negation.
+                    !follows_word
+                        && !rest.iter().take_while(|byte| is_in_word(**byte)).all(u8::is_ascii_digit)
+                }
                 [b'\'', rest @ ..] => !self.is_old && !follows_word && rest.contains(&b'\''),
                 [byte, ..] => is_in_word(*byte) || b"()[]{}|-~@:;*%$\"".contains(byte),
             };
@@ -79,7 +83,11 @@ impl<'a> Scanner<'a> {
     }
 
     fn follows_word(&self) -> bool {
-        self.text[..self.at].last().is_some_and(|byte| is_in_word(*byte))
+        /// The longest space in UTF-8.
+        const SPACE_MAX_BYTES: usize = 3;
+        let tail = &self.text[self.at.saturating_sub(SPACE_MAX_BYTES)..self.at];
+        tail.last().is_some_and(|byte| is_in_word(*byte))
+            && (tail.is_ascii() || !String::from_utf8_lossy(tail).ends_with(char::is_whitespace))
     }
 
     /// Takes a symbol that follows without a space.

@@ -176,6 +176,16 @@ fn words_in_another_encoding_stay_different() {
 }
 
 #[test]
+fn a_minus_excludes_after_any_space_but_not_before_a_number() {
+    let index = index("SCHEMA t TEXT", &["t=red shoe -20", "t=red 5"]);
+    check(
+        &index,
+        &options(""),
+        "2 <- red\u{3000}-shoe\n2 <- red\u{a0}-shoe\n1 <- red -20\n2 <- red -\\20\n2 <- red -(20)",
+    );
+}
+
+#[test]
 fn forms_of_a_letter_are_equal() {
     for forms in [
         ["straße", "STRASSE", "STRAẞE"],
