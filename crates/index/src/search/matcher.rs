@@ -176,7 +176,12 @@ impl<'a> Intersection<'a> {
         if let Some(phrase) = &self.phrase {
             return Ok(id + u32::from(!phrase.is_in(index.stream(id), budget)?));
         }
-        let lists = positions::of_each(index, id, self.children.iter(), budget)?;
+        // The words of a phrase are not a gap.
+        let parts = self.children.iter().flat_map(|child| match &child.operator {
+            Operator::All(inner) if inner.nearness == Nearness::EXACT => &inner.children[..],
+            _ => std::slice::from_ref(child),
+        });
+        let lists = positions::of_each(index, id, parts, budget)?;
         Ok(id + u32::from(!positions::are_near(&lists, self.nearness, budget)?))
     }
 }

@@ -186,6 +186,16 @@ fn a_minus_excludes_after_any_space_but_not_before_a_number() {
 }
 
 #[test]
+fn a_phrase_is_not_a_gap_between_its_neighbours() {
+    let index = index("SCHEMA t TEXT", &["t=best new york hotel", "t=best new york city hotel"]);
+    check(
+        &index,
+        &options(""),
+        "1 <- (best \"new york\" hotel)=>{$slop:0}\n12 <- (best \"new york\" hotel)=>{$slop:1}",
+    );
+}
+
+#[test]
 fn forms_of_a_letter_are_equal() {
     for forms in [
         ["straße", "STRASSE", "STRAẞE"],
