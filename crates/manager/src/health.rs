@@ -63,6 +63,7 @@ impl<'a> Health<'a> {
             | Problem::OtherSettings(_)
             | Problem::DiskFull(_)
             | Problem::MemoryNear(..)
+            | Problem::PausedIndex(_)
             | Problem::ClientsNear(..)
             | Problem::Behind(..) => true,
             _ => false,

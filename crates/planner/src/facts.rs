@@ -66,6 +66,8 @@ pub struct Facts {
     pub has_append_only_file: bool,
     /// The free space of the disk with the node's files.
     pub disk_free_bytes: Option<u64>,
+    /// A search index is incomplete, because its scan lacks memory.
+    pub has_paused_index: bool,
     /// The file with data that the node has given up for those of its primary.
     pub kept_file: Option<String>,
     pub has_forwarding: bool,
@@ -262,6 +264,7 @@ impl Facts {
             durability: Durability::read(info),
             has_append_only_file: number("aof_enabled") == 1,
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
+            has_paused_index: number("search_indexes_without_memory") > 0,
             kept_file: words("rdb_kept_file"),
             has_forwarding: info_field(info, "forwarded_requests").is_some(),
             untagged_prefix: words("span_prefix"),

@@ -96,6 +96,8 @@ pub enum Problem<'a> {
     GoalAhead(&'a GoalReport),
     /// The node uses this percentage of `maxmemory`, and evicts no keys.
     MemoryNear(&'a Node, u64),
+    /// The scan of a search index lacks memory.
+    PausedIndex(&'a Node),
     /// The node uses this percentage of `maxclients`.
     ClientsNear(&'a Node, u64),
     /// The promise of `durability` is weakened in the shard of this primary.
@@ -319,7 +321,8 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
     let unfit = facts.unfit.as_deref().map(|reason| Problem::Unfit(node, reason).at(Level::Warning));
     let kept = facts.kept_file.as_deref().map(|name| Problem::KeptFile(node, name).at(Level::Note));
-    faults.chain(disk_space(node, facts)).chain(kept).chain(memory).chain(clients).chain(unfit)
+    let index = facts.has_paused_index.then(|| Problem::PausedIndex(node).at(Level::Warning));
+    faults.chain(disk_space(node, facts)).chain(kept).chain(memory).chain(index).chain(clients).chain(unfit)
 }
 
 fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {

@@ -202,6 +202,10 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             format!("{address} uses {share} % of maxmemory, and refuses writes at the limit"),
             NodeFault::Full.advice(),
         ),
+        Problem::PausedIndex(Node { address, .. }) => (
+            format!("A search index does not fit into the memory of {address}, so its queries fail"),
+            "Raise maxmemory, delete keys, or drop the index.",
+        ),
         Problem::ClientsNear(Node { address, .. }, share) => {
             (format!("{address} has {share} % of maxclients"), "Close idle clients, or increase maxclients.")
         }

@@ -276,6 +276,8 @@ fn a_first_scan_pauses_before_the_memory_is_full() {
         "{refusal}"
     );
     assert_eq!(call(&server, "SET a 1"), "OK");
+    let status = carrying::run(&format!("status {}", server.address())).unwrap_or_else(|text| text);
+    assert!(status.contains("A search index does not fit"), "{status}");
     call(&server, "CONFIG SET maxmemory 0");
     wait_for("the end of the scan", LATER, || call(&server, COUNT) == "444");
 }

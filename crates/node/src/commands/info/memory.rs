@@ -138,6 +138,9 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     write_scripts(node.base.dataset(), lines);
     lines.bytes("maxmemory", node.base.config().maxmemory_bytes);
     lines.field("maxmemory_policy", node.base.config().maxmemory_policy.name());
+    if let paused @ 1.. = shoal_search::upkeep::totals(node.base.keys()).paused {
+        lines.field("search_indexes_without_memory", paused);
+    }
     ratio(lines, "allocator_frag", process.allocator_active_bytes, used);
     ratio(lines, "allocator_rss", process.allocator_resident_bytes, process.allocator_active_bytes);
     ratio(lines, "rss_overhead", process.resident_bytes, process.allocator_resident_bytes);
