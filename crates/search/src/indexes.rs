@@ -231,7 +231,9 @@ impl DatabaseIndexes {
 
     /// Frees the indexes from a snapshot that have turned out not to fit. Their new scans leave the reserve.
     pub(crate) fn free_reserve(&mut self, keys: &Database, now: Now) -> Removed {
-        as_garbage(self.live.values_mut().filter_map(|live| live.free_reserve(keys, now)).collect())
+        let freed = Vec::from_iter(self.live.values_mut().filter_map(|live| live.free_reserve(keys, now)));
+        self.has_work |= !freed.is_empty();
+        as_garbage(freed)
     }
 
     /// Continues the work for which no query waits.
