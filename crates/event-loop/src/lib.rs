@@ -12,6 +12,7 @@
 mod arrivals;
 mod clock;
 mod connection;
+mod courtesy;
 mod crash_view;
 mod door;
 mod error_text;
@@ -37,6 +38,7 @@ mod turn_time;
 
 pub use clock::Clock;
 pub use connection::Stream;
+pub use courtesy::Courtesy;
 pub use crash_view::{CrashView, Describe, describe_crash};
 pub use error_text::error_text;
 pub use links::check_addresses;

@@ -3,6 +3,7 @@
 use crate::arrivals::Arrivals;
 use crate::clock::Clock;
 use crate::connection::{Connection, Stream};
+use crate::courtesy::Courtesy;
 use crate::farewells::{self, Farewells};
 use crate::io_threads::{Crew, GiveWay};
 use crate::links::Opening;
@@ -19,7 +20,7 @@ use shoal_state_machine::Monotonic;
 use shoal_tls::Traffic;
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The token for wakers of other threads. Their events only end the waiting.
 pub const WAKER: Token = Token(0);
@@ -90,6 +91,7 @@ pub struct Sockets<L> {
     /// The I/O threads.
     pub(crate) crew: Crew<L>,
     give_way: GiveWay,
+    courtesy: Courtesy,
     /// The last applied value of `io-threads`.
     pub(crate) io_threads: u32,
     /// Connections that may go to an I/O thread at the end of the turn.
@@ -135,6 +137,7 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             review_at_us: 0,
             waker,
             give_way: GiveWay::default(),
+            courtesy: Courtesy::default(),
             io_threads: 1,
             visitors: Vec::new(),
             leaving: Vec::new(),
@@ -164,9 +167,9 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         if !turn.has_more && self.crew.len() > 0 {
             self.give_way.before_sleep(|| self.crew.has_arrivals());
         }
-        // Linux often wakes a local client on this processor. It must not wait there until the background work has ended.
+        // A client that has just got its reply must not wait for the background work.
         if turn.has_more && !self.has_more() && !self.pending.is_empty() {
-            self.give_way.once();
+            self.courtesy.give_way(Instant::now());
         }
         let mut timeout = if turn.has_more || !self.crew.can_sleep() {
             Some(Duration::ZERO)

@@ -1,6 +1,7 @@
 //! The threads that compute long reads. They take turns, so they use one core, and a short read does not wait for a long one.
 
 use mio::Waker;
+use shoal_event_loop::Courtesy;
 use shoal_store::long_read::Job;
 use shoal_system::give_way;
 use shoal_system::processors::{Work, run_as};
@@ -87,10 +88,11 @@ impl Shared {
 
     fn run(&self, job: Job) {
         let began = self.turns.begin();
-        let mut turn_began = began;
+        let (mut turn_began, mut courtesy) = (began, Courtesy::default());
         (self.memory.count)(true);
         job.run(|| {
             let now = Instant::now();
+            courtesy.give_way(now);
             if now - turn_began >= TURN {
                 self.turns.end();
                 turn_began = self.turns.begin();
