@@ -37,12 +37,14 @@ pub(crate) struct Opening {
 }
 
 /// A read that waits for the next portion.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Refill {
     pub id: u64,
     /// The number of earlier refills. Two clients can read one cursor, and only one of them may add the portion.
     pub earlier: u64,
     pub now_ms: u64,
+    /// The cursor is not idle while a read shares this.
+    pub _use: Arc<()>,
 }
 
 #[derive(Debug)]
@@ -52,6 +54,7 @@ struct Cursor {
     /// The question for the next portion.
     rest: Option<Question>,
     refills: u64,
+    uses: Arc<()>,
     size_bytes: usize,
     /// The rows are not data, so they must cause no eviction.
     claim: Option<Claim>,
@@ -90,7 +93,7 @@ impl Cursors {
         if let Some(question) = cursor.rest.as_ref().filter(|_| cursor.rows.len() == 0) {
             return Ok(Some(Plan::refilling(
                 self.clone(),
-                Refill { id, earlier: cursor.refills, now_ms },
+                Refill { id, earlier: cursor.refills, now_ms, _use: cursor.uses.clone() },
                 question.clone(),
             )));
         }
@@ -225,6 +228,7 @@ impl Cursor {
             claim: None,
             rest: None,
             refills: 0,
+            uses: Arc::default(),
             total,
             shape: shape.clone(),
             warnings: warnings.clone(),
@@ -248,7 +252,8 @@ impl Cursor {
     }
 
     fn is_expired(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.opening.now_ms) > self.opening.options.idle_ms
+        Arc::strong_count(&self.uses) == 1
+            && now_ms.saturating_sub(self.opening.now_ms) > self.opening.options.idle_ms
     }
 
     fn next_rows(&mut self) -> Vec<Row> {

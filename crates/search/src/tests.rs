@@ -2,7 +2,7 @@
 
 use crate::upkeep::{Delay, Upcoming};
 use crate::{Catalogue, DatabaseIndexes, FAMILY, Room, upkeep};
-use shoal_protocol::{Arguments, OwnedRequest};
+use shoal_protocol::{Arguments, OutputBuffer, OwnedRequest, Reply};
 use shoal_query::{Kind, Settings};
 use shoal_store::module::Family;
 use shoal_store::snapshot::Loaded;
@@ -287,6 +287,26 @@ fn an_open_cursor_keeps_a_temporary_index() {
         upkeep::tick(&mut (&mut fixture.keyspace).into(), now, true);
         assert_eq!(DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap().overdue(now).count(), overdue);
     }
+}
+
+#[test]
+fn a_cursor_is_not_idle_while_its_read_waits_for_rows() {
+    let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG");
+    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x")));
+    let padding = "x".repeat(50_000);
+    let first =
+        fixture.run(&format!("FT.AGGREGATE i * APPLY '{padding}' AS p WITHCURSOR COUNT 1 MAXIDLE 10"));
+    let id = first.rsplit(':').next().unwrap().trim_end_matches(']').parse().unwrap();
+    let (cursors, now_ms) = (
+        DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap().cursors(),
+        fixture.now().monotonic.as_ms(),
+    );
+    let read =
+        || cursors.read(b"i", id, None, now_ms, &mut Reply::new(&mut OutputBuffer::new(), false)).unwrap();
+    let plan = (0..3000).find_map(|_| read()).expect("the rows come in portions");
+    assert_eq!(cursors.expire(now_ms + 100), 0);
+    drop(plan);
+    assert_eq!(cursors.expire(now_ms + 100), 1);
 }
 
 #[test]
