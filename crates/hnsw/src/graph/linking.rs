@@ -17,6 +17,8 @@ const LONG_DETOUR_TRIES: usize = 2;
 const DETOUR_STARTS_MAX: usize = 32;
 /// The most lists of level 0 that one step allocates for other nodes.
 const OPENED_ROWS_MAX: u32 = 1024;
+/// A restored node gets new links if it has lost more than this part (1/16) of them. Small losses add up over restarts.
+const LOST_LINKS_SHARE: usize = 16;
 
 impl Graph {
     /// Takes one step towards a graph without unlinked nodes. Most steps link one node. Returns the approximate nanoseconds
@@ -43,7 +45,7 @@ impl Graph {
     /// nodes is restored, so only the ids of earlier nodes must be known. Nodes can be added and removed between the calls.
     ///
     /// After the last call, and not earlier, call [`Graph::link_next`] until it returns `None`. It computes distances only for
-    /// nodes that are cut off or have lost many neighbours.
+    /// nodes that are cut off or have lost neighbours.
     pub fn restore_links(&mut self, node: NodeId, levels: &[impl AsRef<[NodeId]>]) -> bool {
         if levels.is_empty() || !self.contains(node) || self.state(node) != State::Unlinked {
             return false;
@@ -152,7 +154,9 @@ impl Graph {
                 self.set_state(neighbour, State::Reached);
             }
         }
-        let is_sound = slot.state == State::Reached && 2 * neighbours.len() > slot.saved_links.into();
+        let lost_links = usize::from(slot.saved_links).saturating_sub(neighbours.len());
+        let is_sound =
+            slot.state == State::Reached && lost_links * LOST_LINKS_SHARE <= slot.saved_links.into();
         if is_sound || self.entry == Some(node) {
             return 0;
         }

@@ -145,6 +145,21 @@ fn saved_links_are_restored_also_with_gaps() {
 }
 
 #[test]
+fn the_links_to_missing_nodes_are_replaced_after_a_restart() {
+    let (mut saved, mut rng) = empty(Metric::L2);
+    grow(&mut saved, 800, &mut rng);
+    let mut graph = saved.clone();
+    link_all(&mut saved);
+    (600..800).rev().for_each(|node| _ = graph.swap_remove(node));
+    (0..600).for_each(|node| _ = graph.restore_links(node, &Vec::from_iter(saved.links(node))));
+    link_all(&mut graph);
+    check(&graph);
+    let [before, after] =
+        [&saved, &graph].map(|graph| (0..600).map(|node| graph.links.of(node, 0).len()).sum::<usize>());
+    assert!(after * 100 >= before * 95, "{after} of {before} links");
+}
+
+#[test]
 fn random_saved_links_give_a_valid_graph() {
     let (mut graph, mut rng) = empty(Metric::InnerProduct);
     grow(&mut graph, 200, &mut rng);
