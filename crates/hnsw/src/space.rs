@@ -245,6 +245,11 @@ impl Space {
             (Element::Bin, _) => 2.0 * sum() as f32 / self.dimension as f32,
             (_, Metric::L2) => sum() as f32,
             (_, Metric::InnerProduct) => (1.0 - sum()) as f32,
+            // The scales have single precision, which cannot tell near vectors apart.
+            (Element::F64, Metric::Cosine) if ORDINARY_SCALES.contains(&scale) => {
+                let squares = self.kernel.run(left, left) * self.kernel.run(right, right);
+                (1.0 - sum() / squares.sqrt()).clamp(0.0, 2.0) as f32
+            }
             (_, Metric::Cosine) => {
                 let sum = if ORDINARY_SCALES.contains(&scale) {
                     sum()

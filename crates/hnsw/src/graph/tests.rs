@@ -218,6 +218,14 @@ fn the_cosine_does_not_depend_on_the_length() {
 }
 
 #[test]
+fn the_cosine_of_doubles_separates_near_vectors() {
+    let space = Space::new(Element::F64, Metric::Cosine, 2).unwrap();
+    let [own, near] =
+        [0.7_f64, 0.7 + 1e-5].map(|angle| space.from_numbers(&[angle.cos(), angle.sin()]).unwrap());
+    assert!((space.distance(&own, &near) / 5e-11 - 1.0).abs() < 1e-3);
+}
+
+#[test]
 fn copies_keep_the_levels_of_removed_originals() {
     let rng = &mut Rng::with_seed(7);
     let vectors = Vec::from_iter((0..200).map(|_| around(0.0, 1.0, rng)));
