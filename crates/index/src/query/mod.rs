@@ -2,6 +2,7 @@
 
 mod brackets;
 mod explain;
+mod forms;
 mod names;
 mod parse;
 mod scanner;

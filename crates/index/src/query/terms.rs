@@ -1,9 +1,9 @@
-//! Reads words, phrases, patterns and tags, and adds stems, sounds and synonyms to words.
+//! Reads words, phrases, patterns and tags.
 
 use super::parse::{Found, Mention, Parser, join};
 use super::{Clause, Form, Nearness, Tag, Term, Test};
 use crate::definition::Kind;
-use crate::errors::{Parsed, error, over_limit};
+use crate::errors::{Parsed, over_limit};
 use crate::language::{self, fold, fold_bytes, unescape};
 use crate::pattern::Pattern;
 use crate::storage::FieldMask;
@@ -161,7 +161,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Only the words at the ends of the text keep the open ends of an affix.
-    fn phrase(&mut self, phrase: &[u8], is_open: [bool; 2], form: &Form) -> Found {
+    pub fn phrase(&mut self, phrase: &[u8], is_open: [bool; 2], form: &Form) -> Found {
         let mut clauses = Vec::new();
         for (place, word) in language::words(phrase) {
             self.count_clauses(1)?;
@@ -210,42 +210,9 @@ impl<'a> Parser<'a> {
             tag.pattern.map_or(Form::Quoted, Form::Pattern),
         )
     }
-
-    /// Replaces each word with the union of its forms.
-    pub fn expand(&mut self, clause: &mut Clause) -> Parsed<()> {
-        let Test::Text(fields, Term { text: word, form: Form::Word { is_phonetic } }) = &clause.test else {
-            return clause.children_mut().iter_mut().try_for_each(|child| self.expand(child));
-        };
-        if *is_phonetic == Some(true) && fields & self.rules.sounded == 0 {
-            return Err(error("QUERY_BAD", "field does not support phonetics"));
-        }
-        if self.options.is_verbatim {
-            return Ok(());
-        }
-        let mut forms = vec![clause.test.clone().into()];
-        for (group, _) in self.synonyms.groups_of(word) {
-            let members = self.synonyms.members_of(group);
-            self.count_clauses(members.len())?;
-            forms.push(text(*fields, group.clone(), Form::Group(members)));
-        }
-        let (sounded, stemmed) = (fields & self.rules.sounded, fields & self.rules.stemmed);
-        if sounded != 0 && *is_phonetic != Some(false) {
-            forms.extend(language::sound(word).map(|sound| text(sounded, sound, Form::Sound)));
-        }
-        if stemmed != 0 {
-            let stem = self.language.stem(word).into_owned();
-            forms.push(text(stemmed, stem.clone(), Form::Stem));
-            forms.extend((stem != *word && !stem.is_empty()).then(|| text(stemmed, stem, Form::BareStem)));
-        }
-        self.count_clauses(forms.len() - 1)?;
-        if forms.len() > 1 {
-            clause.test = Test::Any(forms);
-        }
-        Ok(())
-    }
 }
 
-fn text(fields: FieldMask, text: String, form: Form) -> Clause {
+pub(super) fn text(fields: FieldMask, text: String, form: Form) -> Clause {
     if fields == 0 { Test::Nothing } else { Test::Text(fields, Term { text, form }) }.into()
 }
 
