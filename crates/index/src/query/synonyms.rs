@@ -1,6 +1,10 @@
 //! The groups of synonyms, by term and by group.
 
+use crate::language::words;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+
+/// A query finds a phrase by its first word that is not a stop word. That word must be among this many.
+const PHRASE_WORDS_MAX: usize = 4;
 
 /// Groups or terms, each with a stamp. The synonym applies to the documents with the stamp 0, and to those written since then.
 type Memberships = Vec<(String, u64)>;
@@ -11,6 +15,13 @@ pub struct Synonyms {
     groups: RedBlackTreeMapSync<String, Memberships>,
     /// A group, a term and their stamp.
     members: RedBlackTreeSetSync<(String, String, u64)>,
+    /// Each word of a term that is a phrase, with that term.
+    phrases: RedBlackTreeSetSync<(String, String)>,
+}
+
+/// Whether the words of a term differ from the term itself, as with a space or a hyphen.
+pub(super) fn is_phrase(term: &str) -> bool {
+    words(term.as_bytes()).next().is_some_and(|(_, word)| word != term)
 }
 
 impl Synonyms {
@@ -21,6 +32,14 @@ impl Synonyms {
         }
         for (group, since) in &groups {
             self.members.insert_mut((group.clone(), term.clone(), *since));
+        }
+        for (_, word) in words(term.as_bytes()).filter(|_| is_phrase(&term)).take(PHRASE_WORDS_MAX) {
+            let entry = (word.into_owned(), term.clone());
+            if groups.is_empty() {
+                self.phrases.remove_mut(&entry);
+            } else {
+                self.phrases.insert_mut(entry);
+            }
         }
         if groups.is_empty() {
             self.groups.remove_mut(&term);
@@ -36,6 +55,16 @@ impl Synonyms {
 
     pub(super) fn groups_of(&self, term: &str) -> &[(String, u64)] {
         self.groups.get(term).map_or(&[], Vec::as_slice)
+    }
+
+    /// The terms that are phrases, and have this word near their beginning.
+    pub(super) fn phrases_with<'a>(&'a self, word: &'a str) -> impl Iterator<Item = &'a String> {
+        let later = self.phrases.range((word.to_owned(), String::new())..);
+        later.take_while(move |entry| entry.0 == word).map(|(_, term)| term)
+    }
+
+    pub(super) fn has_phrases(&self) -> bool {
+        !self.phrases.is_empty()
     }
 
     pub(super) fn members_of(&self, group: &str) -> Memberships {

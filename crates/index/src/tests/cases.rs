@@ -325,6 +325,29 @@ fn languages_and_synonyms_apply_to_their_documents() {
 }
 
 #[test]
+fn a_synonym_can_have_several_words() {
+    let texts =
+        ["t=The Lord of the Rings", "t=lotr book", "t=red t-shirt", "t=red tee", "t=rings of a lord;u=tee"];
+    let index = index("SCHEMA t TEXT u TEXT", &texts);
+    let terms = [("the lord of the rings", "a"), ("lotr", "a"), ("t-shirt", "b"), ("tee", "b")];
+    let synonyms = Synonyms::from_iter(terms.map(|(term, group)| (term.into(), vec![(group.into(), 0)])));
+    for (text, expected) in [
+        ("lotr", "12"),
+        ("lord of the rings", "125"),
+        ("lord of the rings book", "2"),
+        ("\"lord of the rings\"", "1"),
+        ("@t:tee", "34"),
+        ("@u:tee", "5"),
+        ("red t-shirt", "34"),
+        ("red -tee", ""),
+    ] {
+        let query = Query::parse(text.as_bytes(), index.definition(), &synonyms, &options("")).unwrap();
+        let found = hits(&index, &query, &Scope::default(), Scores::Local);
+        assert_eq!(found.into_keys().collect::<String>(), expected, "{text}");
+    }
+}
+
+#[test]
 fn json_has_several_values_and_failures() {
     let documents = [
         r#"{"t":["red","shoe"],"a":[true,"x,y"],"n":[1,null,9]}"#,
