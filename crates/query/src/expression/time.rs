@@ -36,11 +36,12 @@ pub fn parse(call: &mut Call<'_>) -> Computed {
 
 fn parse_seconds(text: &[u8], pattern: &[u8]) -> Option<i64> {
     let mut parsed = Parsed::new();
+    // Like `strptime`, it reads `Z`, `+01` and `+01:00`, and both short and long names.
+    let any_zone = StrftimeItems::new("%#z").next()?;
     let items = StrftimeItems::new(str::from_utf8(pattern).ok()?).map(|item| match item {
-        // `%z` of `strptime` also reads `Z`.
-        Item::Fixed(Fixed::TimezoneOffset | Fixed::TimezoneOffsetColon) => {
-            Item::Fixed(Fixed::TimezoneOffsetZ)
-        }
+        Item::Fixed(Fixed::TimezoneOffset | Fixed::TimezoneOffsetColon) => any_zone.clone(),
+        Item::Fixed(Fixed::ShortMonthName) => Item::Fixed(Fixed::LongMonthName),
+        Item::Fixed(Fixed::ShortWeekdayName) => Item::Fixed(Fixed::LongWeekdayName),
         other => other,
     });
     parse_and_remainder(&mut parsed, str::from_utf8(text).ok()?, items).ok()?;
@@ -54,6 +55,7 @@ fn parse_seconds(text: &[u8], pattern: &[u8]) -> Option<i64> {
         NaiveDate::from_ymd_opt(year, parsed.month().unwrap_or(1), parsed.day().unwrap_or(1))
     })?;
     let hour = parsed.hour_div_12().unwrap_or(0) * 12 + parsed.hour_mod_12().unwrap_or(0);
-    let time = date.and_hms_opt(hour, parsed.minute().unwrap_or(0), parsed.second().unwrap_or(0))?;
-    Some(time.and_utc().timestamp() - i64::from(parsed.offset().unwrap_or(0)))
+    let minute = date.and_hms_opt(hour, parsed.minute().unwrap_or(0), 0)?.and_utc().timestamp();
+    // A leap second has the number 60.
+    Some(minute + i64::from(parsed.second().unwrap_or(0)) - i64::from(parsed.offset().unwrap_or(0)))
 }
