@@ -66,13 +66,13 @@ impl Query<'_> {
         (!self.with_payloads || payload_bytes / BYTES_PER_VISIT <= effort_left).then_some(results)
     }
 
-    /// Prefers short completions. As in Redis, the suggestion counts in characters and the prefix in bytes.
+    /// Prefers short completions.
     fn score(&self, suggestion: &Suggestion, folded_prefix: &str, factor: f64) -> f32 {
         let base =
             if suggestion.text() == folded_prefix.as_bytes() { EQUAL_SCORE } else { suggestion.score() };
         let weighted = (f64::from(base) * factor) as f32;
-        let difference =
-            String::from_utf8_lossy(suggestion.text()).chars().count().abs_diff(self.prefix.len());
+        let length = |text| String::from_utf8_lossy(text).chars().count();
+        let difference = length(suggestion.text()).abs_diff(length(self.prefix));
         (f64::from(weighted) / (1.0 + difference as f64).sqrt()) as f32
     }
 

@@ -49,6 +49,11 @@ fn case_is_folded_in_all_scripts() {
 }
 
 #[test]
+fn short_completions_come_first_in_all_scripts() {
+    assert_eq!(suggest(&mut filled(&["Москва-Сити 1", "Москва 1"]), "Москва"), "Москва Москва-Сити");
+}
+
+#[test]
 fn letters_are_folded_as_in_the_index() {
     let mut fixture = filled(&["cafés 2", "cafe\u{301}s 1", "İzmir 1", "ılık 1"]);
     // Spellings that fold alike stay separate entries in the stored form.
