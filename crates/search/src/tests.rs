@@ -2,7 +2,7 @@
 
 use crate::upkeep::{Delay, Upcoming};
 use crate::{Catalogue, DatabaseIndexes, FAMILY, Room, upkeep};
-use shoal_protocol::{Arguments, OutputBuffer, OwnedRequest, Reply};
+use shoal_protocol::{Arguments, OwnedRequest};
 use shoal_query::{Kind, Settings};
 use shoal_store::module::Family;
 use shoal_store::snapshot::Loaded;
@@ -290,26 +290,6 @@ fn an_open_cursor_keeps_a_temporary_index() {
 }
 
 #[test]
-fn a_cursor_is_not_idle_while_its_read_waits_for_rows() {
-    let mut fixture = fixture(Layout::Single, "FT.CREATE i SCHEMA t TAG");
-    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x")));
-    let padding = "x".repeat(50_000);
-    let first =
-        fixture.run(&format!("FT.AGGREGATE i * APPLY '{padding}' AS p WITHCURSOR COUNT 1 MAXIDLE 10"));
-    let id = first.rsplit(':').next().unwrap().trim_end_matches(']').parse().unwrap();
-    let (cursors, now_ms) = (
-        DatabaseIndexes::of(fixture.keyspace.database(0)).unwrap().cursors(),
-        fixture.now().monotonic.as_ms(),
-    );
-    let read =
-        || cursors.read(b"i", id, None, now_ms, &mut Reply::new(&mut OutputBuffer::new(), false)).unwrap();
-    let plan = (0..3000).find_map(|_| read()).expect("the rows come in portions");
-    assert_eq!(cursors.expire(now_ms + 100), 0);
-    drop(plan);
-    assert_eq!(cursors.expire(now_ms + 100), 1);
-}
-
-#[test]
 fn a_skipped_key_stays_out_until_its_value_changes() {
     let mut fixture =
         fixture(Layout::Single, "HSET a t x; HSET b t x; FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG");
@@ -391,27 +371,41 @@ fn build_beside(fixture: &mut Fixture, keys_percent: u64) -> u64 {
 
 #[test]
 fn a_build_that_does_not_fit_leaves_room_for_the_writers() {
-    let vectors =
-        "FT.CREATE i SCHEMA v VECTOR HNSW 10 TYPE INT8 DIM 4 DISTANCE_METRIC L2 M 200 EF_CONSTRUCTION 1";
     let tags = "FT.CREATE i SCHEMA t TAG";
     let first = fixture(Layout::Single, tags);
     let saved =
         crate::shard::merge_words(DatabaseIndexes::catalogue_of(first.keyspace.database(0)).records(), false);
-    for cause in ["a new index", "a new field", "a snapshot", "a graph"] {
+    for cause in ["a new index", "a new field", "a snapshot"] {
         let mut fixture = fixture(Layout::Single, "SET s x");
         if cause == "a new field" {
             run(&mut fixture, "FT.CREATE i SCHEMA u TAG");
         }
-        (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:04} t {n:0300}")));
+        (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t {n:0300}")));
         match cause {
             "a new index" => run(&mut fixture, tags),
             "a new field" => run(&mut fixture, "FT.ALTER i SCHEMA ADD t TAG"),
-            "a snapshot" => _ = fixture.run_words(&saved),
-            _ => run(&mut fixture, vectors),
+            _ => _ = fixture.run_words(&saved),
         }
         let size_bytes = build_beside(&mut fixture, 50);
         assert!((400_000..500_000).contains(&size_bytes), "{cause}: {size_bytes}");
     }
+}
+
+#[test]
+fn a_graph_that_does_not_fit_waits_for_memory_and_still_answers() {
+    let mut fixture = fixture(Layout::Single, "SET s x");
+    (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:04}")));
+    run(
+        &mut fixture,
+        "FT.CREATE i SCHEMA v VECTOR HNSW 10 TYPE INT8 DIM 4 DISTANCE_METRIC L2 M 64 EF_CONSTRUCTION 1",
+    );
+    let first_bytes = build_beside(&mut fixture, 30);
+    fixture.check("FT.SEARCH i * LIMIT 0 0", "[:3000]");
+    assert!(first_bytes < 1_300_000 && upkeep::totals(&fixture.keyspace).linking == 1, "{first_bytes}");
+    let (now, keys) = (fixture.now(), &mut (&mut fixture.keyspace).into());
+    upkeep::tick(keys, now, true);
+    upkeep::work(keys, now, ROOM, &mut || true);
+    assert_eq!(upkeep::totals(&fixture.keyspace).linking, 0);
 }
 
 #[test]

@@ -105,6 +105,7 @@ fn a_cursor_continues_after_a_timeout_in_its_loading() {
     let id = first.rsplit(':').next().unwrap().trim_end_matches(']').parse().unwrap();
     let second = world.show(|reply| {
         let mut plan = world.cursors.read(b"index", id, None, 0, reply)?.unwrap();
+        assert_eq!(world.cursors.expire(u64::MAX), 0, "a cursor is not idle while its read waits");
         plan.take(vec![world.complete(world.task(plan.question().unwrap())?, &world.whole, 1)?])?;
         plan.finish(0, reply)
     });
