@@ -126,6 +126,24 @@ fn a_half_moved_slot_counts_each_document_once() {
 }
 
 #[test]
+fn a_selective_query_does_not_name_all_keys_of_a_large_moving_slot() {
+    let nodes = Forwarded::start(2, 0, "");
+    let (cluster, [source, target]) = (&nodes.cluster, [0, 1].map(|index| &nodes.cluster.nodes[index]));
+    let documents = String::from_iter((0..2000).map(|n| format!("; HSET {{b}}{n} t w{}", n % 500)));
+    call(source, &format!("FT.CREATE i SCHEMA t TEXT{documents}"));
+    call(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {}", cluster.id(0)));
+    call(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {}", cluster.id(1)));
+    for rest in ["{b}7 0 5000", "{b}507 0 5000 COPY"] {
+        assert_eq!(call(source, &format!("MIGRATE 127.0.0.1 {} {rest}", target.port())), "OK");
+    }
+    let sent = || source.info("stats", "total_net_output_bytes").unwrap().parse::<usize>().unwrap();
+    let before_bytes = sent();
+    assert_eq!(call(target, "FT.SEARCH i w7 NOCONTENT"), "4\n{b}7\n{b}507\n{b}1007\n{b}1507");
+    assert!(sent() - before_bytes < 10_000);
+    assert_eq!(call(target, "FT.SEARCH i * LIMIT 0 0"), "2000");
+}
+
+#[test]
 fn a_new_or_flushed_node_gets_the_indexes() {
     let (nodes, alone) = (shards(2, 0, ""), Cluster::start(vec![Cluster::setup(Kind::Shoal)]));
     let late = &alone.nodes[0];
