@@ -198,6 +198,12 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             "Replace its file. The node loads the new one by itself.",
         ),
         Problem::Fault(Node { address, .. }, fault) => (format!("{address} {fault}"), fault.advice()),
+        _ => return of_limit(problem),
+    })
+}
+
+fn of_limit(problem: &Problem<'_>) -> Option<(String, &'static str)> {
+    Some(match problem {
         Problem::MemoryNear(Node { address, .. }, share) => (
             format!("{address} uses {share} % of maxmemory, and refuses writes at the limit"),
             NodeFault::Full.advice(),

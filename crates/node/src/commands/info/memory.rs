@@ -1,6 +1,7 @@
 //! The section Memory, and the same facts for MEMORY STATS.
 
 use super::Facts;
+use crate::base::Base;
 use crate::dataset::Dataset;
 use crate::host::{Host, ProcessStats};
 use crate::node::Node;
@@ -136,11 +137,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     lines.bytes("total_system_memory", process.system_memory_bytes);
     lines.bytes("cgroup_memory_limit", process.cgroup_limit_bytes);
     write_scripts(node.base.dataset(), lines);
-    lines.bytes("maxmemory", node.base.config().maxmemory_bytes);
-    lines.field("maxmemory_policy", node.base.config().maxmemory_policy.name());
-    if let paused @ 1.. = shoal_search::upkeep::totals(node.base.keys()).paused {
-        lines.field("search_indexes_without_memory", paused);
-    }
+    write_limit(&node.base, lines);
     ratio(lines, "allocator_frag", process.allocator_active_bytes, used);
     ratio(lines, "allocator_rss", process.allocator_resident_bytes, process.allocator_active_bytes);
     ratio(lines, "rss_overhead", process.resident_bytes, process.allocator_resident_bytes);
@@ -187,6 +184,14 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
         "lazyfreed_objects",
         node.base.stats().lazily_freed_objects.saturating_sub(process.pending_objects),
     );
+}
+
+fn write_limit(base: &Base, lines: &mut Lines) {
+    lines.bytes("maxmemory", base.config().maxmemory_bytes);
+    lines.field("maxmemory_policy", base.config().maxmemory_policy.name());
+    if let paused @ 1.. = shoal_search::upkeep::totals(base.keys()).paused {
+        lines.field("search_indexes_without_memory", paused);
+    }
 }
 
 /// Writes the memory of scripts and functions. The fields with `vm` are the memory of the interpreters.
