@@ -2,10 +2,12 @@
 //!
 //! Linux often wakes a local client on a processor that is busy. The client then waits until the next tick, which can be 4 ms.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-/// After giving way, a thread runs this many times as long as it was away. So a busy neighbour cannot starve it.
-const RUN_PER_ABSENCE: u32 = 4;
+/// A thread that keeps the processor for longer is not a client that has only waited for its reply.
+const SHORT_ABSENCE: Duration = Duration::from_millis(1);
+/// After a long absence, a thread keeps its place this many times as long. So a busy neighbour takes little of its time.
+const RUN_PER_ABSENCE: u32 = 50;
 
 #[derive(Debug, Default)]
 pub struct Courtesy {
@@ -17,7 +19,8 @@ impl Courtesy {
     pub fn give_way(&mut self, now: Instant) {
         if self.next_at.is_none_or(|at| now >= at) {
             std::thread::yield_now();
-            self.next_at = Some(now + now.elapsed() * (1 + RUN_PER_ABSENCE));
+            let absence = now.elapsed();
+            self.next_at = (absence > SHORT_ABSENCE).then(|| now + absence * RUN_PER_ABSENCE);
         }
     }
 }
