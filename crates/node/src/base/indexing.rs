@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// The pause after which a deletion counts as given up.
 const PURGE_IDLE_MS: u64 = 60_000;
+/// A tick that is this late follows a stall. The node has then not read the uses of TEMPORARY indexes at other nodes.
+const STALL_MS: u64 = 500;
 /// A slice is as long as the other work since the last one, within these limits. So busy clients cannot starve a scan.
 const SLICE_MIN_US: u64 = 500;
 const SLICE_MAX_US: u64 = 10_000;
@@ -27,6 +29,7 @@ pub(crate) struct Indexer {
     must_resume: bool,
     /// The end of the last slice, if it has left work.
     paused_at_us: Option<u64>,
+    ticked_at: Monotonic,
 }
 
 /// Whether this node can change a catalogue by itself now.
@@ -88,8 +91,11 @@ impl Indexer {
             return;
         }
         self.purging.retain(|_, (_, at)| below.now.monotonic.ms_since(*at) < PURGE_IDLE_MS);
+        let gap_ms =
+            below.now.monotonic.ms_since(std::mem::replace(&mut self.ticked_at, below.now.monotonic));
+        let has_stalled = gap_ms > 1000 / u64::from(below.config().hz.max(1)) + STALL_MS;
         let is_leading = may_change_catalogue(below)
-            && below.view().map_or(!below.is_cluster(), |view| view.is_ok && view.owns(0));
+            && below.view().map_or(!below.is_cluster(), |view| view.is_ok && view.owns(0) && !has_stalled);
         upkeep::tick(&mut below.base.dataset_mut().keys_and_options().0, below.now, is_leading);
         if is_leading {
             for name in below.base.change(below.now, Cause::Server, None, upkeep::drop_overdue) {

@@ -319,6 +319,21 @@ fn writes_at_any_shard_keep_a_temporary_index() {
 }
 
 #[test]
+fn a_stall_of_the_first_shard_does_not_end_a_temporary_index() {
+    let nodes = Forwarded::start(2, 0, "cluster-node-timeout 600000\nenable-debug-command yes");
+    let [first, second] = [0, 1].map(|index| &nodes.cluster.nodes[index]);
+    nodes.call("FT.CREATE used TEMPORARY 3 PREFIX 1 a SCHEMA t TAG");
+    thread::scope(|scope| {
+        let stall = scope.spawn(|| call(first, "DEBUG SLEEP 4"));
+        wait_for("the end of the stall", LATER, || {
+            call(second, "HINCRBY a t 1") != "0" && stall.is_finished()
+        });
+        assert_eq!(stall.join().unwrap(), "OK");
+    });
+    assert_eq!(nodes.call("FT._LIST"), "used");
+}
+
+#[test]
 fn a_change_is_refused_while_a_shard_takes_no_writes() {
     let nodes = shards(2, 0, "slowlog-log-slower-than 0");
     let [first, second] = [0, 1].map(|index| &nodes.cluster.nodes[index]);
