@@ -15,7 +15,7 @@ use shoal_store::database::{FrozenIndexes, Indexes, Indexing};
 use shoal_store::table::Item;
 use shoal_store::{Database, Layout, Removed};
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The time in which a client must flush all shards to drop their indexes.
@@ -36,8 +36,8 @@ pub struct DatabaseIndexes {
     last_stamp: u64,
     /// Only the leading node learns about each use of a TEMPORARY index. So idle times begin again when it takes over.
     leads_since: Monotonic,
-    /// A scan, a removal or a graph may be unfinished.
-    has_work: bool,
+    /// The indexes whose scan, removals or graph may be unfinished. A slice visits no others.
+    busy: BTreeSet<Vec<u8>>,
 }
 
 /// The origin of records.
@@ -95,7 +95,7 @@ impl DatabaseIndexes {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.has_work
+        !self.busy.is_empty()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Vec<u8>, &LiveIndex)> {
@@ -151,7 +151,7 @@ impl DatabaseIndexes {
             if age == Age::Old || !skips {
                 live.begin_scan(age, old_fields);
                 live.continue_scan(keys, now, &mut budget);
-                self.has_work = true;
+                self.busy.insert(name.clone());
             }
         }
         for record in records.iter().filter(|record| record.name.kind == Kind::Synonym) {
@@ -195,16 +195,18 @@ impl DatabaseIndexes {
                 else {
                     continue;
                 };
+                let retires = !exists && left_ns == 0;
                 if exists {
                     live.refresh(keys, &key, now, self.last_stamp);
                     live.remove_retired();
-                } else if left_ns > 0 {
-                    left_ns = left_ns.saturating_sub(live.refresh(keys, &key, now, self.last_stamp));
-                } else {
+                } else if retires {
                     live.retire(&key, now);
-                    self.has_work = true;
+                } else {
+                    left_ns = left_ns.saturating_sub(live.refresh(keys, &key, now, self.last_stamp));
                 }
-                self.has_work |= live.index().has_work();
+                if (retires || live.index().has_work()) && !self.busy.contains(name) {
+                    self.busy.insert(name.clone());
+                }
             }
         }
     }
@@ -217,39 +219,36 @@ impl DatabaseIndexes {
         room: Room,
         budget: &mut Budget<'_>,
     ) -> Vec<Vec<u8>> {
-        if !self.has_work {
+        if self.busy.is_empty() {
             return Vec::new();
         }
-        let paused = self
-            .live
-            .iter_mut()
-            .filter_map(|(name, live)| live.fit_into(room).then(|| name.clone()))
-            .collect();
+        let pauses = |name: &&Vec<u8>| self.live.get_mut(*name).is_some_and(|live| live.fit_into(room));
+        let paused = self.busy.iter().filter(pauses).cloned().collect();
         _ = budget.spend(0).and_then(|()| self.continue_scans(keys, now, budget));
         paused
     }
 
     /// Frees the indexes from a snapshot that have turned out not to fit. Their new scans leave the reserve.
     pub(crate) fn free_reserve(&mut self, keys: &Database, now: Now) -> Removed {
-        let freed = Vec::from_iter(self.live.values_mut().filter_map(|live| live.free_reserve(keys, now)));
-        self.has_work |= !freed.is_empty();
-        as_garbage(freed)
+        as_garbage(
+            self.busy.iter().filter_map(|name| self.live.get_mut(name)?.free_reserve(keys, now)).collect(),
+        )
     }
 
     /// Continues the work for which no query waits.
     pub(crate) fn work(&mut self, budget: &mut Budget<'_>) {
-        self.has_work = self.has_work
-            && (budget.spend(0).is_err()
-                || self
-                    .live
-                    .values_mut()
-                    .any(|live| live.scan_position().is_some() || live.work(budget).is_err()));
+        self.busy.retain(|name| {
+            self.live.get_mut(name).is_some_and(|live| {
+                live.scan_position().is_some() || budget.spend(0).and_then(|()| live.work(budget)).is_err()
+            })
+        });
     }
 
     /// The most advanced scan ends first, while newer indexes gather at one position. But the smallest index gets each
     /// other millisecond, so that it need not wait for a large one.
     fn next_scan(&self, now: Now) -> Option<Position> {
-        let scans = self.live.values().filter_map(|live| Some((live.scan_position()?, live.index())));
+        let busy = self.busy.iter().filter_map(|name| self.live.get(name));
+        let scans = busy.filter_map(|live| Some((live.scan_position()?, live.index())));
         if now.monotonic.as_ms().is_multiple_of(2) {
             scans.map(|(position, _)| position).max()
         } else {
@@ -270,7 +269,9 @@ impl DatabaseIndexes {
                     |name| Some(self.live.get_mut(name).filter(takes_part)?.update(entry, now, SCAN_STAMP));
                 self.routes.names_for(entry.key()).filter_map(update).sum()
             });
-            self.live.values_mut().filter(takes_part).for_each(|live| live.move_scan(next));
+            for name in &self.busy {
+                self.live.get_mut(name).filter(takes_part).into_iter().for_each(|live| live.move_scan(next));
+            }
             budget.spend(0)?;
         }
         Ok(())
@@ -280,7 +281,7 @@ impl DatabaseIndexes {
         if !is_leading {
             self.leads_since = now.monotonic;
         }
-        self.has_work |= self.live.values().any(LiveIndex::is_paused);
+        self.busy.extend(self.live.iter().filter(|(_, live)| live.is_paused()).map(|(name, _)| name.clone()));
         self.cursors.expire(now.monotonic.as_ms());
         self.live
             .values_mut()

@@ -134,7 +134,7 @@ impl LiveIndex {
 
     /// Pauses or resumes the build. Returns true if a pause begins.
     pub fn fit_into(&mut self, room: Room) -> bool {
-        self.build = self.build.filter(|_| self.is_scanning() || self.index.has_work());
+        self.end_finished_build();
         let Some(build) = &mut self.build else { return false };
         let is_paused = !room.allows(*build, self.index.size_bytes());
         !std::mem::replace(&mut build.is_paused, is_paused) && is_paused
@@ -232,6 +232,7 @@ impl LiveIndex {
 
     pub fn move_scan(&mut self, next: Option<Position>) {
         self.scan = self.scan.zip(next).map(|(scan, position)| Scan { position, ..scan });
+        self.end_finished_build();
     }
 
     /// Whether a query could miss documents. After FT.ALTER, `reads_fields_from` gets the position of the first new field.
@@ -255,6 +256,10 @@ impl LiveIndex {
         }
         self.build = None;
         budget.spend(0)
+    }
+
+    fn end_finished_build(&mut self) {
+        self.build = self.build.filter(|_| self.is_scanning() || self.index.has_work());
     }
 
     fn next_due_key(&self, now_ms: u64) -> Option<Vec<u8>> {

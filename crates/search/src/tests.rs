@@ -438,3 +438,13 @@ fn a_small_index_does_not_wait_for_the_scan_of_a_large_one() {
         fixture.check("FT.SEARCH small *", "[:0]");
     }
 }
+
+#[test]
+fn the_vectors_of_later_writes_are_linked_in_a_full_memory() {
+    let mut fixture =
+        fixture(Layout::Single, "FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE INT8 DIM 4 DISTANCE_METRIC L2");
+    (0..300).for_each(|n| run(&mut fixture, &format!("HSET d{n} v {n:04}")));
+    run(&mut fixture, "FT.INFO i");
+    build_beside(&mut fixture, 95);
+    assert_eq!(upkeep::totals(&fixture.keyspace).linking, 0);
+}

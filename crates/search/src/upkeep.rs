@@ -98,12 +98,12 @@ pub fn work(
             paused.extend(indexes.scan(database, now, room, &mut budget));
         });
     }
-    for_each(keys, |indexes, _, _| indexes.work(&mut budget));
     if room.refuses_writes && !room.is_replica && room.is_exceeded() {
         let mut freed = Vec::new();
         for_each(keys, |indexes, _, database| freed.push(indexes.free_reserve(database, now)));
         freed.into_iter().for_each(|removed| keys.discard_removed(removed));
     }
+    for_each(keys, |indexes, _, _| indexes.work(&mut budget));
     paused
 }
 
