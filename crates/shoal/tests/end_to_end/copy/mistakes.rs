@@ -164,7 +164,9 @@ fn a_destination_continues_from_its_own_files() {
         let copy = Copy::follow(&arguments);
         call(&source, "INCR first; SET renewed 1 PX 9000000");
         wait_for_value(&copy, &destination, "first", "2");
-        call(&destination, if lines.starts_with("save") { "SAVE" } else { "BGREWRITEAOF" });
+        // The destination saves when it closes, and refuses these commands until that has ended.
+        let command = if lines.starts_with("save") { "SAVE" } else { "BGREWRITEAOF" };
+        wait_for(command, LATER, || !call(&destination, command).starts_with("ERR"));
         destination.wait_for_info("persistence", "aof_rewrite_in_progress", "0");
         call(&source, "INCR first");
         wait_for_value(&copy, &destination, "first", "3");
