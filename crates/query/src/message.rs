@@ -5,7 +5,7 @@ use crate::portion::{Mark, Portion};
 use crate::request::{Command, Header, Request};
 use crate::wire::{Input, Wire, put_variant, wire_struct};
 use crate::{Condition, Kind, Settings, Subject};
-use shoal_index::{Budget, DocumentId, Facts, Failure, Reader, Scores, Statistics};
+use shoal_index::{Facts, Failure, Statistics};
 use shoal_protocol::ErrorReply;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,20 +93,6 @@ impl Question {
         }
         let request = Arc::new(Request::parse(header, &words, subject)?);
         Ok(Self { request, round, statistics: statistics.map(Arc::new), score_divisor, portion })
-    }
-
-    /// Visits the documents that can become rows. Returns false if others count too, or if the budget has ended.
-    /// The statistics for scores visit none, because a few documents hardly change them.
-    pub fn visit_matches(
-        &self,
-        reader: &Reader<'_>,
-        budget: &mut Budget,
-        visit: &mut dyn FnMut(DocumentId),
-    ) -> bool {
-        matches!(self.request.command, Command::Rows(_))
-            && self.request.selections(self.round).iter().all(|selection| {
-                reader.search(&selection.query, Scores::Unneeded, budget, &mut |hit| visit(hit.id)).is_ok()
-            })
     }
 
     /// Whether the answer has more than the counters of the index.

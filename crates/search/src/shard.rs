@@ -7,14 +7,14 @@ use crate::purge::OTHER_INDEX;
 use crate::running::{self, Goal};
 use crate::upkeep::{self, Upcoming};
 use shoal_formats::catalogue::Record;
-use shoal_index::Budget;
-pub use shoal_index::Scope;
+use shoal_index::Scope;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::{Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Reply, errors};
+use shoal_protocol::{
+    Arguments, Command, CommandId, ErrorReply, Outcome, OwnedRequest, Reply, SlotSet, errors,
+};
 use shoal_query::{Question, Subject};
-use shoal_state_machine::Now;
 use shoal_store::KeyContext;
-use shoal_store::context::Keys;
+use std::sync::Arc;
 
 pub const COMMAND: &[u8] = b"FT._SHARD";
 
@@ -48,27 +48,7 @@ pub fn merge_words<'a>(records: impl IntoIterator<Item = &'a Record>, are_new: b
     head.into_iter().chain(records.into_iter().map(Record::encode)).collect()
 }
 
-/// The keys of the matches that [`answer`] will find. Returns `None` if these do not decide the answer, or take longer than `work_ns`.
-pub fn matching_keys(
-    (keys, database): (&mut Keys<'_>, usize),
-    (subject, asked): (&Subject, &Asked<'_>),
-    scope: &Scope,
-    now: Now,
-    work_ns: usize,
-) -> Option<Vec<Vec<u8>>> {
-    let question = Question::decode(asked.question, subject.clone()).ok()?;
-    keys.with_indexes(database, |indexes: &mut DatabaseIndexes, indexing, keys| {
-        indexes.catch_up(indexing, keys, now);
-        let (live, budget) = (indexes.live_mut(&subject.name)?, &mut Budget::of_ns(work_ns));
-        live.refresh_due(keys, now, budget).ok()?;
-        let (index, mut ids) = (live.index(), Vec::new());
-        let is_complete =
-            question.visit_matches(&index.reader(scope, budget).ok()?, budget, &mut |id| ids.push(id));
-        is_complete.then(|| ids.into_iter().map(|id| index.key(id).to_vec()).collect())
-    })
-}
-
-/// Answers a question for the documents of a scope.
+/// Answers a question for the documents in some slots, without the skipped keys.
 ///
 /// # Errors
 /// The error of the query.
@@ -76,8 +56,9 @@ pub fn answer(
     context: &mut KeyContext<'_, '_>,
     subject: &Subject,
     asked: &Asked<'_>,
-    scope: Scope,
+    (slots, skipped_keys): (SlotSet, Vec<Vec<u8>>),
 ) -> Outcome {
+    let scope = Scope { now_ms: context.now.unix_ms(), slots: Some(Arc::new(slots)), skipped_keys };
     running::begin(context, &subject.name, scope, asked.goal(subject)?)
 }
 

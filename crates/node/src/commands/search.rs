@@ -8,17 +8,11 @@ use shoal_config::OLD_SEARCH_NAMES;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, OwnedRequest, SlotSet, errors};
 use shoal_query::Subject;
-use shoal_search::shard::{self, Asked, Scope};
-use shoal_search::{DatabaseIndexes, delete_slice};
+use shoal_search::{DatabaseIndexes, delete_slice, shard};
 use shoal_spanning::Peer;
 use shoal_store::KeyContext;
 use shoal_store::table::Item;
 use std::collections::BTreeMap;
-
-/// Up to this many keys of moving slots are all named.
-const SMALL_SLOT_KEYS: usize = 1000;
-/// The work that a search may take in order to save the naming of one key.
-const NAMING_NS: usize = 200;
 
 pub(super) fn config_get(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let wanted = arguments.take()?;
@@ -50,16 +44,15 @@ pub(super) fn config_set(context: &mut NodeContext<'_>, mut arguments: Arguments
 pub(super) fn ask(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let (asked, rest) = read_question(arguments)?;
     let (subject, share) = (subject_of(context, &mut arguments)?, Share::take(rest)?);
-    let mut coverage = cover(context, &share, Hold::All)?;
-    let slots = Some(coverage.slots.clone().into());
-    let scope = Scope { now_ms: context.now.unix_ms(), slots, skipped_keys: share.skipped_keys };
-    name_documents(context, (&subject, &asked), &scope, &mut coverage.moved);
-    with_keys(context, coverage, |keys, _| shard::answer(keys, &subject, &asked, scope))
+    let coverage = cover(context, &subject, &share, Hold::All)?;
+    with_keys(context, coverage, |keys, slots| {
+        shard::answer(keys, &subject, &asked, (slots, share.skipped_keys))
+    })
 }
 
 pub(super) fn purge(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
     let subject = subject_of(context, &mut arguments)?;
-    let coverage = cover(context, &Share::take(arguments)?, Hold::Writes)?;
+    let coverage = cover(context, &subject, &Share::take(arguments)?, Hold::Writes)?;
     with_keys(context, coverage, |keys, slots| {
         let is_complete = delete_slice(keys, &subject.name, |key| slots.contains(key_slot(key)))?;
         keys.reply.output().extend(if is_complete { PURGED } else { UNFINISHED });
@@ -72,7 +65,12 @@ fn subject_of(context: &NodeContext<'_>, arguments: &mut Arguments<'_>) -> Resul
 }
 
 /// Chooses the slots that this node serves now. `stop` is the smallest hold that excludes a slot.
-fn cover(context: &NodeContext<'_>, share: &Share, stop: Hold) -> Result<Coverage, ErrorReply> {
+fn cover(
+    context: &NodeContext<'_>,
+    subject: &Subject,
+    share: &Share,
+    stop: Hold,
+) -> Result<Coverage, ErrorReply> {
     let base: &Base = &context.node.base;
     let may_be_down = stop == Hold::All && base.config().cluster_allow_reads_when_down;
     let view = base.view().filter(|view| {
@@ -93,35 +91,11 @@ fn cover(context: &NodeContext<'_>, share: &Share, stop: Hold) -> Result<Coverag
         let Some(target) = view.node(target) else { continue };
         let rest = moved.entry(Peer(*target.id.as_bytes())).or_insert_with(|| Share::of(SlotSet::empty()));
         rest.slots.insert(slot);
+        base.keys().database(context.session.database).slot_entries(slot, usize::MAX, |entry| {
+            rest.skipped_keys.extend(subject.definition.covers(entry.key()).then(|| entry.key().to_vec()));
+        });
     }
     Ok(Coverage { slots, moved })
-}
-
-/// Names the documents that the targets of moving slots must skip. Of large slots, it names only the matches if it finds them quickly.
-fn name_documents(
-    context: &mut NodeContext<'_>,
-    (subject, asked): (&Subject, &Asked<'_>),
-    scope: &Scope,
-    moved: &mut BTreeMap<Peer, Share>,
-) {
-    let (keys, number) =
-        (&mut context.node.base.dataset_mut().keys_and_options().0, context.session.database);
-    let moving = moved.values().flat_map(|share| share.slots.iter());
-    let count: usize = moving.map(|slot| keys.database(number).slot_len(slot)).sum();
-    let find =
-        || shard::matching_keys((keys, number), (subject, asked), scope, context.now, count * NAMING_NS);
-    let matches = (count > SMALL_SLOT_KEYS).then(find).flatten();
-    for Share { slots, skipped_keys, .. } in moved.values_mut() {
-        if let Some(matches) = &matches {
-            skipped_keys.extend(matches.iter().filter(|key| slots.contains(key_slot(key))).cloned());
-            continue;
-        }
-        for slot in slots.iter() {
-            keys.database(number).slot_entries(slot, usize::MAX, |entry| {
-                skipped_keys.extend(subject.definition.covers(entry.key()).then(|| entry.key().to_vec()));
-            });
-        }
-    }
 }
 
 /// An error of `answer` becomes the last element of the reply.

@@ -126,7 +126,7 @@ fn a_half_moved_slot_counts_each_document_once() {
 }
 
 #[test]
-fn a_selective_query_does_not_name_all_keys_of_a_large_moving_slot() {
+fn an_old_copy_at_the_target_of_a_large_slot_does_not_match() {
     let nodes = Forwarded::start(2, 0, "");
     let (cluster, [source, target]) = (&nodes.cluster, [0, 1].map(|index| &nodes.cluster.nodes[index]));
     let documents = String::from_iter((0..2000).map(|n| format!("; HSET {{b}}{n} t w{}", n % 500)));
@@ -136,10 +136,8 @@ fn a_selective_query_does_not_name_all_keys_of_a_large_moving_slot() {
     for rest in ["{b}7 0 5000", "{b}507 0 5000 COPY"] {
         assert_eq!(call(source, &format!("MIGRATE 127.0.0.1 {} {rest}", target.port())), "OK");
     }
-    let sent = || source.info("stats", "total_net_output_bytes").unwrap().parse::<usize>().unwrap();
-    let before_bytes = sent();
-    assert_eq!(call(target, "FT.SEARCH i w7 NOCONTENT"), "4\n{b}7\n{b}507\n{b}1007\n{b}1507");
-    assert!(sent() - before_bytes < 10_000);
+    call(source, "HSET {b}507 t other");
+    assert_eq!(call(target, "FT.SEARCH i w7 NOCONTENT"), "3\n{b}7\n{b}1007\n{b}1507");
     assert_eq!(call(target, "FT.SEARCH i * LIMIT 0 0"), "2000");
 }
 
