@@ -5,7 +5,7 @@
 //! A short stream is [`packed`]. A long stream has [`LONG_MARK`] and then varints. These take a little more memory, but a search for
 //! their bytes is much faster than decoding. The number of a field takes one byte, and no word has the byte 0.
 
-use crate::storage::{packed, varint};
+use crate::storage::{FieldMask, packed, varint};
 use memchr::memmem::Finder;
 
 /// The distance between two values of a JSON array, as in Redis.
@@ -80,6 +80,28 @@ impl<'a> Long<'a> {
             next = if let [_, field, rest @ ..] = later { Some((*field, rest)) } else { None };
             Some((field, words))
         })
+    }
+
+    /// The fields whose words differ.
+    pub fn changed_fields(self, other: Self) -> FieldMask {
+        let [mut own, mut others] = [self, other].map(|stream| stream.values().peekable());
+        let mut changed = 0;
+        while let Some(field) = [own.peek(), others.peek()].into_iter().flatten().map(|value| value.0).min() {
+            let [left, right] =
+                [&mut own, &mut others].map(|values| values.next_if(|value| value.0 == field));
+            changed |= FieldMask::from(left != right) << field;
+        }
+        changed
+    }
+
+    /// A stream with the values of these fields.
+    pub fn select(self, fields: FieldMask) -> Vec<u8> {
+        let mut bytes = LONG_MARK.to_vec();
+        for (field, words) in self.values().filter(|value| fields >> value.0 & 1 == 1) {
+            bytes.extend([0, field]);
+            bytes.extend_from_slice(words);
+        }
+        bytes
     }
 
     /// The ordered [`tokens`] of some different words.

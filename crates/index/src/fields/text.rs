@@ -4,7 +4,7 @@
 //!
 //! A *root* is a stem or a sound. Its postings are not documents but words. Their frequency is the number of documents that link them.
 
-use super::stream::{self, Token, tokens};
+use super::stream::{self, Long, Token, tokens};
 use crate::definition::{Definition, Kind};
 use crate::language::{self, Language, StopWords};
 use crate::storage::{Blobs, Counts, Dictionary, FieldMask, Paged, Posting, varint};
@@ -183,7 +183,11 @@ impl Texts {
             return 0;
         }
         let is_long = new.len() >= LONG_STREAM_BYTES;
-        let (old, new) = (rules.summary(old), rules.summary(new));
+        let part = (old_language == language).then(|| self.changed_part(id, [old, new], rules)).flatten();
+        let (other_length, other_peak) = part
+            .as_ref()
+            .map_or((0, 0), |[before, _]| (self.lengths.at(id) - length(before), self.peaks.at(id)));
+        let [old, new] = part.unwrap_or_else(|| [old, new].map(|stream| rules.summary(stream)));
         let (removed, added) = (difference(&old, &new), difference(&new, &old));
         let is_small =
             old_language == language && (removed.len() + added.len()) * SMALL_CHANGE_RATIO < new.len();
@@ -203,12 +207,40 @@ impl Texts {
         for word in removed.iter().filter(|word| find(&new, word.id).is_none()) {
             self.words.set(word.id, Posting::new(id, 0));
         }
-        let length = new.iter().map(|word| word.frequency).fold(0, u32::saturating_add);
+        let length = other_length.saturating_add(length(&new));
         self.total_length = self.total_length + u64::from(length) - u64::from(self.lengths.at(id));
         self.lengths.set(id, length);
-        self.peaks.set(id, if is_long { peak(&new) } else { 0 });
+        self.peaks.set(id, if is_long { peak(&new).max(other_peak) } else { 0 });
         self.languages.set(id, language);
         ((before.len() + after.len()) * POSTING_NS).max((old.len() + new.len()) * COMPARISON_NS)
+    }
+
+    /// The old and new summaries of the words in the changed fields of a long document, and of the words that share a root with them.
+    /// Returns `None` if much has changed, or if the length or the highest frequency needs all words.
+    fn changed_part(&self, id: u32, [old, new]: [&[u8]; 2], rules: &TextRules) -> Option<[Vec<Posting>; 2]> {
+        let (streams, small_bytes) = ([Long::of(old)?, Long::of(new)?], new.len() / SMALL_CHANGE_RATIO);
+        let fields = streams[0].changed_fields(streams[1]);
+        let parts = streams.map(|stream| stream.select(fields));
+        let has_peak = old.len() >= LONG_STREAM_BYTES;
+        if parts[0].len() + parts[1].len() > small_bytes || !has_peak || self.lengths.at(id) == u32::MAX {
+            return None;
+        }
+        let [removed, added] = parts.map(|part| rules.summary(&part));
+        let changed = [&removed[..], &added].concat();
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        for word in self.related_words(&changed, self.languages.at(id), rules, small_bytes)? {
+            let mut cursor = self.words.cursor(word);
+            let stored = if cursor.seek(id) == id { cursor.posting } else { Posting::default() };
+            let [less, more] = [&removed, &added].map(|words| find(words, word).unwrap_or_default());
+            let frequency = (stored.frequency - less.frequency).saturating_add(more.frequency);
+            if frequency < stored.frequency && stored.frequency == self.peaks.at(id) {
+                return None;
+            }
+            let renewed = Posting { id: word, frequency, fields: stored.fields & !fields | more.fields };
+            before.extend((stored.frequency > 0).then_some(Posting { id: word, ..stored }));
+            after.extend((frequency > 0).then_some(renewed));
+        }
+        Some([before, after])
     }
 
     fn long_value_ranges(&self, id: u32) -> BTreeMap<u64, Range<usize>> {
@@ -284,4 +316,8 @@ fn difference(words: &[Posting], except: &[Posting]) -> Vec<Posting> {
 
 fn peak(words: &[Posting]) -> u32 {
     words.iter().map(|word| word.frequency).max().unwrap_or(0)
+}
+
+fn length(words: &[Posting]) -> u32 {
+    words.iter().map(|word| word.frequency).fold(0, u32::saturating_add)
 }

@@ -357,6 +357,55 @@ fn a_small_change_does_not_index_a_long_text_again() {
 }
 
 #[test]
+fn the_work_for_a_short_field_does_not_grow_with_the_other_fields() {
+    let work_ns = |count: usize| {
+        let long = String::from_iter((0..count).map(|number| format!("w{number} w0 ")));
+        let mut index = index("SCHEMA t0 TEXT t1 TEXT", &[&format!("t0=red moon;t1={long}")]);
+        let old = index.stream(0).to_vec();
+        let new = index.texts.stream(0, &[(0, "red fish"), (1, &long)], &old, &index.schema.stop_words);
+        index.texts.replace(0, &old, &new, index.texts.languages.at(0), &index.schema.rules)
+    };
+    assert_eq!(work_ns(20_000), work_ns(500));
+}
+
+#[test]
+fn changes_of_short_values_beside_a_long_one_equal_a_new_index() {
+    let schema =
+        "ON JSON SCHEMA $.a AS t0 TEXT PHONETIC dm:en $.b AS t1 TEXT $.c[*] AS t2 TEXT WEIGHT 3 NOSTEM";
+    for mut rng in seeds(4) {
+        let long = String::from_iter((0..900).map(|number| format!("w{number} "))) + "walks fish fish";
+        let (mut changed, mut texts) = (index(schema, &[]), [const { String::new() }; 3]);
+        for _ in 0..40 {
+            let count = rng.usize(..4);
+            texts[rng.usize(..3)] = Vec::from_iter((0..count).map(|_| pick(&mut rng, &WORDS))).join(" ");
+            let [a, first, second] = &texts;
+            let document = format!(r#"{{"a":"{a}","b":"{long}","c":["{first}","{second}"]}}"#);
+            put(&mut changed, 1, &document);
+            let fresh = index(schema, &[&document]);
+            let figures = |index: &Index| {
+                let (texts, stream) = (&index.texts, index.stream(0));
+                (
+                    texts.total_length,
+                    texts.peak(0, stream, &index.schema.rules),
+                    texts.words.records,
+                    texts.roots.records,
+                )
+            };
+            assert_eq!(figures(&changed), figures(&fresh), "{texts:?}");
+            for text in
+                WORDS.into_iter().flat_map(|word| ["", "@t0:", "@t2:"].map(|field| format!("{field}{word}")))
+            {
+                assert_eq!(
+                    search(&changed, &text, &options("")),
+                    search(&fresh, &text, &options("")),
+                    "{text}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn an_unchanged_long_text_is_not_split_again() {
     let (mut index, values) = (index(SCHEMA, &[]), [(0, "the moon ".repeat(300))]);
     let first = index.texts.stream(0, &values, &[], &index.schema.stop_words);
