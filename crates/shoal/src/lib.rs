@@ -3,6 +3,7 @@
 mod arguments;
 mod backup;
 mod compare;
+mod completions;
 mod copy;
 pub mod links;
 mod sentinel;

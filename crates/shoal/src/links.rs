@@ -7,6 +7,7 @@ use std::path::Path;
 
 use crate::backup::{backup_main, restore_main};
 use crate::compare::compare_main;
+use crate::completions;
 use crate::copy::copy_main;
 use crate::sentinel::sentinel_main;
 use crate::server::startup::server_main;
@@ -38,6 +39,7 @@ enum Program {
     Copy,
     Compare,
     InstallLinks,
+    Completions,
 }
 
 /// The names of a program: a link to the binary, and the first argument.
@@ -108,6 +110,7 @@ const NAMES: &[Name] = &[
         Some("install-links"),
         "makes links under the old names in a directory",
     ),
+    name(Program::Completions, None, Some("completions"), "prints the completions for bash, zsh or fish"),
 ];
 
 /// The beginnings of the names of programs. Valkey's are the same otherwise.
@@ -181,6 +184,7 @@ fn start(program: Program, invoked: &str, arguments: Vec<OsString>) -> i32 {
         Program::Restore => restore_main(arguments),
         Program::CreateCluster => shoal_launcher::create_cluster_main(arguments, shoal_cli::cli_main),
         Program::InstallLinks => install_links(&arguments),
+        Program::Completions => print_completions(&arguments),
         Program::Cli => shoal_cli::cli_main(arguments),
         Program::Trib => shoal_cli::trib_main(arguments),
         Program::Benchmark => shoal_cli::benchmark_main(arguments),
@@ -213,6 +217,20 @@ fn by_link(invoked: &OsStr) -> Option<Program> {
 fn all_links(link: &'static str) -> impl Iterator<Item = String> {
     let of_valkey = link.strip_prefix(REDIS).filter(|rest| !rest.ends_with(".rb"));
     std::iter::once(link.to_owned()).chain(of_valkey.map(|rest| format!("{VALKEY}{rest}")))
+}
+
+fn print_completions(arguments: &[OsString]) -> i32 {
+    let writer = match arguments {
+        [word] if word == "--help" || word == "-h" => return say(completions::USAGE),
+        [shell] => shell.to_str().and_then(completions::writer_for),
+        _ => None,
+    };
+    let Some(writer) = writer else { return complain(completions::USAGE) };
+    let ask = |name: &Name| Some(completions::Program::ask(name.subcommand?, name.description));
+    match NAMES.iter().filter_map(ask).collect::<io::Result<Vec<_>>>() {
+        Ok(programs) => say(&writer(&programs)),
+        Err(error) => complain(&format!("shoal: cannot read the options of the programs: {error}\n")),
+    }
 }
 
 fn install_links(arguments: &[OsString]) -> i32 {

@@ -1,8 +1,8 @@
-//! The programs in the binary with their options, as `--help` shows them.
+//! The programs in the binary, as `--help` shows them.
 
 use super::Architecture;
 use shoal_harness::Outcome;
-use shoal_harness::process::caught;
+use shoal_harness::process::{caught, output};
 use std::path::Path;
 use std::time::Duration;
 
@@ -23,21 +23,6 @@ impl Program {
     pub fn page(&self) -> String {
         if self.name.is_empty() { "shoal".to_owned() } else { format!("shoal-{}", self.name) }
     }
-
-    /// The options that the help names.
-    pub fn options(&self) -> Vec<String> {
-        let mut options: Vec<String> = Vec::new();
-        for line in self.help.lines().map(str::trim_start).filter(|line| line.starts_with('-')) {
-            // `-h, --help   this help`: the explanation begins after two spaces.
-            let names = line.split("  ").next().unwrap_or_default();
-            let is_part = |part: char| part.is_ascii_alphanumeric() || "-_?".contains(part);
-            let words = names.split([' ', ',', '=']).filter(|word| word.starts_with('-') && word.len() > 1);
-            options.extend(words.filter(|word| word.chars().all(is_part)).map(str::to_owned));
-        }
-        options.sort();
-        options.dedup();
-        options
-    }
 }
 
 /// Asks the binary for its programs.
@@ -53,6 +38,11 @@ pub fn programs(binary: &Path, architecture: Architecture) -> Outcome<Vec<Progra
     let summary = "a Redis-compatible, clustered, highly available in-memory store".to_owned();
     programs.insert(0, Program { name: String::new(), summary, help: own });
     Ok(programs)
+}
+
+/// Asks the binary for its completions.
+pub fn completions(binary: &Path, architecture: Architecture, shell: &str) -> Outcome<String> {
+    output(architecture.command(binary).args(["completions", shell]))
 }
 
 fn help(binary: &Path, architecture: Architecture, words: &[&str]) -> Outcome<String> {
@@ -80,13 +70,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_and_options_are_found() {
+    fn programs_are_found() {
         let help = "Shoal.\n\nUsage: shoal PROGRAM\n\n  server         the server (also redis-server)\n  up             starts it\n";
         let names: Vec<_> = list(help).into_iter().map(|program| (program.name, program.summary)).collect();
         let expected = [("server", "the server"), ("up", "starts it")];
         assert_eq!(names, expected.map(|(name, summary)| (name.to_owned(), summary.to_owned())));
-        let help = "Usage: x [-v]\n  -h <hostname>      Host - of -x\n      --json  JSON\n  -c, --conf-file=S      : set\n -2  RESP2\n";
-        let program = Program { name: "x".into(), summary: String::new(), help: help.into() };
-        assert_eq!(program.options(), ["--conf-file", "--json", "-2", "-c", "-h"]);
     }
 }

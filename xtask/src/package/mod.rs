@@ -8,7 +8,6 @@
 
 pub mod architecture;
 mod check;
-mod completions;
 mod debian;
 mod help;
 mod image;
@@ -168,7 +167,8 @@ impl Contents {
                 0o644,
             )?;
         }
-        for (file, text) in completions::all(&self.programs) {
+        for (shell, file) in [("bash", "shoal"), ("zsh", "_shoal"), ("fish", "shoal.fish")] {
+            let text = help::completions(&self.binary, self.architecture, shell)?;
             tree.write(&format!("{completions}/{file}"), &text, 0o644)?;
         }
         Ok(())

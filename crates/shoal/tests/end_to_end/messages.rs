@@ -27,6 +27,7 @@ fn every_program_and_command_has_its_own_help() {
         ("status", "shoal status"),
         ("compare", "--source-NAME"),
         ("install-links", "shoal install-links"),
+        ("completions", "bash|zsh|fish"),
         ("cli --cluster add-node", "--cluster add-node: Adds an empty node"),
         ("trib add-node", "...>\n\n  add-node "),
     ] {
@@ -37,6 +38,22 @@ fn every_program_and_command_has_its_own_help() {
     for words in ["cli --cluster drain -h", "cli --cluster drain a:1 --help", "cli --cluster help drain"] {
         assert!(shoal(words).starts_with("--cluster drain: "), "{words}");
     }
+}
+
+#[test]
+fn bash_completes_programs_and_their_options() {
+    let script = shoal("completions bash");
+    let complete = |words: &str| {
+        let last = words.split(' ').count();
+        let call = format!("COMP_WORDS=(shoal {words}); COMP_CWORD={last}; _shoal; echo ${{COMPREPLY[*]}}");
+        text(&run(Path::new("."), &["bash", "-c", &format!("{script}{call}")], ""))
+    };
+    assert_eq!(complete("sta"), "status\n");
+    assert_eq!(complete("up --detach --dur"), "--durable\n");
+    assert_eq!(complete("cli --askp"), "--askpass\n");
+    assert!(shoal("completions zsh").starts_with("#compdef shoal\n"));
+    assert!(shoal("completions fish").contains("from up' -l durable\n"));
+    assert!(shoal("completions csh").starts_with("Usage: "));
 }
 
 #[test]
