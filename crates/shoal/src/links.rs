@@ -116,6 +116,8 @@ const NAMES: &[Name] = &[
 /// The beginnings of the names of programs. Valkey's are the same otherwise.
 const REDIS: &str = "redis-";
 const VALKEY: &str = "valkey-";
+/// A word with more typos gets no suggestion.
+const TYPOS_MAX: usize = 2;
 
 /// Runs the program that the command line selects, and returns its exit code. The first of the `arguments` is the name of
 /// the binary.
@@ -300,7 +302,11 @@ fn help() -> String {
 }
 
 fn unknown(word: &str) -> i32 {
-    complain(&format!("shoal: unknown program '{word}'. `shoal --help` lists the programs.\n"))
+    let names = NAMES.iter().filter_map(|name| name.subcommand);
+    let nearest = names.map(|name| (strsim::osa_distance(word, name), name)).min();
+    let question = nearest.filter(|(typos, _)| *typos <= TYPOS_MAX && *typos * 2 < word.len());
+    let question = question.map_or_else(String::new, |(_, name)| format!(" Did you mean `shoal {name}`?"));
+    complain(&format!("shoal: unknown program '{word}'.{question} `shoal --help` lists the programs.\n"))
 }
 
 fn say(text: &str) -> i32 {

@@ -55,6 +55,8 @@ fn questions_and_mistakes_are_answered() {
         (&["server", "-v"], 0, "Redis server v=8.8.0 ", ""),
         (&["server", "--help"], 1, "", "Usage: ./redis-server"),
         (&["install-links", "--help"], 0, "Usage: shoal install-links DIR", ""),
+        (&["stauts"], 2, "", "shoal: unknown program 'stauts'. Did you mean `shoal status`?"),
+        (&["ls"], 2, "", "shoal: unknown program 'ls'. `shoal --help`"),
         (&["trib", "--help"], 0, "Usage: redis-trib", ""),
         (
             &["server", "--port", "x"],
