@@ -43,7 +43,9 @@ pub(crate) fn console(arguments: Vec<OsString>) -> Result<ConsoleOptions, i32> {
 pub(crate) fn status(arguments: Vec<OsString>) -> Result<StatusOptions, i32> {
     let command = Command::new("shoal status")
         .about("Shows a cluster, a Sentinel group or one server; exits with 1 unless everything is well")
-        .arg(flag("json").help("Answers in JSON"));
+        .arg(flag("json").help("Answers in JSON"))
+        // Users of `shoal cli` write `-p 30001`, and the port is a whole address here.
+        .arg(Arg::new("p").short('p').action(ArgAction::SetTrue).hide(true));
     let (matches, target) = parse(command, arguments)?;
     Ok(StatusOptions { target, json: matches.get_flag("json") })
 }
@@ -57,7 +59,7 @@ fn parse(command: Command, arguments: Vec<OsString>) -> Result<(ArgMatches, Targ
     let address = Arg::new("ADDRESS")
         .required(true)
         .value_parser(check_address)
-        .help("Any node, Sentinel or server, as host:port or as a redis:// or rediss:// URL");
+        .help("Any node, Sentinel or server, as host:port, as a port of this machine, or as a redis:// or rediss:// URL");
     let command = command.arg(address).after_help(AccessOptions::HELP).no_binary_name(true);
     let matches = command.try_get_matches_from(others).map_err(|error| {
         let _ = error.print();
@@ -76,6 +78,9 @@ fn is_url(text: &str) -> bool {
 
 /// Returns a URL unchanged, and any other address as CLUSTER NODES writes it.
 fn check_address(text: &str) -> Result<String, &'static str> {
+    if let Ok(port @ 1..) = text.parse::<u16>() {
+        return Ok(format!("127.0.0.1:{port}"));
+    }
     match parse_address(text) {
         _ if is_url(text) => Ok(text.to_owned()),
         Some((host, port @ 1..=65_535, _)) if !host.is_empty() => Ok(format!("{host}:{port}")),
@@ -90,6 +95,14 @@ mod tests {
     fn parsed(line: &str) -> Result<(String, u16, bool), i32> {
         let options = console(line.split_whitespace().map(OsString::from).collect())?;
         Ok((options.target.address, options.port, options.allows_changes))
+    }
+
+    #[test]
+    fn a_port_is_an_address_of_this_machine() {
+        for line in ["30001", "-p 30001 --json"] {
+            let options = status(line.split(' ').map(OsString::from).collect()).unwrap();
+            assert_eq!(options.target.address, "127.0.0.1:30001");
+        }
     }
 
     #[test]
