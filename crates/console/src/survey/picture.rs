@@ -10,6 +10,7 @@ use shoal_manager::layout::answered;
 use shoal_manager::{domains_json, goal_json, remarks_json};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
+use shoal_planner::layout::is_login_error;
 use shoal_planner::verdict::Remark;
 use shoal_planner::{Layout, Node, Observation, Standing, Verdict};
 
@@ -197,6 +198,7 @@ impl<'a> Row<'a> {
         let link = self.facts.and_then(|facts| facts.link.as_ref());
         match (self.member.observed.standing, self.facts) {
             (Standing::Failed, _) => "failed",
+            _ if self.problem.is_some_and(is_login_error) => "unknown",
             _ if self.problem.is_some() => "down",
             (Standing::Suspected, _) => "suspected",
             (_, None) => "unknown",

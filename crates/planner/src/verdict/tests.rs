@@ -234,3 +234,13 @@ fn a_destination_shows_its_lag() {
     has("copying", "warning: The copy of east:1 is not complete yet, and clients cannot write.");
     has("retired", "note: The data have moved to east:1, and clients cannot write.");
 }
+
+#[test]
+fn a_first_server_that_refuses_the_login_has_answered() {
+    let text = |cause| Verdict::of_seed("h:1", Some(cause)).remarks.remove(0).text;
+    assert_eq!(
+        text("NOAUTH Authentication required."),
+        "h:1 refuses the login. NOAUTH Authentication required."
+    );
+    assert_eq!(text("Connection refused"), "h:1 does not answer. Connection refused.");
+}
