@@ -73,9 +73,9 @@ impl Domain<'_> {
         format!("{text}. No replica has taken over from {}", listed(&owners))
     }
 
-    /// Says that the cluster cannot lose the domain.
+    /// Says that the cluster needs the domain.
     pub fn risk(&self, harm: Harm<'_>) -> String {
-        format!("The cluster cannot lose the {self}, because {harm}")
+        format!("The cluster would not survive the loss of the {self}, because {harm}")
     }
 
     fn has(&self, node: &Node) -> bool {
@@ -196,7 +196,7 @@ pub fn answers(layout: &Layout) -> Vec<String> {
         };
         Some(match (&names(true)[..], &names(false)[..]) {
             (_, []) => format!("The cluster can lose any one {kind}."),
-            ([], _) => format!("The cluster can lose no {kind}."),
+            ([], _) => format!("The cluster would not survive the loss of a {kind}."),
             (_, needed) => format!("The cluster can lose any one {kind} except {}.", listed(needed)),
         })
     };

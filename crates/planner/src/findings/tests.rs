@@ -88,7 +88,10 @@ fn each_harm_is_named() {
 #[test]
 fn a_shard_must_keep_the_replicas_that_its_writes_need() {
     let info = "min_replicas_to_write:1\n";
-    assert_eq!(domains::answers(&layout("ab bc ca", info)), ["The cluster can lose no machine."]);
+    assert_eq!(
+        domains::answers(&layout("ab bc ca", info)),
+        ["The cluster would not survive the loss of a machine."]
+    );
     assert_eq!(domains::answers(&layout("abc bca cab", info)), ["The cluster can lose any one machine."]);
 }
 
@@ -112,7 +115,7 @@ fn a_zone_with_one_machine_is_named_once() {
 fn a_cluster_without_replicas_gets_only_its_note() {
     let layout = layout("a b c", "");
     assert_eq!(texts(&layout), ["NoReplica"]);
-    assert_eq!(domains::answers(&layout), ["The cluster can lose no machine."]);
+    assert_eq!(domains::answers(&layout), ["The cluster would not survive the loss of a machine."]);
 }
 
 #[test]

@@ -39,7 +39,11 @@ fn rebalance_spreads_the_primaries_again_after_a_failover() {
     assert_eq!(cluster.nodes[1].call(&["CLUSTER", "FAILOVER"]), "OK");
     cluster.wait_for_promotion(1);
     let (shown, code) = status_with(&address, "All nodes work, but they are not spread well.");
-    assert!(code == 0 && shown.contains("cannot lose the zone z0, because only 1 of 3 primaries"), "{shown}");
+    assert!(
+        code == 0
+            && shown.contains("would not survive the loss of the zone z0, because only 1 of 3 primaries"),
+        "{shown}"
+    );
     cluster.wait_until_ready();
     let report = assert_valid("check", &Driver::OURS.manage("check", &[&address, "--json"]));
     assert_eq!(report["domains"][0]["can_be_lost"], false, "{report}");
