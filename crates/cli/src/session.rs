@@ -484,6 +484,9 @@ impl Session {
             return Ok(Ok(Read::Gone));
         }
         err!("Error: {error}");
+        if error.is_disconnect() {
+            self.hints.explain_disconnect();
+        }
         let can_continue = self.interactive || self.options.server.group.is_used();
         if can_continue && error.is_disconnect() { Ok(Err(Failed)) } else { Err(Exit(1)) }
     }

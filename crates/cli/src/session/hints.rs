@@ -21,22 +21,35 @@ enum Stage {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Hints([Stage; HINTS.len()]);
+pub(crate) struct Hints {
+    stages: [Stage; HINTS.len()],
+    /// A server has replied, or the advice about TLS is printed.
+    is_tls_settled: bool,
+}
 
 impl Hints {
     /// Makes the advice for a reply due, if there is any.
     pub(crate) fn note(&mut self, reply: &Value) {
+        self.is_tls_settled = true;
         let Value::Error(error) = reply else { return };
-        for (stage, (beginnings, _)) in self.0.iter_mut().zip(HINTS) {
+        for (stage, (beginnings, _)) in self.stages.iter_mut().zip(HINTS) {
             if *stage == Stage::Unused && beginnings.iter().any(|text| error.starts_with(text.as_bytes())) {
                 *stage = Stage::Due;
             }
         }
     }
 
+    /// A port with TLS closes a connection without TLS before the first reply.
+    pub(crate) fn explain_disconnect(&mut self) {
+        if !std::mem::replace(&mut self.is_tls_settled, true) && !shoal_client::uses_tls() {
+            err!("Hint: If this port uses TLS, add --tls and --cacert.");
+        }
+    }
+
     /// Prints the advice that is due.
     pub(crate) fn print(&mut self) {
-        for (stage, (_, text)) in self.0.iter_mut().zip(HINTS).filter(|(stage, _)| **stage == Stage::Due) {
+        for (stage, (_, text)) in self.stages.iter_mut().zip(HINTS).filter(|(stage, _)| **stage == Stage::Due)
+        {
             *stage = Stage::Printed;
             err!("Hint: {text}");
         }

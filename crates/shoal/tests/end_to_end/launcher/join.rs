@@ -83,7 +83,11 @@ fn certificates_encrypt_the_same_ports() {
     }
     let supervisor = start(&place, &format!("--durable {tls}"));
     for node in 0..2 {
-        assert!(!place.cli(node, "ping").contains("PONG"));
+        let plain = place.run(&format!("cli -p {} ping", place.port + node));
+        assert!(
+            !text(&plain.stdout).contains("PONG") && text(&plain.stderr).contains("add --tls"),
+            "{plain:?}"
+        );
         assert_eq!(place.cli(node, "--tls --cacert ca.crt getset key kept"), "kept");
     }
     place.succeed("down");
