@@ -87,7 +87,8 @@ fn update(held: &mut Option<Lock>, directory: &Path, name: &str, kind: FlockOper
             let data = directory.join(name);
             let data = data.display();
             return Err(format!(
-                "Another server uses the data in {data}. Stop it, or give this server another --dir."
+                "Another server uses the data in {data}. Stop it, or give this server another --dir or file name. \
+                 A server without save points reads and writes its snapshot too."
             ));
         }
         // A server that has just ended may have deleted the file before it was locked here.
