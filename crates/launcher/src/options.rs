@@ -39,7 +39,7 @@ pub(crate) struct UpOptions {
     pub name: Option<String>,
     pub fork: bool,
     pub secret_file: Option<PathBuf>,
-    /// The path is absolute, because the launcher reads it again in the data directory.
+    /// This path and `config` are absolute, because the launcher reads them again in the data directory.
     pub password_file: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
@@ -79,6 +79,8 @@ pub(crate) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
     let is_join = |word: &OsString| word == "--join" || word.as_encoded_bytes().starts_with(b"--join=");
     let mode = if arguments.iter().any(is_join) { Mode::Join } else { Mode::Local };
     let matches = &parse(up_command(mode), &arguments)?;
+    let absolute =
+        |name| value(matches, name).map(|path: PathBuf| std::path::absolute(&path).unwrap_or(path));
     Ok(UpOptions {
         mode,
         arguments,
@@ -93,8 +95,7 @@ pub(crate) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
         name: value(matches, "name"),
         fork: is_set(matches, "fork"),
         secret_file: value(matches, "secret-file"),
-        password_file: value(matches, "password-file")
-            .map(|path: PathBuf| std::path::absolute(&path).unwrap_or(path)),
+        password_file: absolute("password-file"),
         cert: value(matches, "cert"),
         key: value(matches, "key"),
         cacert: value(matches, "cacert"),
@@ -104,7 +105,7 @@ pub(crate) fn up(arguments: Vec<OsString>) -> Result<UpOptions, i32> {
         forwarding: is_set(matches, "forwarding"),
         metrics_port: value(matches, "metrics-port"),
         maxmemory: value(matches, "maxmemory"),
-        config: value(matches, "config"),
+        config: absolute("config"),
         console: ConsoleOptions {
             is_off: is_set(matches, "no-console"),
             port: value(matches, "console-port"),

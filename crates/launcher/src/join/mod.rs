@@ -11,6 +11,7 @@
 //! All its commands work inside the directory, because the path of a socket must be short.
 
 mod credentials;
+mod further;
 mod home;
 mod machine;
 mod others;

@@ -8,6 +8,7 @@ use std::path::Path;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secret_text::{SecretText, warning_about};
 
+use super::further;
 use crate::directives::Directives;
 use crate::error::{OrFail, Outcome, fail};
 use crate::options::UpOptions;
@@ -68,8 +69,7 @@ pub(super) fn directives(options: &UpOptions) -> Outcome<Vec<u8>> {
     let mut defaults = if options.cert.is_none() { "" } else { TLS_DEFAULTS }.to_owned();
     // Earlier releases take the bytes of the file as the secret, and must stay in the cluster during an upgrade.
     defaults.extend(undecoded.map(|bytes| format!("cluster-secret-previous {}\n", quote(&bytes))));
-    let further = options.config.as_deref().map(read).transpose()?.unwrap_or_default();
-    let further = SecretText::read(&further).secret;
+    let further = options.config.as_deref().map(further::read).transpose()?.unwrap_or_default();
     check_directory(options, &Directives::parse(&further))?;
     Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
 }

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use super::home::Home;
 use super::settings::{self, SECRET_VARIABLE};
 use super::status::Status;
-use super::{credentials, machine, stop};
+use super::{credentials, further, machine, stop};
 use crate::directory::{COMMON_FILE, DataDirectory};
 use crate::error::{Outcome, fail};
 use crate::options::UpOptions;
@@ -113,6 +113,8 @@ impl Watch<'_> {
             start.delay = next_delay(start.delay, start.at.elapsed());
             start.at = Instant::now() + start.delay;
             let log = machine::log_end(self.directory, port);
+            let log =
+                self.options.config.as_deref().and_then(|file| further::name_line(file, &log)).unwrap_or(log);
             say(&format!("The node on port {port} {how}, and restarts in {:?}. {log}\n", start.delay));
             last_failure = Some(log);
         }

@@ -142,6 +142,9 @@ fn wrong_settings_end_the_command() {
             "{reason}"
         );
     }
+    fs::write(place.directory.path().join("more.conf"), "\n# A comment\nhz 10\nunknown 1\n").unwrap();
+    let reason = refusal(&mut up(&place, 2, "--config more.conf"));
+    assert!(reason.contains("more.conf, at line 4\n"), "{reason}");
     let mut other_port = place.command("up --join 127.0.0.1 --port 1");
     let reason = refusal(other_port.env("SHOAL_CLUSTER_SECRET", "the secret of this test"));
     assert!(reason.contains(&format!("Use --port {}.", place.port)), "{reason}");
