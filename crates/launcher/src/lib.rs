@@ -7,12 +7,13 @@
 //! | `local` | a cluster on 127.0.0.1. It does not heal, so the user can change roles and add nodes of Redis |
 //! | `join` | the nodes of this machine in a cluster that heals itself |
 //! | `options` | the options of both modes |
-//! | `supervisor`, `stopping`, `process` | the start, the watch and the stop of processes |
+//! | `supervisor`, `stopping`, `process`, `console` | the start, the watch and the stop of processes |
 //! | `survey`, `layout`, `report` | the answers of the nodes, their layout, and the output |
 //! | `directory`, `directives`, `connection`, `ports` | the files and sockets of the nodes |
 //! | `create_cluster` | the replacement for the script of Redis |
 
 mod connection;
+mod console;
 mod create_cluster;
 mod directives;
 mod directory;

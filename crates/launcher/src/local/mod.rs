@@ -15,7 +15,6 @@
 mod added;
 mod certificates;
 mod configuration;
-mod console;
 mod files;
 mod group;
 mod health;
@@ -36,6 +35,7 @@ use std::time::Duration;
 
 use shoal_terminal::err;
 
+use crate::console;
 use crate::directory::DataDirectory;
 use crate::error::{Error, ErrorKind, Outcome, error, fail};
 use crate::options::{DirectoryOptions, UpOptions};
@@ -108,7 +108,7 @@ pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
         // The console of an earlier start may have other options.
         console::stop(&directory);
     }
-    remarks.extend(console::start(&directory, &plan, &options.console));
+    remarks.extend(start_console(&directory, &plan, options));
     drop(lock);
     say(&status::overview(&plan, &report(&directory, &plan, reports)));
     say(&status::how_to_connect(&directory, &plan, nodes.is_detached));
@@ -272,7 +272,7 @@ fn refuse_to_erase_a_running_cluster(directory: &DataDirectory) -> Outcome {
 
 fn already_running(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Outcome<i32> {
     if options.detach {
-        warn(console::start(directory, plan, &options.console));
+        warn(start_console(directory, plan, options));
         let report = report(directory, plan, nodes::survey(directory, plan));
         say(&status::overview(plan, &report));
         say(&status::services(directory, plan));
@@ -339,6 +339,16 @@ pub(crate) fn down(options: &DirectoryOptions) -> Outcome<i32> {
         return Ok(0);
     }
     Ok(finish(&directory, &plan, &mut Supervisor::new(&directory), options.force))
+}
+
+/// Returns a warning.
+fn start_console(directory: &DataDirectory, plan: &Plan, options: &UpOptions) -> Option<String> {
+    console::start(directory, &options.console, |command| {
+        command.arg(format!("127.0.0.1:{}", plan.sentinel_ports().next().unwrap_or(plan.port)));
+        if let Some(files) = certificates::find(directory) {
+            command.args(["--tls", "--cacert"]).arg(files.authority);
+        }
+    })
 }
 
 /// Stops the console and all nodes, prints the result and returns the exit code.

@@ -9,7 +9,8 @@ use shoal_planner::verdict::{Topic, outlook};
 
 use super::group::NAME;
 use super::plan::Plan;
-use super::{certificates, console, promise};
+use super::{certificates, promise};
+use crate::console;
 use crate::directory::DataDirectory;
 use crate::options::Mode;
 use crate::report::{self, Report};

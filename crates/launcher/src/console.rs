@@ -15,8 +15,6 @@ use rustix::process::Signal;
 use shoal_client::wait_for;
 use shoal_system::facts::is_ending;
 
-use super::certificates;
-use super::plan::Plan;
 use crate::directory::DataDirectory;
 use crate::options::ConsoleOptions;
 use crate::process;
@@ -33,8 +31,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that the console gets for each of the signals that end it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts the console, unless it runs with the right options. Returns a warning, because the cluster works without it.
-pub(super) fn start(directory: &DataDirectory, plan: &Plan, options: &ConsoleOptions) -> Option<String> {
+/// Starts the console, unless it runs with the right options. `aim` adds the address of a server, and the login.
+/// Returns a warning, because the cluster works without the console.
+pub(crate) fn start(
+    directory: &DataDirectory,
+    options: &ConsoleOptions,
+    aim: impl Fn(&mut Command),
+) -> Option<String> {
     let has_wishes = options.port.is_some() || options.allows_changes;
     if options.is_off || (!has_wishes && address(directory).is_some()) {
         return None;
@@ -42,11 +45,7 @@ pub(super) fn start(directory: &DataDirectory, plan: &Plan, options: &ConsoleOpt
     stop(directory);
     let command = || {
         let mut command = Command::new(std::env::current_exe()?);
-        let port = plan.sentinel_ports().next().unwrap_or(plan.port);
-        command.args(["console", &format!("127.0.0.1:{port}")]);
-        if let Some(files) = certificates::find(directory) {
-            command.args(["--tls", "--cacert"]).arg(files.authority);
-        }
+        aim(command.arg("console"));
         Ok(command)
     };
     launch(&directory.path(DIRECTORY), &command, options).unwrap_or_else(|error| {
@@ -55,13 +54,13 @@ pub(super) fn start(directory: &DataDirectory, plan: &Plan, options: &ConsoleOpt
 }
 
 /// The address of the running console, with its token.
-pub(super) fn address(directory: &DataDirectory) -> Option<String> {
+pub(crate) fn address(directory: &DataDirectory) -> Option<String> {
     let path = directory.path(DIRECTORY);
     process_in(&path).and_then(|_| printed_address(&path))
 }
 
 /// Ends the console, if it runs, and deletes its token.
-pub(super) fn stop(directory: &DataDirectory) {
+pub(crate) fn stop(directory: &DataDirectory) {
     let path = directory.path(DIRECTORY);
     for signal in [Signal::TERM, Signal::KILL] {
         let Some(process) = process_in(&path) else { break };
