@@ -16,6 +16,8 @@ const NARROW_TEXT_FIELDS_MAX: usize = 32;
 const PREFIXES_MAX: usize = 1_000_000;
 const STOP_WORDS_MAX: usize = 1024;
 const PHONETIC_MATCHERS: [&str; 4] = ["dm:en", "dm:fr", "dm:pt", "dm:es"];
+/// Comes before a field whose name would be read as an option of the field before it. Only FT.ALTER can add such a field.
+pub(super) const FIELD_MARK: &str = "_FIELD";
 
 /// The unread words. The `option` of a function is for its errors.
 pub(super) struct Words<'a>(pub &'a [&'a [u8]]);
@@ -125,6 +127,9 @@ impl Definition {
 
 impl Field {
     fn read(words: &mut Words, source: Source) -> Parsed<Self> {
+        if !words.has_type_second() {
+            words.accept(FIELD_MARK);
+        }
         let identifier: String = words.value("SCHEMA")?;
         let name = if words.accept("AS") { words.value("AS")? } else { identifier.clone() };
         let kind = match words.0.split_off_first().map(|word| keyword(word)).as_deref() {
@@ -160,13 +165,15 @@ impl Field {
         Ok(field)
     }
 
+    /// Whether the first of these words would be read as an option of this field.
+    pub(super) fn would_take(&self, words: &[&[u8]]) -> bool {
+        !matches!(self.clone().read_option(&mut Words(words)), Ok(false))
+    }
+
     /// Returns false if the next word is not an option of this field.
     fn read_option(&mut self, words: &mut Words) -> Parsed<bool> {
         // Redis takes only common options after SORTABLE, so a field with the name `weight` can follow.
-        let is_type = |word: &&[u8]| {
-            matches!(&keyword(word)[..], "AS" | "TEXT" | "TAG" | "NUMERIC" | "GEO" | "GEOSHAPE" | "VECTOR")
-        };
-        let has_value = !words.0.get(1).is_some_and(is_type);
+        let has_value = !words.has_type_second();
         match &mut self.kind {
             Kind::Text { no_stem, .. } if words.accept("NOSTEM") => *no_stem = true,
             Kind::Text { weight, .. } if has_value && words.accept("WEIGHT") => {
@@ -206,6 +213,13 @@ impl<'a> Words<'a> {
     fn accept(&mut self, keyword: &str) -> bool {
         self.0.first().is_some_and(|word| word.eq_ignore_ascii_case(keyword.as_bytes()))
             && self.0.split_off_first().is_some()
+    }
+
+    /// Whether the words can begin a field.
+    fn has_type_second(&self) -> bool {
+        self.0.get(1).is_some_and(|word| {
+            matches!(&keyword(word)[..], "AS" | "TEXT" | "TAG" | "NUMERIC" | "GEO" | "GEOSHAPE" | "VECTOR")
+        })
     }
 
     pub fn next(&mut self, option: &str) -> Parsed<&'a [u8]> {

@@ -1,5 +1,6 @@
 //! Writes a definition as the arguments of FT.CREATE.
 
+use super::parse::FIELD_MARK;
 use super::{Definition, Field, Kind, Source};
 
 struct Writer(Vec<Vec<u8>>);
@@ -30,7 +31,14 @@ impl Definition {
         writer.flag("NOFIELDS", self.no_fields);
         writer.flag("NOFREQS", self.no_frequencies);
         writer.word("SCHEMA");
-        self.fields.iter().for_each(|field| writer.field(field));
+        for (at, field) in self.fields.iter().enumerate() {
+            let head = [field.identifier.as_bytes(), field.kind.keyword().as_bytes()];
+            writer.flag(
+                FIELD_MARK,
+                self.fields[..at].last().is_some_and(|previous| previous.would_take(&head)),
+            );
+            writer.field(field);
+        }
         writer.0
     }
 }

@@ -196,6 +196,23 @@ fn a_phrase_is_not_a_gap_between_its_neighbours() {
 }
 
 #[test]
+fn an_added_field_can_have_the_name_of_an_option() {
+    let names = "noindex SORTABLE unf nostem weight phonetic separator casesensitive indexempty indexmissing withsuffixtrie flat as tag _FIELD";
+    for first in
+        ["TEXT", "TAG SORTABLE", "NUMERIC", "GEOSHAPE", "VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2"]
+    {
+        let old = crate::Definition::parse(&words(&format!("SCHEMA t {first}"))).unwrap();
+        for added in names.split(' ').flat_map(|name| [format!("{name} TAG"), format!("{name} AS x TEXT")]) {
+            let new = old.with_fields(&words(&added)).unwrap();
+            let written = new.words();
+            let written = Vec::from_iter(written.iter().map(Vec::as_slice));
+            assert_eq!(crate::Definition::parse(&written).ok().as_ref(), Some(&new), "{first} {added}");
+            assert_eq!(old.with_fields(&written[old.words().len()..]).ok(), Some(new), "{first} {added}");
+        }
+    }
+}
+
+#[test]
 fn forms_of_a_letter_are_equal() {
     for forms in [
         ["straße", "STRASSE", "STRAẞE"],
