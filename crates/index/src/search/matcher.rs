@@ -134,6 +134,25 @@ impl<'a> Matcher<'a> {
             .map(move |at| &children[chosen.map_or(at, |chosen| chosen[at])])
     }
 
+    /// The rows of clauses as which the present match can count for nearness. The words of a phrase are not a gap, also in a union.
+    fn readings(&self) -> Vec<&[Self]> {
+        let mut readings = vec![std::slice::from_ref(self)];
+        match &self.operator {
+            Operator::All(all) if all.nearness == Nearness::EXACT => readings[0] = &all.children,
+            Operator::Any(_) => self.add_rows(&mut readings),
+            _ => {}
+        }
+        readings
+    }
+
+    fn add_rows<'m>(&'m self, rows: &mut Vec<&'m [Self]>) {
+        match &self.operator {
+            Operator::All(all) if all.nearness != Nearness::default() => rows.push(&all.children),
+            Operator::Any(_) => self.matching().for_each(|child| child.add_rows(rows)),
+            _ => {}
+        }
+    }
+
     pub fn write_distances(&self, distances: &mut [f64]) {
         if let Operator::Filter(Filter { yields: Some(at), distance, .. }) = self.operator {
             distances[at] = distance.into();
@@ -176,13 +195,25 @@ impl<'a> Intersection<'a> {
         if let Some(phrase) = &self.phrase {
             return Ok(id + u32::from(!phrase.is_in(index.stream(id), budget)?));
         }
-        // The words of a phrase are not a gap.
-        let parts = self.children.iter().flat_map(|child| match &child.operator {
-            Operator::All(inner) if inner.nearness == Nearness::EXACT => &inner.children[..],
-            _ => std::slice::from_ref(child),
-        });
-        let lists = positions::of_each(index, id, parts, budget)?;
-        Ok(id + u32::from(!positions::are_near(&lists, self.nearness, budget)?))
+        Ok(id + u32::from(!self.is_near(index, id, budget)?))
+    }
+
+    /// Tries each combination of the readings of the children.
+    fn is_near(&self, index: &Index, id: u32, budget: &mut Budget) -> Work<bool> {
+        let readings = Vec::from_iter(self.children.iter().map(Matcher::readings));
+        let mut choices = vec![0; readings.len()];
+        loop {
+            let parts = readings.iter().zip(&choices).flat_map(|(own, choice)| own[*choice]);
+            if positions::are_near(&positions::of_each(index, id, parts, budget)?, self.nearness, budget)? {
+                return Ok(true);
+            }
+            let Some(next) = choices.iter().zip(&readings).position(|(choice, own)| choice + 1 < own.len())
+            else {
+                return Ok(false);
+            };
+            choices[..next].fill(0);
+            choices[next] += 1;
+        }
     }
 }
 

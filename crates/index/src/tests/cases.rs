@@ -196,6 +196,26 @@ fn a_phrase_is_not_a_gap_between_its_neighbours() {
 }
 
 #[test]
+fn a_synonym_of_several_words_is_not_a_gap() {
+    let texts = [
+        "t=cheap new york hotel",
+        "t=cheap nyc hotel",
+        "t=cheap new york city hotel",
+        "t=cheap old nyc hotel",
+    ];
+    let synonyms = Synonyms::from_iter(["nyc", "new york"].map(|term| (term.into(), vec![("1".into(), 0)])));
+    let (index, options) = (index("SCHEMA t TEXT", &texts), options(""));
+    for text in ["cheap new york hotel", "cheap nyc hotel", "cheap (\"new york\"|paris|nyc) hotel"] {
+        for (slop, expected) in [(0, "12"), (1, "1234")] {
+            let text = format!("({text})=>{{$slop:{slop}}}");
+            let query = Query::parse(text.as_bytes(), index.definition(), &synonyms, &options).unwrap();
+            let found = hits(&index, &query, &Scope::default(), Scores::Local);
+            assert_eq!(found.into_keys().collect::<String>(), expected, "{text}");
+        }
+    }
+}
+
+#[test]
 fn an_added_field_can_have_the_name_of_an_option() {
     let names = "noindex SORTABLE unf nostem weight phonetic separator casesensitive indexempty indexmissing withsuffixtrie flat as tag _FIELD";
     for first in
