@@ -9,8 +9,8 @@ use chrono::{DateTime, NaiveDate, Timelike, Utc};
 const EXPANSION_MAX_BYTES: usize = 20;
 /// The year of `strptime` for a pattern without one.
 const DEFAULT_YEAR: i32 = 1900;
-/// `%y` means a year from 1970 to 2069, as in a complete date.
-const FIRST_SHORT_YEAR: i32 = 70;
+/// `%y` means a year from 1969 to 2068, as in POSIX.
+const FIRST_SHORT_YEAR: i32 = 69;
 
 pub fn of_seconds(seconds: f64) -> Option<DateTime<Utc>> {
     DateTime::from_timestamp(seconds.floor() as i64, 0).filter(|_| seconds.is_finite())
@@ -48,10 +48,12 @@ fn parse_seconds(text: &[u8], pattern: &[u8]) -> Option<i64> {
     if let Some(seconds) = parsed.timestamp() {
         return Some(seconds);
     }
+    if let (None, Some(short)) = (parsed.year(), parsed.year_mod_100()) {
+        let century = parsed.year_div_100().unwrap_or(if short < FIRST_SHORT_YEAR { 20 } else { 19 });
+        parsed.set_year(i64::from(century) * 100 + i64::from(short)).ok()?;
+    }
     let date = parsed.to_naive_date().ok().or_else(|| {
-        let short_year =
-            parsed.year_mod_100().map(|year| year + if year < FIRST_SHORT_YEAR { 2000 } else { 1900 });
-        let year = parsed.year().or(short_year).unwrap_or(DEFAULT_YEAR);
+        let year = parsed.year().unwrap_or(DEFAULT_YEAR);
         NaiveDate::from_ymd_opt(year, parsed.month().unwrap_or(1), parsed.day().unwrap_or(1))
     })?;
     let hour = parsed.hour_div_12().unwrap_or(0) * 12 + parsed.hour_mod_12().unwrap_or(0);

@@ -26,6 +26,9 @@ const EXPRESSIONS: &str = r"1 + 2*3^2 - 7 % 4 -> 16
     split('a ，甲！', '，') == split('a,甲！') -> 1
     (0/0 > 1) + (1 <= 0/0) -> 0
     year(parsetime('23-05', '%y-%m')) -> 2023
+    year(parsetime('01/02/69', '%m/%d/%y')) -> 1969
+    year(parsetime('68', '%y')) -> 2068
+    year(parsetime('1968', '%C%y')) -> 1968
     parsetime('1970 02:00+01', '%Y %R%z') -> 3600
     parsetime('Friday 2 January 1970', '%a %d %b %Y') -> 86400
     parsetime('1970 00:00:60', '%Y %T') -> 60
