@@ -147,6 +147,7 @@ fn up_command(mode: Mode) -> Command {
 /// One row for each option of `shoal up`. A row is `None` if this mode refuses the option.
 #[rustfmt::skip]
 fn up_rows(mode: Mode) -> Vec<Option<Arg>> {
+    const CHANGES: &str = "Lets the web console change the cluster, edit keys and run commands";
     let local = |option: Arg, help| (mode == Mode::Local).then(|| option.help(help));
     let join = |option: Arg, help| (mode == Mode::Join).then(|| option.help(help));
     let both = |option: Arg, own, joined| local(option.clone(), own).or(join(option, joined));
@@ -196,8 +197,10 @@ fn up_rows(mode: Mode) -> Vec<Option<Arg>> {
         join(path("config", "FILE"), "Further directives for all nodes"),
         local(flag("no-console").conflicts_with_all(["console-port", "allow-changes"]),
             "Does not start the web console"),
-        local(number("console-port", "N"), "The port of the web console, if it is free [default: 7380]"),
-        local(flag("allow-changes"), "Lets the web console change the cluster, edit keys and run commands"),
+        both(number("console-port", "N"),
+            "The port of the web console, if it is free [default: 7380]",
+            "Starts the web console on this port of 127.0.0.1; `shoal status` shows its address"),
+        local(flag("allow-changes"), CHANGES).or(join(flag("allow-changes").requires("console-port"), CHANGES)),
         both(directory(), "The directory of the cluster's data", "The directory of the nodes' data"),
         both(flag("detach"),
             "Ends when the cluster runs, and leaves it running",
@@ -272,7 +275,9 @@ pub(crate) mod tests {
 
     #[test]
     fn a_mode_refuses_the_options_of_the_other() {
-        for line in ["--shards 3", "--zone a", "--join a --fresh", "--join=a --sentinel"] {
+        for line in
+            ["--shards 3", "--zone a", "--join a --fresh", "--join=a --sentinel", "--join a --allow-changes"]
+        {
             assert_eq!(up_with(line).unwrap_err(), 2, "{line}");
         }
     }
@@ -282,8 +287,10 @@ pub(crate) mod tests {
     fn every_option_reaches_a_field() {
         let fields =
             |line: &str| format!("{:?}", UpOptions { arguments: Vec::new(), ..up_with(line).unwrap() });
-        for (mode, base) in [(Mode::Local, ""), (Mode::Join, "--join a --name a --cert a --key a --cacert a")]
-        {
+        for (mode, base) in [
+            (Mode::Local, ""),
+            (Mode::Join, "--join a --name a --cert a --key a --cacert a --console-port 1"),
+        ] {
             for option in up_rows(mode).into_iter().flatten() {
                 let name = format!("--{}", option.get_id());
                 let value = match option.get_value_names() {
@@ -291,7 +298,7 @@ pub(crate) mod tests {
                     Some(_) if name == "--address" => "127.0.0.1",
                     Some(_) => "7",
                 };
-                let others = base.replace(&format!("{name} a"), "");
+                let others = base.replace(&format!("{name} a"), "").replace(&format!("{name} 1"), "");
                 assert_ne!(fields(&format!("{others} {name} {value}")), fields(base), "{name}");
             }
         }

@@ -5,11 +5,13 @@
 //! shoal-data/shoal.conf   the directives of all nodes, with secret and password
 //! shoal-data/shoal.pid    the supervisor, which also locks this file
 //! shoal-data/shoal.log    its output after --detach
+//! shoal-data/shoal.console/  the process id and the address of the web console
 //! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket, shoal.outdated and its data
 //! ```
 //! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes running.
 //! All its commands work inside the directory, because the path of a socket must be short.
 
+mod console;
 mod credentials;
 mod further;
 mod home;
@@ -92,13 +94,15 @@ pub(crate) fn down(options: &DirectoryOptions) -> Outcome<i32> {
     let directory = DataDirectory::enter(&options.directory)?;
     let status = Status::of_cluster(&directory);
     if status.is_stopped() {
+        crate::console::stop(&directory);
         say(&format!("No node in {directory} was running.\n{}", stop::strangers(&directory)));
         return Ok(0);
     }
     stop::warn(&status);
     stop::hung_nodes(&directory, options.force);
     stop::supervisor(&directory)?;
-    // Nodes outlive a supervisor that was killed, or that could not stop them.
+    // The console and the nodes outlive a supervisor that was killed, or that could not stop them.
+    crate::console::stop(&directory);
     stop::nodes(&directory, &mut Supervisor::new(&directory), options.force)
 }
 
@@ -107,7 +111,9 @@ pub(crate) fn status(options: &DirectoryOptions) -> Outcome<i32> {
     let directory = DataDirectory::enter(&options.directory)?;
     let report = Status::of_cluster(&directory).into_report();
     say(&if options.json {
-        format!("{:#}\n", report.json(&directory))
+        let mut json = report.json(&directory);
+        json["console"] = crate::console::address(&directory).into();
+        format!("{json:#}\n")
     } else {
         status::text(&directory, &report)
     });

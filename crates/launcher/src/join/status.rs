@@ -12,6 +12,7 @@ use shoal_protocol::cluster_nodes::Node;
 use super::others::{self, Others};
 use super::share::Held;
 use super::{home, machine};
+use crate::console;
 use crate::directory::DataDirectory;
 use crate::layout::{self, Source};
 use crate::options::Mode;
@@ -172,7 +173,9 @@ pub(super) fn text(directory: &DataDirectory, report: &Report) -> String {
         ),
         (None, None) => verdict.headline().to_owned(),
     };
-    format!("{}{}{remarks}{last}\n", report::table(Mode::Join, nodes), outlook(layout))
+    let console =
+        console::address(directory).map_or_else(String::new, |address| format!("Console:  {address}\n"));
+    format!("{}{console}{}{remarks}{last}\n", report::table(Mode::Join, nodes), outlook(layout))
 }
 
 fn role(node: &NodeReport) -> Option<&'static str> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
+use super::console::Console;
 use super::home::Home;
 use super::settings::{self, SECRET_VARIABLE};
 use super::status::Status;
@@ -66,7 +67,7 @@ pub(super) fn run(
         has_worked: false,
         summary: String::new(),
     };
-    let mut reported_at = Instant::now();
+    let (mut console, mut reported_at) = (Console::start(directory, options), Instant::now());
     watch.restart_ended()?;
     while !interrupt.wait(WATCH_INTERVAL) {
         watch.restart_ended()?;
@@ -78,6 +79,7 @@ pub(super) fn run(
             // The next round tries again.
             let _ = home.renew(directory, options);
             watch.report();
+            console.review();
             reported_at = Instant::now();
         }
     }

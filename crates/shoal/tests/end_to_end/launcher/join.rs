@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
+use super::services::{console_of, send};
 use super::{Place, end, succeed, text};
 use crate::support::{Certificates, LATER, field, signal, wait_for};
 
@@ -99,6 +100,38 @@ fn certificates_encrypt_the_same_ports() {
     assert_eq!(place.cli(0, &format!("--tls {tls} get key")), "kept");
     place.succeed("down");
     assert_eq!(end(supervisor), Some(0));
+}
+
+#[test]
+fn a_console_logs_in_as_the_nodes_do_and_returns_after_a_crash() {
+    let (place, certificates) = (Place::with_ports("", 2), Certificates::new("test"));
+    let path = |name: &str| place.directory.path().join(name);
+    for (original, name) in certificates.paths().iter().zip(["ca.crt", "server.crt", "server.key"]) {
+        fs::copy(original, path(name)).unwrap();
+    }
+    fs::write(path("password"), "kept private\n").unwrap();
+    let options = "--cacert ca.crt --cert server.crt --key server.key --password-file password --console-port 0 --detach";
+    let shown = succeed(&mut up(&place, 2, options));
+    let wait_for_nodes = |shown: &str| {
+        let (address, port) = console_of(shown);
+        let token = address.split_once("token=").unwrap().1;
+        let rest = format!("Authorization: Bearer {token}\r\nContent-Length: 2\r\n\r\n{{}}");
+        wait_for("both nodes", LATER, || {
+            send(port, "POST /api/overview", &rest).matches(r#""state":"up""#).count() == 2
+        });
+        assert!(!fs::read_to_string(path("shoal-data/shoal.log")).unwrap().contains(token));
+        port
+    };
+    wait_for_nodes(&shown);
+    signal(fs::read_to_string(path("shoal-data/shoal.console/pid")).unwrap().trim().parse().unwrap(), "KILL");
+    wait_for("another console", LATER, || {
+        place.status()["console"].as_str().is_some_and(|new| !shown.contains(new))
+    });
+    let port = wait_for_nodes(&text(&place.run("status").stdout));
+    place.succeed("down");
+    assert!(
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_err() && place.status()["console"].is_null()
+    );
 }
 
 #[test]

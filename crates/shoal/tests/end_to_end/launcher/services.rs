@@ -30,9 +30,14 @@ fn fails(place: &Place, words: &str, wanted: &str) {
 }
 
 fn fetch(port: u16, path: &str) -> String {
+    send(port, &format!("GET {path}"), "\r\n")
+}
+
+/// `rest` has the last headers, and the body.
+pub(super) fn send(port: u16, line: &str, rest: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.set_read_timeout(Some(LATER)).unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n");
+    let request = format!("{line} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n{rest}");
     stream.write_all(request.as_bytes()).unwrap();
     let mut page = Vec::new();
     stream.read_to_end(&mut page).unwrap();
@@ -152,7 +157,7 @@ fn a_node_that_starts_from_its_file_has_all_settings() {
 }
 
 /// The address and the port of the console in the output of a launcher.
-fn console_of(shown: &str) -> (&str, u16) {
+pub(super) fn console_of(shown: &str) -> (&str, u16) {
     let address = shown.lines().find_map(|line| line.strip_prefix("Console:  ")).expect(shown);
     let (port, token) = address.strip_prefix("http://127.0.0.1:").unwrap().split_once("/#token=").unwrap();
     assert!(!token.is_empty());
