@@ -10,6 +10,7 @@ mod migrate;
 mod mixed;
 mod moving;
 mod newer;
+mod reference;
 mod rolling;
 mod tls;
 mod users;
