@@ -311,7 +311,7 @@ directives! {
     primary_user: Vec<u8> = Vec::new(), "masteruser" / "primaryuser", OPTIONAL, [SENSITIVE];
     /// When the server confirms a write. With `async`, it does so at once. With `replicated`, most members of the shard must
     /// have the write in memory. With `disk`, they must have it on disk, which turns `appendonly` on. Set it on all members.
-    /// See [Consistency](consistency.md).
+    /// See [Durability](durability.md).
     durability: Durability = Durability::Async, "durability", Kind::Choice(Durability::WORDS), [NEWER DENIED_WHILE_LOADING] => data_locks append_only;
     /// Milliseconds after which a client is disconnected if no majority has confirmed its reply.
     durability_timeout_ms: u32 = 5000, "durability-timeout", integer(100, INT), [NEWER];
