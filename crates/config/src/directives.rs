@@ -235,7 +235,7 @@ directives! {
     loglevel: LogLevel = LogLevel::Notice, "loglevel", Kind::Choice(LogLevel::WORDS), [] => log_level;
     /// How the kernel's out-of-memory score is set.
     oom_score_adj: OomScoreAdjust = OomScoreAdjust::No, "oom-score-adj", Kind::Choice(OomScoreAdjust::WORDS), [] => oom_score;
-    /// The out-of-memory scores of a primary, a replica and a writing child.
+    /// The out-of-memory scores of a primary and a replica. The third number has no effect: a forked child keeps the score of its server.
     oom_score_adj_values: OomScoreValues = OomScoreValues { primary: 0, replica: 200, child: 800 }, "oom-score-adj-values", Kind::Special("three numbers from -2000 to 2000"), [MULTIPLE] => oom_score;
     /// The file that holds the process id.
     pidfile: String = String::new(), "pidfile", OPTIONAL, [IMMUTABLE];
