@@ -7,6 +7,7 @@
 mod arm;
 mod chaos;
 mod crash;
+mod dashboard;
 mod documents;
 mod fuzz;
 mod kubernetes;
@@ -39,6 +40,8 @@ enum Verb {
     Machines(machines::Options),
     /// Run the image and the Helm chart on Kubernetes, while clients write. Needs the rights of root.
     Kubernetes(kubernetes::Options),
+    /// Run the queries of the Grafana dashboard in a Prometheus that watches a cluster
+    Dashboard(dashboard::Options),
     /// Give damaged and random input to every decoder
     Fuzz(fuzz::Options),
     /// Let many clients try to use up the memory of a server, beside an installed redis-server
@@ -69,6 +72,7 @@ fn main() -> ExitCode {
         Verb::Chaos(options) => chaos::run(options),
         Verb::Machines(options) => machines::run(options),
         Verb::Kubernetes(options) => kubernetes::run(options),
+        Verb::Dashboard(options) => dashboard::run(options),
         Verb::Fuzz(options) => fuzz::run(options),
         Verb::Hostile(options) => hostile::run(options),
         Verb::Bench(options) => bench::run(options),

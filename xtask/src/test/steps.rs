@@ -138,6 +138,7 @@ pub const STEPS: &[Step] = &[
         can_run: has_root,
         ..step("namespaces", "tests with networks of their own", Work::Ignored(Tests::Long, &[AS_ROOT]))
     },
+    step("dashboard", "its queries, in a Prometheus that watches a cluster", Work::Verbs(&["dashboard"])),
     step("chart", "the rendered Helm chart, and the alert rules", Work::Tree(kubernetes::chart::check)),
     step(
         "workflows",
