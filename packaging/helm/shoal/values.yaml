@@ -46,6 +46,15 @@ metrics:
   # The labels by which Prometheus selects them.
   labels: {}
 
+# A ConfigMap with the dashboard, for the sidecar of Grafana. The dashboard shows all clusters, so enable it in only one release.
+dashboard:
+  enabled: false
+  # The labels by which the sidecar selects it. The default is `grafana_dashboard: "1"`.
+  labels: {}
+  annotations: {}
+  # A namespace that the sidecar watches. The default is that of the release.
+  namespace: ""
+
 # A pod that stores all changes, so that `shoal restore` can undo a mistake.
 backup:
   # s3://BUCKET/PREFIX, or /backup with `existingClaim`. Empty means no backup.

@@ -36,6 +36,7 @@ const RENDERED: &[(&str, &[&str])] = &[
             "!backup",
             "!a-shoal-copy",
             "!monitoring.coreos.com",
+            "!dashboard",
         ],
     ),
     (
@@ -52,7 +53,7 @@ const RENDERED: &[(&str, &[&str])] = &[
     ("dnsCacheSeconds=0", &["initialDelaySeconds: 0"]),
     // `helm upgrade --reuse-values` lacks the defaults of values that are newer than the installed chart.
     (
-        "dnsCacheSeconds=null,forceRevision=null,clusterName=null,clusterFork=null",
+        "dnsCacheSeconds=null,forceRevision=null,clusterName=null,clusterFork=null,dashboard=null",
         &["initialDelaySeconds: 30"],
     ),
     ("forwarding.enabled=false", &["!forwarding", "!cluster-databases"]),
@@ -73,6 +74,11 @@ const RENDERED: &[(&str, &[&str])] = &[
         &["expr: vector(1)", "labels: {job: b/a-shoal, container: backup}"],
     ),
     ("metrics.prometheusRule=true", &["kind: PrometheusRule", "!record:"]),
+    ("dashboard.enabled=true", &["name: a-shoal-dashboard", "namespace: \"b\"", "grafana_dashboard: \"1\""]),
+    (
+        "dashboard.enabled=true,dashboard.namespace=c,dashboard.labels.own=x,dashboard.annotations.folder=y",
+        &["namespace: \"c\"", "own: x", "folder: \"y\"", "!grafana_dashboard"],
+    ),
     ("maxmemory=2000000000,resources.limits=null,config=hz 20", &["maxmemory 2000000000", "hz 20"]),
     (
         "backup.target=s3://b/p,backup.existingSecret=keys,tls.existingSecret=own",
@@ -124,6 +130,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("maxmemory=101%", "maxmemory"),
     ("persistence.size=8GB", "size"),
     ("backup.target=/backup", "needs backup.existingClaim"),
+    ("dashboard.labels.grafana_dashboard=1", "grafana_dashboard"),
     ("backup.keep=week", "keep"),
     ("copy.source=/source/pool.yml", "needs copy.existingFilesSecret"),
     ("resources.limits=null", "needs resources.limits.memory"),
@@ -183,6 +190,9 @@ pub fn check() -> Outcome<String> {
         compare(&render(values)?, expected).map_err(|error| format!("with {values:?}, {error}"))?;
     }
     check_refusals(REFUSED, render)?;
+    // The legends of the dashboard look like templates of Helm, and must stay as they are.
+    let dashboard = workspace::text(crate::dashboard::PATH)?.unwrap_or_default();
+    compare(&render("dashboard.enabled=true")?, &Vec::from_iter(dashboard.lines().map(str::trim)))?;
     // This release refuses a pod with the action `sleep`.
     compare(&output(&helm, &["template", "a", PATH, "--kube-version", "1.29.0"])?, &["!preStop"])?;
     check_in_parent(&helm)?;
