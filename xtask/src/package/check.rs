@@ -14,6 +14,7 @@ const EXPOSURE_MAX: &str = "20";
 const LIMIT: Duration = Duration::from_secs(20);
 /// What dpkg itself needs and leaves.
 const BARE: [&str; 4] = ["etc", "usr/bin", "var/lib/dpkg/info", "var/log"];
+const MONITORING: [&str; 2] = ["usr/share/shoal/alerts.yaml", "usr/share/shoal/dashboard.json"];
 /// Modes and paths that the program needs in the image, as `tar` lists them.
 const IN_IMAGE: &[(&str, &str)] =
     &[("drwxrwxrwt", "tmp/"), ("-rw-r--r--", "usr/share/zoneinfo/Europe/Berlin")];
@@ -42,7 +43,12 @@ pub fn check(binary: &Path) -> Outcome<String> {
     let [package, archive, image] = packages.as_slice() else {
         return Err("a package is missing".to_owned());
     };
-    for (file, wanted) in [(archive, "shoal-up.1"), (archive, licences::FILE), (image, "manifest.json")] {
+    for (file, wanted) in [
+        (archive, "shoal-up.1"),
+        (archive, licences::FILE),
+        (archive, "monitoring/dashboard.json"),
+        (image, "manifest.json"),
+    ] {
         let list = output(Command::new("tar").arg("--list").arg("--file").arg(file))?;
         if !list.contains(wanted) {
             return Err(format!("{} lacks {wanted}: {list}", file.display()));
@@ -53,6 +59,9 @@ pub fn check(binary: &Path) -> Outcome<String> {
     let root = Root::new(work.path().join("root"))?;
     let before = root.files()?;
     root.dpkg(&["--install", &package.to_string_lossy()])?;
+    if let Some(file) = MONITORING.iter().find(|file| !root.0.join(file).exists()) {
+        return Err(format!("the Debian package lacks {file}"));
+    }
     root.serve("set kept value")?;
     root.dpkg(&["--install", &package.to_string_lossy()])?;
     let answer = root.serve("get kept")?;

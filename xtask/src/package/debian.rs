@@ -26,11 +26,7 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     for file in CONFIGURATIONS {
         tree.copy(&source.join("debian").join(file), &format!("usr/share/shoal/{file}"), 0o644)?;
     }
-    tree.copy(
-        &workspace::root().join(crate::kubernetes::chart::ALERTS),
-        "usr/share/shoal/alerts.yaml",
-        0o644,
-    )?;
+    tree.add_monitoring("usr/share/shoal")?;
     tree.copy(&source.join("debian/logrotate"), "etc/logrotate.d/shoal", 0o644)?;
     tree.write("DEBIAN/conffiles", "/etc/logrotate.d/shoal\n", 0o644)?;
     licences::write(&tree, "usr/share/doc/shoal", contents.architecture)?;

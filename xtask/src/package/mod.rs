@@ -140,6 +140,7 @@ fn archive(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     let tree = Tree(work.path().join(&name));
     tree.copy(&contents.binary, "shoal", 0o755)?;
     tree.copy(&workspace::root().join("README.md"), "README.md", 0o644)?;
+    tree.add_monitoring("monitoring")?;
     licences::write(&tree, ".", contents.architecture)?;
     contents.write_help(&tree, "man", "completions")?;
     let path = output.join(format!("{name}.tar.gz"));
@@ -179,6 +180,14 @@ impl Contents {
 struct Tree(PathBuf);
 
 impl Tree {
+    /// Adds the alert rules and the dashboard.
+    fn add_monitoring(&self, directory: &str) -> Outcome<()> {
+        let copy =
+            |from, name| self.copy(&workspace::root().join(from), &format!("{directory}/{name}"), 0o644);
+        copy(crate::kubernetes::chart::ALERTS, "alerts.yaml")?;
+        copy(crate::dashboard::PATH, "dashboard.json")
+    }
+
     fn copy(&self, from: &Path, to: &str, mode: u32) -> Outcome<()> {
         let bytes = std::fs::read(from).map_err(|error| format!("{}: {error}", from.display()))?;
         self.write(to, bytes, mode)
