@@ -14,12 +14,17 @@ const USER: &str = "999:999";
 const LINKS: [&str; 6] =
     ["redis-server", "redis-sentinel", "redis-cli", "redis-benchmark", "redis-check-rdb", "redis-check-aof"];
 
-/// `libraries` are files of this machine, which keep their paths in the image.
-pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<PathBuf> {
+/// A program that is not static gets the libraries of this machine, at their paths.
+pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
+    // `ldd` fails for a static program.
+    let listed =
+        Command::new("ldd").arg(&contents.binary).output().map_err(|error| format!("ldd: {error}"))?;
+    let listed = String::from_utf8_lossy(&listed.stdout);
+    let libraries: Vec<&str> = listed.split_whitespace().filter(|word| word.starts_with('/')).collect();
     let work = tempfile::tempdir().map_err(|error| error.to_string())?;
     let layer = Tree(work.path().join("layer"));
     layer.copy(&contents.binary, "usr/bin/shoal", 0o755)?;
-    for library in libraries {
+    for library in &libraries {
         layer.copy(Path::new(library), library.trim_start_matches('/'), 0o755)?;
     }
     licences::write(&layer, "usr/share/doc/shoal", contents.architecture)?;
@@ -27,15 +32,7 @@ pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<P
         std::os::unix::fs::symlink("shoal", layer.0.join("usr/bin").join(link))
             .map_err(|error| error.to_string())?;
     }
-    // The bundle in /etc can have private authorities of this machine.
-    let authorities =
-        process::output(Command::new("sh").args(["-c", "cat /usr/share/ca-certificates/mozilla/*.crt"]))?;
-    layer.write("etc/ssl/certs/ca-certificates.crt", authorities, 0o644)?;
-    layer.copy(
-        Path::new("/usr/share/doc/ca-certificates/copyright"),
-        "usr/share/doc/ca-certificates/copyright",
-        0o644,
-    )?;
+    copy_authorities(&layer)?;
     copy_time_zones(&layer)?;
     // The Sentinel needs a file for its state.
     layer.write("data/sentinel.conf", "", 0o644)?;
@@ -77,6 +74,18 @@ pub fn make(contents: &Contents, libraries: &[&str], output: &Path) -> Outcome<P
     let path = output.join(format!("shoal-{}{suffix}-image.tar", contents.version));
     tar(&image.0, ".", &path)?;
     Ok(path)
+}
+
+fn copy_authorities(layer: &Tree) -> Outcome<()> {
+    // The bundle in /etc can have private authorities of this machine.
+    let authorities =
+        process::output(Command::new("sh").args(["-c", "cat /usr/share/ca-certificates/mozilla/*.crt"]))?;
+    layer.write("etc/ssl/certs/ca-certificates.crt", authorities, 0o644)?;
+    layer.copy(
+        Path::new("/usr/share/doc/ca-certificates/copyright"),
+        "usr/share/doc/ca-certificates/copyright",
+        0o644,
+    )
 }
 
 /// `shoal restore --at` reads a local time in the zone that `TZ` names.

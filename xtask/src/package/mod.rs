@@ -76,12 +76,7 @@ pub fn runnable_image(binary: Option<PathBuf>, output: &Path) -> Outcome<PathBuf
         Some(binary) => binary,
         None => can_build(Architecture::NATIVE).and_then(|()| build(Architecture::NATIVE, Library::Musl))?,
     };
-    let contents = Contents::new(&binary, output.join("shoal"))?;
-    // `ldd` fails for a static program.
-    let listed = Command::new("ldd").arg(&binary).output().map_err(|error| format!("ldd: {error}"))?;
-    let listed = String::from_utf8_lossy(&listed.stdout);
-    let libraries: Vec<&str> = listed.split_whitespace().filter(|word| word.starts_with('/')).collect();
-    image::make(&contents, &libraries, output)
+    image::make(&Contents::new(&binary, output.join("shoal"))?, output)
 }
 
 /// The tools that pack a program of this architecture.
@@ -126,11 +121,7 @@ fn make([native, portable]: [&Path; 2], output: &Path) -> Outcome<Vec<PathBuf>> 
     let work = tempfile::tempdir().map_err(|error| error.to_string())?;
     let native = Contents::new(native, work.path().join("native"))?;
     let portable = Contents::new(portable, work.path().join("portable"))?;
-    Ok(vec![
-        debian::make(&native, output)?,
-        archive(&portable, output)?,
-        image::make(&portable, &[], output)?,
-    ])
+    Ok(vec![debian::make(&native, output)?, archive(&portable, output)?, image::make(&portable, output)?])
 }
 
 /// The program with its licences, man pages and completions.
