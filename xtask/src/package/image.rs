@@ -13,6 +13,8 @@ const USER: &str = "999:999";
 /// The programs for which the image has links.
 const LINKS: [&str; 6] =
     ["redis-server", "redis-sentinel", "redis-cli", "redis-benchmark", "redis-check-rdb", "redis-check-aof"];
+/// The first state of the Sentinels in `packaging/compose/sentinel.yaml`. The image has no shell that could write it.
+const SENTINEL_OF_COMPOSE: &str = "sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\nsentinel monitor mymaster primary 6379 2\n";
 
 /// A program that is not static gets the libraries of this machine, at their paths.
 pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
@@ -36,6 +38,7 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     copy_time_zones(&layer)?;
     // The Sentinel needs a file for its state.
     layer.write("data/sentinel.conf", "", 0o644)?;
+    layer.write("data/mymaster.conf", SENTINEL_OF_COMPOSE, 0o644)?;
     // A restore, and a backup to S3, keep temporary files here.
     process::run(Command::new("mkdir").args(["-m", "1777"]).arg(layer.0.join("tmp")))?;
     let image = Tree(work.path().join("image"));
