@@ -6,6 +6,7 @@
 
 mod arm;
 mod chaos;
+mod compose;
 mod crash;
 mod dashboard;
 mod documents;
@@ -40,6 +41,8 @@ enum Verb {
     Machines(machines::Options),
     /// Run the image and the Helm chart on Kubernetes, while clients write. Needs the rights of root.
     Kubernetes(kubernetes::Options),
+    /// Run the image and the compose files in Podman, and kill their primaries. Needs the rights of root.
+    Compose(compose::Options),
     /// Run the queries of the Grafana dashboard in a Prometheus that watches a cluster
     Dashboard(dashboard::Options),
     /// Give damaged and random input to every decoder
@@ -72,6 +75,7 @@ fn main() -> ExitCode {
         Verb::Chaos(options) => chaos::run(options),
         Verb::Machines(options) => machines::run(options),
         Verb::Kubernetes(options) => kubernetes::run(options),
+        Verb::Compose(options) => compose::run(options),
         Verb::Dashboard(options) => dashboard::run(options),
         Verb::Fuzz(options) => fuzz::run(options),
         Verb::Hostile(options) => hostile::run(options),
