@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use shoal_planner::text::is_hidden;
+use shoal_protocol::quoting::quote;
 use shoal_protocol::value::Value;
 use std::fmt::Write;
 
@@ -93,6 +94,25 @@ pub(crate) fn escape(bytes: &[u8], keeps_lines: bool) -> String {
     text
 }
 
+/// Writes bytes in quotes as `shoal cli` does, but keeps the visible characters of UTF-8.
+pub(crate) fn quoted(bytes: &[u8]) -> String {
+    let mut text = String::from('"');
+    let add_bytes = |text: &mut String, bytes: &[u8]| {
+        let escaped = quote(bytes);
+        text.push_str(&escaped[1..escaped.len() - 1]);
+    };
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match is_hidden(character) || matches!(character, '"' | '\\') {
+                true => add_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),
+                false => text.push(character),
+            }
+        }
+        add_bytes(&mut text, chunk.invalid());
+    }
+    text + "\""
+}
+
 /// Writes a name or an element in one line of limited length.
 pub(crate) fn shown(bytes: &[u8]) -> String {
     shown_start(bytes, bytes.len() as u64)
@@ -160,6 +180,7 @@ mod tests {
         assert_eq!(shown(b"<b>\xc3\xa4\xff\0\n\\xff"), r"<b>ä\xff\x00\x0a\\xff");
         assert_eq!(shown("a\u{202e}b".as_bytes()), r"a\xe2\x80\xaeb");
         assert_eq!(escape(b"a\n\tb\r", true), "a\n\tb\\x0d");
+        assert_eq!(quoted(b"\xc3\xbc \"\\\n\xc3\xe2\x80\xae"), r#""ü \"\\\n\xc3\xe2\x80\xae""#);
         assert_eq!(shown(&[b'a'; SHOWN_BYTES_MAX]).len(), SHOWN_BYTES_MAX);
         assert!(shown(&[b'a'; SHOWN_BYTES_MAX + 1]).ends_with("a… (1025 bytes)"));
     }

@@ -2,7 +2,7 @@
 
 use super::greatest;
 use crate::nodes::{CLIENT_NAME, Peer, ask_all, cause};
-use crate::text::{bytes_of, count, elements, shown};
+use crate::text::{SHOWN_BYTES_MAX, bytes_of, count, elements, quoted, shown};
 use serde_json::{Value as Json, json};
 use shoal_manager::Access;
 use shoal_protocol::Command;
@@ -46,12 +46,35 @@ fn command_line(mut words: Vec<Vec<u8>>) -> String {
     {
         *word = b"(redacted)".to_vec();
     }
-    shown(&words.join(&b' '))
+    let mut line = words.iter().map(|word| argument(word)).collect::<Vec<_>>().join(" ");
+    if line.len() > SHOWN_BYTES_MAX {
+        line.truncate(line.floor_char_boundary(SHOWN_BYTES_MAX));
+        line.push('…');
+    }
+    line
+}
+
+/// Writes a word as the command line reads it. A remark of the server, such as `... (5 more arguments)`, gets no quotes.
+fn argument(word: &[u8]) -> String {
+    let text = quoted(word);
+    let is_remark = word.starts_with(b"... (") && word.ends_with(b")");
+    let is_one_word =
+        !word.is_empty() && !text.contains(|character: char| character.is_whitespace() || character == '\'');
+    if !text.contains('\\') && (is_remark || is_one_word) { shown(word) } else { text }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_argument_appears_as_one() {
+        let words = ["HSET", "ü", "User 169", "", "a\"b", "it's", "... (2 more arguments)"];
+        assert_eq!(
+            command_line(words.map(Vec::from).into()),
+            r#"HSET ü "User 169" "" "a\"b" "it's" ... (2 more arguments)"#
+        );
+    }
 
     #[test]
     fn passwords_are_removed() {
