@@ -12,6 +12,9 @@ use serde_json::{Value as Json, json};
 use shoal_manager::Access;
 use std::sync::Arc;
 
+/// The requests that walk over all keys.
+const SCANS: [&str; 4] = ["keys", "prefixes", "large", "purge"];
+
 pub(crate) struct Api {
     pub access: Arc<Access>,
     pub watch: Arc<Watch>,
@@ -36,6 +39,18 @@ impl Api {
 
     /// Answers a request that waits for nodes.
     pub fn ask_nodes(&self, name: &str, parameters: &Json) -> Result<Json, Refusal> {
+        let note_scan = || {
+            if SCANS.contains(&name) {
+                self.watch.survey().note_scan(now_ms());
+            }
+        };
+        note_scan();
+        let outcome = self.dispatch(name, parameters);
+        note_scan();
+        outcome
+    }
+
+    fn dispatch(&self, name: &str, parameters: &Json) -> Result<Json, Refusal> {
         let (access, peers) = (&*self.access, self.watch.survey().picture().peers());
         let primaries: Vec<Peer> = peers.iter().filter(|peer| peer.is_primary).cloned().collect();
         let servers = Servers { access, peers: &peers };

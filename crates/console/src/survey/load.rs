@@ -12,6 +12,8 @@ const OVERHEAD: [&str; 15] = [
     "auth", "client", "cluster", "command", "config", "hello", "info", "latency", "memory", "monitor",
     "ping", "psync", "replconf", "slowlog", "span",
 ];
+/// The commands with which the console walks over the keys.
+const SCANNING: [&str; 3] = ["scan", "type", "pttl"];
 /// Bucket `n` of the latencies counts the commands that took about 2^n microseconds, and more than half of that.
 const BUCKETS: usize = 32;
 
@@ -34,19 +36,32 @@ pub(crate) struct Load {
 impl Load {
     /// Reads INFO, INFO commandstats and LATENCY HISTOGRAM. A replica counts only reads, so that each write counts once.
     pub fn read(info: &str, commands: &str, histograms: &[Value], is_replica: bool) -> Self {
+        Self::read_some(info, commands, histograms, |name| is_request(name, is_replica))
+    }
+
+    /// Like [`Self::read`], for a time in which the console scans. No server counts commands by client, so this leaves out
+    /// the same commands of applications. The hits are unknown, because TYPE and PTTL count as hits.
+    pub fn read_without_scans(info: &str, commands: &str, histograms: &[Value], is_replica: bool) -> Self {
+        let counts = |name: &[u8]| {
+            is_request(name, is_replica) && !SCANNING.iter().any(|other| other.as_bytes() == name)
+        };
+        Self { hits: 0.0, misses: 0.0, ..Self::read_some(info, commands, histograms, counts) }
+    }
+
+    fn read_some(info: &str, commands: &str, histograms: &[Value], counts: impl Fn(&[u8]) -> bool) -> Self {
         let number = |name| info_number(info, name) as f64;
         let mut load =
             Self { hits: number("keyspace_hits"), misses: number("keyspace_misses"), ..Self::default() };
         load.spans = number("span_commits");
         let lines =
             info_fields(commands).filter_map(|(name, list)| Some((name.strip_prefix("cmdstat_")?, list)));
-        for (_, list) in lines.filter(|(name, _)| is_request(name.as_bytes(), is_replica)) {
+        for (_, list) in lines.filter(|(name, _)| counts(name.as_bytes())) {
             let number =
                 |name| property(list, ',', name).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
             load.requests += number("calls") as f64;
             load.busy_us += number("usec") as f64;
         }
-        for pair in histograms.chunks_exact(2).filter(|pair| is_request(bytes_of(&pair[0]), is_replica)) {
+        for pair in histograms.chunks_exact(2).filter(|pair| counts(bytes_of(&pair[0]))) {
             let steps = pair[1].field("histogram_usec").map(elements).unwrap_or_default().chunks_exact(2);
             add_steps(&mut load.latencies, steps.map(|step| (count(step.first()), count(step.get(1)))));
         }

@@ -41,6 +41,8 @@ const SAMPLES_MAX: usize = 300;
 const WITNESSES: usize = 3;
 /// A node whose last reading is older does not become the lead.
 const FRESH_MS: u64 = 1500;
+/// The time that can pass between the counters of a reading and its record.
+const READING_MS: u64 = 1000;
 /// A server forgets a replica when it disconnects. The survey shows such a replica as down for this time.
 const ABSENT_MS: u64 = 3_600_000;
 
@@ -57,6 +59,8 @@ pub(crate) struct Survey {
     /// When a node first reported its events.
     logs_since_ms: Option<u64>,
     history: VecDeque<Json>,
+    /// When a step of a scan of the console last began or ended.
+    scanned_ms: Option<u64>,
 }
 
 /// The knowledge about one address.
@@ -184,7 +188,12 @@ impl Survey {
             // A new role changes which commands count, so the counters cannot be compared.
             let is_comparable = earlier.facts.link.is_some() == reading.facts.link.is_some();
             let elapsed_ms = now_ms.saturating_sub(*at_ms);
-            node.rates = is_comparable.then(|| reading.counters.rate_since(&earlier.counters, elapsed_ms));
+            let (later, before) =
+                match self.scanned_ms.is_some_and(|scanned_ms| scanned_ms + READING_MS >= *at_ms) {
+                    true => (&reading.counters_without_scans, &earlier.counters_without_scans),
+                    false => (&reading.counters, &earlier.counters),
+                };
+            node.rates = is_comparable.then(|| later.rate_since(before, elapsed_ms));
         }
         let mut new = Vec::new();
         if let Some(events) = reading.events.take() {
@@ -296,6 +305,11 @@ impl Survey {
             self.history.pop_front();
         }
         self.history.push_back(sample);
+    }
+
+    /// Records that the console scans the keys, so that its commands do not count as requests.
+    pub fn note_scan(&mut self, now_ms: u64) {
+        self.scanned_ms = Some(now_ms);
     }
 
     /// Records an event that the console has caused.

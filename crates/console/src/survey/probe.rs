@@ -24,6 +24,7 @@ const GROUPS_MAX: usize = 256;
 pub(crate) struct Reading {
     pub facts: Facts,
     pub counters: Load,
+    pub counters_without_scans: Load,
     pub view: Option<Topology>,
     /// The newest events of a Shoal cluster node, the oldest first. `None` if the node has none or was not asked.
     pub events: Option<Vec<Logged>>,
@@ -91,7 +92,9 @@ impl Probe {
             self.has_histograms.then(|| self.client.call(&["LATENCY", "HISTOGRAM"])).transpose()?;
         self.has_histograms &= histograms.as_ref().is_some_and(|reply| !reply.is_error());
         let histograms = histograms.as_ref().map(elements).unwrap_or_default();
-        reading.counters = Load::read(&info, &commands, histograms, reading.facts.link.is_some());
+        let is_replica = reading.facts.link.is_some();
+        reading.counters = Load::read(&info, &commands, histograms, is_replica);
+        reading.counters_without_scans = Load::read_without_scans(&info, &commands, histograms, is_replica);
         Ok(reading)
     }
 
