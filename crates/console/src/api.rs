@@ -31,6 +31,7 @@ impl Api {
                 overview["actions"] = self.actions.to_json();
                 Ok(overview)
             }
+            "commands" => Ok(json!(command::hints(self.actions.require_permission().is_ok()))),
             "run" => self.actions.run(parameters),
             "cancel" => self.actions.cancel(),
             _ => return None,
@@ -77,8 +78,7 @@ impl Api {
                 json!(keys::purge(access, &primaries, read(parameters)?)?)
             }
             "command" => {
-                self.actions.require_permission()?;
-                json!(command::run(servers, &read(parameters)?)?)
+                json!(command::run(servers, &read(parameters)?, self.actions.require_permission().is_ok())?)
             }
             "plan" => self.actions.plan(parameters)?,
             _ => return Err(Refusal::new(StatusCode::NOT_FOUND, "This request is unknown.")),

@@ -1,17 +1,21 @@
 //! The command line of the page. It sends a command to the nodes that a client of a cluster would choose.
 
+mod hints;
+mod reading;
 mod rules;
+
+pub(crate) use hints::hints;
 
 use crate::http::Refusal;
 use crate::keys::{Failure, Link, Servers, explain, is_too_long};
 use crate::nodes::{Peer, ask_all};
-use crate::text::{bytes_of, escape};
+use crate::text::{bytes_of, escape, quoted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use shoal_client::ClientError;
 use shoal_protocol::quoting::split_arguments;
 use shoal_protocol::redirection::Redirection;
-use shoal_protocol::secrets::SECRET_DIRECTIVES;
+use shoal_protocol::secrets::{SECRET_DIRECTIVES, secret_words};
 use shoal_protocol::value::Value;
 use shoal_protocol::{Command, OwnedRequest, keys};
 use shoal_terminal::replies;
@@ -48,6 +52,8 @@ pub(crate) struct Request {
 pub(crate) struct Reply {
     answers: Vec<Answer>,
     missing: Vec<Json>,
+    /// Whether the line can contain a password. The page then does not store it.
+    has_secret: bool,
 }
 
 #[derive(Serialize)]
@@ -59,16 +65,19 @@ struct Answer {
     is_cut: bool,
 }
 
-pub(crate) fn run(servers: Servers<'_>, request: &Request) -> Result<Reply, Refusal> {
-    let words = split_arguments(request.line.as_bytes())
+pub(crate) fn run(servers: Servers<'_>, request: &Request, allows_changes: bool) -> Result<Reply, Refusal> {
+    let mut words = split_arguments(request.line.as_bytes())
         .map_err(|_| "A quote is not closed, or no space follows it.".to_owned())?;
     if words.is_empty() {
         return Err("The line has no command.".to_owned().into());
     }
     let command = Command::of_words(&words);
-    let name = command.map_or_else(String::new, |command| command.name.replace('|', " ").to_uppercase());
+    let name = command.map_or_else(String::new, name_of);
     if let Some(reason) = command.and_then(|command| rules::refusal(command, &words)) {
         return Err(format!("{name} {reason}.").into());
+    }
+    if !allows_changes {
+        reading::check(command, &name, &mut words)?;
     }
     let peers = route(servers, request.node.as_deref(), command, &words)?;
     if let Some(warning) = command.and_then(rules::warning).filter(|_| !request.confirmed) {
@@ -85,7 +94,14 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request) -> Result<Reply, Refu
     Ok(Reply {
         answers: answers.found.into_iter().map(|(_, answer)| answer).collect(),
         missing: answers.missing,
+        has_secret: command.is_none_or(|command| {
+            command.subcommand_count > 0 || !secret_words(command, words.iter().map(Vec::as_slice)).is_empty()
+        }),
     })
+}
+
+fn name_of(command: &Command) -> String {
+    command.name.replace('|', " ").to_uppercase()
 }
 
 /// Chooses the nodes by the first key, or by the tips of the table. Other commands go to the first primary, which may
@@ -143,7 +159,7 @@ fn ask(
     Ok(Answer { node: link.peer.address.clone(), text, is_error, is_cut })
 }
 
-/// Writes a reply as `shoal cli` does, but without the passwords of the configuration.
+/// Writes a reply as `shoal cli` does, but with UTF-8 as text and without the passwords of the configuration.
 fn text_of(command: &str, mut reply: Value) -> String {
     match &mut reply {
         Value::Bulk(report) if REPORTS.contains(&command) => {
@@ -161,6 +177,16 @@ fn text_of(command: &str, mut reply: Value) -> String {
         _ => {}
     }
     let mut text = Vec::new();
+    quote_strings(&mut reply);
     replies::write(&reply, "", &mut text);
     String::from_utf8_lossy(text.trim_ascii_end()).into_owned()
+}
+
+/// Turns each string into a status line, which [`replies::write`] leaves as it is. The console uses only RESP2.
+fn quote_strings(reply: &mut Value) {
+    match reply {
+        Value::Bulk(bytes) => *reply = Value::Simple(quoted(bytes).into_bytes()),
+        Value::Array(elements) => elements.iter_mut().for_each(quote_strings),
+        _ => {}
+    }
 }

@@ -61,7 +61,7 @@ pub(super) fn warning(command: &Command) -> Option<&'static str> {
     }
 }
 
-fn is_among(name: &str, names: &str) -> bool {
+pub(super) fn is_among(name: &str, names: &str) -> bool {
     names.split(' ').any(|other| other == name)
 }
 
