@@ -22,6 +22,8 @@ pub(crate) struct Peer {
     pub is_primary: bool,
     /// The slots of a cluster primary, as first and last.
     pub slots: Vec<(u16, u16)>,
+    /// Whether this is a proxy that divides the keys among independent servers.
+    pub is_sharding_proxy: bool,
     /// Why the node does not answer. Such a node is not asked, so that it delays nothing.
     pub problem: Option<String>,
 }

@@ -5,6 +5,7 @@
 
 use super::document::{Change, Node, Path};
 use super::link::{Servers, Target};
+use super::rename::rename;
 use super::write::{Check, Words, Write};
 use crate::http::Refusal;
 use crate::text::{Id, KEY_BYTES_MAX, Name, Text};
@@ -62,6 +63,9 @@ enum Edit {
         seconds: NonZeroU32,
     },
     Persist,
+    Rename {
+        to: Text,
+    },
     Delete,
 }
 
@@ -125,8 +129,14 @@ pub(crate) fn edit(servers: Servers<'_>, request: Request) -> Result<Reply, Refu
     if removes && !confirmed {
         return Err(Refusal::unconfirmed("This cannot be undone."));
     }
-    let write = edit.write(&id.0)?;
     let target = Target { id, node, database };
+    if let Edit::Rename { to: Text(new) } = &edit {
+        if new.len() > KEY_BYTES_MAX {
+            return Err(format!("The new name can have at most {KEY_BYTES_MAX} bytes.").into());
+        }
+        return Ok(Reply { node: rename(servers, &target, new)?, name: Name::new(new) });
+    }
+    let write = edit.write(&target.id.0)?;
     servers.at_key(&target, |link| {
         write.carry_out(link, &target.id.0)?;
         Ok(Reply { name: Name::new(&target.id.0), node: link.peer.address.clone() })
@@ -149,6 +159,7 @@ impl Edit {
             Self::Persist => {
                 Write::Single(words!["PERSIST", key], "The key does not exist, or does not expire.")
             }
+            Self::Rename { .. } => return Err("A new name is not a change of one key.".to_owned()),
             Self::Delete => Write::Single(words!["UNLINK", key], "The key does not exist."),
         })
     }

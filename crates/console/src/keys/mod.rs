@@ -7,6 +7,7 @@ mod link;
 mod page;
 mod prefixes;
 mod purge;
+mod rename;
 mod scan;
 mod series;
 mod value;

@@ -115,11 +115,12 @@ impl<'a> Picture<'a> {
 
     /// The servers that hold data. Among independent servers, only their proxy knows the place of a key.
     pub fn peers(&self) -> Vec<Peer> {
-        if self.pool.is_some() && self.form != Form::Cluster {
+        if let Some(pool) = self.pool.filter(|_| self.form != Form::Cluster) {
             let problem = self.seed_problem.map(str::to_owned);
             return vec![Peer {
                 address: self.seed.to_owned(),
                 is_primary: true,
+                is_sharding_proxy: pool.iter().filter(|server| !server.is_replica).count() > 1,
                 problem,
                 ..Peer::default()
             }];
@@ -128,6 +129,7 @@ impl<'a> Picture<'a> {
             address: row.member.address.clone(),
             is_primary: row.role == Role::Primary && (self.form != Form::Cluster || row.member.has_slots()),
             slots: row.member.slots.clone(),
+            is_sharding_proxy: false,
             problem: row.problem.map(str::to_owned),
         };
         self.servers().map(peer).collect()
