@@ -2,6 +2,7 @@
 
 mod document;
 mod edit;
+mod filter;
 mod groups;
 mod link;
 mod page;

@@ -23,7 +23,20 @@ pub(super) enum Page {
         /// The row and the column of each cell that shows only the start of its element.
         cut: Vec<(usize, usize)>,
         next: Option<String>,
+        /// `None` without a filter.
+        searched: Option<Searched>,
     },
+}
+
+/// The part of a value that a filter has seen.
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct Searched {
+    /// The number of elements, with those of earlier pages.
+    pub elements: u64,
+    /// HSCAN and SSCAN do not say how many elements they have passed.
+    pub is_exact: bool,
+    /// The number of long elements of this page whose start does not match. Their rest is unknown.
+    pub partly: u64,
 }
 
 pub(super) struct Cell {
@@ -54,7 +67,14 @@ impl Page {
             );
         }
         let rows = cells.into_iter().map(|row| row.into_iter().map(|cell| cell.text).collect()).collect();
-        Self::Rows { columns, rows, cut, next }
+        Self::Rows { columns, rows, cut, next, searched: None }
+    }
+
+    pub fn after_search(mut self, progress: Option<Searched>) -> Self {
+        if let Self::Rows { searched, .. } = &mut self {
+            *searched = progress;
+        }
+        self
     }
 }
 

@@ -4,6 +4,7 @@
 //! scripts, the console reads whole elements, up to the limit of a reply.
 
 use super::document::Path;
+use super::filter::{Filter, Progress};
 use super::link::{Failure, Link, Servers, Target, explain, is_too_long};
 use super::page::{Cell, Page};
 use super::scan::{Key, read_step};
@@ -15,7 +16,13 @@ use shoal_protocol::value::Value;
 use shoal_protocol::value_types::ValueType;
 
 const PAGE_ELEMENTS: u64 = 100;
+/// The number of elements that one command reads while a filter finds nothing.
+const SPARSE_ELEMENTS: u64 = 1000;
 const PAGE_BYTES: u64 = 64 * 1024;
+/// The longest text that the page can get at once, to decode or to download it.
+const WHOLE_BYTES_MAX: u64 = 8 << 20;
+/// A string with this start is a HyperLogLog.
+const HYPERLOGLOG: &[u8] = b"HYLL";
 /// A page has fewer elements if they have more memory than this, because the server copies them whole.
 const PAGE_MEMORY_BYTES: u64 = 1 << 20;
 const PROPERTIES: &[&str] = &["Property", "Value"];
@@ -30,6 +37,14 @@ pub(crate) struct Request {
     from: Option<String>,
     /// Asks for the text of one element instead of the rows.
     element: Option<Element>,
+    /// Asks for a text in one page.
+    #[serde(default)]
+    whole: bool,
+    /// Applies to the fields of a hash, and to the elements of a list, a set or a sorted set.
+    filter: Option<Filter>,
+    /// Applies to a list, a sorted set or a stream.
+    #[serde(default)]
+    descending: bool,
 }
 
 #[derive(Deserialize)]
@@ -46,6 +61,8 @@ pub(crate) struct Reply {
     key: Key,
     length: Option<u64>,
     slot: Option<u16>,
+    /// The count of a HyperLogLog.
+    distinct: Option<i64>,
     /// `None` for a JSON document, which has its own request, and for an unknown type.
     page: Option<Page>,
 }
@@ -53,20 +70,29 @@ pub(crate) struct Reply {
 pub(crate) fn value(servers: Servers<'_>, request: &Request) -> Result<Reply, Refusal> {
     servers.at_key(&request.target, |link| {
         let (key, from) = (&request.target.id.0, request.from.as_deref());
-        Reader { link, key, from, length: 0, page_elements: PAGE_ELEMENTS }.read(request.element.as_ref())
+        if request.whole {
+            // The limit of a reply also counts its head.
+            link.client.set_reply_bytes_max((WHOLE_BYTES_MAX + PAGE_BYTES) as usize);
+        }
+        Reader { link, request, key, from, length: 0, page_elements: 0, sparse_elements: 0 }.read()
     })
 }
 
+/// Elements with their positions.
+type Part = Vec<(u64, Vec<Value>)>;
+
 struct Reader<'a, 'b> {
     link: &'a mut Link<'b>,
+    request: &'a Request,
     key: &'a [u8],
     from: Option<&'a str>,
     length: u64,
     page_elements: u64,
+    sparse_elements: u64,
 }
 
 impl Reader<'_, '_> {
-    fn read(&mut self, element: Option<&Element>) -> Result<Reply, Failure> {
+    fn read(&mut self) -> Result<Reply, Failure> {
         let kind = self.link.kind(self.key)?;
         let ttl = self.link.call(&[b"PTTL", self.key])?;
         let memory = self.link.call(&[b"MEMORY", b"USAGE".as_slice(), self.key])?;
@@ -77,14 +103,15 @@ impl Reader<'_, '_> {
         let length = length.and_then(|length| u64::try_from(length).ok());
         self.length = length.unwrap_or(0);
         let element_bytes = count(Some(&memory)) / self.length.max(1);
-        self.page_elements = (PAGE_MEMORY_BYTES / element_bytes.max(1)).clamp(1, PAGE_ELEMENTS);
-        let page = match (element, kind.as_str()) {
+        self.sparse_elements = (PAGE_MEMORY_BYTES / element_bytes.max(1)).clamp(1, SPARSE_ELEMENTS);
+        self.page_elements = self.sparse_elements.min(PAGE_ELEMENTS);
+        let page = match (&self.request.element, kind.as_str()) {
             (Some(Element::Field(field)), _) => Some(self.slice(&[b"HGET", &field.0])?),
             (Some(Element::Index(index)), _) => Some(self.slice(&[b"LINDEX", index.to_string().as_bytes()])?),
             (Some(Element::Path(path)), _) => Some(self.slice(&[b"JSON.GET", path.old_text().as_bytes()])?),
             (None, "string") => Some(self.string()?),
-            (None, "list") => Some(self.range("LRANGE", &[], &["Index", "Element"])?),
-            (None, "zset") => Some(self.range("ZRANGE", &["WITHSCORES"], &["Rank", "Member", "Score"])?),
+            (None, "list") => Some(self.range(Self::list_part, &["Index", "Element"])?),
+            (None, "zset") => Some(self.range(Self::sorted_part, &["Rank", "Member", "Score"])?),
             (None, "set") => Some(self.scan("SSCAN", &["Member"])?),
             (None, "hash") => Some(self.scan("HSCAN", &["Field", "Value"])?),
             (None, "stream") => Some(self.stream()?),
@@ -99,7 +126,22 @@ impl Reader<'_, '_> {
             (None, _) => None,
         };
         let slot = (!self.link.peer.slots.is_empty()).then(|| key_slot(self.key));
-        Ok(Reply { key: Key::new(self.link.peer, self.key, kind, &ttl, &memory), length, slot, page })
+        let distinct = if kind == "string" { self.distinct()? } else { None };
+        Ok(Reply {
+            key: Key::new(self.link.peer, self.key, kind, &ttl, &memory),
+            length,
+            slot,
+            distinct,
+            page,
+        })
+    }
+
+    fn distinct(&mut self) -> Result<Option<i64>, Failure> {
+        if bytes_of(&self.link.call(&[b"GETRANGE", self.key, b"0", b"3"])?) != HYPERLOGLOG {
+            return Ok(None);
+        }
+        // With one key, the server would store the count in the value.
+        Ok(self.link.call(&[b"PFCOUNT", self.key, self.key])?.as_integer())
     }
 
     /// Runs a command on the key through a script. If the server refuses the script, runs the command alone.
@@ -132,49 +174,127 @@ impl Reader<'_, '_> {
         self.from.and_then(|from| from.parse::<u32>().ok()).map_or(0, u64::from)
     }
 
+    /// The offset of the wanted part of a text, and its maximum length.
+    fn text_range(&self) -> (u64, u64) {
+        if self.request.whole { (0, WHOLE_BYTES_MAX) } else { (self.offset(), PAGE_BYTES) }
+    }
+
+    fn check_length(&self, total_bytes: u64) -> Result<u64, Failure> {
+        if self.request.whole && total_bytes > WHOLE_BYTES_MAX {
+            let text = format!(
+                "The value has more than {} MiB. Read it with shoal cli --raw.",
+                WHOLE_BYTES_MAX >> 20
+            );
+            return Err(text.as_str().into());
+        }
+        Ok(total_bytes)
+    }
+
     fn string(&mut self) -> Result<Page, Failure> {
-        let (first, last) = (self.offset().to_string(), (self.offset() + PAGE_BYTES - 1).to_string());
-        let reply = self.link.run(&[b"GETRANGE", self.key, first.as_bytes(), last.as_bytes()])?;
-        Ok(Page::text(bytes_of(&reply), self.offset(), self.length))
+        let ((first, bytes_max), total_bytes) = (self.text_range(), self.check_length(self.length)?);
+        if self.request.whole {
+            // One command reads the bytes and their number, so a write cannot come between them.
+            let reply = self.link.run(&[b"GET", self.key])?;
+            let bytes = reply.as_bytes().ok_or("The key does not exist.")?;
+            return Ok(Page::text(bytes, 0, bytes.len() as u64));
+        }
+        let (start, last) = (first.to_string(), (first + bytes_max - 1).to_string());
+        let reply = self.link.run(&[b"GETRANGE", self.key, start.as_bytes(), last.as_bytes()])?;
+        Ok(Page::text(bytes_of(&reply), first, total_bytes))
     }
 
     /// Reads a page of the text that a command returns.
     fn slice(&mut self, words: &[&[u8]]) -> Result<Page, Failure> {
-        let first = self.offset();
-        let reply = self.run_through(SLICE, &[first, PAGE_BYTES], words)?;
-        match (reply.as_elements(), reply.as_bytes()) {
-            (Some([length, bytes]), _) => Ok(Page::text(bytes_of(bytes), first, count(Some(length)))),
+        let (first, bytes_max) = self.text_range();
+        let reply = self.run_through(SLICE, &[first, bytes_max], words)?;
+        let (bytes, total_bytes) = match (reply.as_elements(), reply.as_bytes()) {
+            (Some([length, bytes]), _) => (bytes_of(bytes), count(Some(length))),
             (_, Some(whole)) => {
                 let rest = whole.get(first as usize..).unwrap_or_default();
-                Ok(Page::text(&rest[..rest.len().min(PAGE_BYTES as usize)], first, whole.len() as u64))
+                (&rest[..rest.len().min(bytes_max as usize)], whole.len() as u64)
             }
-            _ => Err("The element does not exist.".into()),
-        }
+            _ => return Err("The element does not exist.".into()),
+        };
+        Ok(Page::text(bytes, first, self.check_length(total_bytes)?))
     }
 
-    /// Reads elements by their positions, which form the first column.
+    /// Reads elements by their positions, which form the first column. `read` gets the first and the last place in the
+    /// wanted order. No command filters in this order, so the console does.
     fn range(
         &mut self,
-        command: &str,
-        options: &[&str],
+        read: fn(&mut Self, u64, u64) -> Result<Part, Failure>,
         columns: &'static [&'static str],
     ) -> Result<Page, Failure> {
-        let (first, end) = (self.offset(), self.offset() + self.page_elements);
-        let reply =
-            self.run_cut(&[&[command, &first.to_string(), &(end - 1).to_string()], options].concat())?;
-        let row = |(cells, position): (&[Value], u64)| {
-            [Cell::of_position(position)].into_iter().chain(cells.iter().map(Cell::new)).collect()
-        };
-        let rows = elements(&reply).chunks(columns.len() - 1).zip(first..).map(row).collect();
-        Ok(Page::rows(columns, rows, (end < self.length).then(|| end.to_string())))
+        let (filter, page_rows) = (self.request.filter.as_ref(), self.page_elements as usize);
+        let step = if filter.is_some() { self.sparse_elements } else { self.page_elements };
+        let (mut rows, mut progress) = (Vec::new(), Progress::new(self.offset(), true));
+        let mut has_more = self.offset() < self.length;
+        while has_more && rows.len() < page_rows {
+            let first = progress.searched.elements;
+            for (position, cells) in read(self, first, (first + step).min(self.length) - 1)? {
+                if rows.len() < page_rows && progress.examine(filter, &cells[0]) {
+                    rows.push(
+                        [Cell::of_position(position)]
+                            .into_iter()
+                            .chain(cells.iter().map(Cell::new))
+                            .collect(),
+                    );
+                }
+            }
+            // The value can have become shorter.
+            has_more = (first + 1..self.length).contains(&progress.searched.elements);
+            if !progress.may_continue() {
+                break;
+            }
+        }
+        let next = has_more.then(|| progress.searched.elements.to_string());
+        Ok(Page::rows(columns, rows, next).after_search(filter.map(|_| progress.searched)))
     }
 
+    /// An index counts from the head in both orders, because edits need it.
+    fn list_part(&mut self, first: u64, last: u64) -> Result<Part, Failure> {
+        let (descends, tail) = (self.request.descending, self.length - 1);
+        let (low, high) = if descends { (tail - last, tail - first) } else { (first, last) };
+        let reply = self.run_cut(&["LRANGE", &low.to_string(), &high.to_string()])?;
+        let mut part = numbered(&reply, low, 1);
+        if descends {
+            part.reverse();
+        }
+        Ok(part)
+    }
+
+    fn sorted_part(&mut self, first: u64, last: u64) -> Result<Part, Failure> {
+        let command = if self.request.descending { "ZREVRANGE" } else { "ZRANGE" };
+        let reply = self.run_cut(&[command, &first.to_string(), &last.to_string(), "WITHSCORES"])?;
+        Ok(numbered(&reply, first, 2))
+    }
+
+    /// With a filter, `from` and `next` have the form `CURSOR/SEARCHED`.
     fn scan(&mut self, command: &str, columns: &'static [&'static str]) -> Result<Page, Failure> {
-        let reply =
-            self.run_cut(&[command, self.from.unwrap_or("0"), "COUNT", &self.page_elements.to_string()])?;
-        let (next, found) = read_step(&reply)?;
-        let rows = found.chunks(columns.len()).map(|cells| cells.iter().map(Cell::new).collect()).collect();
-        Ok(Page::rows(columns, rows, next))
+        let (from, filter) = (self.from.unwrap_or("0"), self.request.filter.as_ref());
+        let (cursor, searched) = from.split_once('/').unwrap_or((from, "0"));
+        let mut progress = Progress::new(searched.parse::<u32>().map_or(0, u64::from), false);
+        let (mut rows, mut next, mut step) = (Vec::new(), Some(cursor.to_owned()), self.page_elements);
+        while let Some(cursor) = &next {
+            let count = step.to_string();
+            let mut words = vec![command.as_bytes(), cursor.as_bytes(), b"COUNT", count.as_bytes()];
+            words.extend(filter.into_iter().flat_map(|Filter(pattern)| [b"MATCH", pattern.as_slice()]));
+            let reply = self.run_through(CUT, &[SHOWN_BYTES_MAX as u64], &words)?;
+            let found;
+            (next, found) = read_step(&reply)?;
+            rows.extend(found.chunks(columns.len()).map(|cells| cells.iter().map(Cell::new).collect()));
+            progress.searched.elements += step;
+            step = if found.is_empty() { self.sparse_elements } else { self.page_elements };
+            if filter.is_none() || rows.len() as u64 >= self.page_elements || !progress.may_continue() {
+                break;
+            }
+        }
+        let mut searched = progress.searched;
+        searched.elements =
+            next.as_ref().map_or(self.length, |_| searched.elements.min(self.length.saturating_sub(1)));
+        let next =
+            next.map(|next| if filter.is_some() { format!("{next}/{}", searched.elements) } else { next });
+        Ok(Page::rows(columns, rows, next).after_search(filter.map(|_| searched)))
     }
 
     /// Reads the indexes that have elements.
@@ -186,7 +306,9 @@ impl Reader<'_, '_> {
 
     fn stream(&mut self) -> Result<Page, Failure> {
         let limit = (self.page_elements + 1).to_string();
-        let reply = self.run_cut(&["XRANGE", self.from.unwrap_or("-"), "+", "COUNT", &limit])?;
+        let (command, start, end) =
+            if self.request.descending { ("XREVRANGE", "+", "-") } else { ("XRANGE", "-", "+") };
+        let reply = self.run_cut(&[command, self.from.unwrap_or(start), end, "COUNT", &limit])?;
         Ok(self.pairs(&["ID", "Fields"], &reply, |fields| Cell::of_fields(elements(fields))))
     }
 
@@ -218,4 +340,9 @@ impl Reader<'_, '_> {
         let page = rows.by_ref().take(self.page_elements as usize).map(Vec::from).collect();
         Page::rows(columns, page, rows.next().map(|[position, _]| position.text))
     }
+}
+
+/// Divides a reply into elements of `width` cells, and gives them positions from `first` on.
+fn numbered(reply: &Value, first: u64, width: usize) -> Part {
+    (first..).zip(elements(reply).chunks(width).map(<[Value]>::to_vec)).collect()
 }
