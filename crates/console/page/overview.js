@@ -97,7 +97,8 @@ function goalCard({ shards, replicas, state, detail }) {
       'div.padded',
       h('strong', `${plural(shards, 'shard')} with ${plural(replicas, 'replica')} each.`),
       ' ',
-      h('span.muted', detail),
+      // The detail of a reached goal only repeats its numbers.
+      state !== 'reached' && h('span.muted', detail),
     ),
   );
 }

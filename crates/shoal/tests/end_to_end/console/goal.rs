@@ -40,6 +40,7 @@ fn the_page_changes_the_goal_and_shows_the_zones() {
     let browser = Browser::start();
     browser.open(&console.url);
     browser.wait_for("[aria-label=Goal]", &["reached", "1 shard with 0 replicas"]);
+    assert_eq!(browser.texts("[aria-label=Goal]").concat().matches("1 shard").count(), 1);
     browser.wait_for("[aria-label='Machines and zones'] li", &["zone zone-", "is needed"]);
     browser.press("Actions");
     let arrow_up = '\u{e013}';
