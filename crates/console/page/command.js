@@ -1,8 +1,10 @@
-// The view "Command line". The lines and their replies stay only in the memory of the page.
+// The view "Command line". The replies stay only in the memory of the page.
 
 import { Failure, call } from './api.js';
+import { candidates, completed, findKeys, hintFor, loadHints, needsKeys, withWord } from './completion.js';
 import { chooseDatabase, database, onNewDatabase } from './database.js';
 import { h, redraw } from './dom.js';
+import { forget, recall, remember, store } from './history.js';
 import { button, failures, form, heading, input, readOnlyNotice, select } from './parts.js';
 
 /**
@@ -15,12 +17,14 @@ import { button, failures, form, heading, input, readOnlyNotice, select } from '
 const ENTRIES_MAX = 100;
 /** The status with which the console asks for a confirmation. */
 const UNCONFIRMED = 428;
+/** The number of completions that the page offers. */
+const CANDIDATES_MAX = 24;
 
 /** @type {Entry[]} */
 let entries = [];
 const typed = { line: '', node: '', database: '0' };
-/** The number of steps that the arrow keys have gone back. */
-let back = 0;
+
+export const enter = loadHints;
 
 onNewDatabase(() => {
   typed.database = String(database);
@@ -38,7 +42,8 @@ function submit() {
   if (typed.line.trim() === '' || entries[0]?.outcome === null) return;
   const request = { line: typed.line, node: typed.node || null, database: Number(typed.database) };
   entries = [{ request, outcome: null }, ...entries].slice(0, ENTRIES_MAX);
-  [typed.line, back] = ['', 0];
+  remember(typed.line);
+  typed.line = '';
   send(entries[0], false);
 }
 
@@ -50,16 +55,63 @@ async function send(entry, confirmed) {
   entry.outcome = null;
   focusLine();
   entry.outcome = await call('command', { ...entry.request, confirmed });
+  if (!(entry.outcome instanceof Failure) && !entry.outcome.has_secret) store(entry.request.line);
   redraw();
 }
 
-/** @param {KeyboardEvent} event */
-function recall(event) {
+/**
+ * Tab moves the focus as usual if the line has nothing to complete.
+ * @param {At<HTMLElement, KeyboardEvent>} event
+ */
+function press(event) {
+  const { line } = typed;
+  const field = /** @type {HTMLInputElement} */ (event.target);
   const step = { ArrowUp: 1, ArrowDown: -1 }[event.key];
-  if (!step || back + step < 0 || back + step > entries.length) return;
+  const isTab = event.key === 'Tab' && !event.shiftKey && field.selectionStart === line.length;
+  if (!step && !(isTab && (needsKeys(line) || candidates(line).names.length > 0))) return;
   event.preventDefault();
-  back += step;
-  typed.line = entries[back - 1]?.request.line ?? '';
+  if (step) setLine(recall(step, line));
+  else if (needsKeys(line)) findKeys(line).then((longer) => typed.line === line && setLine(longer));
+  else if (completed(line) !== line) setLine(completed(line));
+  else document.querySelector('#hint')?.querySelector('button')?.focus();
+}
+
+/**
+ * The field gets the line at once, because the next key can come before the next frame.
+ * @param {string} line
+ */
+function setLine(line) {
+  typed.line = line;
+  Object.assign(document.getElementById('line') ?? {}, { value: line });
+  redraw();
+}
+
+/** The syntax of the typed command, and the completions of its last word. */
+function help() {
+  const [hint, { names, remark }] = [hintFor(typed.line), candidates(typed.line)];
+  /** @param {string} name */
+  const offer = (name) =>
+    button(name, () => {
+      setLine(withWord(typed.line, `${name} `));
+      focusLine();
+    });
+  return h(
+    'div.hint',
+    { id: 'hint' },
+    hint && h('p', h('code', h('strong', hint.name), ` ${hint.syntax}`)),
+    h(
+      'p.muted.small',
+      hint?.summary,
+      ' ',
+      remark,
+      typed.line === '' && 'Tab completes a word. The arrow keys recall earlier lines.',
+    ),
+    h(
+      'div.tools',
+      names.slice(0, CANDIDATES_MAX).map(offer),
+      names.length > CANDIDATES_MAX && h('span.muted.small', `and ${names.length - CANDIDATES_MAX} more`),
+    ),
+  );
 }
 
 /** @param {Overview} overview */
@@ -69,10 +121,10 @@ export function render(overview) {
     'A command goes to the shard of its key. The newest reply comes first.',
     entries.length > 0 &&
       button('Clear', () => {
-        [entries, back] = [[], 0];
+        entries = [];
+        forget();
       }),
   );
-  if (!overview.actions.allowed) return [title, readOnlyNotice('run commands', overview)];
   const servers = overview.nodes.filter((node) => node.role !== 'sentinel');
   const nodes = [
     ['', 'Automatic node'],
@@ -88,10 +140,12 @@ export function render(overview) {
     autofocus: true,
     autocomplete: 'off',
     autocapitalize: 'off',
-    onkeydown: recall,
+    'aria-describedby': 'hint',
+    onkeydown: press,
   };
   return [
     title,
+    !overview.actions.allowed && readOnlyNotice('run commands that write', overview),
     h(
       'section.card.terminal',
       form(
@@ -105,6 +159,7 @@ export function render(overview) {
         ),
         h('button.main', 'Run'),
       ),
+      help(),
       h(
         'ol',
         { role: 'log', 'aria-label': 'Replies' },

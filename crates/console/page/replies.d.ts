@@ -40,7 +40,8 @@ interface Replies {
   search: { total: number; rows: SearchMatch[]; next: number | null };
   edit: KeyName;
   purge: { deleted: number; refused: number; cursors: Cursors | null; missing: Missing[] };
-  command: { answers: Answer[]; missing: Missing[] };
+  command: { answers: Answer[]; missing: Missing[]; has_secret: boolean };
+  commands: { commands: Hint[] };
   plan: Plan;
   run: {};
   cancel: {};
@@ -223,6 +224,8 @@ interface Folder extends Sum {
 interface Value extends Key {
   length: number | null;
   slot: number | null;
+  /** The count of a HyperLogLog. */
+  distinct: number | null;
   /** Null for a JSON document, which has its own request, and for an unknown type. */
   page: TextPage | RowsPage | null;
 }
@@ -241,6 +244,15 @@ interface RowsPage {
   /** The row and the column of each cell that shows only the start of its element. */
   cut: [number, number][];
   next: string | null;
+  searched: Searched | null;
+}
+
+/** The part of a value that a filter has seen. */
+interface Searched {
+  elements: number;
+  is_exact: boolean;
+  /** The number of long elements whose start does not match. */
+  partly: number;
 }
 
 /** The name of a member, or the index of an element. */
@@ -276,6 +288,14 @@ interface GroupDetails {
   consumers: { name: string; pending: number; idle_ms: number }[];
   pending: { id: string; consumer: string; idle_ms: number; deliveries: number }[];
   next: string | null;
+}
+
+interface Hint {
+  name: string;
+  syntax: string;
+  summary: string;
+  /** The positions of the keys. `first` is 0 without keys, and a negative `last` counts from the end. */
+  keys: [first: number, last: number, step: number];
 }
 
 /** The reply of one node to a command. */

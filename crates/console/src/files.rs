@@ -39,6 +39,8 @@ const FILES: &[(&str, &str)] = files![
     "large.js",
     "clients.js",
     "command.js",
+    "completion.js",
+    "history.js",
     "actions.js",
 ];
 
