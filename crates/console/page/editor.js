@@ -35,7 +35,7 @@ export function open(chosen) {
 }
 
 /** Closing through the element gives the focus back. */
-function close() {
+export function close() {
   document.querySelector('dialog')?.close();
   dialog = null;
 }
@@ -109,8 +109,11 @@ export function line(label, attributes) {
   );
 }
 
-/** @param {string} label */
-export function lines(label) {
+/**
+ * @param {string} label
+ * @param {Attributes} [attributes]
+ */
+export function lines(label, attributes) {
   const value = inputs[label] ?? '';
   return h(
     'label.field',
@@ -121,6 +124,7 @@ export function lines(label) {
       spellcheck: 'false',
       value,
       oninput: ({ target }) => setter(label)(target.value),
+      ...attributes,
     }),
   );
 }

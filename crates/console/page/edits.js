@@ -1,8 +1,11 @@
 // The changes of keys. Each describes its dialog and its request.
 
+import { escape } from './bytes.js';
 import { h } from './dom.js';
 import * as editor from './editor.js';
 import { choice, line, lines } from './editor.js';
+import { shortened } from './format.js';
+import { escapedInput, inputsFor, notationFields, valueField } from './notation.js';
 import { button } from './parts.js';
 
 /** @typedef {import('./editor.js').Inputs} Inputs */
@@ -25,7 +28,6 @@ const UNIT_SECONDS = { seconds: 1, minutes: 60, hours: 3600, days: 86_400 };
 const EXPIRY_SECONDS_MAX = 2 ** 32 - 1;
 /** The number of pairs that the dialog offers for an entry of a stream. */
 const PAIRS_MAX = 32;
-const ESCAPES = h('p.muted.small', 'Write a backslash as \\\\, and any byte as \\xff.');
 const JSON_TYPE = 'JSON';
 const QUOTES = h('p.muted.small', 'The value is JSON, so a string needs its quotes.');
 
@@ -49,13 +51,12 @@ export function create({ form, nodes }, database, done) {
         choice('Type', [...Object.keys(PARTS), JSON_TYPE]),
         form === 'sentinel' && choice('Primary', primaries),
       ),
-      elementFields(inputs.Type, inputs),
+      elementFields(inputs.Type, inputs, ['Name']),
       expiryFields(inputs, { placeholder: 'never' }),
-      inputs.Type === JSON_TYPE ? QUOTES : ESCAPES,
     ],
     request: (inputs) => ({
       action: 'create',
-      name: inputs.Name,
+      name: escapedInput(inputs, 'Name'),
       node: inputs.Primary,
       database,
       new: element(inputs.Type, inputs),
@@ -74,7 +75,7 @@ export class Edits {
    */
   constructor(key, changed, deleted) {
     this.key = key;
-    this.name = key.target.database > 0 ? `${key.name} in database ${key.target.database}` : key.name;
+    this.name = shortened(key.name) + (key.target.database > 0 ? ` in database ${key.target.database}` : '');
     this.changed = changed;
     this.deleted = deleted;
   }
@@ -87,7 +88,6 @@ export class Edits {
       content: (inputs) => [
         elementFields(type, inputs),
         type === 'list' && choice('Place', ['tail', 'head']),
-        ESCAPES,
       ],
       request: (inputs) => ({ ...this.key.target, action: 'add', new: element(type, inputs) }),
       done: this.changed,
@@ -103,13 +103,18 @@ export class Edits {
     editor.open({
       title: `Edit ${this.name}`,
       verb: 'Save',
-      inputs: { [label]: value },
-      content: () => [
+      inputs: inputsFor(label, value),
+      content: (inputs) => [
         ['hash', 'list', 'zset'].includes(shown.type) && h('p', nameOf(shown)),
-        field(label),
-        label !== 'Score' && ESCAPES,
+        field(label, inputs, [label]),
+        label !== 'Score' && notationFields(inputs, [label]),
       ],
-      request: (inputs) => ({ ...this.key.target, action: 'replace', shown, value: inputs[label] }),
+      request: (inputs) => ({
+        ...this.key.target,
+        action: 'replace',
+        shown,
+        value: escapedInput(inputs, label),
+      }),
       done: this.changed,
     });
   }
@@ -174,6 +179,24 @@ export class Edits {
     return { ...this.key.target, action: 'node', path, shown: node, change };
   }
 
+  /** @param {(key: KeyName) => void} done */
+  rename(done) {
+    // The page shows only the start of a long name.
+    const bytes = Uint8Array.from(this.key.target.id?.match(/../g) ?? [], (digits) => parseInt(digits, 16));
+    editor.open({
+      title: `Rename ${this.name}`,
+      verb: 'Rename the key',
+      inputs: inputsFor('Name', escape(bytes, false)),
+      content: (inputs) => [
+        h('p', 'The key keeps its value and its expiry. No other key is replaced.'),
+        line('Name', { required: true }),
+        notationFields(inputs, ['Name']),
+      ],
+      request: (inputs) => ({ ...this.key.target, action: 'rename', to: escapedInput(inputs, 'Name') }),
+      done,
+    });
+  }
+
   expire() {
     editor.open({
       title: `Expiry of ${this.name}`,
@@ -233,9 +256,13 @@ function nameOf({ field, index, member, id }) {
   return [`${kind} `, h('code', field ?? index ?? member ?? id)];
 }
 
-/** @param {string} label */
-function field(label) {
-  return label === 'Value' ? lines(label) : line(label, { required: label === 'Score' });
+/**
+ * @param {string} label
+ * @param {Inputs} inputs
+ * @param {string[]} labels The fields of the dialog that hold bytes.
+ */
+function field(label, inputs, labels) {
+  return label === 'Value' ? valueField(inputs, labels) : line(label, { required: label === 'Score' });
 }
 
 /**
@@ -247,10 +274,14 @@ const pairsOf = (inputs) => Array.from({ length: Number(inputs.pairs ?? 1) }, (_
 /**
  * @param {string} type
  * @param {Inputs} inputs
+ * @param {string[]} others The other fields of the dialog that hold bytes.
  */
-function elementFields(type, inputs) {
-  if (type === JSON_TYPE) return lines('Value');
-  if (type !== 'stream') return PARTS[type].map(field);
+function elementFields(type, inputs, others = []) {
+  if (type === JSON_TYPE) return [lines('Value'), QUOTES, notationFields(inputs, others)];
+  if (type !== 'stream') {
+    const labels = [...others, ...PARTS[type]];
+    return [PARTS[type].map((label) => field(label, inputs, labels)), notationFields(inputs, labels)];
+  }
   const pairs = pairsOf(inputs);
   /** @param {number} length */
   const resize = (length) => () => {
@@ -265,6 +296,7 @@ function elementFields(type, inputs) {
       button('More fields', resize(pairs.length + 1), { disabled: pairs.length === PAIRS_MAX }),
       button('Fewer fields', resize(pairs.length - 1), { disabled: pairs.length === 1 }),
     ),
+    notationFields(inputs, [...others, ...pairs.flatMap((number) => [`Field ${number}`, `Value ${number}`])]),
   ];
 }
 
@@ -274,8 +306,8 @@ function elementFields(type, inputs) {
  */
 function element(type, inputs) {
   /** @param {string} label */
-  const text = (label) => inputs[label] ?? '';
-  if (type === JSON_TYPE) return { type: 'ReJSON-RL', json: text('Value') };
+  const text = (label) => escapedInput(inputs, label);
+  if (type === JSON_TYPE) return { type: 'ReJSON-RL', json: inputs.Value ?? '' };
   if (type === 'stream') {
     return {
       type,

@@ -59,6 +59,12 @@ export const sentence = (text) =>
   text.charAt(0).toUpperCase() + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.');
 
 /**
+ * Leaves out the middle of a long name. Names often differ only at their ends.
+ * @param {string} name
+ */
+export const shortened = (name) => name.replace(/^(.{48}).{5,}(.{24})$/su, '$1…$2');
+
+/**
  * A time of day, with its date unless that is today.
  * @param {number} atMs
  */

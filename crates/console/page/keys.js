@@ -1,6 +1,7 @@
 // The view "Keys": a tree or a list of keys, beside the value of one key.
 
-import { database, databaseSelect, onNewDatabase } from './database.js';
+import { parseAddress } from './address.js';
+import { chooseDatabase, database, databaseSelect, onNewDatabase } from './database.js';
 import { h } from './dom.js';
 import * as editor from './editor.js';
 import { create } from './edits.js';
@@ -15,17 +16,33 @@ const query = { pattern: '', type: '', delimiter: ':' };
 let layout = 'tree';
 /** @type {Tree | List | null} */
 let results = null;
+/**
+ * The address of the page when this view was last drawn.
+ * @type {string | null}
+ */
+let drawnAddress = null;
 
 onNewDatabase(() => {
   results?.stop();
   results = null;
 });
 
-export function enter() {
-  if (!results) search();
+/** Opens the key of a new address. If the user has chosen another key or database instead, adds its address to the history. */
+function followAddress() {
+  const isNew = location.hash !== drawnAddress;
+  if (isNew && location.hash !== value.address()) {
+    const wanted = parseAddress(location.hash);
+    editor.close();
+    chooseDatabase(wanted.database);
+    if (wanted.key) value.open(wanted.key);
+    else value.close();
+  }
+  drawnAddress = value.address();
+  if (location.hash !== drawnAddress) history[isNew ? 'replaceState' : 'pushState'](null, '', drawnAddress);
 }
 
 export function leave() {
+  drawnAddress = null;
   purge.stop();
   results?.stop();
 }
@@ -63,6 +80,8 @@ function showPurged() {
 
 /** @param {Overview} overview */
 export function render(overview) {
+  followAddress();
+  if (!results) search();
   const { allowed } = overview.actions;
   const tools = form(
     search,

@@ -14,6 +14,7 @@ import * as overviewView from './overview.js';
 import { button, empty, select } from './parts.js';
 import * as search from './search.js';
 import * as slow from './slow.js';
+import { address, nameNodes } from './value.js';
 
 const POLL_MS = 500;
 /** The number of samples that the charts keep. */
@@ -54,6 +55,10 @@ async function poll() {
     failure = result instanceof Failure ? result : null;
     if (!(result instanceof Failure)) {
       const newest = result.history.at(-1);
+      nameNodes(
+        result.form === 'sentinel' &&
+          new Set(result.nodes.map(({ group }) => group).filter(Boolean)).size > 1,
+      );
       if (newest) newest.nodes = figuresOf(result.nodes);
       overview = { ...result, history: [...known, ...result.history].slice(-SAMPLES_MAX) };
     }
@@ -96,12 +101,17 @@ function content(view) {
 }
 
 function page() {
-  const [name, title, view] = VIEWS.find(([other]) => `#${other}` === location.hash) ?? VIEWS[0];
+  const [name, title, view] =
+    VIEWS.find(([other]) => `#${other}` === location.hash.split('?')[0]) ?? VIEWS[0];
   const state = !failure && overview?.state;
   document.title = `${state && state !== 'ok' ? '(!) ' : ''}${title} · Shoal console`;
   /** @param {[string, string, View]} entry */
   const link = ([other, text]) =>
-    h('a', { href: `#${other}`, 'aria-current': other === name && 'page' }, text);
+    h(
+      'a',
+      { href: other === 'keys' ? address() : `#${other}`, 'aria-current': other === name && 'page' },
+      text,
+    );
   const themes = [
     ['system', 'System theme'],
     ['light', 'Light'],

@@ -2,7 +2,7 @@
 
 import { chooseDatabase } from './database.js';
 import { h } from './dom.js';
-import { bytes, seconds } from './format.js';
+import { bytes, seconds, shortened } from './format.js';
 import { button, scroller, typeBadge } from './parts.js';
 import * as value from './value.js';
 
@@ -15,9 +15,12 @@ export function keyLink(key, database) {
   const open = () => {
     chooseDatabase(database);
     value.open(key);
-    location.hash = '#keys';
+    location.hash = value.address();
   };
-  return key.id == null ? key.name : button(key.name || '(empty name)', open, { class: 'link' });
+  const name = shortened(key.name);
+  return key.id == null
+    ? name
+    : button(name || '(empty name)', open, { class: 'link', title: name !== key.name && key.name });
 }
 
 /** @param {Child} rows */

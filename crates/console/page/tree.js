@@ -1,7 +1,7 @@
 // The keys as a tree. Each open prefix has its own scan.
 
 import { h } from './dom.js';
-import { count, plural } from './format.js';
+import { count, plural, shortened } from './format.js';
 import { Level, NAME_ORDER, keysIn, scanFooter } from './level.js';
 import { button, card, empty, failures } from './parts.js';
 import { keyRow, keyTable } from './rows.js';
@@ -139,7 +139,10 @@ export class Tree {
     return h(
       'tr',
       { style: `--depth: ${depth}` },
-      h('td.data', button(name, toggle, { class: 'plain folder', 'aria-expanded': String(isOpen) })),
+      h(
+        'td.data',
+        button(shortened(name), toggle, { class: 'plain folder', 'aria-expanded': String(isOpen) }),
+      ),
       h('td.number.muted', { colspan: 3 }, isExact ? plural(keys, 'key') : `${count(keys)}+ keys`),
     );
   }

@@ -61,8 +61,13 @@ interface Query {
 interface OpenKey {
   name: string;
   /** The parameters that name the key in requests. */
-  target: { id: string | null; node: string; database: number };
+  target: { id: string | null; node: string | null; database: number };
 }
+
+/** The name of a key. An address can leave out the node. */
+type OpenName = Omit<KeyName, 'node'> & { node: string | null };
+type Bytes = Uint8Array<ArrayBuffer>;
+type Compression = CompressionFormat | 'none';
 
 type ElementAddress = { field: string } | { index: number } | { path: JsonStep[] };
 

@@ -1,20 +1,24 @@
 // The value of one key, page by page.
 
+import { addressOf } from './address.js';
 import { Task } from './api.js';
 import { database, onNewDatabase } from './database.js';
 import { Branch } from './document.js';
 import { h } from './dom.js';
-import { Edits, hasElements, shownRow } from './edits.js';
+import { Edits, hasElements } from './edits.js';
+import { Elements } from './elements.js';
 import { bytes, count, seconds } from './format.js';
 import { Groups } from './groups.js';
-import { Pager, button, empty, failures, figure, scroller, segments, typeBadge } from './parts.js';
+import { Pager, button, empty, failures, figure, segments, typeBadge } from './parts.js';
 import { SeriesChart } from './series.js';
-import { isWhole, textView } from './text.js';
+import { TextView, isWhole } from './text.js';
+import { forgetTransfer } from './transfer.js';
 
 /** @typedef {{ title: string, address: ElementAddress, pager: Pager }} OpenElement */
 
-const NUMBER_COLUMNS = ['Index', 'Rank', 'Score', 'ID', 'Timestamp', 'Count'];
-const LINK = { class: 'link' };
+/** A filter continues by itself until the page has this number of rows, or until it has passed this number of elements. */
+const FILTERED_ROWS = 50;
+const FILTERED_ELEMENTS_MAX = 200_000;
 
 const task = new Task();
 /** @type {OpenKey | null} */
@@ -22,6 +26,10 @@ let key = null;
 /** @type {Value | null} */
 let result = null;
 let keyPager = new Pager(task, load);
+let elements = new Elements(restart);
+let text = new TextView('', {});
+/** Whether the address of a key names its node. */
+let namesNodes = false;
 /**
  * The element whose text is shown instead of the rows.
  * @type {OpenElement | null}
@@ -40,10 +48,11 @@ let picture = null;
 
 onNewDatabase(close);
 
-/** @param {KeyName} key A key of the chosen database. */
+/** @param {OpenName} key A key of the chosen database. */
 export function open({ id, name, node }) {
   key = { name, target: { id, node, database } };
   keyPager = new Pager(task, load);
+  elements = new Elements(restart);
   groups = null;
   picture = null;
   show(null);
@@ -52,11 +61,20 @@ export function open({ id, name, node }) {
 
 export function close() {
   key = null;
+  task.stop();
+}
+
+/** The address of the view "Keys", with the database and the open key. */
+export const address = () => addressOf(database, key?.target.id, namesNodes ? key?.target.node : null);
+
+/** @param {boolean} isNeeded */
+export function nameNodes(isNeeded) {
+  namesNodes = isNeeded;
 }
 
 /** @param {KeyName} other */
 export function isOpen({ id, node }) {
-  return key?.target.id === id && key.target.node === node;
+  return key?.target.id === id && (key.target.node ?? node) === node;
 }
 
 /**
@@ -71,15 +89,50 @@ export function update(listed) {
 /** @param {OpenElement | null} chosen */
 function show(chosen) {
   [element, result] = [chosen, null];
+  text = new TextView([key?.name, chosen?.title].join(' ').trim(), {
+    ...key?.target,
+    element: chosen?.address,
+  });
+  forgetTransfer();
+  load();
+}
+
+function restart() {
+  keyPager = new Pager(task, load);
   load();
 }
 
 function load() {
   groups?.load();
   const from = (element?.pager ?? keyPager).from;
-  task.run('value', { ...key?.target, from, element: element?.address }, (found) => {
+  task.run('value', { ...key?.target, ...elements.request, from, element: element?.address }, (found) => {
     result = found;
     loadPicture(found.type);
+    if (found.page && 'rows' in found.page)
+      searchFurther(found.page, (found.page.searched?.elements ?? 0) + FILTERED_ELEMENTS_MAX);
+    else if (found.page) text.show(found.page);
+  });
+}
+
+/**
+ * Adds the next matches of a filter to the shown page.
+ * @param {RowsPage} page
+ * @param {number} end The number of searched elements at which the search pauses.
+ */
+function searchFurther(page, end) {
+  const { searched, next, rows, cut } = page;
+  if (!searched || next == null || rows.length >= FILTERED_ROWS || searched.elements >= end) return;
+  task.run('value', { ...key?.target, ...elements.request, from: next }, (found) => {
+    const more = found.page;
+    if (!more || !('rows' in more) || !more.searched || found.type !== result?.type) return restart();
+    more.cut = [
+      ...cut,
+      ...more.cut.map(([row, column]) => /** @type {[number, number]} */ ([rows.length + row, column])),
+    ];
+    more.rows = [...rows, ...more.rows];
+    more.searched.partly += searched.partly;
+    result = found;
+    searchFurther(more, end);
   });
 }
 
@@ -90,7 +143,7 @@ function loadPicture(type) {
   else picture = Picture && key && new Picture(key);
 }
 
-/** @param {(() => void) | false} deleted Runs after the key was deleted. False if the console only reads. */
+/** @param {(() => void) | false} deleted Runs after the key was deleted or renamed. False if the console only reads. */
 export function render(deleted) {
   if (!key) return h('section.card.value', empty('Choose a key to see its value.'));
   const value = task.error ? null : result;
@@ -106,12 +159,18 @@ export function render(deleted) {
     { 'aria-label': 'Value' },
     h(
       'header',
-      h('h2.data', key.name),
+      h('h2.data', key.name || '(empty name)'),
       h(
         'div.tools',
         button('Refresh', load),
         edits &&
           value && [
+            button('Rename', () =>
+              edits.rename((renamed) => {
+                open(renamed);
+                if (deleted) deleted();
+              }),
+            ),
             button('Expiry', () => edits.expire()),
             value.ttl_ms != null && button('Remove the expiry', () => edits.persist()),
             button('Delete', () => edits.delete(), { class: 'warns' }),
@@ -137,11 +196,12 @@ export function render(deleted) {
 }
 
 /** @param {Value} value */
-function facts({ type, length, bytes: size, ttl_ms: ttlMs, node, slot }) {
+function facts({ type, length, distinct, bytes: size, ttl_ms: ttlMs, node, slot }) {
   return h(
     'dl.figures.small.padded',
     figure('Type', typeBadge(type)),
     type !== 'ReJSON-RL' && figure('Length', count(length)),
+    distinct != null && figure('HyperLogLog count', count(distinct)),
     figure('Memory', bytes(size)),
     figure('Expires', ttlMs == null ? 'never' : `in ${seconds(ttlMs / 1000)}`),
     figure('Node', node),
@@ -173,7 +233,10 @@ function content(value, edits) {
   const { page, type } = value;
   if (!page && picture instanceof Branch) return picture.render({ edits, showText });
   if (!page) return empty(`The console cannot show values of the type ${type}.`);
-  if ('rows' in page) return [table(value, page, hasElements(type) && edits), keyPager.render(page.next)];
+  if ('rows' in page) {
+    const verbs = { edits: hasElements(type) && edits, open: showElement };
+    return [elements.render(value, page, verbs), keyPager.render(page.next)];
+  }
   const [first, end] = page.range;
   const part = !isWhole(page) && `Bytes ${count(first + 1)}–${count(end)} of ${count(page.total_bytes)}`;
   const shown = { type, ...element?.address, value: page.text };
@@ -181,65 +244,17 @@ function content(value, edits) {
     edits &&
     (type === 'string' || hasElements(type)) &&
     (part
-      ? h('span.muted', 'A text with several pages cannot be edited here.')
+      ? h('span.muted.small', 'A text with several pages cannot be edited here.')
       : button('Edit', () => edits.replace(shown, page.text)));
-  return [textView(page, edit), (element?.pager ?? keyPager).render(page.next, part)];
+  return [text.render(page, edit), !text.showsWhole && (element?.pager ?? keyPager).render(page.next, part)];
 }
 
 /**
- * @param {Value} value
- * @param {RowsPage} page
- * @param {Edits | false} edits
+ * @param {string} title
+ * @param {ElementAddress} address
  */
-function table({ type, length }, { columns, rows, cut }, edits) {
-  const kinds = columns.map((title) => (NUMBER_COLUMNS.includes(title) ? 'number' : 'data'));
-  /** @type {(cells: string[], position: number) => Child} */
-  const row = (cells, position) => {
-    const cutColumns = cut.filter(([other]) => other === position).map(([, column]) => column);
-    const [shown, isStream, isCut] = [shownRow(type, cells), type === 'stream', cutColumns.length > 0];
-    return h(
-      'tr',
-      cells.map((cell, column) => h('td', { class: kinds[column] }, h('div.clamp', cell))),
-      h(
-        'td.verbs',
-        isCut && !cutColumns.includes(0) && opener(type, cells[0]),
-        edits &&
-          !isCut &&
-          !isStream &&
-          button('Edit', () => edits.replace(shown, cells[cells.length - 1]), LINK),
-        edits &&
-          (!isCut || isStream) &&
-          button('Remove', () => edits.remove(shown, length === 1 && !isStream), LINK),
-      ),
-    );
-  };
-  return scroller(
-    'Elements',
-    h(
-      'table.elements',
-      h(
-        'thead',
-        h(
-          'tr',
-          columns.map((title, column) => h('th', { scope: 'col', class: kinds[column] }, title)),
-          h('td'),
-        ),
-      ),
-      h('tbody', rows.map(row)),
-    ),
-  );
-}
-
-/**
- * A button that shows the whole text of an element. Only the elements of hashes and lists have an address.
- * @param {string} type
- * @param {string} name The first cell of the row.
- */
-function opener(type, name) {
-  if (type !== 'hash' && type !== 'list') return null;
-  const address = type === 'hash' ? { field: name } : { index: Number(name) };
-  const title = `${type === 'hash' ? 'Field' : 'Index'} ${name}`;
-  return button('Open', () => show({ title, address, pager: new Pager(task, load) }), LINK);
+function showElement(title, address) {
+  show({ title, address, pager: new Pager(task, load) });
 }
 
 /**
@@ -248,5 +263,5 @@ function opener(type, name) {
  * @param {JsonStep[]} path
  */
 function showText(title, path) {
-  show({ title, address: { path }, pager: new Pager(task, load) });
+  showElement(title, { path });
 }
