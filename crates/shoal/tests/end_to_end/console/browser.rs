@@ -41,8 +41,8 @@ impl Browser {
             .chain([profile.as_str()])
             .chain(process::is_root().then_some("--no-sandbox"))
             .collect();
-        let wanted =
-            json!({"goog:chromeOptions": {"args": options}, "goog:loggingPrefs": {"browser": "SEVERE"}});
+        let settings = json!({"download.default_directory": browser.profile.path()});
+        let wanted = json!({"goog:chromeOptions": {"args": options, "prefs": settings}, "goog:loggingPrefs": {"browser": "SEVERE"}});
         let session = browser.post("", &json!({"capabilities": {"alwaysMatch": wanted}})).unwrap();
         browser.session = format!("/session/{}", session["sessionId"].as_str().unwrap());
         browser
@@ -50,6 +50,20 @@ impl Browser {
 
     pub fn open(&self, url: &str) {
         self.post("/url", &json!({"url": url})).unwrap();
+    }
+
+    /// `step` is `back`, `forward` or `refresh`.
+    pub fn navigate(&self, step: &str) {
+        self.post(&format!("/{step}"), &json!({})).unwrap();
+    }
+
+    /// Runs the body of a function in the page.
+    pub fn run(&self, script: &str) -> Json {
+        self.post("/execute/sync", &json!({"script": script, "args": []})).unwrap()
+    }
+
+    pub fn downloaded(&self, name: &str) -> Option<Vec<u8>> {
+        std::fs::read(self.profile.path().join(name)).ok()
     }
 
     /// Returns the text of each element that matches a CSS selector.

@@ -2,10 +2,12 @@
 
 use super::browser::{Browser, ENTER};
 use super::program::{Console, column, contains};
-use crate::support::{Cluster, Kind, Server, Setup};
+use crate::support::lines::call;
+use crate::support::{Cluster, Kind, LATER, Server, Setup, wait_for};
 use serde_json::{Value as Json, json};
 
 for_each_kind!(commands_reach_their_shards,);
+for_each_server!(only_reading_commands_run_without_permission,);
 
 fn answers(console: &Console, parameters: &Json) -> Json {
     let mut reply = console.call("command", parameters);
@@ -47,11 +49,78 @@ fn commands_reach_their_shards(kind: Kind) {
     assert_eq!(texts(&console, "DBSIZE"), ["(integer) 0"; 2]);
 }
 
+fn only_reading_commands_run_without_permission(kind: Kind) {
+    let server = Setup::new(kind).conf("masterauth a-long-secret").start();
+    call(&server, "SET a Grüße; RPUSH list 2 1; GEOADD places 1 1 a; XGROUP CREATE log group 0 MKSTREAM");
+    let changes = || server.info("persistence", "rdb_changes_since_last_save").unwrap();
+    let (console, before) = (Console::ready(&server.address(), &[], 1), changes());
+    for line in [
+        "SET a b",
+        "GETEX a EX 1",
+        "GETDEL a",
+        "SORT list STORE b",
+        "GEORADIUS places 1 1 1 km STORE b",
+        "XREADGROUP GROUP group reader STREAMS log >",
+        "EVAL 'return 1' 0",
+        "EVAL_RO 'return 1' 0",
+        "CONFIG GET masterauth",
+        "CONFIG GET port *",
+        "ACL LIST",
+        "DEBUG SLEEP 0",
+        "FT.DROPINDEX index",
+        "FLUSHALL",
+        "NOSUCH a",
+    ] {
+        console.assert_refuses("command", &json!({"line": line, "confirmed": true}), 403, "--allow-changes");
+    }
+    assert_eq!(texts(&console, "GET a"), ["\"Grüße\""]);
+    assert_eq!(texts(&console, "SORT_RO list"), ["1) \"1\"\n2) \"2\""]);
+    assert!(texts(&console, "CONFIG GET port")[0].contains(&server.port().to_string()));
+    console.assert_refuses("command", &json!({"line": "KEYS *"}), 428, "stops the server");
+    assert_eq!(changes(), before);
+    let offered = column(&console.call("commands", &json!({}))["commands"], "name");
+    assert_eq!(
+        ["GET", "XINFO STREAM", "SET", "BLPOP"].map(|name| offered.contains(&name.to_owned())),
+        [true, true, false, false]
+    );
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_page_completes_words_and_recalls_lines_without_passwords() {
+    const FIELD: &str = "//input[@aria-label='Command']";
+    let (tab, arrow_up) = ("\u{e004}", "\u{e013}");
+    let (server, browser) = (Server::shoal(""), Browser::start());
+    call(&server, "SET user~1 ü");
+    let console = Console::ready(&server.address(), &["--allow-changes"], 1);
+    let types = |keys: &str, line: &str| {
+        browser.type_into(FIELD, keys);
+        wait_for(line, LATER, || browser.run("return document.getElementById('line').value") == line);
+    };
+    browser.open(&console.url);
+    browser.press("Command line");
+    types("obj", "obj");
+    browser.wait_for("#hint button", &["OBJECT"]);
+    types(&format!("{tab}en{tab}"), "OBJECT ENCODING ");
+    types(&format!("us{tab}"), "OBJECT ENCODING \"user 1\" ");
+    types(ENTER, "");
+    browser.wait_for(".terminal li", &["embstr"]);
+    types("expire ", "expire ");
+    browser.wait_for("#hint", &["EXPIRE key seconds [NX|XX|GT|LT]"]);
+    types(&format!("a 1 g{tab}"), "expire a 1 GT ");
+    types(ENTER, "");
+    browser.wait_for(".terminal li", &["(integer) 0"]);
+    types(&format!("CONFIG SET masterauth secret{ENTER}"), "");
+    browser.press("Run it");
+    browser.wait_for(".terminal li:first-child", &["OK"]);
+    types(arrow_up, "CONFIG SET masterauth secret");
+    browser.navigate("refresh");
+    types(arrow_up, "expire a 1 GT ");
+}
+
 #[test]
 fn commands_without_a_single_reply_are_refused() {
     let server = Server::shoal("");
-    let ping = json!({"line": "PING", "confirmed": true});
-    Console::ready(&server.address(), &[], 1).assert_refuses("command", &ping, 403, "--allow-changes");
     let console = Console::ready(&server.address(), &["--allow-changes"], 1);
     for (line, text) in [
         ("blpop a 0", "BLPOP waits"),
@@ -99,6 +168,8 @@ fn the_page_runs_commands_and_asks_before_it_deletes() {
     browser.open(&reader.url);
     browser.press("Command line");
     browser.wait_for(".notice", &["only reads", "--allow-changes"]);
+    browser.type_into("//input[@aria-label='Command']", &format!("ECHO ü{ENTER}"));
+    browser.wait_for(".answer", &["\"ü\""]);
     let console = Console::ready(&server.address(), &["--allow-changes"], 1);
     browser.open(&console.url);
     browser.press("Command line");

@@ -125,6 +125,28 @@ fn slow_hot_and_large_are_found(kind: Kind) {
 }
 
 #[test]
+fn the_scans_of_the_console_are_not_requests() {
+    let server = Setup::shoal().start();
+    let mut client = server.connect();
+    let console = Console::ready(&server.address(), &[], 1);
+    client.pipeline(&Vec::from_iter((0..200).map(|number| words(&["SET", &format!("key:{number}"), "1"]))));
+    let rate = |overview: &Json| overview["nodes"][0]["requests_per_s"].as_f64();
+    console.wait_until("the writes", |overview| rate(overview) > Some(0.0));
+    let overview = console.wait_until("no requests", |overview| rate(overview) == Some(0.0));
+    let since = json!({"since_ms": overview["now_ms"]});
+    let history = wait_for("three samples", LATER, || {
+        pages(&console, "keys", json!({}));
+        Some(column(&console.call("overview", &since)["history"], "requests_per_s"))
+            .filter(|rates| rates.len() >= 3)
+    });
+    assert!(history.iter().all(|rate| rate == "0.0"), "{history:?}");
+    console.wait_until("the same command of an application", |overview| {
+        server.call(&["TYPE", "key:1"]);
+        rate(overview) > Some(0.0)
+    });
+}
+
+#[test]
 fn the_databases_of_a_cluster_are_apart() {
     let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal).conf("cluster-databases 3"); 2]);
     cluster.join(2);
