@@ -63,20 +63,22 @@ export class Elements {
   render(value, page, verbs) {
     const mayHavePlaces = value.type === 'zset' && arePlaces(page.rows.map((cells) => Number(cells[2])));
     const shown = mayHavePlaces && this.#showsPlaces ? withPlaces(page) : page;
+    const { edits } = verbs;
     const togglePlaces = () => {
       this.#showsPlaces = !this.#showsPlaces;
     };
     return [
       h(
         'div.tools.strip',
-        Object.hasOwn(FILTERS, value.type) && this.#filterForm(FILTERS[value.type]),
-        Object.hasOwn(ORDERS, value.type) && this.#orderSegments(ORDERS[value.type]),
-        mayHavePlaces && button(this.#showsPlaces ? 'Scores' : 'Coordinates', togglePlaces),
+        edits && button('Add an element', () => edits.add(value.type)),
         page.rows.length > 0 && copyButton('Copy rows', () => rowsText(shown)),
+        mayHavePlaces && button(this.#showsPlaces ? 'Scores' : 'Coordinates', togglePlaces),
+        Object.hasOwn(ORDERS, value.type) && this.#orderSegments(ORDERS[value.type]),
+        Object.hasOwn(FILTERS, value.type) && this.#filterForm(FILTERS[value.type]),
         transferStatus(),
       ),
       page.searched &&
-        h('p.strip.muted.small.searched', { role: 'status' }, progress(value, page, page.searched)),
+        h('p.padded.muted.small.searched', { role: 'status' }, progress(value, page, page.searched)),
       page.searched && page.rows.length === 0
         ? empty(page.next == null ? 'No match on this page.' : 'No match yet. Next continues the search.')
         : table(value, page, shown, verbs),

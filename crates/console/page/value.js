@@ -183,12 +183,6 @@ export function render(deleted) {
       'div.tools.strip',
       element && [button('Back', () => show(null)), h('code', element.title)],
       value?.type === 'stream' && streamParts(key),
-      edits &&
-        value &&
-        hasElements(value.type) &&
-        !element &&
-        !showsGroups &&
-        button('Add an element', () => edits.add(value.type)),
     ),
     value && picture instanceof SeriesChart && picture.render(),
     value && (showsGroups ? showsGroups.render() : content(value, edits)),

@@ -108,6 +108,7 @@ fn the_page_filters_orders_and_explains_elements() {
     browser.wait_for(".elements tbody tr:first-child", &["e11999"]);
     browser.type_into("//input[@aria-label='Filter the members']", &format!("*e7{ENTER}"));
     browser.wait_for(".searched", &["Searched all 12,000 elements."]);
+    assert_eq!(browser.run("return document.querySelector('.searched').checkVisibility()"), true);
     assert_eq!(browser.texts(".elements tbody tr"), ["11992e77"]);
     browser.press("places");
     browser.press("Coordinates");
