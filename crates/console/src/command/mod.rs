@@ -13,6 +13,7 @@ use crate::text::{bytes_of, escape, quoted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use shoal_client::ClientError;
+use shoal_protocol::command::Flags;
 use shoal_protocol::quoting::split_arguments;
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::secrets::{SECRET_DIRECTIVES, secret_words};
@@ -95,7 +96,9 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request, allows_changes: bool)
         answers: answers.found.into_iter().map(|(_, answer)| answer).collect(),
         missing: answers.missing,
         has_secret: command.is_none_or(|command| {
-            command.subcommand_count > 0 || !secret_words(command, words.iter().map(Vec::as_slice)).is_empty()
+            command.subcommand_count > 0
+                || command.flags.contains(Flags::ADMIN)
+                || !secret_words(command, words.iter().map(Vec::as_slice)).is_empty()
         }),
     })
 }
