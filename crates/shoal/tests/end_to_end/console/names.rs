@@ -2,6 +2,7 @@
 
 use super::browser::{Browser, ENTER};
 use super::program::{Console, id};
+use crate::proxy::pool::{Program, Proxy};
 use crate::support::lines::{Forwarded, call};
 use crate::support::{Cluster, Kind, Server, Setup};
 use serde_json::{Value as Json, json};
@@ -68,6 +69,17 @@ fn a_rename_crosses_only_shards_that_are_durable() {
     console.assert_refuses("edit", &rename("c", "d"), 409, "A key with this name exists");
     assert_eq!(console.call("edit", &rename("c", "a"))["node"], nodes.cluster.nodes[1].address());
     assert_eq!((nodes.call("MGET b c a d"), nodes.call("PEXPIRETIME a")), ("\n\n1\n2".to_owned(), expiry));
+}
+
+#[test]
+fn a_rename_is_refused_behind_a_proxy_with_several_servers() {
+    let servers = [Server::shoal(""), Server::shoal("")];
+    let proxy = Proxy::start(Program::Shoal, 1, |ports| {
+        let addresses = servers.each_ref().map(Server::address);
+        format!("[pools.a]\nlisten = \"127.0.0.1:{}\"\nservers = {addresses:?}\n", ports[0].number())
+    });
+    let console = Console::ready(&format!("127.0.0.1:{}", proxy.port()), &["--allow-changes"], 2);
+    console.assert_refuses("edit", &rename("a", "b"), 422, "The proxy may look");
 }
 
 #[test]
