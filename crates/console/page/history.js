@@ -10,9 +10,9 @@ const stored = () => sessionStorage.getItem('lines')?.split('\n') ?? [];
 const withNewest = (line, lines) => [line, ...lines.filter((other) => other !== line)].slice(0, LINES_MAX);
 
 let lines = stored();
-/** The number of steps that the arrow keys have gone back. */
+/** The position of the recalled line, from 1. It is 0 while the user types a new line. */
 let back = 0;
-/** The line that the user was typing before that. */
+/** The line that the user was typing before the first recall. */
 let draft = '';
 
 /** @param {string} line */
