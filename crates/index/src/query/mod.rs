@@ -210,7 +210,7 @@ impl Query {
         language: Option<&[u8]>,
         definition: &Definition,
         field: usize,
-        text: &str,
+        text: impl AsRef<[u8]>,
     ) -> Vec<Range<usize>> {
         let language = language.and_then(Language::named).unwrap_or_else(|| Language::of(definition));
         let mask = definition.mask_of(field);
@@ -237,8 +237,7 @@ impl Query {
                 || patterns.iter().any(|pattern| pattern.matches(word.as_bytes()))
                 || fuzzy.iter().any(|(text, distance)| edit_distance(text, word, *distance).is_some())
         };
-        let words = language::words(text.as_bytes());
-        words
+        language::words(text.as_ref())
             .filter(|(_, word)| !self.stop_words.contains(word) && is_marked(word))
             .map(|word| word.0)
             .collect()

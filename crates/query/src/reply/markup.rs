@@ -79,7 +79,7 @@ impl Markup {
         let query = &listing.scored().query;
         for row in rows {
             let language = self.language.and_then(|slot| row.value(slot).as_text()).map(<[u8]>::to_vec);
-            let marks = |field, text: &str| query.marks_in(language.as_deref(), definition, field, text);
+            let marks = |field, text: &[u8]| query.marks_in(language.as_deref(), definition, field, text);
             let mut rewrite = |name: &[u8], text: &[u8]| self.rewrite(name, text, marks, meter);
             for property in listing.shape.properties.iter().flatten() {
                 match row.values.get_mut(property.slot) {
@@ -116,12 +116,10 @@ impl Markup {
         &self,
         name: &[u8],
         text: &[u8],
-        marks: impl Fn(usize, &str) -> Vec<Range<usize>>,
+        marks: impl Fn(usize, &[u8]) -> Vec<Range<usize>>,
         meter: &mut Meter,
     ) -> Result<Vec<u8>, ErrorReply> {
-        let (Some(field), Ok(valid)) = (self.fields.get(name), str::from_utf8(text)) else {
-            return Ok(text.to_vec());
-        };
+        let Some(field) = self.fields.get(name) else { return Ok(text.to_vec()) };
         let covers = |fields: &[usize]| fields.is_empty() || fields.contains(field);
         let highlight = self.highlight.as_ref().filter(|highlight| covers(&highlight.fields));
         let summary = self.summary.as_ref().filter(|summary| covers(&summary.fields));
@@ -131,7 +129,7 @@ impl Markup {
         let tags =
             highlight.map(|highlight| highlight.tags.each_ref().map(Vec::as_slice)).unwrap_or_default();
         meter.release(text.len());
-        let mut writer = Writer { text, marks: &marks(*field, valid), tags, out: Vec::new(), meter };
+        let mut writer = Writer { text, marks: &marks(*field, text), tags, out: Vec::new(), meter };
         match summary {
             Some(summary) => summary.write(&mut writer)?,
             None => writer.copy(0..text.len())?,

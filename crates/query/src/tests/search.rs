@@ -85,6 +85,12 @@ fn highlights_and_summaries() {
 }
 
 #[test]
+fn a_text_in_another_encoding_is_marked() {
+    World::new("SCHEMA t TEXT", &[r#"HSET a t "caf\xe9 needle""#])
+        .check(Search, "needle HIGHLIGHT TAGS ( ) -> [:1 a [t caf.. (needle)]]");
+}
+
+#[test]
 fn json_texts_are_marked_in_all_dialects() {
     let mut world =
         World::new("ON JSON SCHEMA $.t AS t TEXT", &[r#"JSON.SET a $ '{"t":"old\nking \u0001"}'"#]);
