@@ -3,7 +3,7 @@
 use super::functions::{Call, Computed};
 use crate::value::Value;
 use chrono::format::{Fixed, Item, Parsed, StrftimeItems, parse_and_remainder};
-use chrono::{DateTime, NaiveDate, Timelike, Utc};
+use chrono::{DateTime, NaiveDate, Timelike, Utc, Weekday};
 
 /// The text for one byte of a pattern.
 const EXPANSION_MAX_BYTES: usize = 20;
@@ -48,16 +48,35 @@ fn parse_seconds(text: &[u8], pattern: &[u8]) -> Option<i64> {
     if let Some(seconds) = parsed.timestamp() {
         return Some(seconds);
     }
-    if let (None, Some(short)) = (parsed.year(), parsed.year_mod_100()) {
-        let century = parsed.year_div_100().unwrap_or(if short < FIRST_SHORT_YEAR { 20 } else { 19 });
-        parsed.set_year(i64::from(century) * 100 + i64::from(short)).ok()?;
-    }
-    let date = parsed.to_naive_date().ok().or_else(|| {
-        let year = parsed.year().unwrap_or(DEFAULT_YEAR);
-        NaiveDate::from_ymd_opt(year, parsed.month().unwrap_or(1), parsed.day().unwrap_or(1))
-    })?;
+    let date = date_of(parsed.clone())?;
     let hour = parsed.hour_div_12().unwrap_or(0) * 12 + parsed.hour_mod_12().unwrap_or(0);
     let minute = date.and_hms_opt(hour, parsed.minute().unwrap_or(0), 0)?.and_utc().timestamp();
     // A leap second has the number 60.
     Some(minute + i64::from(parsed.second().unwrap_or(0)) - i64::from(parsed.offset().unwrap_or(0)))
+}
+
+/// A date without its day is the first day of its year, month or week.
+fn date_of(mut parsed: Parsed) -> Option<NaiveDate> {
+    if let (None, Some(short)) = (parsed.year(), parsed.year_mod_100()) {
+        let century = parsed.year_div_100().unwrap_or(if short < FIRST_SHORT_YEAR { 20 } else { 19 });
+        parsed.set_year(i64::from(century) * 100 + i64::from(short)).ok()?;
+    }
+    let has_iso_year = parsed.isoyear().or(parsed.isoyear_mod_100()).is_some();
+    if parsed.year().is_none() && !has_iso_year {
+        parsed.set_year(DEFAULT_YEAR.into()).ok()?;
+    }
+    let has_week = parsed.isoweek().or(parsed.week_from_mon()).or(parsed.week_from_sun()).is_some();
+    if parsed.day().is_some() && parsed.month().is_some() || !has_week && parsed.ordinal().is_none() {
+        return NaiveDate::from_ymd_opt(
+            parsed.year()?,
+            parsed.month().unwrap_or(1),
+            parsed.day().unwrap_or(1),
+        );
+    }
+    if parsed.weekday().is_none() && parsed.ordinal().is_none() {
+        parsed
+            .set_weekday(if parsed.week_from_sun().is_some() { Weekday::Sun } else { Weekday::Mon })
+            .ok()?;
+    }
+    parsed.to_naive_date().ok()
 }
