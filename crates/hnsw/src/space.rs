@@ -246,9 +246,11 @@ impl Space {
             (_, Metric::L2) => sum() as f32,
             (_, Metric::InnerProduct) => (1.0 - sum()) as f32,
             // The scales have single precision, which cannot tell near vectors apart.
-            (Element::F64, Metric::Cosine) if ORDINARY_SCALES.contains(&scale) => {
-                let squares = self.kernel.run(left, left) * self.kernel.run(right, right);
-                (1.0 - sum() / squares.sqrt()).clamp(0.0, 2.0) as f32
+            (Element::F64, Metric::Cosine) if scale != 0.0 => {
+                let (own, other) = (self.kernel.run(left, left), self.kernel.run(right, right));
+                // The product of two roots is not exact for equal rows, but it cannot overflow.
+                let lengths = if own == other { own } else { own.sqrt() * other.sqrt() };
+                (1.0 - sum() / lengths).clamp(0.0, 2.0) as f32
             }
             (_, Metric::Cosine) => {
                 let sum = if ORDINARY_SCALES.contains(&scale) {
@@ -297,7 +299,12 @@ impl Space {
         if !numbers.iter().all(|number| number.is_finite()) {
             return f32::NAN;
         }
-        inverse_or_zero(numbers.iter().map(|number| number * number).sum::<f64>().sqrt())
+        let square = numbers.iter().map(|number| number * number).sum::<f64>();
+        if (self.element, self.metric) == (Element::F64, Metric::Cosine) && square.is_normal() {
+            // This scale only tells that the vector has a direction.
+            return (square.sqrt().recip() as f32).clamp(f32::MIN_POSITIVE, f32::MAX);
+        }
+        inverse_or_zero(square.sqrt())
     }
 
     fn decode(&self, bytes: &[u8], range: f32) -> Vec<f64> {

@@ -226,6 +226,18 @@ fn the_cosine_of_doubles_separates_near_vectors() {
 }
 
 #[test]
+fn the_cosine_of_doubles_does_not_depend_on_their_length() {
+    let space = Space::new(Element::F64, Metric::Cosine, 2).unwrap();
+    let row =
+        |numbers: [f64; 2], length: f64| space.from_numbers(&numbers.map(|number| number * length)).unwrap();
+    for length in [1e-150, 1e-40, 1e40, 1e150] {
+        let own = row([0.6, 0.8], length);
+        assert_eq!(space.distance(&own, &own), 0.0, "{length}");
+        assert!((space.distance(&own, &row([1.0, 0.0], 1.0 / length)) - 0.4).abs() < 1e-6, "{length}");
+    }
+}
+
+#[test]
 fn copies_keep_the_levels_of_removed_originals() {
     let rng = &mut Rng::with_seed(7);
     let vectors = Vec::from_iter((0..200).map(|_| around(0.0, 1.0, rng)));
