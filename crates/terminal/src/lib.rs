@@ -2,7 +2,7 @@
 //!
 //! | modules | concern |
 //! |---|---|
-//! | `output`, `exit`, `replies` | printing, the early end of a program, and replies as text for people |
+//! | `output`, `exit`, `replies`, `syntax` | printing, the early end of a program, and replies and commands as text for people |
 //! | `input`, `frontend` | passwords, questions and progress bars |
 //! | `access`, `tls`, `uri`, `repeated` | the options for connections |
 
@@ -13,5 +13,6 @@ pub mod input;
 pub mod output;
 pub mod repeated;
 pub mod replies;
+pub mod syntax;
 pub mod tls;
 pub mod uri;

@@ -3,9 +3,10 @@
 
 use crate::text::lossy;
 use shoal_client::Client;
-use shoal_protocol::command::{Argument, ArgumentKind, COMMANDS, Command};
+use shoal_protocol::command::{COMMANDS, Command};
 use shoal_protocol::value::Value;
 use shoal_terminal::output::{out, styled};
+use shoal_terminal::syntax;
 use std::sync::LazyLock;
 
 /// A topic of `help`, which is a command or a subcommand.
@@ -22,7 +23,7 @@ pub(crate) fn topics() -> &'static [Topic] {
             .iter()
             .map(|command| Topic {
                 name: command.name.replace('|', " ").to_uppercase(),
-                syntax: join(command.arguments, " "),
+                syntax: syntax::syntax_of(command),
                 command,
             })
             .collect();
@@ -114,36 +115,6 @@ fn summary_of(command: &Command, docs: &Value) -> Option<String> {
         }
     };
     Some(lossy(summary.as_bytes()?).into_owned())
-}
-
-fn join(arguments: &[Argument], separator: &str) -> String {
-    arguments.iter().map(syntax).collect::<Vec<_>>().join(separator)
-}
-
-/// Formats an argument as in the documentation, for example `[EX seconds|PX milliseconds]` or `key [key ...]`.
-fn syntax(argument: &Argument) -> String {
-    let name = if argument.display_text.is_empty() { argument.name } else { argument.display_text };
-    let body = match argument.kind {
-        ArgumentKind::PureToken => String::new(),
-        ArgumentKind::Oneof => join(argument.arguments, "|"),
-        ArgumentKind::Block => join(argument.arguments, " "),
-        _ => or_quotes(name).to_owned(),
-    };
-    let token = match argument.token {
-        None => String::new(),
-        Some(token) if argument.kind == ArgumentKind::PureToken => or_quotes(token).to_owned(),
-        Some(token) => format!("{} ", or_quotes(token)),
-    };
-    let mut text = format!("{token}{body}");
-    if argument.multiple {
-        let repeated_token = if argument.multiple_token { token.as_str() } else { "" };
-        text.push_str(&format!(" [{repeated_token}{body} ...]"));
-    }
-    if argument.optional { format!("[{text}]") } else { text }
-}
-
-fn or_quotes(text: &str) -> &str {
-    if text.is_empty() { "\"\"" } else { text }
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 
 use super::{name_of, reading, rules};
 use serde::Serialize;
-use shoal_protocol::command::{Argument, ArgumentKind, COMMANDS, Command};
+use shoal_protocol::command::{COMMANDS, Command};
+use shoal_terminal::syntax::syntax_of;
 
 #[derive(Serialize)]
 pub(crate) struct Reply {
@@ -31,28 +32,9 @@ pub(crate) fn hints(allows_changes: bool) -> Reply {
     };
     let hint = |command: &Command| Hint {
         name: name_of(command),
-        syntax: join(command.arguments, " "),
+        syntax: syntax_of(command),
         summary: command.summary,
         keys: (command.first_key, command.last_key, command.key_step),
     };
     Reply { commands: COMMANDS.iter().filter(is_offered).map(hint).collect() }
-}
-
-fn join(arguments: &[Argument], separator: &str) -> String {
-    arguments.iter().map(syntax).collect::<Vec<_>>().join(separator)
-}
-
-/// Writes an argument as the documentation of Redis does, for example `[EX seconds|PX milliseconds]` or `key [key ...]`.
-fn syntax(argument: &Argument) -> String {
-    let body = match argument.kind {
-        ArgumentKind::PureToken => String::new(),
-        ArgumentKind::Oneof => join(argument.arguments, "|"),
-        ArgumentKind::Block => join(argument.arguments, " "),
-        _ if argument.display_text.is_empty() => argument.name.to_owned(),
-        _ => argument.display_text.to_owned(),
-    };
-    let once = format!("{} {body}", argument.token.unwrap_or_default()).trim().to_owned();
-    let repeated = if argument.multiple_token { &once } else { &body };
-    let text = if argument.multiple { format!("{once} [{repeated} ...]") } else { once };
-    if argument.optional { format!("[{text}]") } else { text }
 }
