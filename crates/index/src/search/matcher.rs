@@ -136,20 +136,24 @@ impl<'a> Matcher<'a> {
 
     /// The rows of clauses as which the present match can count for nearness. The words of a phrase are not a gap, also in a union.
     fn readings(&self) -> Vec<&[Self]> {
-        let mut readings = vec![std::slice::from_ref(self)];
+        let mut readings = Vec::new();
         match &self.operator {
-            Operator::All(all) if all.nearness == Nearness::EXACT => readings[0] = &all.children,
-            Operator::Any(_) => self.add_rows(&mut readings),
-            _ => {}
+            Operator::All(all) if all.nearness == Nearness::EXACT => readings.push(&all.children[..]),
+            Operator::Any(_) if self.add_rows(&mut readings) => {}
+            _ => readings.push(std::slice::from_ref(self)),
         }
         readings
     }
 
-    fn add_rows<'m>(&'m self, rows: &mut Vec<&'m [Self]>) {
+    /// Adds the phrases that match. Returns whether no other clause matches.
+    fn add_rows<'m>(&'m self, rows: &mut Vec<&'m [Self]>) -> bool {
         match &self.operator {
-            Operator::All(all) if all.nearness != Nearness::default() => rows.push(&all.children),
-            Operator::Any(_) => self.matching().for_each(|child| child.add_rows(rows)),
-            _ => {}
+            Operator::All(all) if all.nearness != Nearness::default() => {
+                rows.push(&all.children);
+                true
+            }
+            Operator::Any(_) => self.matching().filter(|child| !child.add_rows(rows)).count() == 0,
+            _ => false,
         }
     }
 

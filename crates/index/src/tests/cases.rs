@@ -216,6 +216,13 @@ fn a_synonym_of_several_words_is_not_a_gap() {
 }
 
 #[test]
+fn unions_in_which_only_a_phrase_matches_have_one_reading() {
+    let text = format!("({} z)=>{{$slop:0}}", "(\"x y\"|w) ".repeat(40));
+    let index = index("SCHEMA t TEXT", &[&format!("t=x y {}z", "q ".repeat(100)), "t=w"]);
+    check(&index, &options(""), &format!(" <- {text}"));
+}
+
+#[test]
 fn an_added_field_can_have_the_name_of_an_option() {
     let names = "noindex SORTABLE unf nostem weight phonetic separator casesensitive indexempty indexmissing withsuffixtrie flat as tag _FIELD";
     for first in

@@ -31,7 +31,7 @@ const EXPRESSIONS: &str = r"1 + 2*3^2 - 7 % 4 -> 16
     year(parsetime('1968', '%C%y')) -> 1968
     parsetime('1970-W02', '%G-W%V') -> 345600
     parsetime('1970-003', '%Y-%j') -> 172800
-    exists(parsetime('2023-366', '%Y-%j')) -> 0
+    parsetime('2023-366', '%Y-%j') -> nil
     parsetime('1970 02:00+01', '%Y %R%z') -> 3600
     parsetime('Friday 2 January 1970', '%a %d %b %Y') -> 86400
     parsetime('1970 00:00:60', '%Y %T') -> 60
