@@ -90,12 +90,11 @@ fn search(index: &Index, text: &[u8], dialect: u8, parameter: &[u8]) -> Option<u
     let query = Query::parse(text, index.definition(), &Synonyms::default(), &options).ok()?;
     query.explain(index.definition());
     query.outline();
-    let marked = String::from_utf8_lossy(parameter);
     assert!(
         query
-            .marks_in(None, index.definition(), 0, &marked)
+            .marks_in(None, index.definition(), 0, parameter)
             .into_iter()
-            .all(|range| marked.get(range).is_some())
+            .all(|range| parameter.get(range).is_some())
     );
     let budget = &mut Budget::of_ns(WORK_MAX_NS);
     let reader = index.reader(&Scope::default(), budget).ok()?;

@@ -320,7 +320,7 @@ impl Context<'_> {
                 Some(self.index.language(row.id)),
                 self.index.definition(),
                 *field,
-                &text,
+                &*text,
             );
             let words = marks.into_iter().filter_map(|mark| text.get(mark)).map(fold);
             terms.extend(words.filter(|word| seen.insert(word.clone())).map(Value::text));
