@@ -5,6 +5,7 @@ use crate::http::Refusal;
 use hyper::StatusCode;
 use shoal_protocol::Command;
 use shoal_protocol::command::{Categories, Flags};
+use shoal_protocol::number::parse_i64;
 use shoal_protocol::secrets::SECRET_DIRECTIVES;
 
 /// The commands without the flag `readonly` that change nothing and show no secret.
@@ -20,6 +21,8 @@ const EXCLUDED: &str = "touch lolwut ft.cursor|del ft.cursor|gc ft.cursor|read";
 const SLOW: &str = "keys sort_ro";
 /// Other servers have secret directives that Shoal does not know.
 const SECRET_PARTS: [&str; 3] = ["pass", "auth", "secret"];
+/// A negative count repeats elements, so even a small key can give a reply of any size.
+const COUNT_MAX: u64 = 100_000;
 
 /// Whether a command can run without `--allow-changes`. [`check`] also looks at its arguments.
 pub(super) fn is_reading(command: &Command) -> bool {
@@ -55,11 +58,27 @@ pub(super) fn check(command: Option<&Command>, name: &str, words: &mut Vec<Vec<u
         {
             return refuse(format!("{name} with WITHCURSOR leaves a cursor in the server."));
         }
+        "srandmember" | "hrandfield" | "zrandmember" | "vrandmember"
+            if words.get(2).is_some_and(|word| is_huge(word)) =>
+        {
+            return refuse(format!(
+                "{name} with a count beyond {COUNT_MAX} can fill the memory of the server."
+            ));
+        }
+        "scan" | "hscan" | "sscan" | "zscan"
+            if words.windows(2).any(|pair| pair[0].eq_ignore_ascii_case(b"count") && is_huge(&pair[1])) =>
+        {
+            return refuse(format!("{name} with a count beyond {COUNT_MAX} can stop the server for long."));
+        }
         // With one key, the server stores the count in the value.
         "pfcount" if words.len() == 2 => words.extend_from_within(1..),
         _ => {}
     }
     Ok(())
+}
+
+fn is_huge(count: &[u8]) -> bool {
+    parse_i64(count).is_some_and(|count| count.unsigned_abs() > COUNT_MAX)
 }
 
 fn is_open_directive(word: &[u8]) -> bool {
@@ -80,14 +99,15 @@ mod tests {
 
     #[test]
     fn only_reading_commands_run() {
-        let others = "get a,SORT_RO a,GEORADIUS_RO a,XREAD STREAMS a 0,FT.SEARCH a *,JSON.GET a,CONFIG GET maxmemory port";
+        let others = "get a,SRANDMEMBER a -100000,SORT_RO a,GEORADIUS_RO a,XREAD STREAMS a 0,FT.SEARCH a *,JSON.GET a,CONFIG GET maxmemory port";
         for line in REPORTING.split(' ').chain(others.split(',')) {
             assert!(runs(line), "{line}");
         }
         let others = "SET,EVAL,EVAL_RO,EVALSHA_RO,FCALL_RO,SORT,GEORADIUS,GETEX,GETDEL,XREADGROUP,BITFIELD,PUBLISH,DEBUG,\
                       ACL LIST,ACL GETUSER,ACL LOG,SLOWLOG GET,SLOWLOG RESET,CLIENT KILL,CONFIG SET,CLUSTER CONFIG,MEMORY PURGE,\
                       CONFIG GET *,CONFIG GET port RequirePass,CONFIG GET hash-seed,CONFIG GET ldap.key,FT.CONFIG GET,FT.DROPINDEX,\
-                      FT.AGGREGATE a * withcursor,FT._SHARD ASK,OBJECT NEW,NOSUCH,MIGRATE,SAVE,FUNCTION DUMP";
+                      FT.AGGREGATE a * withcursor,FT._SHARD ASK,OBJECT NEW,NOSUCH,MIGRATE,SAVE,FUNCTION DUMP,\
+                      SRANDMEMBER a -100001,HRANDFIELD a -9000000000 WITHVALUES,SCAN 0 count 1000000000";
         for line in EXCLUDED.split(' ').chain(others.split(',')) {
             assert!(!runs(line), "{line}");
         }
