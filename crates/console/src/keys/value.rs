@@ -23,6 +23,8 @@ const PAGE_BYTES: u64 = 64 * 1024;
 const WHOLE_BYTES_MAX: u64 = 8 << 20;
 /// A string with this start is a HyperLogLog.
 const HYPERLOGLOG: &[u8] = b"HYLL";
+/// The dense form has 12 KiB. A much longer value is probably forged, and opening a key must not make the server parse it.
+const HYPERLOGLOG_BYTES_MAX: u64 = 16 << 10;
 /// A page has fewer elements if they have more memory than this, because the server copies them whole.
 const PAGE_MEMORY_BYTES: u64 = 1 << 20;
 const PROPERTIES: &[&str] = &["Property", "Value"];
@@ -103,7 +105,9 @@ impl Reader<'_, '_> {
         let length = length.and_then(|length| u64::try_from(length).ok());
         self.length = length.unwrap_or(0);
         let element_bytes = count(Some(&memory)) / self.length.max(1);
-        self.sparse_elements = (PAGE_MEMORY_BYTES / element_bytes.max(1)).clamp(1, SPARSE_ELEMENTS);
+        // The memory is unknown if the user may not ask for it.
+        let fitting = PAGE_MEMORY_BYTES.checked_div(element_bytes).unwrap_or(PAGE_ELEMENTS);
+        self.sparse_elements = fitting.clamp(1, SPARSE_ELEMENTS);
         self.page_elements = self.sparse_elements.min(PAGE_ELEMENTS);
         let page = match (&self.request.element, kind.as_str()) {
             (Some(Element::Field(field)), _) => Some(self.slice(&[b"HGET", &field.0])?),
@@ -137,7 +141,9 @@ impl Reader<'_, '_> {
     }
 
     fn distinct(&mut self) -> Result<Option<i64>, Failure> {
-        if bytes_of(&self.link.call(&[b"GETRANGE", self.key, b"0", b"3"])?) != HYPERLOGLOG {
+        if self.length > HYPERLOGLOG_BYTES_MAX
+            || bytes_of(&self.link.call(&[b"GETRANGE", self.key, b"0", b"3"])?) != HYPERLOGLOG
+        {
             return Ok(None);
         }
         // With one key, the server would store the count in the value.
