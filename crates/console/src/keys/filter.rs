@@ -12,7 +12,7 @@ const ELEMENTS_MAX: u64 = 10_000;
 const TIME_MAX: Duration = Duration::from_millis(300);
 const FILTER_BYTES_MAX: usize = 256;
 
-/// A pattern as for MATCH. A filter without `*`, `?` and `[` matches each element that contains it.
+/// A pattern as for MATCH. A filter without `*` matches each element that contains it.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct Filter(pub Vec<u8>);
@@ -33,14 +33,23 @@ impl TryFrom<String> for Filter {
         if pattern.len() > FILTER_BYTES_MAX {
             return Err(format!("a filter can have at most {FILTER_BYTES_MAX} bytes"));
         }
-        if !glob::is_pattern(&pattern) {
-            // A last backslash would take the meaning from the star.
-            let backslashes = pattern.iter().rev().take_while(|byte| **byte == b'\\').count();
-            pattern.extend((backslashes % 2 == 1).then_some(b'\\'));
-            pattern = [b"*", pattern.as_slice(), b"*"].concat();
+        if !pattern.contains(&b'*') {
+            pattern = containing(&pattern);
         }
         Ok(Self(pattern))
     }
+}
+
+/// The pattern for all texts that contain this one. The page shows a backslash as two, so one and two mean the same.
+fn containing(mut text: &[u8]) -> Vec<u8> {
+    let mut pattern = vec![b'*'];
+    while let Some(&byte) = text.first() {
+        text = text.strip_prefix(br"\\").unwrap_or(&text[1..]);
+        pattern.extend(br"\?[".contains(&byte).then_some(b'\\'));
+        pattern.push(byte);
+    }
+    pattern.push(b'*');
+    pattern
 }
 
 impl Progress {
@@ -79,6 +88,10 @@ mod tests {
             ("li", b"alice".as_slice(), true),
             ("li*", b"alice", false),
             ("a?i*", b"alice", true),
+            ("t?id=", b"/cart?id=5", true),
+            ("a?i", b"alice", false),
+            (r#"["a"#, br#"{"tags":["a"]}"#, true),
+            (r"C:\temp", br"C:\temp", true),
             (r"\xff", b"a\xffb", true),
             (r"C:\", br"C:\temp", true),
             (r"C:\\", br"C:\temp", true),
