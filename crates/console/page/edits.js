@@ -29,6 +29,8 @@ const EXPIRY_SECONDS_MAX = 2 ** 32 - 1;
 /** The number of pairs that the dialog offers for an entry of a stream. */
 const PAIRS_MAX = 32;
 const JSON_TYPE = 'JSON';
+/** The field for a new document. It has its own name, because the notation does not apply to it. */
+const JSON_TEXT = 'Document';
 const QUOTES = h('p.muted.small', 'The value is JSON, so a string needs its quotes.');
 
 /** @param {string} type */
@@ -277,7 +279,7 @@ const pairsOf = (inputs) => Array.from({ length: Number(inputs.pairs ?? 1) }, (_
  * @param {string[]} others The other fields of the dialog that hold bytes.
  */
 function elementFields(type, inputs, others = []) {
-  if (type === JSON_TYPE) return [lines('Value'), QUOTES, notationFields(inputs, others)];
+  if (type === JSON_TYPE) return [lines(JSON_TEXT), QUOTES, notationFields(inputs, others)];
   if (type !== 'stream') {
     const labels = [...others, ...PARTS[type]];
     return [PARTS[type].map((label) => field(label, inputs, labels)), notationFields(inputs, labels)];
@@ -307,7 +309,7 @@ function elementFields(type, inputs, others = []) {
 function element(type, inputs) {
   /** @param {string} label */
   const text = (label) => escapedInput(inputs, label);
-  if (type === JSON_TYPE) return { type: 'ReJSON-RL', json: inputs.Value ?? '' };
+  if (type === JSON_TYPE) return { type: 'ReJSON-RL', json: inputs[JSON_TEXT] ?? '' };
   if (type === 'stream') {
     return {
       type,

@@ -10,6 +10,8 @@ import { segments } from './parts.js';
 
 /** The only field with several lines. */
 const VALUE = 'Value';
+/** The fields of elements. A dialog shows only those of the chosen type. */
+const BYTE_FIELDS = /^(Field|Value|Member)( \d+)?$/;
 const LINE_ENDS = 'Line ends';
 const NOTATIONS = /** @type {[string, string][]} */ ([
   ['plain', 'Plain text'],
@@ -82,8 +84,8 @@ export function valueField(inputs, labels) {
     if (isPlain(inputs) && pasted.includes('\n') && !kept.join('').includes('\n')) {
       inputs[LINE_ENDS] = hasOnlyCrlf(pasted) ? 'CRLF' : 'LF';
     }
-    if (!pasted.includes('\r') || (isPlain(inputs) && inputs[LINE_ENDS] === 'CRLF' && hasOnlyCrlf(pasted)))
-      return;
+    const wantsCrlf = isPlain(inputs) && inputs[LINE_ENDS] === 'CRLF' && pasted.includes('\n');
+    if (wantsCrlf ? hasOnlyCrlf(pasted) : !pasted.includes('\r')) return;
     event.preventDefault();
     const [before, after] = kept.map((text) => escapedInput(inputs, VALUE, text));
     const inserted = (isPlain(inputs) ? pasted.replaceAll('\\', '\\\\') : pasted).replaceAll('\r', '\\x0d');
@@ -94,7 +96,7 @@ export function valueField(inputs, labels) {
 }
 
 /**
- * Converts all fields, or none.
+ * Converts all shown fields, or none. Hidden ones become empty, because they would return with other bytes.
  * @param {string} notation
  * @param {Inputs} inputs
  * @param {string[]} labels
@@ -113,5 +115,6 @@ function switchTo(notation, inputs, labels) {
     if (text.includes('\r')) converted[LINE_ENDS] = 'CRLF';
     converted[label] = text.replaceAll('\r\n', '\n');
   }
+  for (const label of Object.keys(inputs)) if (BYTE_FIELDS.test(label)) inputs[label] = '';
   Object.assign(inputs, converted);
 }
