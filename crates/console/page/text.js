@@ -22,11 +22,14 @@ import { copyButton, downloadButton, transferStatus } from './transfer.js';
  * @property {Compression} compression
  * @property {boolean} isWhole Whether the text comes from the whole value, and not from one page.
  * @property {string} text
+ * @property {boolean} [isCut] Whether the text lacks the end of the value.
  * @property {string | null} error
  */
 
 /** The page shows this number of characters of a decoded value. */
 const SHOWN_LENGTH_MAX = 1 << 20;
+/** Escaped and Hex are slow, so the page formats only this number of bytes until the user copies them. */
+const SHOWN_BYTES_MAX = 1 << 18;
 /** The page reads a value up to this length without being asked, if it begins like JSON. */
 const GUESSED_BYTES_MAX = 1 << 20;
 
@@ -70,7 +73,7 @@ export class TextView {
    */
   render(page, ...tools) {
     if (!this.#decoded) return empty('Reading the value…');
-    const { format, compression, text, error } = this.#decoded;
+    const { format, compression, text, isCut, error } = this.#decoded;
     /** @type {[string | null, string][]} */
     const formats = Object.keys(FORMATS).map((name) => [name, name]);
     return [
@@ -96,8 +99,11 @@ export class TextView {
       h('div.inset', failures({ error })),
       !error &&
         scroller('Text', h('pre', { class: format === 'Hex' && 'hex' }, text.slice(0, SHOWN_LENGTH_MAX))),
-      text.length > SHOWN_LENGTH_MAX &&
-        h('footer.muted.small', `These are the first ${count(SHOWN_LENGTH_MAX)} characters. Copy takes all.`),
+      (isCut || text.length > SHOWN_LENGTH_MAX) &&
+        h(
+          'footer.muted.small',
+          `These are the first ${count(Math.min(text.length, SHOWN_LENGTH_MAX))} characters. Copy takes all.`,
+        ),
     ];
   }
 
@@ -112,9 +118,10 @@ export class TextView {
 
   /** @param {TextPage} page */
   async #wholeText(page) {
-    const { text, error } = this.#decoded?.isWhole
-      ? this.#decoded
-      : await this.#decode(page, true, this.#decoded?.format);
+    const { text, error } =
+      this.#decoded?.isWhole && !this.#decoded.isCut
+        ? this.#decoded
+        : await this.#decode(page, true, this.#decoded?.format);
     if (error) throw new Error(error);
     return text;
   }
@@ -140,9 +147,13 @@ export class TextView {
       if (!expanded && this.#compression)
         throw new Error('The value does not have this compression, or is damaged.');
       if (!expanded) decoded.compression = 'none';
-      for (const name of format ? [format] : likelyFormats(expanded ?? bytes, readsWhole)) {
-        const text = FORMATS[name](expanded ?? bytes, readsWhole ? 0 : page.range[0]);
-        if (text != null) return { ...decoded, format: name, text };
+      const all = expanded ?? bytes;
+      const isTooLong = !format && !wantsWhole && all.length > GUESSED_BYTES_MAX;
+      for (const name of format ? [format] : isTooLong ? ['Text', 'Hex'] : likelyFormats(all, readsWhole)) {
+        const isCut = !wantsWhole && (name === 'Escaped' || name === 'Hex');
+        const part = isCut ? all.subarray(0, SHOWN_BYTES_MAX) : all;
+        const text = FORMATS[name](part, readsWhole ? 0 : page.range[0]);
+        if (text != null) return { ...decoded, format: name, text, isCut: part.length < all.length };
       }
       throw new Error(`The value does not have the format ${format}. Escaped and Hex show all bytes.`);
     } catch (error) {

@@ -147,10 +147,12 @@ function loadPicture(type) {
 export function render(deleted) {
   if (!key) return h('section.card.value', empty('Choose a key to see its value.'));
   const value = task.error ? null : result;
+  // A slow reply can arrive when the user has chosen another key.
+  const edited = key;
   const edits =
     deleted &&
     new Edits(key, load, () => {
-      close();
+      if (key === edited) close();
       deleted();
     });
   const showsGroups = value?.type === 'stream' && groups;
@@ -167,7 +169,7 @@ export function render(deleted) {
           value && [
             button('Rename', () =>
               edits.rename((renamed) => {
-                open(renamed);
+                if (key === edited) open(renamed);
                 if (deleted) deleted();
               }),
             ),

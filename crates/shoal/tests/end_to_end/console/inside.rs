@@ -85,7 +85,7 @@ fn elements_come_in_both_orders(kind: Kind) {
             (250, expected)
         );
     }
-    let places = pages(&console, "zset", json!({"descending": true, "filter": "e?49"}));
+    let places = pages(&console, "zset", json!({"descending": true, "filter": "*e?49*"}));
     assert_eq!(places[0]["rows"], json!([["0", "e249", "249"], ["100", "e149", "149"]]));
     let beyond = pages(&console, "list", json!({"descending": true, "from": "250"}));
     assert_eq!(beyond[0]["rows"], json!([]));
