@@ -131,13 +131,18 @@ fn the_scans_of_the_console_are_not_requests() {
     let console = Console::ready(&server.address(), &[], 1);
     client.pipeline(&Vec::from_iter((0..200).map(|number| words(&["SET", &format!("key:{number}"), "1"]))));
     let rate = |overview: &Json| overview["nodes"][0]["requests_per_s"].as_f64();
-    console.wait_until("the writes", |overview| rate(overview) > Some(0.0));
+    console.wait_until("the writes", |overview| {
+        server.call(&["SET", "key:1", "1"]);
+        rate(overview) > Some(0.0)
+    });
     let overview = console.wait_until("no requests", |overview| rate(overview) == Some(0.0));
     let since = json!({"since_ms": overview["now_ms"]});
     let history = wait_for("three samples", LATER, || {
         pages(&console, "keys", json!({}));
-        Some(column(&console.call("overview", &since)["history"], "requests_per_s"))
-            .filter(|rates| rates.len() >= 3)
+        let mut rates = column(&console.call("overview", &since)["history"], "requests_per_s");
+        // A node that has answered too late has no rate.
+        rates.retain(|rate| rate.parse::<f64>().is_ok());
+        Some(rates).filter(|rates| rates.len() >= 3)
     });
     assert!(history.iter().all(|rate| rate == "0.0"), "{history:?}");
     console.wait_until("the same command of an application", |overview| {
