@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use super::settings::{self, SECRET_VARIABLE};
 use crate::connection::{self, USER_VARIABLE};
@@ -12,6 +13,9 @@ use crate::directory::DataDirectory;
 use crate::options::UpOptions;
 use crate::progress::say;
 
+/// The time between two starts doubles between these bounds, because a start delays the watch of the nodes.
+const DELAY_MIN: Duration = Duration::from_secs(1);
+const DELAY_MAX: Duration = Duration::from_secs(300);
 /// The options of the console for TLS, and the directives with their values.
 const TLS_FILES: [(&str, &str); 4] = [
     ("--cacert", "tls-ca-cert-file"),
@@ -25,15 +29,16 @@ pub(super) struct Console<'a> {
     directory: &'a DataDirectory,
     options: &'a UpOptions,
     password: Option<Vec<u8>>,
-    /// A console that cannot start is not tried again.
-    has_started: bool,
+    /// The time of the next start, if the console does not run then. `None` without a console.
+    next_start: Option<Instant>,
+    delay: Duration,
 }
 
 impl<'a> Console<'a> {
     /// Also ends the console of an earlier supervisor.
     pub(super) fn start(directory: &'a DataDirectory, options: &'a UpOptions) -> Self {
         console::stop(directory);
-        let mut own = Self { directory, options, password: None, has_started: false };
+        let mut own = Self { directory, options, password: None, next_start: None, delay: DELAY_MIN };
         if options.console.port.is_some() {
             own.launch();
         }
@@ -42,7 +47,7 @@ impl<'a> Console<'a> {
 
     /// Starts the console again if it has ended, or if the nodes have a new password.
     pub(super) fn review(&mut self) {
-        if self.has_started
+        if self.next_start.is_some_and(|at| at <= Instant::now())
             && (console::address(self.directory).is_none() || self.password != password(self.directory))
         {
             self.launch();
@@ -56,8 +61,9 @@ impl<'a> Console<'a> {
         {
             say(&format!("Warning: {warning}\n"));
         }
-        self.has_started = console::address(self.directory).is_some();
-        if self.has_started {
+        self.next_start = Some(Instant::now() + self.delay);
+        self.delay = (self.delay * 2).min(DELAY_MAX);
+        if console::address(self.directory).is_some() {
             // The output can go to a log that others read, and the address has the token.
             say(&format!("The console runs. `shoal status{}` shows its address.\n", self.directory.option()));
         }

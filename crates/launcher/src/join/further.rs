@@ -41,8 +41,10 @@ pub(super) fn name_line(file: &Path, log: &str) -> Option<String> {
 fn find(name: &[u8], file: &Path) -> Option<PathBuf> {
     let path = Some(Path::new(OsStr::from_bytes(name))).filter(|path| path.is_relative())?;
     let is_pattern = |part: &&Path| part.as_os_str().as_bytes().iter().any(|byte| b"*?[".contains(byte));
-    let fixed = path.ancestors().find(|part| !is_pattern(part) && !part.as_os_str().is_empty())?;
-    let base = [Path::new("."), file.parent()?].into_iter().find(|base| base.join(fixed).exists())?;
+    let fixed = path.ancestors().find(|part| !is_pattern(part))?;
+    // A name such as `*.conf` stays relative. It could match the files of the node, or the including file.
+    let is_found = |base: &&Path| !fixed.as_os_str().is_empty() && base.join(fixed).exists();
+    let base = [Path::new("."), file.parent()?].into_iter().find(is_found)?;
     std::path::absolute(base.join(path)).ok()
 }
 
