@@ -11,16 +11,16 @@ mod site;
 
 use prometheus::Prometheus;
 use queries::Dashboard;
+use shoal_client::wait_for;
 use shoal_harness::{Outcome, tools, workspace};
 use site::{CLUSTER, KEYS, NODES, REPLICAS, SHARDS, SOURCE, Site};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub const PATH: &str = "packaging/helm/shoal/files/dashboard.json";
 /// The time limit for each wait, on a very busy machine.
 const LIMIT: Duration = Duration::from_secs(180);
-const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The value of the variable `instance` that selects all nodes.
 const ALL: &str = ".*";
 
@@ -119,16 +119,15 @@ pub fn run(options: Options) -> Outcome<()> {
 
 /// Repeats a round of checks until it finds no fault. An error, such as an invalid query, ends the wait at once.
 fn settle(limit: Duration, mut round: impl FnMut() -> Outcome<Vec<String>>) -> Outcome<()> {
-    let began = Instant::now();
-    loop {
-        match round()? {
-            faults if faults.is_empty() => return Ok(()),
-            faults if began.elapsed() > limit => {
-                return Err(format!("after {limit:?}:\n{}", faults.join("\n")));
-            }
-            _ => std::thread::sleep(ROUND_INTERVAL),
+    let mut faults = Vec::new();
+    let outcome = wait_for("the right values", limit, || match round() {
+        Ok(found) => {
+            faults = found;
+            faults.is_empty().then_some(Ok(()))
         }
-    }
+        Err(error) => Some(Err(error)),
+    });
+    outcome.map_err(|_| format!("after {limit:?}:\n{}", faults.join("\n")))?
 }
 
 struct Check {
