@@ -106,6 +106,13 @@ fn the_marks_of_skipped_scans_open() {
 }
 
 #[test]
+fn a_field_with_the_name_of_an_option_opens() {
+    let mut server = server(&source("stored/format-23/keyword-fields"), "");
+    server.start();
+    assert_eq!(server.call(&["FT.SEARCH", "notes", "@noindex:{yes} @title:shoal", "NOCONTENT"]), "1\nnote");
+}
+
+#[test]
 fn a_forgotten_catalogue_stays_forgotten() {
     let mut server = server(&source("stored/format-22/forgotten"), "appendonly yes");
     server.start();
