@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use super::delay::next_delay;
 use super::settings::{self, SECRET_VARIABLE};
 use crate::connection::{self, USER_VARIABLE};
 use crate::console;
@@ -13,9 +14,6 @@ use crate::directory::DataDirectory;
 use crate::options::UpOptions;
 use crate::progress::say;
 
-/// The time between two starts doubles between these bounds, because a start delays the watch of the nodes.
-const DELAY_MIN: Duration = Duration::from_secs(1);
-const DELAY_MAX: Duration = Duration::from_secs(300);
 /// The options of the console for TLS, and the directives with their values.
 const TLS_FILES: [(&str, &str); 4] = [
     ("--cacert", "tls-ca-cert-file"),
@@ -29,8 +27,9 @@ pub(super) struct Console<'a> {
     directory: &'a DataDirectory,
     options: &'a UpOptions,
     password: Option<Vec<u8>>,
-    /// The time of the next start, if the console does not run then. `None` without a console.
-    next_start: Option<Instant>,
+    /// `None` without a console.
+    started_at: Option<Instant>,
+    /// The shortest time until the next start. It grows, because a start delays the watch of the nodes.
     delay: Duration,
 }
 
@@ -38,7 +37,7 @@ impl<'a> Console<'a> {
     /// Also ends the console of an earlier supervisor.
     pub(super) fn start(directory: &'a DataDirectory, options: &'a UpOptions) -> Self {
         console::stop(directory);
-        let mut own = Self { directory, options, password: None, next_start: None, delay: DELAY_MIN };
+        let mut own = Self { directory, options, password: None, started_at: None, delay: Duration::ZERO };
         if options.console.port.is_some() {
             own.launch();
         }
@@ -47,7 +46,7 @@ impl<'a> Console<'a> {
 
     /// Starts the console again if it has ended, or if the nodes have a new password.
     pub(super) fn review(&mut self) {
-        if self.next_start.is_some_and(|at| at <= Instant::now())
+        if self.started_at.is_some_and(|at| at.elapsed() >= self.delay)
             && (console::address(self.directory).is_none() || self.password != password(self.directory))
         {
             self.launch();
@@ -61,8 +60,8 @@ impl<'a> Console<'a> {
         {
             say(&format!("Warning: {warning}\n"));
         }
-        self.next_start = Some(Instant::now() + self.delay);
-        self.delay = (self.delay * 2).min(DELAY_MAX);
+        self.delay = next_delay(self.delay, self.started_at.map_or(Duration::ZERO, |at| at.elapsed()));
+        self.started_at = Some(Instant::now());
         if console::address(self.directory).is_some() {
             // The output can go to a log that others read, and the address has the token.
             say(&format!("The console runs. `shoal status{}` shows its address.\n", self.directory.option()));

@@ -13,6 +13,7 @@
 
 mod console;
 mod credentials;
+mod delay;
 mod further;
 mod home;
 mod machine;

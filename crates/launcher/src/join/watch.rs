@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::console::Console;
+use super::delay::next_delay;
 use super::home::Home;
 use super::settings::{self, SECRET_VARIABLE};
 use super::status::Status;
@@ -21,11 +22,6 @@ use crate::supervisor::Supervisor;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay before a restart doubles between these bounds.
-const DELAY_MIN: Duration = Duration::from_millis(250);
-const DELAY_MAX: Duration = Duration::from_secs(30);
-/// A node that has run for this time gets the shortest delay again.
-const STABLE_TIME: Duration = Duration::from_secs(60);
 /// The supervisor does not ask the nodes of other machines, so it cannot say that all is well.
 const WORKING: &str = "The nodes of this machine work, and the cluster has its goal.";
 
@@ -169,22 +165,4 @@ fn command(
     let mut command = program.server();
     command.args(line.split(' ')).env_remove(SECRET_VARIABLE);
     Ok(command)
-}
-
-fn next_delay(last: Duration, uptime: Duration) -> Duration {
-    if uptime >= STABLE_TIME { DELAY_MIN } else { (last * 2).clamp(DELAY_MIN, DELAY_MAX) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_delay_grows_until_a_node_runs_for_some_time() {
-        let delays =
-            std::iter::successors(Some(Duration::ZERO), |last| Some(next_delay(*last, Duration::ZERO)));
-        let delays_ms: Vec<u128> = delays.skip(1).take(9).map(|delay| delay.as_millis()).collect();
-        assert_eq!(delays_ms, [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000]);
-        assert_eq!(next_delay(DELAY_MAX, STABLE_TIME), DELAY_MIN);
-    }
 }

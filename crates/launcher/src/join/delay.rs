@@ -1,0 +1,27 @@
+//! The delay before the restart of a process that has ended.
+
+use std::time::Duration;
+
+/// The delay doubles between these bounds.
+const DELAY_MIN: Duration = Duration::from_millis(250);
+const DELAY_MAX: Duration = Duration::from_secs(30);
+/// A process that has run for this time gets the shortest delay again.
+const STABLE_TIME: Duration = Duration::from_secs(60);
+
+pub(super) fn next_delay(last: Duration, uptime: Duration) -> Duration {
+    if uptime >= STABLE_TIME { DELAY_MIN } else { (last * 2).clamp(DELAY_MIN, DELAY_MAX) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_grows_until_a_node_runs_for_some_time() {
+        let delays =
+            std::iter::successors(Some(Duration::ZERO), |last| Some(next_delay(*last, Duration::ZERO)));
+        let delays_ms: Vec<u128> = delays.skip(1).take(9).map(|delay| delay.as_millis()).collect();
+        assert_eq!(delays_ms, [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000]);
+        assert_eq!(next_delay(DELAY_MAX, STABLE_TIME), DELAY_MIN);
+    }
+}
