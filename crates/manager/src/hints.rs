@@ -10,7 +10,7 @@ pub(crate) enum Side {
 }
 
 /// A port with TLS closes a connection without TLS before the first reply.
-pub(crate) const WITHOUT_TLS: &str = "If this port uses TLS, add --tls and --cacert.";
+pub const WITHOUT_TLS: &str = "If this port uses TLS, add --tls and --cacert.";
 
 /// The source of an import connects to the cluster itself, so both need TLS, or neither.
 pub(crate) const SOURCE_WITH_TLS: &str =

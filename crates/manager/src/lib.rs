@@ -69,6 +69,7 @@ pub use context::{Context, Entry};
 pub use control::Control;
 pub use error::{Error, ErrorKind, Outcome};
 pub use health::{domains_json, goal_json, remarks_json, versions_json};
+pub use hints::WITHOUT_TLS;
 pub use layout::examine;
 pub use moving::KeyMoves;
 pub use operator::Operator;

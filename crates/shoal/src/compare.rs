@@ -1,7 +1,7 @@
 //! The command line of `shoal compare`.
 
 use crate::arguments::{flag, option, parse};
-use crate::sides::{Logins, Side, choice, choice_arguments};
+use crate::sides::{Logins, Side, choice, choice_arguments, with_login_hint};
 use clap::{ArgMatches, Command, value_parser};
 use serde_json::json;
 use shoal_backup::{Outcome, count_text, time};
@@ -29,8 +29,10 @@ pub fn compare_main(arguments: Vec<OsString>) -> i32 {
             [Side::Source, Side::Destination].map(|side| logins.topology(command, &matches, side));
         let sides = [source?, destination?];
         outlive_output();
-        attend(Manner::default(), |operator| Ok(compare_and_print(&matches, sides, operator)?))
-            .map_err(|_| TROUBLE)
+        attend(Manner::default(), |operator| {
+            Ok(compare_and_print(&matches, sides, operator).map_err(with_login_hint)?)
+        })
+        .map_err(|_| TROUBLE)
     };
     run().map_or_else(|code| code, |summary| if summary.different == 0 { 0 } else { DIFFERENT })
 }

@@ -1,7 +1,7 @@
 //! The command line of `shoal copy`.
 
 use crate::arguments::{flag, option, parse};
-use crate::sides::{Logins, Side, choice, choice_arguments};
+use crate::sides::{Logins, Side, choice, choice_arguments, with_login_hint};
 use clap::{ArgMatches, Command, value_parser};
 use shoal_backup::Outcome;
 use shoal_copy::Topology;
@@ -24,8 +24,10 @@ pub fn copy_main(arguments: Vec<OsString>) -> i32 {
         let source = name.is_empty().then(|| logins.topology(command, matches, Side::Source)).transpose()?;
         let destination = logins.topology(command, matches, Side::Destination)?;
         outlive_output();
-        attend(Manner::default(), |operator| Ok(carry_out(name, matches, source, destination, operator)?))
-            .map_err(|exit| exit.0)
+        attend(Manner::default(), |operator| {
+            Ok(carry_out(name, matches, source, destination, operator).map_err(with_login_hint)?)
+        })
+        .map_err(|exit| exit.0)
     };
     run().err().unwrap_or(0)
 }

@@ -2,6 +2,7 @@
 
 use crate::arguments::{check_address, database_in, option, refuse, tcp_address};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use shoal_backup::Error;
 use shoal_backup::servers::Servers;
 use shoal_copy::{Choice, Topology};
 use shoal_manager::operator::{Manner, Operator};
@@ -15,6 +16,8 @@ const WRONG_USE: i32 = 2;
 
 const ACCESS_HELP: &str = "These options are for both sides. --source-NAME and --destination-NAME give one of them to one side, such as
 --source-user or --destination-tls. SHOAL_SOURCE_AUTH and SHOAL_DESTINATION_AUTH can hold the passwords.";
+const LOGIN_HINT: &str = "Put the password of each side into SHOAL_SOURCE_AUTH or SHOAL_DESTINATION_AUTH. \
+REDISCLI_AUTH and -a are for both sides.";
 
 #[derive(Clone, Copy)]
 pub(crate) enum Side {
@@ -89,6 +92,12 @@ impl Logins {
         }
         Ok(Topology::of_servers(Servers::new(address.unwrap_or(of_url), group.cloned(), access)))
     }
+}
+
+/// Names the ways to give each side its own password, if a server has refused the login.
+pub(crate) fn with_login_hint(error: Error) -> Error {
+    let is_login = ["WRONGPASS", "NOAUTH"].iter().any(|code| error.to_string().contains(code));
+    if is_login { error.kind.error(format!("{error}\n{LOGIN_HINT}")) } else { error }
 }
 
 /// `verb` begins their help texts.

@@ -42,7 +42,7 @@ impl Hints {
     /// A port with TLS closes a connection without TLS before the first reply.
     pub(crate) fn explain_disconnect(&mut self) {
         if !std::mem::replace(&mut self.is_tls_settled, true) && !shoal_client::uses_tls() {
-            err!("Hint: If this port uses TLS, add --tls and --cacert.");
+            err!("Hint: {}", shoal_manager::WITHOUT_TLS);
         }
     }
 

@@ -43,15 +43,17 @@ pub(super) fn has_unreachable_keys(side: &mut Side) -> Outcome<bool> {
 /// The last sentences of the plan.
 fn action(start: Start, options: &CopyOptions) -> String {
     let first = match start {
-        Start::Fill => "The destination is closed for writes, and gets all keys.",
+        Start::Fill => "The copy closes the destination for writes, and sends all keys.",
         Start::Resume => "The copy continues from the position at the destination.",
         Start::Replace => "The destination has no position to continue from, so all keys are read again.",
-        Start::SaveFirst => "The destination is closed for writes. Its data are saved, and then replaced.",
+        Start::SaveFirst => {
+            "The copy closes the destination for writes, saves its data, and then replaces them."
+        }
     };
     let then = if options.follows {
         "The changes follow until `shoal copy switch`."
     } else {
-        "It opens at the end."
+        "The destination opens at the end."
     };
     format!("{first} {then}")
 }

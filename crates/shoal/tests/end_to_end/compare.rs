@@ -246,6 +246,7 @@ fn each_side_has_its_own_login_and_encryption() {
     for (user, reason) in [("weak", "NOPERM"), ("stranger", "WRONGPASS")] {
         let (code, text) = line(user);
         assert!(code == 2 && text.contains(reason), "{text}");
+        assert_eq!(text.contains("SHOAL_SOURCE_AUTH"), reason == "WRONGPASS", "{text}");
     }
 }
 
