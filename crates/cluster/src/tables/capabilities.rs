@@ -17,13 +17,15 @@ pub enum Capability {
     Ordering,
     /// See [`crate::view::NodeFacts::keeps_safe_slots`].
     SafeSlots,
+    /// The node has the types of the built-in modules, and search.
+    Modules,
 }
 
 /// A set of abilities. Each is unknown until a message shows that the peer has it or lacks it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Capabilities {
-    present: u8,
-    missing: u8,
+    present: u16,
+    missing: u16,
 }
 
 impl Capabilities {
@@ -33,6 +35,11 @@ impl Capabilities {
 
     pub fn lacks(self, capability: Capability) -> bool {
         self.missing & (1 << capability as u8) != 0
+    }
+
+    /// See [`crate::view::NodeFacts::is_outdated`].
+    pub fn is_outdated(self) -> bool {
+        self.has(Capability::Shoal) && self.lacks(Capability::Modules)
     }
 
     /// Returns `None` while the ability is unknown.

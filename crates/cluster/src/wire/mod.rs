@@ -30,16 +30,17 @@ pub const SHOAL_BYTE: usize = 2245;
 /// supports atomic slot migration as a target. Version 3 added light messages, and version 4 added votes on claims of slots.
 /// Since version 5 a replica tells its primary which data it holds. Version 6 added sealed messages.
 /// Version 7 added provisional primaries, and version 8 transactions across shards. Version 9 added
-/// [`Capability::Ordering`].
+/// [`Capability::Ordering`] and [`Capability::Modules`].
 pub const SHOAL_VERSION: u8 = 9;
 /// The first version with each ability that depends only on the version.
-pub(crate) const CAPABILITY_VERSIONS: [(Capability, u8); 6] = [
+pub(crate) const CAPABILITY_VERSIONS: [(Capability, u8); 7] = [
     (Capability::Shoal, 1),
     (Capability::TakesSlots, 2),
     (Capability::VotesOnClaims, 4),
     (Capability::Sealed, 6),
     (Capability::Spans, 8),
     (Capability::Ordering, 9),
+    (Capability::Modules, 9),
 ];
 /// The first version that understands light messages.
 pub const LIGHT_VERSION: u8 = 3;

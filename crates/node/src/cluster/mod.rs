@@ -353,6 +353,7 @@ impl ClusterState {
                 stats.reset(|slot| !view.owns(slot));
             }
         }
+        replication.review_releases(below);
         self.migrations.finish_drops_of_own_slots(below, &view);
         redirect_blocked(below, &view);
         self.orders_after_load.extend(orders);

@@ -47,6 +47,9 @@ fn claim(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
     if !arguments.is_empty() {
         return Err(errors::SYNTAX);
     }
+    if context.node.base.dataset().destination.record().is_none() {
+        context.node.replication.outdated.check_copy()?;
+    }
     let base = &mut context.node.base;
     let writer = base.dataset().destination.writer();
     let has_other = writer != 0

@@ -269,6 +269,7 @@ fn report(context: &mut NodeContext<'_>, text: &[u8]) -> Outcome {
         below.notice("MASTER MODE enabled (failover request from the primary)");
         replication.unset_primary(below, Reason::User);
     }
+    replication.review_releases(below);
     Ok(())
 }
 
@@ -421,5 +422,6 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
     };
     let Parts { below, persistence, replication, .. } = &mut context.node.parts(context.now, context.host);
     replication.primary.synchronise(below, persistence, (context.handle, context.session), asked);
+    replication.review_releases(below);
     Ok(())
 }

@@ -326,6 +326,7 @@ fn check_step(
     if command.flags.contains(Flags::WRITE) {
         node.persistence.check_disk(node.config())?;
         node.replication.check_write(&node.base, context.session)?;
+        node.replication.outdated.check(&node.base, command, &request)?;
     }
     check_links(context, id, command, step)?;
     if is_full && needs_memory { Err(errors::OUT_OF_MEMORY) } else { Ok(command) }

@@ -131,7 +131,8 @@ impl Node {
         let lacks_memory = is_out_of_memory && wants_memory(session, keys, flags);
         match session.kind {
             ClientKind::Import if lacks_memory => return Err(errors::OUT_OF_MEMORY.into()),
-            ClientKind::Primary | ClientKind::Import => return Ok(()),
+            ClientKind::Import => return Ok(self.check_releases(session, keys)?),
+            ClientKind::Primary => return Ok(()),
             _ => {}
         }
         if session.choices.follows_redirects
@@ -179,6 +180,7 @@ impl Node {
         } else if writes {
             self.replication.check_write(&self.base, session)?;
         }
+        self.check_releases(session, keys)?;
         check_subscriber(session, command)?;
         if self.replication.has_replaced_data() && needed_access(session, command, flags).is_some() {
             return Err(ErrorReply::new(
@@ -218,6 +220,19 @@ impl Node {
             return Err(ErrorReply::new("ERR Command not allowed inside a transaction"));
         }
         Ok(())
+    }
+
+    /// Checks that the other nodes can hold the data of a request. An old node may have arrived since a transaction began.
+    fn check_releases(&self, session: &Session, keys: &RequestKeys<'_>) -> Outcome {
+        let outdated = &self.replication.outdated;
+        match &session.transaction {
+            Some(transaction) if keys.command.id == CommandId::Exec && !outdated.is_empty() => {
+                transaction.queue.iter().try_for_each(|(command, request)| {
+                    outdated.check(&self.base, command, &request.as_request())
+                })
+            }
+            _ => outdated.check(&self.base, keys.command, &keys.request),
+        }
     }
 }
 

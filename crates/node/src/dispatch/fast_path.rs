@@ -3,7 +3,7 @@
 //! | path | is used | adds |
 //! |---|---|---|
 //! | fast | if no special state applies | nothing |
-//! | guarded | with a memory limit, limited rights, observers of keys, or on a replica | their own checks |
+//! | guarded | with a memory limit, limited rights, observers of keys, an older node, or on a replica | their own checks |
 //! | full | in a transaction, with a pause, MONITOR or HOTKEYS, while data is loaded or writers are slowed, and for a client that tracks keys | all checks |
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
@@ -114,7 +114,8 @@ impl Node {
         let is_refused = base.core().find_denial(session, command, &request).is_some()
             || base.is_cluster()
                 && self.cluster.router.check(base, now, session, &keys, command.flags).is_err()
-            || may_write(command, command.flags) && self.replication.check_write(base, session).is_err();
+            || may_write(command, command.flags) && self.replication.check_write(base, session).is_err()
+            || self.replication.outdated.check(base, command, &request).is_err();
         !is_refused && self.run_on_fast_path::<true>(now, host, (handle, session), command, request)
     }
 

@@ -134,6 +134,7 @@ mod tests {
             takes_slots: true,
             lacks_spans: false,
             lacks_order: false,
+            is_outdated: false,
             link_to: None,
             link_from: None,
         };

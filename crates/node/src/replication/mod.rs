@@ -10,6 +10,7 @@
 
 mod failover;
 mod info;
+mod outdated;
 mod primary;
 mod quorum;
 mod replica;
@@ -29,6 +30,7 @@ use crate::base::{Base, Below, PauseReason, ROLE_CHANGED, end_blocking};
 use crate::change_log::StreamLog;
 use crate::persistence::{Aof, Persistence, Restored};
 use failover::Failover;
+use outdated::Outdated;
 use quorum::Wiring;
 use replica::{Answer, Guard, Keeper, Permit, Standing};
 use shoal_cluster::{NodeId, NodeStatus, PrimaryLink};
@@ -58,6 +60,7 @@ pub(crate) struct Replication {
     pub primary: Primary,
     pub waits: Waits,
     pub quorum: Quorum,
+    pub outdated: Outdated,
     /// The primary that this node follows, or the voter whose data this candidate copies.
     replica_link: Option<ReplicaLink>,
     guard: Guard,
@@ -76,6 +79,7 @@ impl Replication {
             primary: Primary::new(now),
             waits: Waits::default(),
             quorum: Quorum::new(config, guard.process()),
+            outdated: Outdated::default(),
             replica_link: config
                 .replica_of
                 .0
@@ -163,7 +167,12 @@ impl Replication {
 
     /// Whether a write needs no step beyond those of the fast path.
     pub fn is_idle(&self, config: &Config) -> bool {
-        self.replica_link.is_none() && !wants_good_replicas(config)
+        self.replica_link.is_none() && !wants_good_replicas(config) && self.outdated.is_empty()
+    }
+
+    /// Looks for nodes of older releases, after another node may have shown its release.
+    pub fn review_releases(&mut self, base: &Base) {
+        self.outdated.review(base, &self.primary, &self.quorum);
     }
 
     /// The connection to the primary. `None` on a primary.
@@ -312,6 +321,7 @@ impl Replication {
     pub fn tick(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
         self.waits.expire(below, &self.primary, &persistence.aof);
         self.advance_failover(below);
+        self.review_releases(below);
         let has_disk = persistence.check_disk(below.config()).is_ok();
         let (quorum, wiring) = self.wiring(&mut persistence.aof);
         quorum.review_outage(below.now.monotonic, &wiring, has_disk);

@@ -144,6 +144,9 @@ impl Rules {
         }
         check_permission(base.core_mut(), now, session, keys, self.is_read_only, &self.caller_line)?;
         let is_obeyed = is_obeyed(session);
+        if !is_obeyed {
+            conditions.replication.outdated.check(base, keys.command, &keys.request)?;
+        }
         if !self.has_written {
             if flags.contains(Flags::WRITE) && !is_obeyed {
                 if base.is_replica() && base.config().replica_read_only {

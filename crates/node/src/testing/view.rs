@@ -44,6 +44,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
             takes_slots: true,
             lacks_spans: false,
             lacks_order: false,
+            is_outdated: false,
             withholds_slots: false,
             has_named_shard: false,
             keeps_safe_slots: None,

@@ -38,6 +38,8 @@ pub struct Report {
     pub is_restarted: bool,
     /// The reads of the replica wait for [`Lead::confirmed`], so it wants each new value at once.
     pub awaits_confirmations: bool,
+    /// The node has the types of the built-in modules. Releases before 0.3.0 lack them.
+    pub has_modules: bool,
 }
 
 /// The state of the server that a replica is told to follow.
@@ -133,6 +135,7 @@ impl Report {
             owed: words.value::<Maybe<_>>().and_then(|owed| owed.0),
             is_restarted: words.value().unwrap_or(false),
             awaits_confirmations: words.value().unwrap_or(false),
+            has_modules: words.value().unwrap_or(false),
         })
     }
 }
@@ -149,7 +152,8 @@ impl fmt::Display for Report {
             members.is_some()
         )?;
         members.iter().try_for_each(|members| write!(formatter, " {members}"))?;
-        write!(formatter, " {} {} {}", Maybe(self.owed), self.is_restarted, self.awaits_confirmations)
+        let Self { is_restarted, awaits_confirmations, has_modules, .. } = self;
+        write!(formatter, " {} {is_restarted} {awaits_confirmations} {has_modules}", Maybe(self.owed))
     }
 }
 

@@ -736,6 +736,22 @@ fn cursors_lead_through_the_slots() {
 }
 
 #[test]
+fn an_import_of_new_types_ends_while_the_target_has_an_old_replica() {
+    let mut pair = Pair::new();
+    pair.source.check("JSON.SET {a}k $ 1", "+OK");
+    let replica = pair.target.connect();
+    pair.target.check_as(replica, "REPLCONF capa eof capa shoal-arrays", "+OK");
+    pair.target.send_as(replica, &["PSYNC", "?", "-1"]);
+    pair.begin();
+    pair.run();
+    pair.snapshot();
+    pair.run();
+    assert_eq!(state(&mut pair.target), "failed");
+    assert!(pair.target.host.has_logged("runs an older release of Shoal"));
+    assert_eq!((pair.source.node.keyspace().len(), pair.target.node.keyspace().len()), (1, 0));
+}
+
+#[test]
 fn an_import_that_does_not_fit_ends_before_it_costs_a_key() {
     for policy in ["allkeys-lru", "noeviction"] {
         let mut pair = Pair::new();

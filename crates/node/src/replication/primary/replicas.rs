@@ -344,6 +344,16 @@ impl ReplicaTable {
         replica.valkey_version.or_else(of_main)
     }
 
+    /// The name of a replica that runs a release of Shoal without the built-in modules.
+    pub fn outdated(&self, base: &Base) -> Option<String> {
+        let is_outdated = |replica: &Replica| {
+            !replica.is_snapshot_only
+                && !replica.features.is_empty()
+                && !replica.features.has(Features::MODULES)
+        };
+        self.iter().find(|(_, replica)| is_outdated(replica)).map(|(handle, _)| self.name(base, handle))
+    }
+
     /// The oldest offset that a replica still needs.
     pub fn oldest_position(&self) -> Option<u64> {
         self.all.values().filter(|replica| replica.needs_stream()).map(|replica| replica.position).min()

@@ -96,6 +96,7 @@ impl Following {
                 hands_over,
                 is_restarted: own.is_restarted(),
                 awaits_confirmations: self.reads.safe() != Safe::All,
+                has_modules: true,
                 ..own.voter.report(facts)
             };
             self.link.send_report(below, &report);

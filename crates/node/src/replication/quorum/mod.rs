@@ -216,6 +216,11 @@ impl Quorum {
         self.members().map_or(0, |members| members.current.len())
     }
 
+    /// The last report of each node that is connected to this one.
+    pub(super) fn reports(&self) -> &[Report] {
+        self.peers.reports()
+    }
+
     pub(super) fn has_member(&self, name: &[u8]) -> bool {
         self.members().is_some_and(|members| members.all().any(|member| member.name.as_bytes() == name))
     }

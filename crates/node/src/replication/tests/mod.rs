@@ -10,6 +10,7 @@ mod groups;
 mod identity;
 mod loading;
 mod net;
+mod outdated;
 mod synchronisation;
 mod tracking;
 mod waiting;
