@@ -6,7 +6,7 @@
 //! | evidence | counts until |
 //! |---|---|
 //! | the version on the cluster bus | the node is upgraded, forgotten, or leaves the shard |
-//! | the report of a member | the node is upgraded, or is neither connected nor a member |
+//! | the report of a member | the node is upgraded, or is neither connected nor a member of this primary |
 //! | the capabilities of a replica | its connection ends |
 
 use super::{Primary, Quorum};
@@ -38,7 +38,7 @@ impl Outdated {
 
     /// Refuses a request that could store a type or an index that another node cannot hold.
     ///
-    /// Data that have such a type already exclude the older nodes. So a late old node cannot stop the writes of an application.
+    /// Data that have such a type already exclude the older nodes. So a late old replica stops no write of its shard.
     #[inline]
     pub fn check(&self, base: &Base, command: &Command, request: &Request<'_>) -> Outcome {
         if self.is_empty() || !command.flags.contains(Flags::WRITE) || base.is_replica() {
@@ -64,8 +64,10 @@ impl Outdated {
     /// Collects the evidence again. Call it before the next request, when a node has shown its release.
     pub(super) fn review(&mut self, base: &Base, primary: &Primary, quorum: &Quorum) {
         let reports = quorum.reports();
+        // A replica gets no reports, so it would miss the upgrade of a member.
         self.members.retain(|member| {
-            quorum.has_member(member.name.as_bytes())
+            !base.is_replica()
+                && quorum.has_member(member.name.as_bytes())
                 && !reports.iter().any(|report| report.id == member.id || report.name == member.name)
         });
         let reporting = reports.iter().filter(|report| !report.has_modules);

@@ -410,7 +410,8 @@ impl Primary {
             }
         };
         let (handle, session) = own;
-        if start < self.modules_until && self.replicas.entry(handle).ignores_modules(below) {
+        let replica = self.replicas.entry(handle);
+        if start < self.modules_until && (replica.ignores_modules(below) || replica.is_outdated()) {
             below.notice(&format!(
                 "Replica {name} needs a snapshot, because the stream has commands of modules"
             ));

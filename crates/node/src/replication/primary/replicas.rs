@@ -142,6 +142,12 @@ impl Replica {
         self.features.is_empty() && !base.config().replicas_have_modules
     }
 
+    /// Whether it applies the stream with a release of Shoal that lacks the built-in modules.
+    pub(super) fn is_outdated(&self) -> bool {
+        let applies_stream = !self.is_snapshot_only && self.backup_lease_s.is_none();
+        applies_stream && !self.features.is_empty() && !self.features.has(Features::MODULES)
+    }
+
     /// The titles of the families that the data use, and the replica has not announced.
     fn missing_modules(&self, base: &Base) -> Option<String> {
         let missing = base.keys().features().without(self.features);
@@ -344,14 +350,9 @@ impl ReplicaTable {
         replica.valkey_version.or_else(of_main)
     }
 
-    /// The name of a replica that runs a release of Shoal without the built-in modules.
+    /// The name of a replica that runs an older release of Shoal.
     pub fn outdated(&self, base: &Base) -> Option<String> {
-        let is_outdated = |replica: &Replica| {
-            !replica.is_snapshot_only
-                && !replica.features.is_empty()
-                && !replica.features.has(Features::MODULES)
-        };
-        self.iter().find(|(_, replica)| is_outdated(replica)).map(|(handle, _)| self.name(base, handle))
+        self.iter().find(|(_, replica)| replica.is_outdated()).map(|(handle, _)| self.name(base, handle))
     }
 
     /// The oldest offset that a replica still needs.

@@ -87,6 +87,21 @@ fn an_old_replica_that_comes_late_stops_no_write() {
 }
 
 #[test]
+fn an_old_replica_gets_no_new_command_from_the_backlog() {
+    for (capability, partial_syncs) in [("shoal-json", 1), ("shoal-arrays", 0)] {
+        let mut primary = Fixture::with_configuration(&[("repl-diskless-sync-delay", "0")]);
+        let first = connect_replica(&mut primary, "shoal-json");
+        primary.disconnect(first);
+        primary.end_snapshot(Err("cancelled".to_owned()));
+        let (id, replica) = (primary.node.base.stream().id().to_string(), primary.connect());
+        primary.check_all(&[("JSON.SET k $ 1", "+OK"), ("DEL k", ":1")]);
+        primary.check_as(replica, &format!("REPLCONF capa eof capa {capability}"), "+OK");
+        primary.send_as(replica, &["PSYNC", &id, "1"]);
+        assert!(primary.text("INFO stats").contains(&format!("sync_partial_ok:{partial_syncs}")));
+    }
+}
+
+#[test]
 fn the_report_of_a_member_counts_before_it_asks_for_the_stream() {
     let mut primary = Fixture::new();
     let (member, old_report) =
