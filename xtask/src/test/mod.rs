@@ -1,7 +1,8 @@
 //! The command `cargo xtask test`. It runs the test command of the README, the long tests, and all checks that need other software.
 //!
 //! ```text
-//!   tools ──▶ cargo test ──▶ the long tests ──▶ the other steps, side by side
+//!   tools          ──▶ cargo test ──▶ the long tests ──▶ the other steps, side by side
+//!   the long build                    clippy, in their pauses
 //! ```
 //!
 //! A failed step prints how to repeat it alone. The other steps still run, so that one run shows all failures. A step that
@@ -25,6 +26,8 @@ use steps::{STEPS, Step};
 const TOOLS: &str = "tools";
 const QUICK: &str = "quick";
 const LONG: &str = "long";
+/// The result of a thread that has panicked.
+const LOST_STEP: (&str, Verdict) = ("a step", Verdict::Failed);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -62,18 +65,28 @@ pub fn run(options: Options) -> Outcome<()> {
     let began = Instant::now();
     let mut verdicts = Vec::new();
     if is_chosen(TOOLS) {
+        let installed = std::thread::scope(|scope| {
+            // The installation leaves a processor idle. The step of the long tests reports a failed build.
+            if is_chosen(LONG) {
+                scope.spawn(|| Tests::Long.build());
+            }
+            install(may_install)
+        });
         // Without the tools, most other steps would fail too.
-        let installed = install(may_install)?;
-        verdicts.push(report(TOOLS, began, Ok(installed)));
+        verdicts.push(report(TOOLS, began, Ok(installed?)));
     }
-    for (name, tests) in [(QUICK, Tests::Quick), (LONG, Tests::Long)] {
-        if is_chosen(name) {
-            let began = Instant::now();
-            let outcome = process::run(tests.command()?.arg("--no-fail-fast"));
-            verdicts.push(report(name, began, outcome.map(|()| String::new())));
-        }
+    if is_chosen(QUICK) {
+        verdicts.push(run_tests(QUICK, Tests::Quick));
     }
-    let steps: Vec<&Step> = STEPS.iter().filter(|step| is_chosen(step.name)).collect();
+    let chosen = STEPS.iter().filter(|step| is_chosen(step.name));
+    let (fillers, steps): (Vec<&Step>, _) = chosen.partition(|step| step.fills_pauses() && is_chosen(LONG));
+    if is_chosen(LONG) {
+        std::thread::scope(|scope| {
+            let filling = scope.spawn(|| side_by_side(&fillers, &Programs::default()));
+            verdicts.push(run_tests(LONG, Tests::Long));
+            verdicts.extend(filling.join().unwrap_or_else(|_| vec![LOST_STEP]));
+        });
+    }
     // Clippy locks the build directory while it runs. So the programs are built before, and then run without cargo.
     let programs =
         if steps.iter().any(|step| step.needs_programs()) { Programs::build()? } else { Programs::default() };
@@ -105,6 +118,12 @@ fn install(may_install: bool) -> Outcome<String> {
     Ok(installed)
 }
 
+fn run_tests(name: &'static str, tests: Tests) -> (&'static str, Verdict) {
+    let began = Instant::now();
+    let outcome = tests.command().and_then(|mut command| process::run(command.arg("--no-fail-fast")));
+    report(name, began, outcome.map(|()| String::new()))
+}
+
 /// Runs one more step at a time than the machine has cores, because most steps also wait.
 fn side_by_side(steps: &[&Step], programs: &Programs) -> Vec<(&'static str, Verdict)> {
     let lanes = std::thread::available_parallelism().map_or(1, usize::from) + 1;
@@ -115,10 +134,7 @@ fn side_by_side(steps: &[&Step], programs: &Programs) -> Vec<(&'static str, Verd
     };
     std::thread::scope(|scope| {
         let running: Vec<_> = (0..lanes).map(|_| scope.spawn(lane)).collect();
-        running
-            .into_iter()
-            .flat_map(|lane| lane.join().unwrap_or_else(|_| vec![("a step", Verdict::Failed)]))
-            .collect()
+        running.into_iter().flat_map(|lane| lane.join().unwrap_or_else(|_| vec![LOST_STEP])).collect()
     })
 }
 

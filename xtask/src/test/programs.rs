@@ -45,7 +45,7 @@ impl Tests {
     }
 
     /// Returns the messages of cargo.
-    fn build(self) -> Outcome<Vec<Value>> {
+    pub fn build(self) -> Outcome<Vec<Value>> {
         let mut cargo = self.command()?;
         cargo.args(["--no-run", "--message-format", "json-render-diagnostics"]);
         let text = process::output(cargo.stdin(Stdio::null()))?;
