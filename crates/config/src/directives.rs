@@ -313,7 +313,7 @@ directives! {
     /// have the write in memory. With `disk`, they must have it on disk, which turns `appendonly` on. Set it on all members.
     /// See [Durability](durability.md).
     durability: Durability = Durability::Async, "durability", Kind::Choice(Durability::WORDS), [NEWER DENIED_WHILE_LOADING] => data_locks append_only;
-    /// Milliseconds after which a client is disconnected if no majority has confirmed its reply.
+    /// Milliseconds after which a client is disconnected if no majority has acknowledged its write.
     durability_timeout_ms: u32 = 5000, "durability-timeout", integer(100, INT), [NEWER];
     /// Seconds within which a replica must have answered to count for `min-replicas-to-write`.
     min_replicas_max_lag_seconds: u32 = 10, "min-replicas-max-lag" / "min-slaves-max-lag", integer(0, INT), [];

@@ -1,15 +1,19 @@
-//! Advice for errors that an option of the client avoids. It goes to standard error, once in a run.
+//! Advice for errors that an option avoids. It goes to standard error, once in a run.
 
 use shoal_protocol::value::Value;
 use shoal_terminal::output::err;
 
 /// The beginnings of errors, and the advice for them.
-const HINTS: [(&[&str], &str); 2] = [
+const HINTS: [(&[&str], &str); 3] = [
     (
         &["MOVED ", "ASK "],
         "Another node of the cluster has the key. With -c, each command goes to the right node.",
     ),
     (&["NOAUTH "], "Give the password with -a, or in REDISCLI_AUTH; with ACLs also --user."),
+    (
+        &["ERR SELECT is not allowed in cluster mode"],
+        "This cluster has only database 0. For more, set cluster-databases on all nodes.",
+    ),
 ];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -64,6 +64,13 @@ fn a_machine_out_of_reach_does_not_suggest_tls() {
 }
 
 #[test]
+fn a_refused_login_is_not_called_silence() {
+    let mut survey = cluster();
+    give(&mut survey, "h:3", Err("NOAUTH Authentication required."), 5);
+    assert_eq!(column(&survey, "events", "text"), ["h:3 refuses the login"]);
+}
+
+#[test]
 fn a_dead_primary_is_critical_until_it_is_replaced() {
     let mut survey = cluster();
     assert_eq!(survey.overview(0)["state"], "ok");

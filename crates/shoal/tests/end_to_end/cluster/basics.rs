@@ -147,6 +147,9 @@ fn cluster_redirects(client: &[&str]) {
     assert_eq!(replica.text(&["READWRITE"]), "OK");
     assert_eq!(replica.text(&["GET", "k2"]), format!("MOVED 449 {}", first.address()));
     assert_eq!(first.call(&["SELECT", "1"]), "ERR SELECT is not allowed in cluster mode");
+    let hint =
+        Command::new(SHOAL).args(["cli", "-p", &first.port().to_string(), "select", "1"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&hint.stderr).contains("cluster-databases"), "{hint:?}");
 }
 
 /// Commands with several keys need a hash tag that puts all keys into one slot.
