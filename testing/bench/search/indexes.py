@@ -17,6 +17,7 @@ from vectors import DIMENSION, NEAREST, START_TIMEOUT_S, TURN_COMMANDS, Data, Se
 
 PAIRS = 2000
 PAUSES_S = 10
+LARGE_CHARACTERS = 1_000_000
 HEAVY = "FT.AGGREGATE text * LOAD 1 @t APPLY strlen(@t) AS n GROUPBY 1 @n REDUCE COUNT 0 TIMEOUT 0".split()
 
 
@@ -98,6 +99,12 @@ def measure_pauses(server):
     sender.join()
 
 
+def measure_large_document(server, texts):
+    create(server, "large PREFIX 1 large SCHEMA t TEXT")
+    times, _ = run([server], [["HSET", "large", "t", " ".join(texts)[:LARGE_CHARACTERS]]])
+    print(f"a document with a megabyte of text: {times[0] / 1000:.0f} ms")
+
+
 def measure_restart(server, data):
     run([server], [["SET", "set", 1], *(["HSET", row, "v", vector.tobytes()] for row, vector in enumerate(data.vectors))])
     built_us, _ = create(server, f"near SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM {DIMENSION} DISTANCE_METRIC COSINE")
@@ -124,6 +131,7 @@ def main():
         compare_text(server, texts)
         measure_growth(server, len(texts))
         measure_pauses(server)
+        measure_large_document(Server(options.shoal, cleanup), texts)
         measure_restart(Server(options.shoal, cleanup), Data(options.data, options.count))
 
 

@@ -156,6 +156,8 @@ def compare(servers, data, quantisation):
         show(f"`{text}` ({passing.mean():.1%}), µs", times, "recall {:.3f}, {:.3f}".format(*recalls))
     restarts = numpy.array([server.restart_us() for server in servers])
     show("restart, ms", restarts / 1000, "share of building {:.3f}, {:.3f}".format(*(restarts / inserts / count)))
+    payloads = [server.client.dump("set") for server in servers]
+    show("RESTORE, ms", [run([server], [["RESTORE", "copy", 0, own]])[0][0] / 1000 for server, own in zip(servers, payloads)])
 
 
 def measure_faiss(data):

@@ -15,6 +15,7 @@ const JSON_RATIO_MAX: f64 = 2.0;
 const ADD_RATIO_MAX: f64 = 1.3;
 const SAMPLES: u64 = 1_000_000;
 const SAMPLE_BYTES_MAX: f64 = 1.1;
+const SERIES_BYTES_MAX: f64 = 500.0;
 
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let server = Server::start(Kind::Shoal, binary)?;
@@ -62,5 +63,13 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let bytes = client.run(&["MEMORY", "USAGE", "regular", "SAMPLES", "0"])?.as_integer().unwrap_or(i64::MAX);
     let name = "memory of a regular sample below 100".to_owned();
     rows.push(Row::alone(name, "bytes", bytes as f64 / SAMPLES as f64, SAMPLE_BYTES_MAX));
+    client.run(&["TS.ADD", "short", "1000", "1"])?;
+    let bytes = client.run(&["MEMORY", "USAGE", "short"])?.as_integer().unwrap_or(i64::MAX);
+    rows.push(Row::alone(
+        "memory of a series with one sample".to_owned(),
+        "bytes",
+        bytes as f64,
+        SERIES_BYTES_MAX,
+    ));
     Ok(rows)
 }
