@@ -5,7 +5,7 @@ use shoal_client::{Address, Client, Timeouts, wait_for};
 use shoal_protocol::redirection::Redirection;
 use shoal_protocol::value::Value;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -42,6 +42,7 @@ struct Progress {
     /// The keys with lower numbers are confirmed.
     confirmed: AtomicU64,
     longest_pause_ms: AtomicU64,
+    is_paused: AtomicBool,
 }
 
 impl Writer {
@@ -51,6 +52,11 @@ impl Writer {
         let client = ClusterClient::new(entrance.clone());
         std::thread::spawn(move || write(client, &shared));
         Self { entrance, progress }
+    }
+
+    /// Stops or continues the writes. A write that has begun is still completed.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.progress.is_paused.store(is_paused, Ordering::SeqCst);
     }
 
     /// Waits until all shards have confirmed further writes.
@@ -96,7 +102,9 @@ fn write(mut client: ClusterClient, progress: &Weak<Progress>) {
     let mut confirmed_at = Instant::now();
     while let Some(progress) = progress.upgrade() {
         let key = client.key(progress.confirmed.load(Ordering::SeqCst));
-        if client.attempt(&["SET", &key, &key]).is_some() {
+        if progress.is_paused.load(Ordering::SeqCst) {
+            confirmed_at = Instant::now();
+        } else if client.attempt(&["SET", &key, &key]).is_some() {
             let pause_ms = u64::try_from(confirmed_at.elapsed().as_millis()).unwrap_or(u64::MAX);
             confirmed_at = Instant::now();
             progress.longest_pause_ms.fetch_max(pause_ms, Ordering::SeqCst);

@@ -12,7 +12,13 @@ const LIMIT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// One small machine must hold all pods. Its name server has no cache.
 const VALUES: &str = "image.pullPolicy=Never,resources.requests.cpu=100m,resources.requests.memory=32Mi,\
-                      resources.limits.memory=400Mi,resizeTimeoutSeconds=400,dnsCacheSeconds=0";
+                      resources.limits.memory=400Mi,resizeTimeoutSeconds=400,dnsCacheSeconds=0,\
+                      backup.target=/backup,backup.existingClaim=backup";
+const BACKUP_CLAIM: &str = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: backup}, \
+                            spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
+const BACKUP_POD: &str = "deployment/shoal-backup";
+/// A restore can miss the writes of the last 0.1 seconds before a flush.
+const QUIET_TIME: Duration = Duration::from_secs(2);
 /// 75 % of that limit.
 const MAXMEMORY_BYTES: &str = "314572800";
 const MEMBERS: usize = 3;
@@ -54,7 +60,8 @@ impl Release {
         self.step("all pods deleted", |_| kubectl(&format!("delete pods {NODES}")).map(drop))?;
         self.step("4 shards", |release| release.resize(4))?;
         self.step("3 shards", |release| release.resize(3))?;
-        self.step("4 shards on the old volumes", |release| release.resize(4))
+        self.step("4 shards on the old volumes", |release| release.resize(4))?;
+        self.step("a FLUSHALL, undone from the backup", |release| release.flush_and_restore())
     }
 
     fn step(&mut self, name: &str, action: impl FnOnce(&mut Self) -> Outcome<()>) -> Outcome<()> {
@@ -74,8 +81,11 @@ impl Release {
 
     fn install(&mut self) -> Outcome<()> {
         let mut values = VALUES.to_owned();
+        let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let claim = directory.path().join("claim.yaml");
+        std::fs::write(&claim, format!("---\n{BACKUP_CLAIM}")).map_err(|error| error.to_string())?;
+        output(Command::new("kubectl").args(["create", "--filename"]).arg(claim))?;
         if self.is_encrypted {
-            let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
             trial::encrypt(directory.path())?;
             let mut create = Command::new("kubectl");
             create.args(["create", "secret", "generic", "certificates"]).current_dir(&directory);
@@ -99,6 +109,23 @@ impl Release {
             self.writers.push(Writer::start(Entrance { hosts, port: 6379, password: password.clone() }));
         }
         self.writers.iter().try_for_each(Writer::wait_for_writes)
+    }
+
+    /// The pod of the backup has followed all earlier steps, including the new password.
+    fn flush_and_restore(&self) -> Outcome<()> {
+        self.writers.iter().for_each(|writer| writer.set_paused(true));
+        std::thread::sleep(QUIET_TIME);
+        self.cli("shoal-0", "-h shoal-forwarding -e flushall")?;
+        let time = wait_for("the flush in the backup", LIMIT, || {
+            std::thread::sleep(POLL_INTERVAL);
+            let list = kubectl(&format!("exec {BACKUP_POD} -- shoal backup list /backup")).ok()?;
+            let line = list.lines().find(|line| line.contains("FLUSHALL"))?;
+            line.split_whitespace().next().map(str::to_owned)
+        })?;
+        let tls = self.tls_options();
+        kubectl(&format!("exec {BACKUP_POD} -- shoal restore /backup shoal:6379 --at {time} {tls}"))?;
+        self.writers.iter().for_each(|writer| writer.set_paused(false));
+        Ok(())
     }
 
     fn resize(&mut self, shards: usize) -> Outcome<()> {
@@ -134,8 +161,11 @@ impl Release {
     }
 
     fn cli(&self, pod: &str, words: &str) -> Outcome<String> {
-        let tls = if self.is_encrypted { TLS_OPTIONS } else { "" };
-        kubectl(&format!("exec {pod} -- shoal cli {tls} {words}"))
+        kubectl(&format!("exec {pod} -- shoal cli {} {words}", self.tls_options()))
+    }
+
+    fn tls_options(&self) -> &'static str {
+        if self.is_encrypted { TLS_OPTIONS } else { "" }
     }
 
     fn helm(&self, words: &[&str]) -> Outcome<()> {
