@@ -21,9 +21,10 @@ const WAITS_MAX: u8 = 2;
 const CHANGES_MAX: usize = 2;
 /// A new pipeline has room for this number of short requests.
 const USUAL_REQUESTS: usize = 16;
-/// The limits of one pipeline. Further requests begin the next one.
+/// The limit of one pipeline. Further requests begin the next one.
 const REQUESTS_MAX: usize = 1024;
-const PIPELINE_MAX_BYTES: usize = 1024 * 1024;
+/// The limit of all pipelines of a client. Its further requests stay in the socket, where they take no memory from keys.
+const CLIENT_MAX_BYTES: usize = 1024 * 1024;
 /// A larger request is not collected, because its commit would copy it.
 pub(super) const REQUEST_MAX_BYTES: usize = 32 * 1024;
 
@@ -46,12 +47,19 @@ pub(crate) struct KeptRequest {
     pub is_resp3: bool,
 }
 
-/// The limit of open requests bounds the pipelines of each client.
 #[derive(Debug, Default)]
 pub(super) struct Pipelines {
     waiting: Vec<Pipeline>,
-    /// By the handles of the clients: how often a request has waited since the last short pipeline.
-    waits: Vec<u8>,
+    /// By the handles of the clients.
+    senders: Vec<Sender>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Sender {
+    /// How often a request has waited since the last short pipeline.
+    waits: u8,
+    /// The size of the requests that were collected since the client had all its replies.
+    collected_bytes: usize,
 }
 
 impl Pipeline {
@@ -108,22 +116,27 @@ impl Pipelines {
     /// Whether the writes of a client are collected, also those that could leave at once.
     #[inline]
     pub fn collects(&self, client: Handle) -> bool {
-        self.waits.get(client.0 as usize) == Some(&WAITS_MAX)
+        self.senders.get(client.0 as usize).is_some_and(|sender| sender.waits == WAITS_MAX)
     }
 
     pub fn record_wait(&mut self, client: Handle) {
-        self.waits.resize(self.waits.len().max(client.0 as usize + 1), 0);
-        let waits = &mut self.waits[client.0 as usize];
+        self.senders.resize(self.senders.len().max(client.0 as usize + 1), Sender::default());
+        let waits = &mut self.senders[client.0 as usize].waits;
         *waits = WAITS_MAX.min(*waits + 1);
     }
 
+    /// Counts a request for [`Pipelines::add`]. Returns false if the client must first get its replies.
+    pub fn reserve(&mut self, client: Handle, size_bytes: usize, is_owed_replies: bool) -> bool {
+        let Some(sender) = self.senders.get_mut(client.0 as usize) else { return false };
+        let before_bytes = if is_owed_replies { sender.collected_bytes } else { 0 };
+        let has_room = before_bytes < CLIENT_MAX_BYTES;
+        sender.collected_bytes = before_bytes + if has_room { size_bytes } else { 0 };
+        has_room
+    }
+
     pub fn add(&mut self, client: Handle, kept: KeptRequest, request: Request<'_>) {
-        let has_room = |last: &Pipeline| {
-            last.client == client
-                && last.may_commit
-                && last.requests.len() < REQUESTS_MAX
-                && last.size_bytes < PIPELINE_MAX_BYTES
-        };
+        let has_room =
+            |last: &Pipeline| last.client == client && last.may_commit && last.requests.len() < REQUESTS_MAX;
         if !self.waiting.last().is_some_and(has_room) {
             self.waiting.push(Pipeline {
                 client,
@@ -183,6 +196,6 @@ impl Pipelines {
     }
 
     fn stop_collecting(&mut self, client: Handle) {
-        self.waits.get_mut(client.0 as usize).into_iter().for_each(|waits| *waits = 0);
+        self.senders.get_mut(client.0 as usize).into_iter().for_each(|sender| sender.waits = 0);
     }
 }

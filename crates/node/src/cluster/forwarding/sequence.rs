@@ -85,6 +85,9 @@ impl Forwarding {
         match (call.command.filter(is_for_data), slot, below.session(client)) {
             (Some(command), Some(slot), Some(session)) if is_suitable && self.pipelines.collects(client) => {
                 let (database, is_resp3) = (session.database, session.is_resp3);
+                if !self.pipelines.reserve(client, request.received_bytes(), self.owes_replies(client)) {
+                    return Some(self.context(below.core_mut()).pause(client, PauseCause::Replies));
+                }
                 let expected = self.upstream.keep(below.core(), now, client, command, slot.into());
                 self.pipelines.add(
                     client,

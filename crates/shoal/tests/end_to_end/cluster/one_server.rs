@@ -121,6 +121,16 @@ fn a_reader_sees_the_writes_of_a_pipeline_in_their_order() {
 }
 
 #[test]
+fn a_long_pipeline_is_collected_in_parts() {
+    let (nodes, keys, value) = (Nodes::start(3, ""), keys(), "v".repeat(30_000));
+    let (mut writer, count) = (nodes.connect(0), 2000);
+    keys.iter().cycle().take(count).for_each(|key| writer.send(&["SET", key, &value]));
+    assert!((0..count).all(|_| text_of(&writer.read()) == "OK"));
+    let peak_bytes: u64 = nodes.cluster.nodes[0].info("memory", "used_memory_peak").unwrap().parse().unwrap();
+    assert!(total(&nodes, "cluster", "span_pipelines") > 0 && peak_bytes < 8 << 20, "{peak_bytes}");
+}
+
+#[test]
 fn a_pipeline_serves_a_waiting_client_before_its_next_request() {
     let (nodes, [a, b, c]) = (Nodes::start(3, ""), keys());
     let mut client = nodes.connect(0);
