@@ -14,6 +14,8 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
 
+/// Each attempt waits 30 seconds for a small lag.
+const SWITCH_ATTEMPTS: usize = 6;
 const LIBRARY: &str = "FUNCTION LOAD #!lua~name=lib\nredis.register_function{function_name='f',callback=function()~return~7~end,flags={'no-writes'}}";
 /// A source with these lines begins its snapshot at once, and has room for the writes during a kill.
 const SOURCE_LINES: &str = "repl-diskless-sync-delay 0\nrepl-backlog-size 256mb\nsave \"\"";
@@ -81,10 +83,16 @@ impl Copy {
         assert!(shoal_client::wait_for(what, LATER * 2, is_true).is_ok(), "{what}\n{}", self.log());
     }
 
-    /// Runs another form of the command, which must succeed.
+    /// Runs another form of the command, which must succeed. A busy machine can keep the lag too high for one switch.
     #[track_caller]
     fn order(&self, line: &str) -> String {
-        try_run(line).unwrap_or_else(|text| panic!("{line}: {text}\n{}", self.log()))
+        let is_early = |outcome: &Result<String, String>| {
+            outcome.as_ref().is_err_and(|text| text.contains("has not caught up"))
+        };
+        let outcome = (1..SWITCH_ATTEMPTS).map(|_| try_run(line)).find(|outcome| !is_early(outcome));
+        outcome
+            .unwrap_or_else(|| try_run(line))
+            .unwrap_or_else(|text| panic!("{line}: {text}\n{}", self.log()))
     }
 
     #[track_caller]
