@@ -1,8 +1,7 @@
 //! The command `cargo xtask test`. It runs the test command of the README, the long tests, and all checks that need other software.
 //!
 //! ```text
-//!   tools          ──▶ cargo test ──▶ the long tests ──▶ the other steps, side by side
-//!   the long build                    clippy, in their pauses
+//!   tools ──▶ cargo test ──▶ the long tests ──▶ the other steps, side by side
 //! ```
 //!
 //! A failed step prints how to repeat it alone. The other steps still run, so that one run shows all failures. A step that
@@ -17,7 +16,7 @@ mod steps;
 
 use crate::kubernetes::chart;
 use programs::{Programs, Tests};
-use shoal_harness::{Kind, Outcome, process, tools};
+use shoal_harness::{Kind, Outcome, tools};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 use steps::{STEPS, Step};
@@ -26,8 +25,6 @@ use steps::{STEPS, Step};
 const TOOLS: &str = "tools";
 const QUICK: &str = "quick";
 const LONG: &str = "long";
-/// The result of a thread that has panicked.
-const LOST_STEP: (&str, Verdict) = ("a step", Verdict::Failed);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -75,18 +72,13 @@ pub fn run(options: Options) -> Outcome<()> {
         // Without the tools, most other steps would fail too.
         verdicts.push(report(TOOLS, began, Ok(installed?)));
     }
-    if is_chosen(QUICK) {
-        verdicts.push(run_tests(QUICK, Tests::Quick));
+    for (name, tests) in [(QUICK, Tests::Quick), (LONG, Tests::Long)] {
+        if is_chosen(name) {
+            let began = Instant::now();
+            verdicts.push(report(name, began, tests.run().map(|()| String::new())));
+        }
     }
-    let chosen = STEPS.iter().filter(|step| is_chosen(step.name));
-    let (fillers, steps): (Vec<&Step>, _) = chosen.partition(|step| step.fills_pauses() && is_chosen(LONG));
-    if is_chosen(LONG) {
-        std::thread::scope(|scope| {
-            let filling = scope.spawn(|| side_by_side(&fillers, &Programs::default()));
-            verdicts.push(run_tests(LONG, Tests::Long));
-            verdicts.extend(filling.join().unwrap_or_else(|_| vec![LOST_STEP]));
-        });
-    }
+    let steps: Vec<&Step> = STEPS.iter().filter(|step| is_chosen(step.name)).collect();
     // Clippy locks the build directory while it runs. So the programs are built before, and then run without cargo.
     let programs =
         if steps.iter().any(|step| step.needs_programs()) { Programs::build()? } else { Programs::default() };
@@ -100,7 +92,7 @@ fn helps() -> impl Iterator<Item = (&'static str, &'static str)> {
     let first = [
         (TOOLS, "the programs that the other steps need; --install adds missing ones"),
         (QUICK, "cargo test: the shipped crates, and real servers and clusters"),
-        (LONG, "all end-to-end tests that need only Shoal, simulations and models"),
+        (LONG, "the other end-to-end tests that need only Shoal, simulations and models"),
     ];
     first.into_iter().chain(STEPS.iter().map(|step| (step.name, step.help)))
 }
@@ -118,12 +110,6 @@ fn install(may_install: bool) -> Outcome<String> {
     Ok(installed)
 }
 
-fn run_tests(name: &'static str, tests: Tests) -> (&'static str, Verdict) {
-    let began = Instant::now();
-    let outcome = tests.command().and_then(|mut command| process::run(command.arg("--no-fail-fast")));
-    report(name, began, outcome.map(|()| String::new()))
-}
-
 /// Runs one more step at a time than the machine has cores, because most steps also wait.
 fn side_by_side(steps: &[&Step], programs: &Programs) -> Vec<(&'static str, Verdict)> {
     let lanes = std::thread::available_parallelism().map_or(1, usize::from) + 1;
@@ -134,7 +120,10 @@ fn side_by_side(steps: &[&Step], programs: &Programs) -> Vec<(&'static str, Verd
     };
     std::thread::scope(|scope| {
         let running: Vec<_> = (0..lanes).map(|_| scope.spawn(lane)).collect();
-        running.into_iter().flat_map(|lane| lane.join().unwrap_or_else(|_| vec![LOST_STEP])).collect()
+        running
+            .into_iter()
+            .flat_map(|lane| lane.join().unwrap_or_else(|_| vec![("a step", Verdict::Failed)]))
+            .collect()
     })
 }
 

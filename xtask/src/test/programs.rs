@@ -34,14 +34,19 @@ struct TestProgram {
 }
 
 impl Tests {
-    /// The command that runs these tests.
-    pub fn command(self) -> Outcome<Command> {
-        let mut cargo = workspace::cargo();
-        cargo.arg("test");
+    /// Runs these tests. The long build also has the quick end-to-end tests, which need not run twice.
+    pub fn run(self) -> Outcome<()> {
+        let mut cargo = self.command()?;
+        cargo.arg("--no-fail-fast");
         if matches!(self, Self::Long) {
-            cargo.arg("--tests").args(workspace::long_build()?);
+            let list =
+                process::output(Self::Quick.command()?.args(["--test", "end_to_end", "--", "--list"]))?;
+            let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
+            cargo.args(["--", "--exact"]).args(names.flat_map(|name| ["--skip", name]));
         }
-        Ok(cargo)
+        // The usual error would show the whole command.
+        let status = cargo.status().map_err(|error| format!("cargo: {error}"))?;
+        if status.success() { Ok(()) } else { Err(format!("cargo test has failed ({status})")) }
     }
 
     /// Returns the messages of cargo.
@@ -50,6 +55,15 @@ impl Tests {
         cargo.args(["--no-run", "--message-format", "json-render-diagnostics"]);
         let text = process::output(cargo.stdin(Stdio::null()))?;
         Ok(text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
+    }
+
+    fn command(self) -> Outcome<Command> {
+        let mut cargo = workspace::cargo();
+        cargo.arg("test");
+        if matches!(self, Self::Long) {
+            cargo.arg("--tests").args(workspace::long_build()?);
+        }
+        Ok(cargo)
     }
 }
 

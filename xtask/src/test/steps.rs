@@ -10,8 +10,6 @@ use std::time::Duration;
 
 /// The time limit for one program.
 const LIMIT: Duration = Duration::from_secs(1800);
-/// The same for a program that waits until the others leave a processor idle.
-const IDLE_LIMIT: Duration = Duration::from_secs(3600);
 /// The end of the names of tests that need the rights of root.
 const AS_ROOT: &str = "_as_root";
 /// The module whose tests run the suites of other projects.
@@ -28,8 +26,6 @@ pub struct Step {
 enum Work {
     /// A command of cargo.
     Cargo(&'static [&'static str]),
-    /// A command of cargo with the lowest priority.
-    IdleCargo(&'static [&'static str]),
     /// Commands of `cargo xtask`, with the program under test. They have their own processes, which keeps their output apart.
     Verbs(&'static [&'static str]),
     /// The tests with the attribute `ignore` that these arguments select.
@@ -86,7 +82,7 @@ pub const STEPS: &[Step] = &[
     step(
         "clippy",
         "the linter; warnings are errors",
-        Work::IdleCargo(&[
+        Work::Cargo(&[
             "clippy",
             "--quiet",
             "--workspace",
@@ -157,23 +153,13 @@ pub const STEPS: &[Step] = &[
 
 impl Step {
     pub fn needs_programs(&self) -> bool {
-        !matches!(self.work, Work::Cargo(_) | Work::IdleCargo(_) | Work::Tree(_))
-    }
-
-    /// Whether the step can run beside tests without delaying them.
-    pub fn fills_pauses(&self) -> bool {
-        matches!(self.work, Work::IdleCargo(_))
+        !matches!(self.work, Work::Cargo(_) | Work::Tree(_))
     }
 
     /// Returns a summary, or the output of what has failed.
     pub fn run(&self, programs: &Programs) -> Outcome<String> {
         match self.work {
             Work::Cargo(words) => output_of(workspace::cargo().args(words)),
-            Work::IdleCargo(words) => {
-                let mut nice = Command::new("nice");
-                nice.args(["-n", "19"]).arg(workspace::cargo().get_program()).args(words);
-                output_within(nice.current_dir(workspace::root()), IDLE_LIMIT)
-            }
             Work::Verbs(lines) => {
                 let xtask = std::env::current_exe().map_err(|error| error.to_string())?;
                 let run = |line: &&str| {
@@ -198,11 +184,7 @@ fn has_root() -> Outcome<()> {
 }
 
 pub(super) fn output_of(command: &mut Command) -> Outcome<String> {
-    output_within(command, LIMIT)
-}
-
-fn output_within(command: &mut Command, limit: Duration) -> Outcome<String> {
-    let finished = process::caught(command, limit)?;
+    let finished = process::caught(command, LIMIT)?;
     if finished.success {
         Ok(finished.output)
     } else {
