@@ -24,16 +24,20 @@ impl SecretText {
     }
 }
 
-/// A warning if the value of this variable has marks of a file, as after `$(cat FILE)`. They stay, because servers can have them.
-pub fn warning_about(variable: &str, value: &[u8]) -> Option<String> {
+/// A warning if a secret has characters that its owner probably did not mean. They stay, because servers can have them.
+///
+/// `source` is the name of the variable or the file.
+pub fn warning_about(source: &str, value: &[u8]) -> Option<String> {
     let marks = [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"];
-    let fault = match value.ends_with(b"\r") {
+    let fault = match str::from_utf8(value) {
         _ if marks.iter().any(|mark| value.starts_with(mark)) => "begins with a byte order mark",
-        true => "ends with a carriage return",
-        false => return None,
+        _ if value.ends_with(b"\r") => "ends with a carriage return",
+        Ok(text) if text.trim_ascii_end().contains('\n') => "has a second line",
+        Ok(text) if text.trim_ascii_end() != text => "ends with white space",
+        _ => return None,
     };
     Some(format!(
-        "Warning: {variable} {fault}, which counts as a part of it. Save its file as UTF-8 without BOM and CR."
+        "Warning: {source} {fault}, which counts as a part of it. Save it as one line of UTF-8, without BOM and CR."
     ))
 }
 
@@ -85,7 +89,11 @@ mod tests {
     fn marks_in_a_variable_are_named() {
         assert!(warning_about("A", b"\xff\xfeword\r").unwrap().contains("A begins with a byte order mark"));
         assert!(warning_about("A", b"word\r").unwrap().contains("carriage return"));
-        assert_eq!(warning_about("A", b" word "), None);
+        assert!(warning_about("A", b"word ").unwrap().contains("white space"));
+        assert!(warning_about("A", b"word\nnote").unwrap().contains("second line"));
+        for value in [&b"two words"[..], b"\x80binary\n\x81 "] {
+            assert_eq!(warning_about("A", value), None);
+        }
     }
 
     #[test]

@@ -153,7 +153,13 @@ pub(super) fn remarks(options: &UpOptions, ports: &[u16]) -> String {
     for (file, variable) in
         [(&options.secret_file, SECRET_VARIABLE), (&options.password_file, PASSWORD_VARIABLE)]
     {
-        let warning = warning_about(variable, &value_of(variable)).filter(|_| file.is_none());
+        // A pipe cannot be read twice.
+        if file.as_ref().is_some_and(|file| !file.is_file()) {
+            continue;
+        }
+        let source = file.as_ref().map_or(variable.to_owned(), |file| file.display().to_string());
+        let given = confidential(file.as_deref(), variable).ok();
+        let warning = given.and_then(|given| warning_about(&source, &given.secret));
         text.extend(warning.map(|warning| warning + "\n"));
     }
     let has_variable = !value_of(PASSWORD_VARIABLE).is_empty();
@@ -222,6 +228,16 @@ mod tests {
         };
         let line = format!("--join a {}{usual}", options.replace("FILE", &file));
         super::directives(&parsed(&line).unwrap()).map(|text| Directives::parse(&text))
+    }
+
+    #[test]
+    fn a_second_line_in_a_file_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let options = parsed(&format!("--join a --password-file {}", file.path().display())).unwrap();
+        for (text, is_named) in [("word\r\n", false), ("word\n# of staging\n", true)] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(remarks(&options, &[]).contains("has a second line"), is_named, "{text}");
+        }
     }
 
     #[test]
