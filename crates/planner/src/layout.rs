@@ -228,7 +228,18 @@ impl Node {
     }
 }
 
-/// Whether a text contains the error of a server about a user or a password.
+/// What a node does that fails with this error, as the end of a sentence about the node.
+pub fn fault_of(error: &str) -> &'static str {
+    if error.contains("NOPERM") {
+        "refuses a command"
+    } else if is_login_error(error) {
+        "refuses the login"
+    } else {
+        "does not answer"
+    }
+}
+
+/// Whether a text contains the error of a server about a user, a password or a right.
 pub fn is_login_error(text: &str) -> bool {
     ["NOAUTH", "WRONGPASS", "NOPERM", "ERR AUTH"].iter().any(|code| text.contains(code))
 }

@@ -11,7 +11,7 @@ mod words;
 pub use readiness::Readiness;
 
 use crate::findings::{Finding, Level, Problem, domains, findings};
-use crate::layout::{Layout, is_login_error};
+use crate::layout::Layout;
 use crate::text::printable;
 use crate::versions::Versions;
 use std::collections::BTreeSet;
@@ -59,10 +59,7 @@ impl Verdict {
     /// The verdict while no member is known. `problem` says why the first address does not answer.
     pub fn of_seed(address: &str, problem: Option<&str>) -> Self {
         let (text, advice) = match problem {
-            Some(cause) => {
-                let fault = if is_login_error(cause) { "refuses the login" } else { "does not answer" };
-                (format!("{address} {fault}. {}.", cause.trim_end_matches('.')), words::remedy(cause))
-            }
+            Some(cause) => (words::failure(address, cause), words::remedy(cause)),
             None => (format!("{address} has not named its nodes yet."), "Wait. It may be loading its data."),
         };
         Self { remarks: vec![Remark::new(Level::Critical, &text, advice)] }

@@ -29,7 +29,7 @@ use probe::Reading;
 use serde_json::{Value as Json, json};
 use shoal_manager::entrance::PoolServer;
 use shoal_planner::facts::{Facts, Link};
-use shoal_planner::layout::is_login_error;
+use shoal_planner::layout::fault_of;
 use shoal_protocol::address::split_address;
 use std::collections::{BTreeMap, VecDeque};
 use topology::{KnownServer, Role, Topology};
@@ -159,8 +159,7 @@ impl Survey {
     fn record_failure(&mut self, address: &str, cause: String, now_ms: u64) {
         let Some(node) = self.nodes.get_mut(address) else { return };
         let since_ms = node.problem.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
-        let fault = if is_login_error(&cause) { "refuses the login" } else { "does not answer" };
-        let text = format!("{address} {fault}");
+        let text = format!("{address} {}", fault_of(&cause));
         if node.problem.is_none() && !self.topology.members.is_empty() {
             self.events.add(now_ms, Level::Warning, text, &cause);
         } else if now_ms.saturating_sub(since_ms) <= SAME_EVENT_MS {

@@ -242,5 +242,7 @@ fn a_first_server_that_refuses_the_login_has_answered() {
         text("NOAUTH Authentication required."),
         "h:1 refuses the login. NOAUTH Authentication required."
     );
+    assert_eq!(text("NOPERM No right"), "h:1 refuses a command. NOPERM No right.");
+    assert_eq!(text("ERR AUTH Are you sure?"), "h:1 refuses the login. ERR AUTH Are you sure?");
     assert_eq!(text("Connection refused"), "h:1 does not answer. Connection refused.");
 }

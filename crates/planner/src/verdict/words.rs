@@ -4,7 +4,7 @@ use crate::facts::CopyReport;
 use crate::facts::{Facts, Form};
 use crate::findings::COPY_LAG_MAX_MS;
 use crate::findings::{Problem, Weakness, other_cluster};
-use crate::layout::{Layout, Node};
+use crate::layout::{Layout, Node, fault_of};
 use crate::node_fault::NodeFault;
 use crate::plans::step::shown_bytes;
 
@@ -42,6 +42,12 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
         _ => of_node(problem).or_else(|| difference(problem)).or_else(|| of_cluster(layout, problem))?,
     };
     Some((format!("{}.", text.trim_end_matches('.')), advice.to_owned()))
+}
+
+/// Says what a node does, followed by its error.
+pub(super) fn failure(node: &str, cause: &str) -> String {
+    let end = if cause.ends_with(['.', '?']) { "" } else { "." };
+    format!("{node} {}. {cause}{end}", fault_of(cause))
 }
 
 /// The advice for the cause of a failed request.
@@ -89,10 +95,7 @@ fn absence(layout: &Layout, node: &Node) -> (String, String) {
             "Remove it with `shoal cli --cluster del-node`, and add the new node with `add-node`.",
         ),
         Some(cause) if node.refuses_login() => {
-            return (
-                format!("The {role} {address} refuses the login. {}.", cause.trim_end_matches('.')),
-                remedy(cause).to_owned(),
-            );
+            return (failure(&format!("The {role} {address}"), cause), remedy(cause).to_owned());
         }
         Some(cause) => (format!("The {role} {address} does not answer. {cause}."), remedy(cause)),
         None => (
