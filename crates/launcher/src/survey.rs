@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use shoal_client::{Client, ClientError};
 use shoal_planner::facts::{Facts, Form, zones_in};
-use shoal_planner::layout::is_login_error;
+use shoal_planner::layout::{fault_of, is_login_error};
 use shoal_protocol::cluster_nodes::Node;
 use shoal_protocol::info::{info_field, property};
 
@@ -185,12 +185,12 @@ fn examine(client: &mut Client, port: u16) -> Result<Answer, ClientError> {
 }
 
 fn describe_refusal(error: &ClientError) -> String {
-    if !is_login_error(&error.to_string()) {
-        return format!("does not answer ({error})");
+    let cause = error.to_string();
+    let refusal = format!("{} ({cause})", fault_of(&cause));
+    if !is_login_error(&cause) {
+        return refusal;
     }
-    format!(
-        "refuses the login ({error}). Set REDISCLI_AUTH, and {USER_VARIABLE} for another user than default"
-    )
+    format!("{refusal}. Set REDISCLI_AUTH, and {USER_VARIABLE} for another user than default")
 }
 
 #[cfg(test)]

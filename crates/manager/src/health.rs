@@ -9,6 +9,7 @@ use crate::operator::{Operator, log, out};
 use serde_json::{Value as Json, json};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
+use shoal_planner::layout::fault_of;
 use shoal_planner::verdict::Remark;
 use shoal_planner::{Durability, Layout, Node, Verdict};
 use shoal_protocol::cluster_nodes;
@@ -112,7 +113,10 @@ impl<'a> Health<'a> {
     fn absence(&self, absent @ Node { id, address, .. }: &Node) -> String {
         match self.unreachable.iter().find(|node| node.id == *id) {
             _ if absent.refuses_login() => {
-                format!("Node {address} refuses the login. Give all nodes the same user and password.")
+                let fault = fault_of(absent.silence().unwrap_or_default());
+                format!(
+                    "Node {address} {fault}. Give all nodes the same user and password, with the same rights."
+                )
             }
             Some(node) if node.port == 0 || node.has_flag("noaddr") => {
                 format!(
@@ -351,6 +355,15 @@ mod tests {
     #[test]
     fn a_cluster_without_durable_nodes_has_no_findings() {
         assert_eq!(printed(&Health::new(&layout(&[answer(1, "async", "", "")], &[]), &[])), "");
+    }
+
+    #[test]
+    fn a_missing_right_is_not_a_wrong_password() {
+        for (error, fault) in [("NOPERM no", "refuses a command"), ("WRONGPASS no", "refuses the login")] {
+            let absent = convert(node(1), Err(error.to_owned()));
+            let text = Health::new(&layout(&[], &[]), &[]).absence(&absent);
+            assert!(text.starts_with(&format!("Node h:1 {fault}.")), "{text}");
+        }
     }
 
     #[test]
