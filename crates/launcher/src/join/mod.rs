@@ -47,7 +47,9 @@ const OUTPUT_FILE: &str = "shoal.log";
 const DETACHED_VARIABLE: &str = "SHOAL_UP_DETACHED";
 
 pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
-    let directives = settings::directives(options)?;
+    let mut warnings = String::new();
+    let directives = settings::directives(options, &mut warnings)?;
+    say(&warnings);
     if std::env::var_os(DETACHED_VARIABLE).is_some() {
         // The end of the terminal must not reach this process.
         let _ = rustix::process::setsid();

@@ -49,10 +49,11 @@ fn metrics_port(options: &UpOptions, port: u16) -> Option<u16> {
     options.metrics_port.filter(|first| *first != 0)?.checked_add(port.checked_sub(first_port(options))?)
 }
 
-/// The directives of all nodes. Reads the files that the options name.
-pub(super) fn directives(options: &UpOptions) -> Outcome<Vec<u8>> {
+/// The directives of all nodes. Reads the files that the options name, and adds lines about them to `warnings`.
+pub(super) fn directives(options: &UpOptions, warnings: &mut String) -> Outcome<Vec<u8>> {
     check_ports(options)?;
-    let SecretText { secret, undecoded } = confidential(options.secret_file.as_deref(), SECRET_VARIABLE)?;
+    let SecretText { secret, undecoded } =
+        confidential(options.secret_file.as_deref(), SECRET_VARIABLE, warnings)?;
     if secret.len() < SECRET_MIN_BYTES {
         fail!(
             "the nodes need a secret of at least {SECRET_MIN_BYTES} characters, equal on all machines. Put \
@@ -61,7 +62,7 @@ pub(super) fn directives(options: &UpOptions) -> Outcome<Vec<u8>> {
     }
     let mut lines = cluster_lines(options);
     let _ = writeln!(lines, "cluster-secret {}", quote(&secret));
-    let password = confidential(options.password_file.as_deref(), PASSWORD_VARIABLE)?.secret;
+    let password = confidential(options.password_file.as_deref(), PASSWORD_VARIABLE, warnings)?.secret;
     if !password.is_empty() {
         let _ = writeln!(lines, "requirepass {}", quote(&password));
     }
@@ -150,18 +151,6 @@ pub(super) fn remarks(options: &UpOptions, ports: &[u16]) -> String {
             options.directory.display()
         );
     }
-    for (file, variable) in
-        [(&options.secret_file, SECRET_VARIABLE), (&options.password_file, PASSWORD_VARIABLE)]
-    {
-        // A pipe cannot be read twice.
-        if file.as_ref().is_some_and(|file| !file.is_file()) {
-            continue;
-        }
-        let source = file.as_ref().map_or(variable.to_owned(), |file| file.display().to_string());
-        let given = confidential(file.as_deref(), variable).ok();
-        let warning = given.and_then(|given| warning_about(&source, &given.secret));
-        text.extend(warning.map(|warning| warning + "\n"));
-    }
     let has_variable = !value_of(PASSWORD_VARIABLE).is_empty();
     if options.password_file.is_none() && !has_variable && options.config.is_none() {
         text +=
@@ -182,10 +171,16 @@ fn with_port(name: &str, port: u16) -> String {
 }
 
 /// The text of a file in any usual encoding, or else of a variable of the environment. Empty without both.
-fn confidential(file: Option<&Path>, variable: &str) -> Outcome<SecretText> {
-    let Some(file) = file else {
-        return Ok(SecretText { secret: value_of(variable), undecoded: None });
+fn confidential(file: Option<&Path>, variable: &str, warnings: &mut String) -> Outcome<SecretText> {
+    let (source, text) = match file {
+        Some(file) => (file.display().to_string(), read_confidential(file)?),
+        None => (variable.to_owned(), SecretText { secret: value_of(variable), undecoded: None }),
     };
+    warnings.extend(warning_about(&source, &text.secret).map(|warning| warning + "\n"));
+    Ok(text)
+}
+
+fn read_confidential(file: &Path) -> Outcome<SecretText> {
     let bytes = read(file)?;
     let SecretText { secret, .. } = SecretText::read(&bytes);
     if secret.is_empty() {
@@ -206,6 +201,8 @@ fn read(file: &Path) -> Outcome<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::options::tests::up_with as parsed;
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd;
 
     #[test]
     fn all_nodes_meet_the_first_node_of_each_machine() {
@@ -227,16 +224,19 @@ mod tests {
             format!(" --secret-file {secret}")
         };
         let line = format!("--join a {}{usual}", options.replace("FILE", &file));
-        super::directives(&parsed(&line).unwrap()).map(|text| Directives::parse(&text))
+        super::directives(&parsed(&line).unwrap(), &mut String::new()).map(|text| Directives::parse(&text))
     }
 
     #[test]
-    fn a_second_line_in_a_file_is_named() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let options = parsed(&format!("--join a --password-file {}", file.path().display())).unwrap();
-        for (text, is_named) in [("word\r\n", false), ("word\n# of staging\n", true)] {
-            std::fs::write(&file, text).unwrap();
-            assert_eq!(remarks(&options, &[]).contains("has a second line"), is_named, "{text}");
+    fn a_second_line_is_named_even_in_a_pipe() {
+        for (end, is_named) in [("\r\n", false), ("\n# of staging\n", true)] {
+            let (reader, mut writer) = std::io::pipe().unwrap();
+            writer.write_all(format!("0123456789abcdef{end}").as_bytes()).unwrap();
+            drop(writer);
+            let options = parsed(&format!("--join a --secret-file /dev/fd/{}", reader.as_raw_fd())).unwrap();
+            let mut warnings = String::new();
+            super::directives(&options, &mut warnings).unwrap();
+            assert_eq!(warnings.contains("has a second line"), is_named, "{warnings}");
         }
     }
 

@@ -6,7 +6,7 @@ use shoal_config::{
 use shoal_event_loop::error_text;
 use shoal_process::prepared::Prepared;
 use shoal_process::{log_line, release, title, warnings};
-use shoal_protocol::secret_text::SecretText;
+use shoal_protocol::secret_text::{SecretText, warning_about};
 use shoal_sentinel_shell as sentinel;
 use shoal_transport::{SharedDisk, SystemDisk};
 use std::ffi::OsString;
@@ -20,6 +20,7 @@ use std::{env, fs, io};
 const SENTINEL_PORT: u16 = 26_379;
 /// A container without a shell cannot choose between two values itself.
 const DEFAULT_ZONE_VARIABLE: &str = "SHOAL_DEFAULT_ZONE";
+const SECRET_VARIABLE: &str = "SHOAL_CLUSTER_SECRET";
 /// The largest configuration that is read from one file or the standard input, in bytes.
 const CONFIG_SIZE_MAX: u64 = 64 << 20;
 
@@ -181,17 +182,18 @@ fn keep_append_only_file(config: &mut Config) {
 /// Takes the secret of the cluster from its file or from the environment.
 fn read_secret(config: &mut Config) -> Result<(), String> {
     let path = &config.cluster_secret_file;
-    let text = if !path.is_empty() {
-        read_if_present(path, "the secret")?
-            .ok_or_else(|| format!("The cluster-secret-file {path} does not exist"))?
-    } else if let Some(text) =
-        env::var_os("SHOAL_CLUSTER_SECRET").filter(|_| config.cluster_secret.is_empty())
-    {
-        text.into_vec()
+    let (source, text) = if !path.is_empty() {
+        let text = read_if_present(path, "the secret")?;
+        (path.as_str(), text.ok_or_else(|| format!("The cluster-secret-file {path} does not exist"))?)
+    } else if let Some(text) = env::var_os(SECRET_VARIABLE).filter(|_| config.cluster_secret.is_empty()) {
+        (SECRET_VARIABLE, text.into_vec())
     } else {
         return Ok(());
     };
     let SecretText { secret, undecoded } = SecretText::read(&text);
+    if let Some(warning) = warning_about(source, &secret) {
+        log_line!(Warning, "{warning}");
+    }
     config.cluster_secret = secret;
     // Nodes of earlier releases with the same file, and the settings that they have saved, need this secret.
     if let Some(undecoded) = undecoded.filter(|_| config.cluster_secret_previous.is_empty()) {

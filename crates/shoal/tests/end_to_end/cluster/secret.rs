@@ -28,6 +28,12 @@ fn replica_link(primary: &Server) -> Option<String> {
 }
 
 #[test]
+fn a_second_line_in_the_secret_is_named() {
+    let node = Setup::shoal().environment("SHOAL_CLUSTER_SECRET", &format!("{OLD}\n# of staging\n")).start();
+    node.wait_for_log("SHOAL_CLUSTER_SECRET has a second line");
+}
+
+#[test]
 fn no_link_needs_a_password() {
     let setup = Cluster::setup(Kind::Shoal)
         .conf(REQUIRED)
