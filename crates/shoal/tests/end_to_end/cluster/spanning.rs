@@ -10,8 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Requests without hash tags. `;` separates them, and `~` is a space inside a word.
 const CASES: &[&str] = &[
     "MSET a 1 b 2 c 3; MGET c none a b a; EXISTS a b none a; MSETNX c 9 d 9; MSETNX d 4 e 5; TOUCH a d; DEL a e none; MSET a 1 b",
-    "MSETEX 2 a 1 b 2 EX 100; TTL b; MSETEX 2 a 3 c 4 XX; MSETEX 2 a 3 b 4 XX KEEPTTL; TTL a; MSETEX 2 a 1 b 2 EX x; MGET a b c",
-    "SET a 1 EX 100; RENAME a b; TTL b; GET a; RENAME a b; SET c 2; RENAMENX b c; COPY b d; COPY b c DB 3; SELECT 3; GET c",
+    "MSETEX 2 a 1 b 2 EX 1000; EVAL return~math.ceil(redis.call('ttl','b')/100) 0; MSETEX 2 a 1 b 2 EX x; MGET a b",
+    "MSETEX 2 a 1 b 2 EXAT 4000000000; MSETEX 2 a 3 c 4 XX; MSETEX 2 a 3 b 4 XX KEEPTTL; PEXPIRETIME a; PEXPIRETIME b; MGET a b c",
+    "SET a 1 EXAT 4000000000; RENAME a b; PEXPIRETIME b; GET a; RENAME a b; \
+     SET c 2; RENAMENX b c; COPY b d; COPY b c DB 3; SELECT 3; GET c",
     "RPUSH a 1 2 3; LMOVE a b LEFT RIGHT; RPOPLPUSH a b; LRANGE b 0 -1; SET c x; LMOVE a c LEFT LEFT; LMOVE c a LEFT LEFT; \
      LMOVE d c LEFT LEFT; LMOVE a b UP LEFT; BLMOVE a b RIGHT RIGHT 0; BRPOPLPUSH a b 0.01; BLMOVE a b LEFT LEFT -1",
     "RPUSH b 1 2; RPUSH c 3; BLPOP a b c 0; LMPOP 2 a b; LMPOP 3 a c b RIGHT COUNT 5; BLMPOP 0 2 a b LEFT; BRPOP a b c 0.01; LMPOP 2 a b LEFT; \
@@ -47,8 +49,8 @@ const CASES: &[&str] = &[
     "SETRANGE a 99999 x; SETRANGE b 99999 y; SETRANGE c 99999 z; \
      EVAL for~_,k~in~ipairs{'a','b','c'}~do~redis.call('setbit',k,9,1)~redis.call('append',k,k)~redis.call('bitfield',k,'incrby','u8','#700',3)~end~\
      return~{redis.call('getrange','b',-3,-1),redis.call('strlen','c'),redis.call('bitcount','a'),redis.call('getbit','a',9)} 1 a; \
-     EVAL redis.call('setrange','a',120000,'q')~redis.call('expire','a',99)~redis.call('copy','a','d')~redis.call('setbit','b',1,1)~redis.call('rename','b','e') 1 a; \
-     EVAL return~{redis.sha1hex(table.concat(redis.call('mget','a','c','d','e'))),redis.call('ttl','d')} 0; BITOP OR f a e; BITCOUNT f",
+     EVAL redis.call('setrange','a',120000,'q')~redis.call('expireat','a',4000000000)~redis.call('copy','a','d')~redis.call('setbit','b',1,1)~redis.call('rename','b','e') 1 a; \
+     EVAL return~{redis.sha1hex(table.concat(redis.call('mget','a','c','d','e'))),redis.call('pexpiretime','d')} 0; BITOP OR f a e; BITCOUNT f",
     // The replies of these loops differ late, when the script has begun to guess them.
     "SET n40 5; LPUSH n70 x; EVAL local~s=0~for~i=1,60~do~s=s+redis.call('incr','n'..i)~end~return~s 0; \
      EVAL for~i=61,90~do~redis.call('incr','n'..i)~end 0; DBSIZE; EVAL local~s=0~for~i=1,99~do~s=s+redis.call('del','n'..i)~end~return~s 0",
