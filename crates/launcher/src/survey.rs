@@ -187,10 +187,15 @@ fn examine(client: &mut Client, port: u16) -> Result<Answer, ClientError> {
 fn describe_refusal(error: &ClientError) -> String {
     let cause = error.to_string();
     let refusal = format!("{} ({cause})", fault_of(&cause));
-    if !is_login_error(&cause) {
-        return refusal;
+    if cause.contains("NOPERM") {
+        format!(
+            "{refusal}. Give the user this right, or set {USER_VARIABLE} and REDISCLI_AUTH for another user"
+        )
+    } else if is_login_error(&cause) {
+        format!("{refusal}. Set REDISCLI_AUTH, and {USER_VARIABLE} for another user than default")
+    } else {
+        refusal
     }
-    format!("{refusal}. Set REDISCLI_AUTH, and {USER_VARIABLE} for another user than default")
 }
 
 #[cfg(test)]
@@ -226,5 +231,13 @@ cc 127.0.0.1:30002@40002 master - 0 1 2 connected 5461-16383 [5461->-aa]
         let followers = read(&primary, CLUSTER, info).unwrap().facts.followers;
         assert_eq!(Vec::from_iter(followers.iter().map(|follower| follower.is_online)), [true, false]);
         assert_eq!(read("", CLUSTER, ""), None);
+    }
+
+    #[test]
+    fn the_advice_fits_the_refusal() {
+        let text = |error: &str| describe_refusal(&ClientError::Refused(error.to_owned()));
+        assert!(text("NOPERM User a has no permissions").contains("Give the user this right"));
+        assert!(text("NOAUTH Authentication required.").contains("Set REDISCLI_AUTH"));
+        assert!(!text("ERR unknown command").contains("REDISCLI_AUTH"));
     }
 }
