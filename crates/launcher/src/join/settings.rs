@@ -229,14 +229,19 @@ mod tests {
 
     #[test]
     fn a_second_line_is_named_even_in_a_pipe() {
-        for (end, is_named) in [("\r\n", false), ("\n# of staging\n", true)] {
+        let pipe = |has_second_line: bool| {
             let (reader, mut writer) = std::io::pipe().unwrap();
+            let end = if has_second_line { "\n# of staging\n" } else { "\r\n" };
             writer.write_all(format!("0123456789abcdef{end}").as_bytes()).unwrap();
-            drop(writer);
-            let options = parsed(&format!("--join a --secret-file /dev/fd/{}", reader.as_raw_fd())).unwrap();
+            (format!("/dev/fd/{}", reader.as_raw_fd()), reader)
+        };
+        for second_lines in [[false, false], [true, false], [false, true]] {
+            let [(secret, _secret_pipe), (password, _password_pipe)] = second_lines.map(pipe);
+            let options = parsed(&format!("--join a --secret-file {secret} --password-file {password}"));
             let mut warnings = String::new();
-            super::directives(&options, &mut warnings).unwrap();
-            assert_eq!(warnings.contains("has a second line"), is_named, "{warnings}");
+            super::directives(&options.unwrap(), &mut warnings).unwrap();
+            let is_named = |file: String| warnings.contains(&format!("{file} has a second line"));
+            assert_eq!([secret, password].map(is_named), second_lines, "{warnings}");
         }
     }
 
