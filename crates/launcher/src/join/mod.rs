@@ -25,13 +25,14 @@ mod stop;
 mod watch;
 
 use std::fs::File;
+use std::io::{Read as _, Write as _};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use shoal_client::wait_for;
 
 use crate::directory::DataDirectory;
-use crate::error::{Outcome, error, fail};
+use crate::error::{OrFail, Outcome, error, fail};
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::say;
 use crate::supervisor::Supervisor;
@@ -45,17 +46,32 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const OUTPUT_FILE: &str = "shoal.log";
 /// Marks the process that `--detach` has started.
 const DETACHED_VARIABLE: &str = "SHOAL_UP_DETACHED";
+/// The byte after the directives that this process receives. Without it, they are incomplete.
+const END_MARK: u8 = 0;
 
 pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
-    let mut warnings = String::new();
-    let directives = settings::directives(options, &mut warnings)?;
-    say(&warnings);
     if std::env::var_os(DETACHED_VARIABLE).is_some() {
         // The end of the terminal must not reach this process.
         let _ = rustix::process::setsid();
-    } else if options.detach {
-        return detach(options, directives);
+        return supervise(options, receive_directives()?);
     }
+    let mut warnings = String::new();
+    let directives = settings::directives(options, &mut warnings)?;
+    say(&warnings);
+    if options.detach { detach(options, &directives) } else { supervise(options, directives) }
+}
+
+/// The directives that [`detach`] sends. The options can name pipes, which this process cannot read again.
+fn receive_directives() -> Outcome<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::io::stdin().read_to_end(&mut bytes).or_fail("cannot receive the directives")?;
+    if bytes.pop() != Some(END_MARK) {
+        fail!(Process, "the command ended before it had sent all directives.");
+    }
+    Ok(bytes)
+}
+
+fn supervise(options: &UpOptions, directives: Vec<u8>) -> Outcome<i32> {
     let directory = machine::create(options)?;
     let (mut home, ports) = Home::take(&directory, options, directives)?;
     say(&settings::remarks(options, &ports));
@@ -63,17 +79,21 @@ pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
 }
 
 /// Starts this command again in the background, and waits until its nodes answer.
-fn detach(options: &UpOptions, directives: Vec<u8>) -> Outcome<i32> {
+fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
     let failed = |error| error!(Process, "cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
     let directory = machine::create(options)?;
     // Nodes of an earlier supervisor answer at once, so the report must not depend on the new process.
-    drop(Home::take(&directory, options, directives)?);
+    drop(Home::take(&directory, options, directives.to_vec())?);
     let output = File::create(OUTPUT_FILE).map_err(failed)?;
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
     command.arg("up").args(&options.arguments).env(DETACHED_VARIABLE, "1").current_dir(origin);
-    command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
+    command.stdin(Stdio::piped()).stdout(output.try_clone().map_err(failed)?).stderr(output);
     let mut child = command.spawn().map_err(failed)?;
+    if let Some(mut input) = child.stdin.take() {
+        // If the process has ended, its output tells the reason below.
+        let _ = input.write_all(&[directives, &[END_MARK]].concat());
+    }
     // A node that refuses the login runs too.
     let runs = |port| machine::replies(&directory, port) || !machine::outdated(&directory, port).is_empty();
     let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {

@@ -1,6 +1,7 @@
 //! Tests of `shoal up --join` on one machine. `cargo xtask machines` tests several machines.
 
 use std::fs;
+use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
@@ -280,6 +281,21 @@ fn a_new_supervisor_names_the_options_that_running_nodes_lack() {
     place.succeed("down");
     succeed(&mut up(&place, 2, options));
     wait_until_well(&place);
+}
+
+#[test]
+fn the_background_process_gets_the_contents_of_pipes() {
+    for (option, contents, directive, value) in [
+        ("--config", "hz 7\n", "hz", "7"),
+        ("--secret-file", "a secret from a pipe\n", "cluster-secret", "a secret from a pipe"),
+    ] {
+        let place = Place::with_ports("", 2);
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        writer.write_all(contents.as_bytes()).unwrap();
+        drop(writer);
+        succeed(up(&place, 2, &format!("{option} /dev/stdin --detach")).stdin(reader));
+        assert_eq!(place.cli(0, &format!("config get {directive}")), format!("{directive}\n{value}"));
+    }
 }
 
 #[test]
