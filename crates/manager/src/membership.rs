@@ -97,6 +97,8 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
         if let Some(member) = new {
             member.call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
             links::require(member, context)?;
+            let id = member.node.id.clone();
+            wait_until_all_see_role(&mut cluster.members, &id, context)?;
         }
     } else {
         cluster.members.push(member);
@@ -241,6 +243,20 @@ fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) 
         let advice =
             "Let it reach the bus ports of all nodes, and give the command again with --cluster-if-needed.";
         return Err(deadline.complain(&missing, advice));
+    }
+    Ok(())
+}
+
+/// Waits until no member takes a new replica for a primary. Such a member would not vote for it in a failover.
+fn wait_until_all_see_role(members: &mut [LinkedNode], replica_id: &str, context: &Context) -> Outcome {
+    let deadline = Deadline::of_wait(context);
+    let is_outdated = |node: &Node| node.id == replica_id && !node.is_replica();
+    for member in members {
+        // The node is added already, so a stopped member must not end the command.
+        if !deadline.wait(|| Ok(!member.known_nodes().is_ok_and(|nodes| nodes.iter().any(is_outdated))))? {
+            let address = member.node.address();
+            log!(context.operator, Warning, "[WARNING] Node {address} does not know the new role yet.\n");
+        }
     }
     Ok(())
 }

@@ -40,12 +40,15 @@ fn add_node_master_and_replica(driver: &Driver) {
     let line = format!(">>> Configure node as replica of {}.\n", cluster.nodes[6].address());
     assert!(added.contains(&line) && added.ends_with("[OK] New node added correctly.\n"), "{added}");
     cluster.nodes.push(replica);
-    cluster.wait_until_settled();
-    wait_for("all see the replica", LATER, || {
+    let all_see_the_replica = || {
         (0..8).all(|index| {
             cluster.line(index, 7).is_some_and(|line| line.has("slave") && line.primary == primary)
         })
-    });
+    };
+    // Only our manager waits for this, so that a failover can follow at once.
+    assert!(driver.program == Driver::REDIS_CLI.program || all_see_the_replica());
+    wait_for("all see the replica", LATER, all_see_the_replica);
+    cluster.wait_until_settled();
 }
 
 fn replicate_and_del_node(driver: &Driver) {
