@@ -59,12 +59,14 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
     };
     member.require_cluster_mode()?;
     let known = member.load()?;
-    context.operator.record("node", json!(member.node.id));
+    let id = member.node.id.clone();
+    context.operator.record("node", json!(id));
     require_own_id(&mut cluster, &mut member)?;
     let place = place_of(&cluster, &mut member, &known, primary, command)?;
     if place == Place::Done {
-        if primary.is_some() {
-            links::require(&mut member, context)?;
+        let index = cluster.members.iter().position(|known| known.node.id == id);
+        if let Some(replica) = index.filter(|_| command.as_replica) {
+            wait_for_replica(&mut cluster.members, replica, context)?;
         }
         log!(context.operator, Success, "[OK] The node belongs to the cluster already.\n");
         return Ok(0);
@@ -92,13 +94,9 @@ pub fn add_node(command: &AddNode, context: &Context) -> Outcome<i32> {
         }
         wait_for_join(&mut cluster.members, context)?;
         log!(context.operator, Information, ">>> Configure node as replica of {}.\n", node.address());
-        let new =
-            cluster.members.iter_mut().rfind(|member| member.node.host == host && member.node.port == port);
-        if let Some(member) = new {
-            member.call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
-            links::require(member, context)?;
-            let id = member.node.id.clone();
-            wait_until_all_see_role(&mut cluster.members, &id, context)?;
+        if let Some(replica) = cluster.members.iter().rposition(|known| known.node.id == id) {
+            cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
+            wait_for_replica(&mut cluster.members, replica, context)?;
         }
     } else {
         cluster.members.push(member);
@@ -247,21 +245,31 @@ fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) 
     Ok(())
 }
 
-/// Waits until no member takes a new replica for a primary. Such a member would not vote for it in a failover.
-fn wait_until_all_see_role(members: &mut [LinkedNode], replica_id: &str, context: &Context) -> Outcome {
+/// Waits until a replica gets data, and until all members know its primary. Before that, they would not vote for it.
+fn wait_for_replica(members: &mut [LinkedNode], replica: usize, context: &Context) -> Outcome {
+    links::require(&mut members[replica], context)?;
+    let id = members[replica].node.id.clone();
+    let line_at = |member: &mut LinkedNode| member.known_nodes().ok()?.into_iter().find(|node| node.id == id);
     let deadline = Deadline::of_wait(context);
-    let is_outdated = |node: &Node| node.id == replica_id && !node.is_replica();
-    for member in members {
-        // The node is added already, so a stopped member must not end the command.
-        if !deadline.wait(|| Ok(!member.known_nodes().is_ok_and(|nodes| nodes.iter().any(is_outdated))))? {
-            let address = member.node.address();
-            log!(context.operator, Warning, "[WARNING] Node {address} does not know the new role yet.\n");
+    for index in 0..members.len() {
+        // The replica can get another primary in the meantime. A stopped member must not end the command.
+        let agrees = || match (line_at(&mut members[replica]), line_at(&mut members[index])) {
+            (Some(own), Some(seen)) => Ok(own.primary_id == seen.primary_id),
+            _ => Ok(true),
+        };
+        if !deadline.wait(agrees)? {
+            let address = members[index].node.address();
+            log!(
+                context.operator,
+                Warning,
+                "[WARNING] Node {address} does not know the replica's master yet. Check its bus port before a failover.\n"
+            );
         }
     }
     Ok(())
 }
 
-/// Makes a member the replica of another one. Waits until the first node sees this.
+/// Makes a member the replica of another one.
 pub fn replicate(command: &Replicate, context: &Context) -> Outcome<i32> {
     let mut cluster = Cluster::load(&command.entry, context)?;
     let (replica, primary) = pair(&cluster, &command.replica, &command.primary)?;
@@ -269,7 +277,7 @@ pub fn replicate(command: &Replicate, context: &Context) -> Outcome<i32> {
     context.operator.record("node", json!(id));
     context.operator.record("primary", json!(node.id));
     if cluster.members[replica].node.primary_id.as_ref() == Some(&node.id) {
-        links::require(&mut cluster.members[replica], context)?;
+        wait_for_replica(&mut cluster.members, replica, context)?;
         log!(context.operator, Success, "[OK] The node is a replica of that master already.\n");
         return Ok(0);
     }
@@ -285,7 +293,7 @@ pub fn replicate(command: &Replicate, context: &Context) -> Outcome<i32> {
             deadline.complain(&missing, "`--cluster check` shows whether the nodes reach each other.")
         );
     }
-    links::require(&mut cluster.members[replica], context)?;
+    wait_for_replica(&mut cluster.members, replica, context)?;
     log!(context.operator, Success, "[OK] The node is a replica now.\n");
     Ok(0)
 }

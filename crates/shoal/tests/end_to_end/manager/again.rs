@@ -64,19 +64,14 @@ fn interrupted_commands_are_completed(driver: &Driver) {
     cluster.nodes.push(last);
     wait_for("four know each other", LATER, || (0..4).all(|index| cluster.table(index).len() == 4));
     cluster.wait_until_settled();
-    let add = [
-        "add-node",
-        &addresses[3],
-        first,
-        "--cluster-slave",
-        "--cluster-master-id",
-        &primary,
-        "--cluster-if-needed",
-    ];
+    // The cluster knows the node by its IP address, and not by this name.
+    let name = format!("localhost:{}", cluster.nodes[3].port());
+    let add =
+        ["add-node", &name, first, "--cluster-slave", "--cluster-master-id", &primary, "--cluster-if-needed"];
     assert_eq!(actions(&plan(driver, &add)), ["replicate"]);
     let (added, code) = json_of(driver, "outcome", &add);
     assert_eq!(code, 0, "{added}");
-    wait_for("it is a replica", LATER, || follows(&cluster, &primary));
+    assert!(follows(&cluster, &primary));
     assert_eq!(actions(&plan(driver, &add)), [""; 0]);
 
     becomes_replica_of_another(driver, &cluster, &other);
@@ -90,7 +85,7 @@ fn becomes_replica_of_another(driver: &Driver, cluster: &Cluster, other: &str) {
     assert_eq!(plan(driver, &replicate)["steps"][0]["risk"], "medium");
     let (done, code) = json_of(driver, "outcome", &replicate);
     assert_eq!((&done["result"]["primary"], code), (&json!(other), 0), "{done}");
-    wait_for("it follows the other one", LATER, || follows(cluster, other));
+    assert!(follows(cluster, other));
     let (done, code) = json_of(driver, "outcome", &replicate);
     assert!(done["messages"].to_string().contains("already") && code == 0, "{done}");
     let (refused, code) = json_of(driver, "outcome", &["replicate", first, &primary, other]);

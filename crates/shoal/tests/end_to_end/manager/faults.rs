@@ -57,6 +57,30 @@ fn a_hanging_node_is_removed_while_another_is_dead() {
 }
 
 #[test]
+fn a_node_that_misses_the_new_primary_of_a_replica_is_named() {
+    let cluster = cluster(5, "");
+    cluster.join(3);
+    let (first, replica, deaf) = (cluster.nodes[0].address(), &cluster.nodes[3], &cluster.nodes[4]);
+    // The manager does not ask a node that has failed.
+    for node in &cluster.nodes {
+        assert_eq!(node.call(&["CONFIG", "SET", "cluster-node-timeout", "600000"]), "OK");
+    }
+    assert_eq!(deaf.call(&["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-2"]), "OK");
+    let (id, primary) = (cluster.id(3), cluster.id(2));
+    assert_eq!(replica.call(&["CLUSTER", "REPLICATE", &primary]), "OK");
+    replica.wait_until_it_follows(&cluster.nodes[2]);
+    let warning = format!("[WARNING] Node {} does not know the replica's master yet.", deaf.address());
+    for command in [
+        format!("replicate {first} {id} {primary}"),
+        format!("add-node {} {first} --cluster-slave --cluster-if-needed", replica.address()),
+    ] {
+        let line = format!("--cluster {command} --cluster-wait-timeout 200");
+        let printed = OURS.good(&line.split(' ').collect::<Vec<_>>());
+        assert!(printed.contains(&warning), "{printed}");
+    }
+}
+
+#[test]
 fn unclear_weights_move_nothing() {
     let cluster = cluster(2, "");
     cluster.join(2);
