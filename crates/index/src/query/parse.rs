@@ -55,6 +55,24 @@ impl Query {
         synonyms: &Synonyms,
         options: &QueryOptions,
     ) -> Result<Self, ErrorReply> {
+        let parse = |options: &QueryOptions| Self::parse_in_dialect(text, definition, synonyms, options);
+        parse(options).map_err(|error| {
+            if options.dialect < 2 && parse(&QueryOptions { dialect: 2, ..options.clone() }).is_ok() {
+                return ErrorReply::with_words(
+                    "{} (this query needs DIALECT 2)",
+                    &[error.as_bytes().trim_ascii_end()],
+                );
+            }
+            error
+        })
+    }
+
+    fn parse_in_dialect(
+        text: &[u8],
+        definition: &Definition,
+        synonyms: &Synonyms,
+        options: &QueryOptions,
+    ) -> Parsed<Self> {
         if text.len() > QUERY_MAX_BYTES {
             return Err(over_limit(format!("The query is longer than {QUERY_MAX_BYTES} bytes")));
         }

@@ -102,6 +102,9 @@ fn a_document_has_the_distance_of_its_nearest_vector() {
          negative radius <- @v:[VECTOR_RANGE -1 $p]",
     );
     check(&index, &options([0; 5]), "blob size (5) does not match <- *=>[KNN 1 @v $p]");
+    let old = QueryOptions { dialect: 1, ..options([0; 4]) };
+    check(&index, &old, "needs DIALECT 2 <- *=>[KNN 1 @v $p]\nneeds DIALECT 2 <- @v:[VECTOR_RANGE 1 $p]");
+    assert!(parse(&index, "(red", &old).is_err_and(|error| !error.contains("DIALECT")));
 }
 
 #[test]
