@@ -30,7 +30,7 @@ pub struct Domain<'a> {
 /// The reason why clients would get errors after a loss, until the nodes return.
 #[derive(Clone, Copy, Debug)]
 pub enum Harm<'a> {
-    /// No member of the shard of this primary would be left.
+    /// No working member of the shard of this primary would be left. A replica without its link does not work.
     WholeShard(&'a Node),
     /// The durable shard of this primary would have no majority of its members.
     ShardMajority(&'a Node),
@@ -108,7 +108,7 @@ impl fmt::Display for Harm<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::WholeShard(primary) => {
-                write!(formatter, "no member of the shard of {} would be left", primary.address)
+                write!(formatter, "no working member of the shard of {} would be left", primary.address)
             }
             Self::ShardMajority(primary) => {
                 write!(formatter, "the durable shard of {} would have no majority", primary.address)

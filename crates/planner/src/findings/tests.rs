@@ -80,7 +80,10 @@ fn each_harm_is_named() {
     assert_eq!(texts(&crowded), ["machine b: only 1 of 3 primaries would be left"]);
     assert_eq!(domains::answers(&crowded), ["The cluster can lose any one machine except b."]);
     assert_eq!(texts(&layout("ab ac bc ca", "")), ["machine a: only 2 of 4 primaries would be left"]);
-    assert_eq!(texts(&layout("aa bc cb", "")), ["machine a: no member of the shard of a:00 would be left"]);
+    assert_eq!(
+        texts(&layout("aa bc cb", "")),
+        ["machine a: no working member of the shard of a:00 would be left"]
+    );
     let expected = ["machine b: the durable shard of a:00 would have no majority"];
     assert_eq!(texts(&layout("abb bca cab", DURABLE)), expected);
 }
@@ -172,7 +175,7 @@ fn an_orderly_stop_does_harm_only_without_enough_other_members() {
         assert_eq!(harm(text, info), None, "{text}");
     }
     assert_eq!(harm("abC bCa", DURABLE).unwrap(), "the durable shard of a:00 would have no majority");
-    assert_eq!(harm("bc aC", "").unwrap(), "no member of the shard of a:10 would be left");
+    assert_eq!(harm("bc aC", "").unwrap(), "no working member of the shard of a:10 would be left");
 }
 
 #[test]

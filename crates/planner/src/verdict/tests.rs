@@ -32,6 +32,16 @@ fn a_goal_that_is_not_reached_is_a_fault() {
     assert_eq!(texts(&with("-a -a", "waiting")), ["critical: The cluster is waiting: Why."]);
 }
 
+/// The nodes of a fork forget the addresses of the original cluster.
+#[test]
+fn a_replica_without_the_address_of_its_primary_says_so() {
+    let mut layout = layout("aa", "");
+    let link = facts_of(&mut layout.nodes[1]).link.as_mut().unwrap();
+    (link.is_up, link.primary) = (false, ":7000".to_owned());
+    let expected = "The replica a:01 does not know the address of its primary.";
+    assert_eq!(Verdict::of(&layout).fault().unwrap().text, expected);
+}
+
 #[test]
 fn the_sentences_of_a_node_about_itself_are_shown() {
     let with = |info: &str| texts(&layout("a", info));

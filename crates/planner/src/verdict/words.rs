@@ -152,6 +152,10 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             format!("The replica {address} keeps data that its primary {} has lost", link.primary),
             "If it does not take over by itself, promote it. In a cluster, send it CLUSTER FAILOVER.",
         ),
+        Problem::Unlinked(Node { address, .. }, link) if link.primary.starts_with(':') => (
+            format!("The replica {address} does not know the address of its primary"),
+            "It learns the address when the primary runs and has joined.",
+        ),
         Problem::Unlinked(Node { address, .. }, link) => (
             format!("The replica {address} has no link to its primary {}", link.primary),
             "If the primary runs, check masterauth and the log of the replica.",
