@@ -315,8 +315,14 @@ impl Run<'_> {
             )?;
             tell(&writer.operator, "A switch has not ended. The source takes writes again.");
         }
-        if let Some(directory) = options.save_to.as_ref().filter(|_| start == Start::SaveFirst) {
-            returning::save(writer, &source.topology.name, &opened_at, directory, self.directory)?;
+        match (&options.save_to, start) {
+            (Some(directory), Start::SaveFirst) => {
+                returning::save(writer, &source.topology.name, &opened_at, directory, self.directory)?;
+            }
+            (Some(_), Start::Fill) => {
+                tell(&writer.operator, "The destination has no keys, so --save-to saves nothing.")
+            }
+            _ => {}
         }
         if start != Start::Resume {
             writer.position.generation =

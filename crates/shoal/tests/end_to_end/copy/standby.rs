@@ -169,6 +169,18 @@ fn a_site_that_returns_saves_its_lost_writes() {
 }
 
 #[test]
+fn an_empty_site_has_nothing_to_save() {
+    let (active, empty, saved) = (Server::shoal(SOURCE_LINES), Server::shoal(""), directory().unwrap());
+    let copy = Copy::follow(&format!(
+        "{} {} --save-to {}",
+        active.address(),
+        empty.address(),
+        saved.path().display()
+    ));
+    assert!(copy.log().contains("has no keys, so --save-to saves nothing"), "{}", copy.log());
+}
+
+#[test]
 fn a_standby_waits_while_its_source_is_filled_again() {
     let sites = [(); 3].map(|()| Server::shoal(SOURCE_LINES));
     let pair = |index: usize| format!("{} {}", sites[index].address(), sites[index + 1].address());
