@@ -79,7 +79,9 @@ impl Error {
     /// The error reply of a server.
     pub fn of_reply(text: &str) -> Self {
         let begins = |starts: &[&str]| starts.iter().any(|start| text.starts_with(start));
-        if begins(&["NOPERM", "NOAUTH", "WRONGPASS", "ERR AUTH", "ERR invalid password"]) {
+        if text == "NOAUTH Authentication required." {
+            ErrorKind::Access.error(format!("{text} --help shows how to give the password."))
+        } else if begins(&["NOPERM", "NOAUTH", "WRONGPASS", "ERR AUTH", "ERR invalid password"]) {
             ErrorKind::Access.error(text)
         } else if begins(&["ERR unknown", "ERR unsupported"]) {
             ErrorKind::Refused.error(text)

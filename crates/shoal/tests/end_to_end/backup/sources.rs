@@ -223,7 +223,7 @@ fn a_sentinel_can_have_its_own_password() {
     let target = Target::directory();
     call(&group.sentinels[0], "ACL SETUSER default resetpass >watch");
     let backup = format!("backup {} TARGET", group.sentinels[0].address());
-    target.refuse(&backup, "NOAUTH");
+    target.refuse(&backup, "NOAUTH Authentication required. --help shows how to give the password");
     target.run(&format!("{backup} --sentinel-pass watch"));
     call(&group.servers[0], "ACL SETUSER saver on >data +@all");
     target.run(&format!("{backup} --user saver -a data --sentinel-pass watch"));
