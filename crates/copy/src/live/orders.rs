@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// The time between two looks at the destination.
 const LOOK_TIME: Duration = Duration::from_millis(50);
-/// A copy that writes no batch for this time does not run.
+/// A copy that writes no batch for this time does not run, or is too slow for a switch.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The wait for the last answer after the destination has opened.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -91,8 +91,9 @@ fn withdraw(writer: &mut Writer) -> Outcome {
         false => "Nothing was changed.",
     };
     Err(refusal(format!(
-        "`shoal copy --follow` does not write to {}. Start it, or read its output. {state}",
-        writer.name()
+        "`shoal copy --follow` has stored nothing at {} for {} s. Start it. If it runs, switch when its output shows a small lag. {state}",
+        writer.name(),
+        SILENCE_LIMIT.as_secs()
     )))
 }
 

@@ -32,6 +32,12 @@ fn rules_between_slots_follow_a_server_and_a_cluster() {
         let copy = Copy::follow(&format!("{address} {}", destination.address()));
         copy.wait_until_whole();
         connection.pipeline(&Vec::from_iter(commands.by_ref().take(800)));
+        // A switch gives up during a batch of 15 seconds, and a busy machine can need that long for these rules.
+        connection.call(&["SET", "end", &address]);
+        let mut reader = destination.connect();
+        copy.wait_for("the last write arrives", || {
+            reader.call(&["GET", "end"]).as_bytes() == Some(address.as_bytes())
+        });
         let switched = copy.order(&format!("switch {}", destination.address()));
         assert!(!switched.contains("again because"), "{switched}");
     }
