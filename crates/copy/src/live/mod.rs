@@ -320,7 +320,7 @@ impl Run<'_> {
                 returning::save(writer, &source.topology.name, &opened_at, directory, self.directory)?;
             }
             (Some(_), Start::Fill) => {
-                tell(&writer.operator, "The destination has no keys, so --save-to saves nothing.")
+                tell(&writer.operator, "The destination has no keys, so --save-to saves nothing.");
             }
             _ => {}
         }
