@@ -30,6 +30,12 @@ pub(super) enum Halt {
     Failed(Error),
 }
 
+impl Halt {
+    pub fn is_undone(&self) -> bool {
+        matches!(self, Self::Undone(_))
+    }
+}
+
 /// One command for the destination.
 #[derive(Clone, Debug)]
 pub(super) struct Step {

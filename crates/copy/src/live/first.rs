@@ -7,7 +7,7 @@ use super::feed::{Feed, Snapshots};
 use super::libraries;
 use super::notices::{seconds_text, tell};
 use super::plan::key_count;
-use super::position::{Position, Size, loss, restart};
+use super::position::{Look, Position, Size, loss, restart};
 use super::writer::Writer;
 use crate::side::Side;
 use shoal_backup::servers::Surveyor;
@@ -28,12 +28,11 @@ const PROGRESS_MS: u64 = 10_000;
 const KEYS_PER_LOOK: u64 = 256;
 
 /// Ends the copy if the source has lost most of its keys since the position, or has `undone` writes. That holds until the user decides.
-pub(super) fn refuse_loss(writer: &mut Writer, sizes: &[Size], undone: Option<&str>) -> Flow {
+pub(super) fn refuse_loss(writer: &mut Writer, sizes: &[Size], undone: Option<String>) -> Flow {
     let has_more = writer.record().state == CopyState::Following
         && writer.position.sizes.iter().any(|size| size.keys > 0);
     let scanned = if writer.position.streams.is_empty() { &writer.position.sizes[..] } else { &[] };
-    let undone =
-        undone.map(str::to_owned).or_else(|| restart(scanned, sizes, writer.lag())).filter(|_| has_more);
+    let undone = undone.or_else(|| restart(scanned, sizes, writer.lag())).filter(|_| has_more);
     let Some(loss) = loss(&writer.position.sizes, sizes).or(undone) else { return Ok(()) };
     let error = ErrorKind::Refused.error(loss_text(writer.name(), &loss));
     writer.position.loss = Some(loss);
@@ -42,14 +41,21 @@ pub(super) fn refuse_loss(writer: &mut Writer, sizes: &[Size], undone: Option<&s
     Err(error.into())
 }
 
-/// Closes the destination for this source. It then has no place in the source's streams.
-pub(super) fn close(writer: &mut Writer, source: &Side, filter: &Filter, state: CopyState) -> Flow {
+/// Closes the destination for this source. It then has no place in the source's streams. `sizes` describe the data that it keeps.
+pub(super) fn close(
+    writer: &mut Writer,
+    source: &Side,
+    filter: &Filter,
+    state: CopyState,
+    sizes: &[Size],
+) -> Flow {
     let was_open = !writer.record().is_closed();
     writer.peer.clone_from(&filter.topology.name);
     writer.position = Position {
         source: source.fingerprints().to_vec(),
         choice: filter.choice.clone(),
         placement: filter.topology.placement_digest(),
+        sizes: sizes.to_vec(),
         ..writer.position.emptied()
     };
     if was_open {
@@ -67,9 +73,16 @@ pub(super) fn close(writer: &mut Writer, source: &Side, filter: &Filter, state: 
     Ok(())
 }
 
-/// A destination with a complete copy keeps it until all snapshots have arrived.
-pub(super) fn run(writer: &mut Writer, source: &Side, filter: &Filter, snapshots: Snapshots) -> Flow<Feed> {
-    refuse_loss(writer, &Vec::from_iter(snapshots.files.iter().map(|file| file.size.clone())), None)?;
+/// A destination with a complete copy keeps it until all snapshots have arrived. `checked` is from before the snapshots.
+pub(super) fn run(
+    writer: &mut Writer,
+    source: &Side,
+    filter: &Filter,
+    snapshots: Snapshots,
+    checked: &Look,
+) -> Flow<Feed> {
+    let sizes = Vec::from_iter(snapshots.files.iter().map(|file| file.size.clone()));
+    refuse_loss(writer, &sizes, checked.restart(&sizes))?;
     let (keeps_old, mut shown_ms) = (writer.record().state == CopyState::Following, uptime_ms());
     while (keeps_old || snapshots.bytes() == 0)
         && snapshots.files.iter().any(|file| file.is_arriving(LOOK_TIME))
@@ -84,7 +97,7 @@ pub(super) fn run(writer: &mut Writer, source: &Side, filter: &Filter, snapshots
     }
     snapshots.check()?;
     let began_ms = uptime_ms();
-    close(writer, source, filter, CopyState::Copying)?;
+    close(writer, source, filter, CopyState::Copying, &[])?;
     writer.destination.witnesses = writer.persist(|destination| destination.side.processes())?;
     if writer.persist(|destination| key_count(&mut destination.side))? > 0 {
         writer.write(
@@ -96,7 +109,7 @@ pub(super) fn run(writer: &mut Writer, source: &Side, filter: &Filter, snapshots
     let sent = send(writer, filter, &snapshots);
     let Copied { keys, libraries: codes, definitions: saved, warning } = snapshots.check().and(sent)?;
     warning.iter().for_each(|text| tell(&writer.operator, &format!("Warning: {text}")));
-    writer.position.sizes = snapshots.files.iter().map(|file| file.size.clone()).collect();
+    writer.position.sizes = sizes;
     let (feed, places) = snapshots.into_feed()?;
     writer.position.streams = places;
     let mut steps = libraries::deletions(&mut writer.destination.side, &writer.position.own_libraries)?;

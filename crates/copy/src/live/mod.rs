@@ -46,7 +46,7 @@ use fence::Fence;
 use follower::Follower;
 use mail::Inbox;
 use notices::{Troubles, tell, warn};
-use position::Position;
+use position::{Look, Position};
 use scanning::Scanning;
 use shoal_backup::scratch::Scratch;
 use shoal_backup::servers::Servers;
@@ -107,6 +107,8 @@ struct Run<'a> {
     has_failed_snapshots: bool,
     /// The position cannot be continued, because of this.
     lost: Option<Halt>,
+    /// The last look at the source that showed no loss, until a supply watches the source again.
+    checked: Option<Look>,
     /// The time of the last snapshots, and the pause that follows them.
     snapshots: Option<(Instant, Duration)>,
     inbox: Inbox,
@@ -140,7 +142,7 @@ pub fn run(topologies: [Topology; 2], options: &CopyOptions, operator: &Operator
         let mut writer = Writer::open(destination, operator)?;
         writer.retry_time = (!options.follows).then_some(RETRY_TIME);
         let (directory, troubles) = (scratch.path(), Troubles::new(operator));
-        let (has_begun, has_failed_snapshots, lost, snapshots, inbox) = Default::default();
+        let (has_begun, has_failed_snapshots, lost, checked, snapshots, inbox) = Default::default();
         let mut run = Run {
             options,
             directory,
@@ -150,6 +152,7 @@ pub fn run(topologies: [Topology; 2], options: &CopyOptions, operator: &Operator
             has_begun,
             has_failed_snapshots,
             lost,
+            checked,
             snapshots,
             inbox,
             troubles,
@@ -231,6 +234,7 @@ impl Run<'_> {
         }
         let Some(start) = self.admit()? else { return Ok(End::Done) };
         let supply = self.supply(start)?;
+        self.checked = None;
         self.troubles.end();
         let (follower, began_ms) = (&mut Follower::new(&mut self.writer, supply), uptime_ms());
         let (topology, mut look_ms) = (&self.filter.topology, 0);
@@ -340,8 +344,13 @@ impl Run<'_> {
         if matches!(self.lost, Some(Halt::Flushed(_))) {
             writer.position.sizes.clear();
         }
-        let undone = if let Some(Halt::Undone(text)) = &self.lost { Some(text.as_str()) } else { None };
-        first::refuse_loss(writer, &plan::sizes(source)?, undone)?;
+        let look = plan::look(source)?;
+        let undone = match &self.lost {
+            Some(Halt::Undone(text)) => Some(text.clone()),
+            _ => self.checked.as_ref().and_then(|checked| checked.restart(&look.sizes)),
+        };
+        first::refuse_loss(writer, &look.sizes, undone)?;
+        let checked = &*self.checked.insert(look);
         if let Some((at, pause)) = self.snapshots.filter(|(at, pause)| at.elapsed() < *pause) {
             std::thread::sleep(pause.saturating_sub(at.elapsed()).min(SNAPSHOT_PAUSE_MIN));
             return Err(Halt::Changed);
@@ -350,7 +359,7 @@ impl Run<'_> {
         match is_due.then(|| Snapshots::begin(filter, source, self.directory)) {
             Some(Ok(snapshots)) => {
                 tell(&writer.operator, "Taking snapshots.");
-                let feed = first::run(writer, source, filter, snapshots);
+                let feed = first::run(writer, source, filter, snapshots, checked);
                 let last = self.snapshots.filter(|(at, pause)| at.elapsed() < *pause + CALM_TIME);
                 let pause = last.map_or(SNAPSHOT_PAUSE_MIN, |(_, pause)| (pause * 2).min(SNAPSHOT_PAUSE_MAX));
                 self.snapshots = Some((Instant::now(), pause));
@@ -374,13 +383,10 @@ impl Run<'_> {
         hidden_expiry(source)?.iter().for_each(|text| warn(&writer.operator, text));
         scanning::ask_for_events(source)?.iter().for_each(|text| warn(&writer.operator, text));
         let is_whole = writer.stored.is_agreed && writer.record().state == CopyState::Following;
-        first::close(
-            writer,
-            source,
-            filter,
-            if is_whole { CopyState::Following } else { CopyState::Copying },
-        )?;
+        let state = if is_whole { CopyState::Following } else { CopyState::Copying };
+        first::close(writer, source, filter, state, &checked.sizes)?;
         self.lost = None;
-        Ok(Box::new(Scanning::new([&source.topology, &writer.destination.side.topology], &filter.choice)))
+        let topologies = [&source.topology, &writer.destination.side.topology];
+        Ok(Box::new(Scanning::new(topologies, &filter.choice, checked.began)))
     }
 }

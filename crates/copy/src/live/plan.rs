@@ -4,7 +4,7 @@ use super::CopyOptions;
 use super::admission::Start;
 use super::feed::keys_in;
 use super::notices::seconds_text;
-use super::position::Size;
+use super::position::{Look, Size};
 use super::restart::Process;
 use super::writer::Writer;
 use crate::compare::CLOCKS_APART_MS;
@@ -12,23 +12,25 @@ use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_backup::{Outcome, count_text, size_text, time};
 use shoal_protocol::info::{database_sizes, info_count, info_field};
+use std::time::Instant;
 
 /// A smaller backlog of Redis holds the writes of only a few seconds.
 const BACKLOG_MIN_BYTES: u64 = 64 << 20;
 
-/// The number of keys of each primary.
-pub(super) fn sizes(side: &mut Side) -> Outcome<Vec<Size>> {
+/// The process and the number of keys of each primary.
+pub(super) fn look(side: &mut Side) -> Outcome<Look> {
+    let began = Instant::now();
     let size = |(shard, info): (Shard, String)| Size {
         part: shard.part,
         slots: shard.slots.unwrap_or_default(),
         keys: keys_in(&info),
         process: Process::of(&info),
     };
-    Ok(infos(side)?.into_iter().map(size).collect())
+    Ok(Look { sizes: infos(side)?.into_iter().map(size).collect(), began })
 }
 
 pub(super) fn key_count(side: &mut Side) -> Outcome<u64> {
-    Ok(sizes(side)?.iter().map(|size| size.keys).sum())
+    Ok(look(side)?.sizes.iter().map(|size| size.keys).sum())
 }
 
 /// Whether the servers of a pool have keys in a database that the pool does not use.

@@ -12,7 +12,7 @@ use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::parse_address;
 use shoal_spanning::SpanId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(super) const MAY_BE_OLDER: &str = "A primary of the source has restarted, and may have older data.";
 
@@ -106,6 +106,12 @@ pub(super) struct Size {
     pub process: Process,
 }
 
+/// The primaries of the source, as they have answered after a moment.
+pub(super) struct Look {
+    pub sizes: Vec<Size>,
+    pub began: Instant,
+}
+
 pub(super) fn address_in(text: &str) -> Option<Address> {
     parse_address(text).map(|(host, port, _)| Address::Tcp { host, port })
 }
@@ -130,12 +136,19 @@ pub(super) fn loss(before: &[Size], now: &[Size]) -> Option<String> {
     Some(format!("{name} had {old} keys, and has returned with {new}."))
 }
 
-/// Describes a restart that can have lost writes, of a source that is read with SCAN. `before` has this age.
+/// Describes a restart that can have lost writes, while the copy has no stream that could tell. `before` has this age.
 pub(super) fn restart(before: &[Size], now: &[Size], age: Duration) -> Option<String> {
     let is_older = |new: &Size, old: &Size| {
         (new.part, &new.slots) == (old.part, &old.slots) && new.process.may_have_lost(old.process, age)
     };
     now.iter().any(|new| before.iter().any(|old| is_older(new, old))).then(|| MAY_BE_OLDER.to_owned())
+}
+
+impl Look {
+    /// Describes a restart since this look that can have lost writes.
+    pub fn restart(&self, now: &[Size]) -> Option<String> {
+        restart(&self.sizes, now, self.began.elapsed())
+    }
 }
 
 impl Position {

@@ -5,8 +5,8 @@
 use super::batch::{Batch, Flow, Halt, Step, Supply};
 use super::definitions;
 use super::libraries;
-use super::plan::sizes;
-use super::position::{Position, loss, restart};
+use super::plan::look;
+use super::position::{Look, Position, loss, restart};
 use crate::choice::{Choice, Key};
 use crate::links::Link;
 use crate::questions::{Dump, Dumps, Existence};
@@ -56,6 +56,8 @@ pub(super) struct Scanning {
     /// The index of the side that the pass lists.
     pass: Option<(usize, Scan)>,
     surveyed_at: Instant,
+    /// The begin of the look that gave the sizes of the position.
+    looked_at: Instant,
     /// The retries of the source when the listeners began.
     retries: u64,
     /// Since the last pass began, a primary has turned its events off or has run commands without events. So the data are only as new as that pass.
@@ -65,6 +67,16 @@ pub(super) struct Scanning {
     flushes: u64,
     silent_writes: u64,
     library_changes: Option<u64>,
+}
+
+/// What the primaries show in one survey.
+struct Answers {
+    look: Look,
+    lacks_events: bool,
+    /// The numbers of such calls so far.
+    silent_writes: u64,
+    flushes: u64,
+    library_changes: u64,
 }
 
 #[derive(Default)]
@@ -207,8 +219,22 @@ fn calls(source: &mut Side, names: &[&str]) -> Outcome<u64> {
     source.serving().iter().map(|shard| source.at(shard, count)).sum()
 }
 
+impl Answers {
+    /// After a failure, all questions must be asked again. Otherwise the look could be of a process that has ended.
+    fn of(source: &mut Side) -> Outcome<Self> {
+        source.survey()?;
+        Ok(Self {
+            look: look(source)?,
+            lacks_events: lacks_events(source)?,
+            silent_writes: calls(source, &silent_write_names())?,
+            flushes: calls(source, &FLUSHES)?,
+            library_changes: calls(source, &definition_change_names())?,
+        })
+    }
+}
+
 impl Scanning {
-    pub fn new(topologies: [&Topology; 2], choice: &Choice) -> Self {
+    pub fn new(topologies: [&Topology; 2], choice: &Choice, looked_at: Instant) -> Self {
         let (sides, now) = (topologies.map(|topology| Side::of_primaries(topology.clone())), Instant::now());
         let (shards, events, taken, pass, retries, is_deaf, pass_began_ms, flushes) = Default::default();
         Self {
@@ -219,6 +245,7 @@ impl Scanning {
             taken,
             pass,
             surveyed_at: now,
+            looked_at,
             retries,
             is_deaf,
             pass_began_ms,
@@ -235,20 +262,18 @@ impl Scanning {
 
     /// Begins a pass if events may be missing.
     fn survey(&mut self, position: &mut Position, batch: &mut Batch) -> Flow {
-        let present = self.sides[0].persist(|source| source.survey().and_then(|()| sizes(source)))?;
-        self.is_deaf |= self.sides[0].persist(lacks_events)?;
-        let silent_writes = self.sides[0].persist(|source| calls(source, &silent_write_names()))?;
+        let answers = self.sides[0].persist(Answers::of)?;
+        let Answers { look: Look { sizes: present, began }, silent_writes, flushes, .. } = answers;
+        if let Some(text) = restart(&position.sizes, &present, self.looked_at.elapsed()) {
+            return Err(Halt::Undone(text));
+        }
+        self.is_deaf |= answers.lacks_events;
         self.is_deaf |= std::mem::replace(&mut self.silent_writes, silent_writes) != silent_writes;
-        let flushes = self.sides[0].persist(|source| calls(source, &FLUSHES))?;
-        let library_changes =
-            Some(self.sides[0].persist(|source| calls(source, &definition_change_names()))?);
+        let library_changes = Some(answers.library_changes);
         let has_flushed = std::mem::replace(&mut self.flushes, flushes) != flushes;
         let (has_gap, source) =
             (self.has_gap() || has_flushed || self.is_deaf && self.pass.is_none(), &mut self.sides[0]);
         if source.serving() != self.shards || has_gap {
-            if let Some(text) = restart(&position.sizes, &present, self.surveyed_at.elapsed()) {
-                return Err(Halt::Undone(text));
-            }
             if loss(&position.sizes, &present).is_some() || !position.is_of(source.fingerprints()) {
                 return Err(Halt::Lost("the source has other data now".to_owned()));
             }
@@ -276,7 +301,7 @@ impl Scanning {
             batch.add(definitions::corrections(&mut self.sides, &self.choice, &position.own_definitions)?);
         }
         (position.sizes, position.source) = (present, self.sides[0].fingerprints().to_vec());
-        self.surveyed_at = Instant::now();
+        (self.surveyed_at, self.looked_at) = (Instant::now(), began);
         Ok(())
     }
 

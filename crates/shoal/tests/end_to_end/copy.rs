@@ -1,11 +1,13 @@
 //! `shoal copy`.
 
 mod changes;
+mod gate;
 mod leftovers;
 mod load;
 mod mistakes;
 mod modules;
 mod moves;
+mod restarts;
 mod standby;
 
 use crate::support::lines::{Forwarded, call, requests};

@@ -38,6 +38,8 @@ pub(super) struct Feed {
     mailbox: Arc<Mailbox>,
     /// The last batch has taken all that the rounds allow.
     is_idle: bool,
+    /// The reason why the merger cannot continue. The feed then only waits for the watcher's halt.
+    stop: Option<Halt>,
 }
 
 /// The state that the feed shares with its watcher.
@@ -53,6 +55,9 @@ struct Mail {
     /// The index of a stream, and the place after which its bytes were replaced. The rounds here are later.
     cuts: Vec<(usize, Cut)>,
     rounds: VecDeque<Round>,
+    /// The first reason for new snapshots. They would hide the loss at a primary that has returned with older data.
+    /// So the reason becomes the halt only when the watcher has judged all primaries.
+    lost: Option<Halt>,
     halt: Option<Halt>,
     trouble: Option<String>,
     is_hurried: bool,
@@ -80,7 +85,8 @@ impl Feed {
             (Arc::new(Mailbox::default()), lines.iter().map(|line| Arc::clone(&line.spool)).collect());
         let watcher = Watcher::new(&filter.topology, directory, lines, &mailbox)?;
         spawn("watcher", move || watcher.run())?;
-        Ok(Self { merger: Merger::new(filter.clone(), is_whole), spools, mailbox, is_idle: false })
+        let merger = Merger::new(filter.clone(), is_whole);
+        Ok(Self { merger, spools, mailbox, is_idle: false, stop: None })
     }
 
     fn add_streams(&mut self, places: Vec<Place>) {
@@ -90,20 +96,46 @@ impl Feed {
             .for_each(|(place, spool)| self.merger.add_stream(place, spool.clone()));
     }
 
-    /// Returns whether a round has arrived.
-    fn take_mail(&mut self) -> Flow<bool> {
-        let mut mail = self.mailbox.open();
+    /// Of several halts, one for undone writes counts.
+    fn take_cuts(&mut self, mail: &mut Mail) -> Flow {
         for (place, spool) in mail.streams.drain(..) {
             self.spools.push(Arc::clone(&spool));
             self.merger.add_stream(place, spool);
         }
-        std::mem::take(&mut mail.cuts)
-            .into_iter()
-            .try_for_each(|(index, cut)| self.merger.cut(index, cut))?;
+        let halts = mail.cuts.drain(..).filter_map(|(index, cut)| self.merger.cut(index, cut).err());
+        halts.max_by_key(Halt::is_undone).map_or(Ok(()), Err)
+    }
+
+    /// Returns whether a round has arrived.
+    fn take_mail(&mut self) -> Flow<bool> {
+        let mailbox = Arc::clone(&self.mailbox);
+        let mut mail = mailbox.open();
+        self.take_cuts(&mut mail)?;
         let has_rounds = !mail.rounds.is_empty();
         mail.rounds.drain(..).for_each(|round| self.merger.add_round(round));
         // The rounds before a halt are still good.
         mail.halt.clone().filter(|_| self.is_idle && !has_rounds).map_or(Ok(has_rounds), Err)
+    }
+
+    fn merge(&mut self, position: &mut Position) -> Flow<Batch> {
+        self.take_mail()?;
+        let batch = self.merger.next_batch(Batch::is_full);
+        // A cut can have replaced bytes of this batch.
+        self.is_idle = false;
+        let has_rounds = self.take_mail()?;
+        let batch = batch?;
+        self.is_idle = !batch.is_full() && !has_rounds;
+        self.merger.describe(position);
+        Ok(batch)
+    }
+
+    /// The halt of a stopped feed, as soon as it is known.
+    fn final_halt(&mut self) -> Option<Halt> {
+        let mailbox = Arc::clone(&self.mailbox);
+        let mut mail = mailbox.open();
+        mail.rounds.clear();
+        let mut halts = self.take_cuts(&mut mail).err().into_iter().chain(mail.halt.clone());
+        halts.find(Halt::is_undone).or_else(|| mail.halt.as_ref().and(self.stop.clone()))
     }
 }
 
@@ -116,15 +148,15 @@ impl Supply for Feed {
                 .wait_timeout_while(self.mailbox.open(), WAIT_TIME, |mail| mail.rounds.is_empty());
             drop(waited);
         }
-        self.take_mail()?;
-        let batch = self.merger.next_batch(Batch::is_full);
-        // A cut can have replaced bytes of this batch.
-        self.is_idle = false;
-        let has_rounds = self.take_mail()?;
-        let batch = batch?;
-        self.is_idle = !batch.is_full() && !has_rounds;
-        self.merger.describe(position);
-        Ok(batch)
+        if self.stop.is_none() {
+            let halt = match self.merge(position) {
+                Err(halt @ (Halt::Lost(_) | Halt::Flushed(_))) => halt,
+                result => return result,
+            };
+            self.mailbox.report_lost(halt.clone());
+            (self.stop, self.is_idle) = (Some(halt), true);
+        }
+        self.final_halt().map_or_else(|| Ok(Batch::default()), Err)
     }
 
     fn release(&mut self) {
@@ -148,6 +180,10 @@ impl Mailbox {
     fn send_round(&self, round: Round) {
         queue_round(&mut self.open().rounds, round);
         self.arrival.notify_all();
+    }
+
+    fn report_lost(&self, halt: Halt) {
+        self.open().lost.get_or_insert(halt);
     }
 
     /// Must precede the cut of the spool.

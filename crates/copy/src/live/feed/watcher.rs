@@ -108,6 +108,12 @@ impl Watcher {
             Vec::from_iter(self.lines.iter_mut().map(|line| line.ask(&self.parts[line.part].servers.access)));
         let answered = Vec::from_iter(self.lines.iter_mut().map(Line::answer));
         asked.into_iter().chain(answered).collect::<Outcome>()?;
+        if let Some(lost) = mailbox.open().lost.clone() {
+            let failed = views.iter().flatten().flat_map(|view| &view.failed).next();
+            let failure =
+                failed.map(|address| ErrorKind::Server.error(format!("The primary {address} has failed.")));
+            return Err(trouble.or(failure).map_or(lost, Halt::Failed));
+        }
         let complete = self.check_lines();
         if let Err(Halt::Failed(error)) = complete {
             return Err(trouble.unwrap_or(error).into());
@@ -127,8 +133,9 @@ impl Watcher {
                 line.detach();
             }
         }
-        let mut trouble = None;
-        for primary in &view.primaries {
+        // New snapshots need not wait for a primary without slots.
+        let (mut trouble, is_lost) = (None, mailbox.open().lost.is_some());
+        for primary in view.primaries.iter().filter(|primary| !is_lost || serves(primary)) {
             let (name, now) = (primary.address.to_string(), Instant::now());
             if self.lines.iter().any(|line| line.part == part && line.is_at(&primary.address)) {
                 self.attempts.remove(&name);
@@ -143,6 +150,10 @@ impl Watcher {
                     let error = match self.attach(part, primary, first.elapsed() >= STRANGER_TIME, mailbox) {
                         Ok(()) => None,
                         Err(Halt::Failed(error)) => Some(error),
+                        Err(halt @ Halt::Lost(_)) => {
+                            mailbox.report_lost(halt);
+                            None
+                        }
                         Err(halt) => return Err(halt),
                     };
                     self.attempts.insert(name, (first, Instant::now(), error.clone()));
@@ -163,15 +174,14 @@ impl Watcher {
         if let Some(reason) = reading.obstacle {
             return Err(ErrorKind::Server.error(unreadable(reason)).into());
         }
-        let serves = primary.slots.as_ref().is_none_or(|slots| !slots.is_empty());
         let own_id = reading.entry.replication_id.clone();
         let is_its = |line: &Line| match line.id() {
             _ if line.part != part || line.has_ended() => false,
             id if id == own_id => !line.is_attached(),
-            id => serves && id == reading.parent.0,
+            id => serves(primary) && id == reading.parent.0,
         };
         let Some(index) = self.lines.iter().position(is_its) else {
-            return match (serves, reading.entry.keys) {
+            return match (serves(primary), reading.entry.keys) {
                 (false, 0) => self.add_line(part, primary, mailbox),
                 (false, _) => Ok(()),
                 (true, _) => Err(match self.stranger(part, primary, &reading) {
@@ -186,6 +196,7 @@ impl Watcher {
         let is_same = line.id() == own_id;
         let offset = line.spool.end().min(if is_same { reading.entry.offset } else { reading.parent.1 });
         self.pending.retain(|round| round.entries.get(index).is_none_or(|entry| entry.offset <= offset));
+        let is_lost = mailbox.open().lost.is_some();
         mailbox.send_cut(
             index,
             Cut {
@@ -194,6 +205,10 @@ impl Watcher {
                     || reading.entry.process.is_restart_of(line.last.entry.process, line.age()),
             },
         );
+        if is_lost {
+            // Only the cut matters now, and each further PSYNC could cost the primary a snapshot.
+            return Ok(());
+        }
         line.spool.cut(offset);
         let mut recorder = Recorder::start(&access, address, Wish::Continue(line.id().to_owned(), offset))?;
         let start = recorder.await_start()?;
@@ -295,6 +310,10 @@ impl Watcher {
         let count = part.view().map_or(0, |view| view.primaries.len());
         self.lines.iter().any(|line| line.is_of_cluster && line.is_attached() && line.last.primaries != count)
     }
+}
+
+fn serves(primary: &Primary) -> bool {
+    primary.slots.as_ref().is_none_or(|slots| !slots.is_empty())
 }
 
 impl Part {
