@@ -73,7 +73,7 @@ pub(super) fn close(
     Ok(())
 }
 
-/// A destination with a complete copy keeps it until all snapshots have arrived. `checked` is from before the snapshots.
+/// A destination with a complete copy keeps it until all snapshots have arrived. `checked` is the last look before them.
 pub(super) fn run(
     writer: &mut Writer,
     source: &Side,

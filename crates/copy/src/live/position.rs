@@ -106,7 +106,7 @@ pub(super) struct Size {
     pub process: Process,
 }
 
-/// The primaries of the source, as they have answered after a moment.
+/// The answers of the primaries of the source, and the time of the first question.
 pub(super) struct Look {
     pub sizes: Vec<Size>,
     pub began: Instant,

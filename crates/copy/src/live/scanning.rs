@@ -56,7 +56,7 @@ pub(super) struct Scanning {
     /// The index of the side that the pass lists.
     pass: Option<(usize, Scan)>,
     surveyed_at: Instant,
-    /// The begin of the look that gave the sizes of the position.
+    /// The time at which the sizes of the position were requested.
     looked_at: Instant,
     /// The retries of the source when the listeners began.
     retries: u64,
