@@ -5,6 +5,8 @@
 //!  waiting ── both can, and there is room ──▶ running ── success ──▶ done
 //!     └────── one cannot, or refuses ───────▶ slot by slot ────────▶ done
 //! ```
+//!
+//! Just after a join or a restart, a node can refuse because it has not heard from another one yet. The batch then waits.
 
 use crate::client::{CallError, Cluster};
 use crate::context::Context;
@@ -12,7 +14,7 @@ use crate::costs;
 use crate::error::{Outcome, abort};
 use crate::moving::MoveOptions;
 use crate::node::ranges;
-use crate::operator::{Unit, out};
+use crate::operator::{Unit, log, out};
 use crate::progress::Progress;
 use crate::timeouts::Deadline;
 use shoal_planner::plans::slots::Transfer;
@@ -26,6 +28,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const NO_ROOM: &str = "Too many slot migrations";
 /// The beginning of the error when the target refuses before any data is sent. The slots can then move one by one.
 const REFUSED: &str = "Received error during handshake to target";
+/// The errors of a node that needs a message from another node first, and the time that it gets for that.
+const NO_CONTACT: [&str; 2] = ["has not heard from", "Unknown node name"];
+const CONTACT_TIME: Duration = Duration::from_secs(10);
 
 fn sorted_ranges(slots: &[u16]) -> Vec<(u16, u16)> {
     let mut slots = slots.to_vec();
@@ -45,8 +50,27 @@ pub(crate) type Done<'a> = &'a mut dyn FnMut(&Cluster, &Transfer, bool);
 /// The state of a batch.
 enum Stage {
     Waiting,
-    Running { name: String, sign_of_life: (String, String), since: Instant, reached: Reached },
+    Running(Job),
     Done,
+}
+
+/// A running migration.
+struct Job {
+    name: String,
+    /// Its state and its number of bytes, and the time of their last change.
+    sign_of_life: (String, u64),
+    since: Instant,
+    reached: Reached,
+}
+
+/// The answer of a source about a batch.
+enum Advance {
+    Started(Job),
+    /// The batch stays in its stage.
+    Goes,
+    Moved,
+    /// No data were sent. The text is the node's reply, unless a node does not know the command.
+    Refused(Option<String>),
 }
 
 /// The progress of a migration, as its source reports it.
@@ -72,51 +96,46 @@ pub(crate) fn carry_out(
     let mut stages: Vec<Stage> = batches.iter().map(|_| Stage::Waiting).collect();
     let all = batches.iter().map(|batch| batch.slots.len() as u64).sum();
     let progress = Progress::new("Moving", Unit::Slots, Some(all), context);
-    while stages.iter().any(|stage| !matches!(stage, Stage::Done)) {
+    let contact = Deadline::of_answer(CONTACT_TIME);
+    let has_work = |stages: &[Stage]| stages.iter().any(|stage| !matches!(stage, Stage::Done));
+    while has_work(&stages) {
         if context.control.is_cancelled() {
             cancel(cluster, batches, &stages);
             abort!(Cancelled: "*** Interrupted: the running migrations were cancelled.");
         }
         for (index, batch) in batches.iter().enumerate() {
-            if !matches!(stages[index], Stage::Waiting) {
-                continue;
-            }
-            let started =
-                if able[batch.source] && able[batch.target] { start(cluster, batch)? } else { Started::No };
-            match started {
-                Started::Yes(name) => {
-                    stages[index] = Stage::Running {
-                        name,
-                        sign_of_life: Default::default(),
-                        since: Instant::now(),
-                        reached: Reached::default(),
-                    };
+            let advance = match &mut stages[index] {
+                Stage::Done => continue,
+                Stage::Running(job) => look(cluster, batch, job, context),
+                Stage::Waiting if able[batch.source] && able[batch.target] => start(cluster, batch),
+                Stage::Waiting => Ok(Advance::Refused(None)),
+            };
+            let is_at_once = match advance.inspect_err(|_| cancel(cluster, batches, &stages))? {
+                Advance::Goes => continue,
+                Advance::Started(job) => {
+                    stages[index] = Stage::Running(job);
+                    continue;
                 }
-                Started::Later => {}
-                Started::No => {
+                Advance::Refused(Some(reason)) if lacks_contact(&reason) && contact.allows_another_look() => {
+                    stages[index] = Stage::Waiting;
+                    continue;
+                }
+                Advance::Refused(reason) => {
+                    reason.iter().for_each(|reason| progress.aside(|| warn(cluster, batch, reason)));
                     one_by_one(cluster, batch, moving, context, &progress)
                         .inspect_err(|_| cancel(cluster, batches, &stages))?;
-                    progress.aside(|| done(cluster, batch, false));
-                    stages[index] = Stage::Done;
+                    false
                 }
-            }
-        }
-        if stages.iter().any(|stage| matches!(stage, Stage::Running { .. })) {
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        for index in 0..batches.len() {
-            let is_over = look(cluster, &batches[index], &mut stages[index], moving, context, &progress)
-                .inspect_err(|_| cancel(cluster, batches, &stages));
-            let is_at_once = match is_over? {
-                Advance::Goes => continue,
                 Advance::Moved => true,
-                Advance::MovedOneByOne => false,
             };
-            record_moved(cluster, &batches[index]);
-            progress.aside(|| done(cluster, &batches[index], is_at_once));
+            record_moved(cluster, batch);
+            progress.aside(|| done(cluster, batch, is_at_once));
             stages[index] = Stage::Done;
         }
         show_reached(&progress, batches, &stages);
+        if has_work(&stages) {
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
     wait_for_agreement(cluster, batches, context)
 }
@@ -128,24 +147,28 @@ fn can_move_at_once(cluster: &mut Cluster, index: usize) -> bool {
     rows.is_some_and(|words| words > 0)
 }
 
-enum Started {
-    Yes(String),
-    /// The source accepts no more migrations at this time.
-    Later,
-    /// The slots must move one by one.
-    No,
+fn lacks_contact(reason: &str) -> bool {
+    NO_CONTACT.iter().any(|text| reason.contains(text))
 }
 
-fn start(cluster: &mut Cluster, batch: &Transfer) -> Outcome<Started> {
+fn warn(cluster: &Cluster, batch: &Transfer, reason: &str) {
+    let (from, to) = (cluster.address(batch.source), cluster.address(batch.target));
+    log!(
+        cluster.operator,
+        Warning,
+        "[WARNING] The slots move one by one from {from} to {to}, after this reply: {reason}\n"
+    );
+}
+
+fn start(cluster: &mut Cluster, batch: &Transfer) -> Outcome<Advance> {
     let (ranges, target) = (sorted_ranges(&batch.slots), cluster.members[batch.target].node.id.clone());
     let mut words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(str::to_owned).to_vec();
     words.extend(ranges.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]));
     words.extend(["NODE".to_owned(), target.clone()]);
     match cluster.members[batch.source].call(&words) {
         Ok(_) => {}
-        Err(CallError::Refused(text)) if text.contains(NO_ROOM) => return Ok(Started::Later),
-        // The slots are being moved by hand, or another program now runs as the target.
-        Err(CallError::Refused(_)) => return Ok(Started::No),
+        Err(CallError::Refused(text)) if text.contains(NO_ROOM) => return Ok(Advance::Goes),
+        Err(CallError::Refused(text)) => return Ok(Advance::Refused(Some(text))),
         Err(error) => return complain(cluster, batch.source, &error.to_string()),
     }
     let shown = shown(&ranges);
@@ -156,7 +179,12 @@ fn start(cluster: &mut Cluster, batch: &Transfer) -> Outcome<Started> {
             && text(job, "operation") == "EXPORT"
     };
     match jobs.iter().find(is_ours) {
-        Some(job) => Ok(Started::Yes(text(job, "name"))),
+        Some(job) => Ok(Advance::Started(Job {
+            name: text(job, "name"),
+            sign_of_life: Default::default(),
+            since: Instant::now(),
+            reached: Reached::default(),
+        })),
         None => complain(cluster, batch.source, "the migration is not shown by CLUSTER GETSLOTMIGRATIONS"),
     }
 }
@@ -170,23 +198,9 @@ fn text(job: &Value, field: &str) -> String {
     job.field(field).and_then(Value::as_text).unwrap_or_default().into_owned()
 }
 
-/// The state of a migration after a check.
-enum Advance {
-    Goes,
-    Moved,
-    MovedOneByOne,
-}
-
-/// Checks the progress of a migration. If the target refuses the migration, moves the slots one by one.
-fn look(
-    cluster: &mut Cluster,
-    batch: &Transfer,
-    stage: &mut Stage,
-    moving: MoveOptions<'_>,
-    context: &Context,
-    progress: &Progress,
-) -> Outcome<Advance> {
-    let Stage::Running { name, sign_of_life, since, reached } = stage else { return Ok(Advance::Goes) };
+/// Checks the progress of a migration.
+fn look(cluster: &mut Cluster, batch: &Transfer, job: &mut Job, context: &Context) -> Outcome<Advance> {
+    let Job { name, sign_of_life, since, reached } = job;
     let jobs = jobs_of(cluster, batch.source)?;
     let Some(job) = jobs.iter().find(|job| text(job, "name") == *name) else {
         let reason = "the node has forgotten the migration; it may have been restarted";
@@ -195,10 +209,7 @@ fn look(
     let message = text(job, "message");
     match text(job, "state").as_str() {
         "success" => return Ok(Advance::Moved),
-        "failed" if message.starts_with(REFUSED) => {
-            one_by_one(cluster, batch, moving, context, progress)?;
-            return Ok(Advance::MovedOneByOne);
-        }
+        "failed" if message.starts_with(REFUSED) => return Ok(Advance::Refused(Some(message))),
         "failed" | "cancelled" => {
             let reason = if message.is_empty() { "the migration was cancelled" } else { &message };
             return complain(cluster, batch.source, reason);
@@ -210,7 +221,7 @@ fn look(
     let figure = |field| number(field).unwrap_or(0);
     *reached =
         Reached { percent: figure("progress_percent"), keys: figure("keys_sent"), bytes: figure("bytes") };
-    let sign = (text(job, "state"), reached.bytes.to_string());
+    let sign = (text(job, "state"), reached.bytes);
     if *sign_of_life != sign {
         *sign_of_life = sign;
         *since = Instant::now();
@@ -249,7 +260,7 @@ fn show_reached(progress: &Progress, batches: &[Transfer], stages: &[Stage]) {
         let count = batch.slots.len() as u64;
         match stage {
             Stage::Waiting => {}
-            Stage::Running { reached, .. } => {
+            Stage::Running(Job { reached, .. }) => {
                 slots += count * reached.percent.min(100) / 100;
                 keys += reached.keys;
                 bytes += reached.bytes;
@@ -277,7 +288,7 @@ fn record_moved(cluster: &mut Cluster, batch: &Transfer) {
 
 fn cancel(cluster: &mut Cluster, batches: &[Transfer], stages: &[Stage]) {
     for (batch, stage) in batches.iter().zip(stages) {
-        if matches!(stage, Stage::Running { .. }) {
+        if matches!(stage, Stage::Running(_)) {
             // The migration may have ended already. Then this command fails, which is harmless.
             let _ = cluster.members[batch.source].call(&["CLUSTER", "CANCELSLOTMIGRATIONS"]);
         }

@@ -296,7 +296,7 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
         node.capabilities.set(Capability::SafeSlots, knows_provisional_primaries && extensions.is_durable);
     }
     let mut has_changed = node.hostname != extensions.hostname
-        || node.capabilities.has(Capability::TakesSlots) != before.has(Capability::TakesSlots)
+        || node.capabilities.get(Capability::TakesSlots) != before.get(Capability::TakesSlots)
         || node.capabilities.lacks(Capability::Ordering) != before.lacks(Capability::Ordering)
         || node.capabilities.is_outdated() != before.is_outdated()
         || node.capabilities.lacks(Capability::Spans) != before.lacks(Capability::Spans);

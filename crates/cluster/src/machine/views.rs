@@ -146,7 +146,7 @@ pub(super) fn node_facts(state: &State, key: NodeKey, node: &Node, own_offset: u
         slots: node.slots().clone(),
         replication_offset: if is_me { own_offset } else { node.replication_offset },
         failure_reports: node.failure_reports.len(),
-        takes_slots: node.capabilities.has(Capability::TakesSlots) || is_me,
+        takes_slots: if is_me { Some(true) } else { node.capabilities.get(Capability::TakesSlots) },
         lacks_spans: node.capabilities.lacks(Capability::Spans),
         lacks_order: node.capabilities.lacks(Capability::Ordering),
         is_outdated: node.capabilities.is_outdated(),

@@ -161,8 +161,8 @@ pub struct NodeFacts {
     pub replication_offset: u64,
     /// The number of primaries that report the node as unreachable.
     pub failure_reports: usize,
-    /// Whether the node supports atomic slot migration as a target.
-    pub takes_slots: bool,
+    /// Whether the node supports atomic slot migration as a target. `None` until its first message has arrived.
+    pub takes_slots: Option<bool>,
     /// The node has shown that it does not know transactions across shards.
     pub lacks_spans: bool,
     /// The node has shown that it lacks DELIVER, and the forms of SPAN for time, WAIT, large values and scripts.

@@ -45,7 +45,7 @@ impl Leftovers {
         let is_moving = |slot| migrations.exports.contains(slot) || view.migrating.contains_key(&slot);
         if is_due
             && view.is_ok
-            && successor.takes_slots
+            && successor.takes_slots == Some(true)
             && !below.is_loading()
             && migrations.has_room(1)
             && !myself.slots.iter().any(is_moving)

@@ -1,7 +1,7 @@
 //! CLUSTER MIGRATION, with the replies of Redis 8.4. Its tasks are the migrations of CLUSTER MIGRATESLOTS, but the target begins them.
 
 use super::cluster::distinct_slots;
-use super::slot_migration::CANCELLED;
+use super::slot_migration::{CANCELLED, takes_slots};
 use crate::cluster::JobFacts;
 use crate::context::NodeContext;
 use crate::node::Parts;
@@ -54,7 +54,7 @@ fn import(context: &mut NodeContext<'_>, view: &ClusterView, slots: &SlotSet) ->
     if source.key == view.myself {
         return Err(ErrorReply::new("ERR this node is already the owner of the slot range"));
     }
-    if !source.takes_slots {
+    if !takes_slots(source)? {
         return Err(FOREIGN_SOURCE);
     }
     let Parts { below, cluster, .. } = &mut context.parts();

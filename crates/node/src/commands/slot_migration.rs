@@ -8,7 +8,7 @@ use crate::context::NodeContext;
 use crate::node::Parts;
 use shoal_cluster::node_id::NODE_ID_LENGTH;
 use shoal_cluster::slot_migration::{JobName, Outcome as JobOutcome};
-use shoal_cluster::view::{NodeKey, ViewRole};
+use shoal_cluster::view::{NodeFacts, NodeKey, ViewRole};
 use shoal_cluster::{ClusterView, NodeFlags, NodeId, SlotRanges, SlotSet};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -21,6 +21,15 @@ pub(super) const CANCELLED: &str = "Cancelled due to user request";
 
 fn error(text: &str) -> ErrorReply {
     ErrorReply::from(format!("ERR {text}"))
+}
+
+/// Whether another node supports slot migrations. Neither gossip nor `nodes.conf` shows that.
+///
+/// # Errors
+/// No message of that node has arrived yet. The manager knows this text.
+pub(super) fn takes_slots(node: &NodeFacts) -> Result<bool, ErrorReply> {
+    node.takes_slots
+        .ok_or_else(|| error(&format!("This node has not heard from node {} yet. Try again", node.id)))
 }
 
 /// Checks whether a slot migration can start on this node, as the source or the target.
@@ -158,7 +167,7 @@ fn target(view: &ClusterView, name: &[u8]) -> Result<NodeId, ErrorReply> {
     if !node.flags.has(NodeFlags::PRIMARY) {
         return Err(error("Target node is not a master"));
     }
-    if !node.takes_slots {
+    if !takes_slots(node)? {
         return Err(error("Target node does not support atomic slot migration"));
     }
     Ok(node.id)
@@ -300,9 +309,10 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
         return Err(error("Target node does not agree about current slot ownership"));
     }
     // After a restart, this node knows nothing about the program of a failed replica.
-    let mut replicas = view.replicas_of(view.myself).filter(|replica| !replica.flags.has(NodeFlags::FAILED));
-    if replicas.any(|replica| !replica.takes_slots) {
-        return Err(error("A replica of the target node does not know slot migrations"));
+    for replica in view.replicas_of(view.myself).filter(|replica| !replica.flags.has(NodeFlags::FAILED)) {
+        if !takes_slots(replica)? {
+            return Err(error("A replica of the target node does not know slot migrations"));
+        }
     }
     if !context.node.cluster.migrations.has_room(1) {
         return Err(error("Too many slot migrations are running"));

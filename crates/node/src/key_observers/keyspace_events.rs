@@ -131,7 +131,7 @@ mod tests {
             slots: Arc::default(),
             replication_offset: 0,
             failure_reports: 0,
-            takes_slots: true,
+            takes_slots: Some(true),
             lacks_spans: false,
             lacks_order: false,
             is_outdated: false,

@@ -41,7 +41,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
             slots: Arc::new(slots),
             replication_offset: 0,
             failure_reports: 0,
-            takes_slots: true,
+            takes_slots: Some(true),
             lacks_spans: false,
             lacks_order: false,
             is_outdated: false,

@@ -80,6 +80,55 @@ fn a_node_that_misses_the_new_primary_of_a_replica_is_named() {
     }
 }
 
+/// Moves ten slots from the second node to the third one.
+fn reshard(cluster: &Cluster) -> String {
+    let (first, from, to) = (cluster.nodes[0].address(), cluster.id(1), cluster.id(2));
+    let line = format!("{first} --cluster-from {from} --cluster-to {to} --cluster-slots 10 --cluster-yes");
+    OURS.manage("reshard", &line.split(' ').collect::<Vec<_>>())
+}
+
+#[test]
+fn slots_move_at_once_after_their_owner_has_heard_from_the_target() {
+    // The manager does not ask a node that has failed.
+    let mut cluster = cluster(3, "cluster-node-timeout 600000");
+    cluster.join(3);
+    let run = |node: &Server, line: &str| assert_eq!(node.call(&Vec::from_iter(line.split(' '))), "OK");
+    // The target keeps a wrong bus port of the owner, and ignores its pings.
+    run(&cluster.nodes[1], "CONFIG SET cluster-announce-bus-port 1");
+    wait_for("the wrong port", LATER, || cluster.line(2, 1).unwrap().address.ends_with("@1"));
+    run(&cluster.nodes[2], "DEBUG DROP-CLUSTER-PACKET-FILTER -2");
+    cluster.nodes[1].stop();
+    cluster.nodes[1].start();
+    wait_for("the right port", LATER, || {
+        let line = cluster.line(0, 1).unwrap();
+        line.link == "connected" && !line.address.ends_with("@1")
+    });
+    let (owner, target) = (&cluster.nodes[1], cluster.id(2));
+    let refusal = owner.call(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "6000", "6000", "NODE", &target]);
+    assert!(refusal.contains(&format!("has not heard from node {target} yet")), "{refusal}");
+    let printed = std::thread::scope(|scope| {
+        let manager = scope.spawn(|| reshard(&cluster));
+        wait_for("the manager asks the owner", LATER, || {
+            !owner.call(&["INFO", "commandstats"]).contains("migrateslots:calls=1,")
+        });
+        run(&cluster.nodes[2], "DEBUG DROP-CLUSTER-PACKET-FILTER -1");
+        run(owner, &format!("DEBUG CLUSTERLINK KILL to {target}"));
+        manager.join().unwrap()
+    });
+    let migrations = owner.call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
+    assert!(migrations.contains("success") && !printed.contains("one by one"), "{migrations}\n{printed}");
+}
+
+#[test]
+fn the_manager_says_why_slots_move_one_by_one() {
+    let cluster = cluster(3, "");
+    cluster.join(3);
+    assert_eq!(cluster.nodes[1].call(&["ACL", "SETUSER", "default", "-cluster|migrateslots"]), "OK");
+    let printed = reshard(&cluster);
+    assert!(printed.contains("The slots move one by one") && printed.contains("reply: NOPERM"), "{printed}");
+    assert_eq!(cluster.line(2, 2).unwrap().slots.len(), 2);
+}
+
 #[test]
 fn unclear_weights_move_nothing() {
     let cluster = cluster(2, "");
