@@ -1,6 +1,6 @@
 //! The changes on their way from a supply to the destination, and the reasons why a supply ends.
 
-use super::position::Position;
+use super::position::{Look, Position};
 use crate::choice::{Choice, Key};
 use crate::topology::Topology;
 use shoal_backup::Error;
@@ -69,6 +69,11 @@ pub(super) trait Supply {
 
     /// A supply in a hurry looks at the source more often.
     fn hurry(&mut self, _is_hurried: bool) {}
+
+    /// The primaries as they were when the supply had judged them all, if it has ended after that.
+    fn take_last_look(&mut self) -> Option<Look> {
+        None
+    }
 
     /// The reason why the supply does not advance.
     fn trouble(&self) -> Option<String> {

@@ -7,7 +7,7 @@ use super::feed::{Feed, Snapshots};
 use super::libraries;
 use super::notices::{seconds_text, tell};
 use super::plan::key_count;
-use super::position::{Look, Position, Size, loss, restart};
+use super::position::{Look, Position, Size, loss};
 use super::writer::Writer;
 use crate::side::Side;
 use shoal_backup::servers::Surveyor;
@@ -31,9 +31,9 @@ const KEYS_PER_LOOK: u64 = 256;
 pub(super) fn refuse_loss(writer: &mut Writer, sizes: &[Size], undone: Option<String>) -> Flow {
     let has_more = writer.record().state == CopyState::Following
         && writer.position.sizes.iter().any(|size| size.keys > 0);
-    let scanned = if writer.position.streams.is_empty() { &writer.position.sizes[..] } else { &[] };
-    let undone = undone.or_else(|| restart(scanned, sizes, writer.lag())).filter(|_| has_more);
-    let Some(loss) = loss(&writer.position.sizes, sizes).or(undone) else { return Ok(()) };
+    let Some(loss) = loss(&writer.position.sizes, sizes).or(undone.filter(|_| has_more)) else {
+        return Ok(());
+    };
     let error = ErrorKind::Refused.error(loss_text(writer.name(), &loss));
     writer.position.loss = Some(loss);
     let state = if writer.stored.is_agreed { writer.record().state } else { CopyState::Copying };

@@ -46,7 +46,7 @@ use fence::Fence;
 use follower::Follower;
 use mail::Inbox;
 use notices::{Troubles, tell, warn};
-use position::{Look, Position};
+use position::{Look, Position, restart};
 use scanning::Scanning;
 use shoal_backup::scratch::Scratch;
 use shoal_backup::servers::Servers;
@@ -107,7 +107,7 @@ struct Run<'a> {
     has_failed_snapshots: bool,
     /// The position cannot be continued, because of this.
     lost: Option<Halt>,
-    /// The last look at the source that showed no loss, until a supply watches the source again.
+    /// The last look at the source that showed no loss, while no supply watches the source. Without it, the position has that look.
     checked: Option<Look>,
     /// The time of the last snapshots, and the pause that follows them.
     snapshots: Option<(Instant, Duration)>,
@@ -190,6 +190,34 @@ fn is_reversed(source: &mut Side, destination: &mut Side) -> bool {
     })
 }
 
+/// Applies batches. Returns `None` when a copy without `--follow` has caught up.
+fn follow(
+    follower: &mut Follower<'_>,
+    filter: &Filter,
+    inbox: &mut Inbox,
+    is_endless: bool,
+) -> Flow<Option<End>> {
+    let (topology, began_ms, mut look_ms) = (&filter.topology, uptime_ms(), 0);
+    while is_endless || !follower.has_reached(began_ms) {
+        if uptime_ms() >= look_ms {
+            look_ms = uptime_ms() + LOOK_MS;
+            let peers = topology.parts.iter().take(1).flat_map(Servers::peers).take(ADDRESSES_MAX);
+            follower.writer.position.addresses = peers.map(|address| address.to_string()).collect();
+            // An editor may be writing the file.
+            if let Some(file) = topology.file.clone().filter(|file| file.has_changed() == Ok(true)) {
+                return Ok(Some(End::Outdated(file)));
+            }
+        }
+        follower.step()?;
+        if let Some(request) = inbox.take(&follower.writer.stored.status.request).filter(|_| is_endless)
+            && let Some(end) = switch::run(follower, filter, request)?
+        {
+            return Ok(Some(end));
+        }
+    }
+    Ok(None)
+}
+
 impl Run<'_> {
     fn persist(&mut self) -> Outcome<End> {
         loop {
@@ -234,28 +262,12 @@ impl Run<'_> {
         }
         let Some(start) = self.admit()? else { return Ok(End::Done) };
         let supply = self.supply(start)?;
-        self.checked = None;
         self.troubles.end();
-        let (follower, began_ms) = (&mut Follower::new(&mut self.writer, supply), uptime_ms());
-        let (topology, mut look_ms) = (&self.filter.topology, 0);
-        while self.options.follows || !follower.has_reached(began_ms) {
-            if uptime_ms() >= look_ms {
-                look_ms = uptime_ms() + LOOK_MS;
-                let peers = topology.parts.iter().take(1).flat_map(Servers::peers).take(ADDRESSES_MAX);
-                follower.writer.position.addresses = peers.map(|address| address.to_string()).collect();
-                // An editor may be writing the file.
-                if let Some(file) = topology.file.clone().filter(|file| file.has_changed() == Ok(true)) {
-                    return Ok(End::Outdated(file));
-                }
-            }
-            follower.step()?;
-            let request =
-                self.inbox.take(&follower.writer.stored.status.request).filter(|_| self.options.follows);
-            if let Some(end) =
-                request.map(|request| switch::run(follower, &self.filter, request)).transpose()?.flatten()
-            {
-                return Ok(end);
-            }
+        let mut follower = Follower::new(&mut self.writer, supply);
+        let end = follow(&mut follower, &self.filter, &mut self.inbox, self.options.follows);
+        self.checked = follower.supply.take_last_look();
+        if let Some(end) = end? {
+            return Ok(end);
         }
         self.writer.open_after_scans()?;
         let (name, time) = (self.writer.name(), time::show(self.writer.record().time_ms));
@@ -341,13 +353,14 @@ impl Run<'_> {
             let age = (writer.record().state == CopyState::Following).then(|| writer.lag());
             return Ok(Box::new(Feed::resume(filter, self.directory, &writer.position.streams, age)?));
         }
-        if matches!(self.lost, Some(Halt::Flushed(_))) {
-            writer.position.sizes.clear();
-        }
         let look = plan::look(source)?;
-        let undone = match &self.lost {
-            Some(Halt::Undone(text)) => Some(text.clone()),
-            _ => self.checked.as_ref().and_then(|checked| checked.restart(&look.sizes)),
+        if matches!(self.lost, Some(Halt::Flushed(_))) {
+            writer.position.accept_deletions(&look.sizes);
+        }
+        let undone = match (&self.lost, &self.checked) {
+            (Some(Halt::Undone(text)), _) => Some(text.clone()),
+            (_, Some(checked)) => checked.restart(&look.sizes),
+            (_, None) => restart(&writer.position.sizes, &look.sizes, writer.lag()),
         };
         first::refuse_loss(writer, &look.sizes, undone)?;
         let checked = &*self.checked.insert(look);

@@ -175,6 +175,13 @@ impl Position {
         }
     }
 
+    /// Lets a flush pass as no loss. It takes over the number of keys of each primary whose data only commands have changed.
+    pub fn accept_deletions(&mut self, now: &[Size]) {
+        for old in &mut self.sizes {
+            old.keys = now.iter().find(|new| new.process.continues(old.process)).unwrap_or(old).keys;
+        }
+    }
+
     pub fn addresses(&self) -> impl Iterator<Item = Address> {
         self.addresses.iter().filter_map(|text| address_in(text))
     }
@@ -253,5 +260,24 @@ mod tests {
             assert_eq!(loss(&before, &now).as_deref().and_then(|text| text.split(" keys").next()), expected);
         }
         assert_eq!(loss(&[], &before), None);
+    }
+
+    #[test]
+    fn a_flush_excuses_only_a_primary_that_has_kept_running() {
+        let size = |part, run: &str, keys| Size {
+            part,
+            keys,
+            process: Process::of(&format!("run_id:{run}")),
+            ..Size::default()
+        };
+        for (keys, expected) in
+            [(100, None), (0, Some("A shard of the source had 100 keys, and has returned with 0."))]
+        {
+            let mut position =
+                Position { sizes: vec![size(0, "a", 500), size(1, "b", 100)], ..Position::default() };
+            let now = [size(0, "a", 0), size(1, "c", keys)];
+            position.accept_deletions(&now);
+            assert_eq!(loss(&position.sizes, &now).as_deref(), expected);
+        }
     }
 }

@@ -18,7 +18,7 @@ pub(super) use snapshots::Snapshots;
 
 use super::batch::{Batch, Filter, Flow, Halt, Supply};
 use super::merge::{Cut, Merger, Round, queue_round};
-use super::position::{Place, Position};
+use super::position::{Look, Place, Position};
 use line::Line;
 use shoal_backup::{Outcome, spawn};
 use spool::Spool;
@@ -40,6 +40,8 @@ pub(super) struct Feed {
     is_idle: bool,
     /// The reason why the merger cannot continue. The feed then only waits for the watcher's halt.
     stop: Option<Halt>,
+    /// The watcher's last look, after the merger has judged all cuts before it.
+    last_look: Option<Look>,
 }
 
 /// The state that the feed shares with its watcher.
@@ -59,6 +61,8 @@ struct Mail {
     /// So the reason becomes the halt only when the watcher has judged all primaries.
     lost: Option<Halt>,
     halt: Option<Halt>,
+    /// The primaries that the watcher has judged. It arrives with the halt.
+    last_look: Option<Look>,
     trouble: Option<String>,
     is_hurried: bool,
 }
@@ -86,7 +90,7 @@ impl Feed {
         let watcher = Watcher::new(&filter.topology, directory, lines, &mailbox)?;
         spawn("watcher", move || watcher.run())?;
         let merger = Merger::new(filter.clone(), is_whole);
-        Ok(Self { merger, spools, mailbox, is_idle: false, stop: None })
+        Ok(Self { merger, spools, mailbox, is_idle: false, stop: None, last_look: None })
     }
 
     fn add_streams(&mut self, places: Vec<Place>) {
@@ -134,6 +138,7 @@ impl Feed {
         let mailbox = Arc::clone(&self.mailbox);
         let mut mail = mailbox.open();
         mail.rounds.clear();
+        self.last_look = mail.last_look.take();
         let mut halts = self.take_cuts(&mut mail).err().into_iter().chain(mail.halt.clone());
         halts.find(Halt::is_undone).or_else(|| mail.halt.as_ref().and(self.stop.clone()))
     }
@@ -165,6 +170,10 @@ impl Supply for Feed {
 
     fn hurry(&mut self, is_hurried: bool) {
         self.mailbox.open().is_hurried = is_hurried;
+    }
+
+    fn take_last_look(&mut self) -> Option<Look> {
+        self.last_look.take()
     }
 
     fn trouble(&self) -> Option<String> {

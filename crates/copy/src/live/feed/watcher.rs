@@ -6,12 +6,13 @@ use super::probe::{Probe, Reading};
 use super::recorder::{Recorder, Wish};
 use crate::live::batch::{Flow, Halt};
 use crate::live::merge::{Cut, Round, queue_round};
-use crate::live::position::{Counted, MAY_BE_OLDER, Place};
+use crate::live::position::{Counted, Look, MAY_BE_OLDER, Place, Size};
 use crate::topology::Topology;
 use shoal_backup::servers::{Primary, Servers, SourceView, Surveyor};
 use shoal_backup::slots::{Holding, minus};
 use shoal_backup::time::uptime_ms;
-use shoal_backup::{Error, ErrorKind, Outcome, spawn};
+use shoal_backup::{ErrorKind, Outcome, spawn};
+use shoal_client::Address;
 use shoal_protocol::SlotRanges;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -38,9 +39,17 @@ pub(super) struct Watcher {
     slots: SlotRanges,
     /// The rounds that wait for their bytes.
     pending: VecDeque<Round>,
-    /// For each primary without a line: the first attempt to read it, the last one, and the error of that.
-    attempts: BTreeMap<String, (Instant, Instant, Option<Error>)>,
+    /// The primaries without a line, by their addresses.
+    attempts: BTreeMap<String, Attempts>,
     mailbox: Weak<Mailbox>,
+}
+
+/// The attempts to read one primary.
+struct Attempts {
+    first: Instant,
+    last: Instant,
+    /// The primary as the last attempt has judged it.
+    judged: Outcome<Size>,
 }
 
 /// A thread of its own surveys each part, because a server that is cut off holds up a survey.
@@ -84,7 +93,10 @@ impl Watcher {
             match looked {
                 Ok(()) => mail.trouble = None,
                 Err(Halt::Failed(error)) => mail.trouble = Some(error.to_string()),
-                Err(halt) => return mail.halt = Some(halt),
+                Err(halt) => {
+                    (mail.halt, mail.last_look) = (Some(halt), Some(self.last_look()));
+                    return;
+                }
             }
             let pause = if mail.is_hurried { HURRIED_ROUND_TIME } else { ROUND_TIME };
             drop(mail);
@@ -142,38 +154,51 @@ impl Watcher {
                 continue;
             }
             let earlier =
-                self.attempts.get(&name).filter(|(_, last, _)| last.elapsed() < STRANGER_TIME).cloned();
-            let error = match earlier {
-                Some((_, last, error)) if last.elapsed() < RETRY_TIME => error,
+                self.attempts.remove(&name).filter(|earlier| earlier.last.elapsed() < STRANGER_TIME);
+            let attempts = match earlier {
+                Some(earlier) if earlier.last.elapsed() < RETRY_TIME => earlier,
                 earlier => {
-                    let first = earlier.map_or(now, |(first, ..)| first);
-                    let error = match self.attach(part, primary, first.elapsed() >= STRANGER_TIME, mailbox) {
-                        Ok(()) => None,
-                        Err(Halt::Failed(error)) => Some(error),
-                        Err(halt @ Halt::Lost(_)) => {
-                            mailbox.report_lost(halt);
-                            None
-                        }
+                    let first = earlier.map_or(now, |earlier| earlier.first);
+                    let judged = match self.judge(part, primary, first.elapsed() >= STRANGER_TIME, mailbox) {
+                        Ok(size) => Ok(size),
+                        Err(Halt::Failed(error)) => Err(error),
                         Err(halt) => return Err(halt),
                     };
-                    self.attempts.insert(name, (first, Instant::now(), error.clone()));
-                    error
+                    Attempts { first, last: Instant::now(), judged }
                 }
             };
-            trouble = trouble.or(error);
+            trouble = trouble.or(attempts.judged.clone().err());
+            self.attempts.insert(name, attempts);
         }
-        self.attempts.retain(|_, (_, last, _)| last.elapsed() < STRANGER_TIME);
+        self.attempts.retain(|_, attempts| attempts.last.elapsed() < STRANGER_TIME);
         trouble.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    fn attach(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow {
-        let (address, access) = (&primary.address, Arc::clone(&self.parts[part].servers.access));
-        let unreadable = |reason: &str| format!("Cannot read {address}: {}.", reason.trim_end_matches('.'));
-        let read = || Probe::open(&access, address, primary.slots.is_some())?.read();
-        let mut reading = read().map_err(|error| error.reworded(unreadable))?;
+    /// Reads a primary without a line. It gets one, unless new snapshots are needed.
+    fn judge(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow<Size> {
+        let (address, access) = (&primary.address, &self.parts[part].servers.access);
+        let read = || Probe::open(access, address, primary.slots.is_some())?.read();
+        let reading = read().map_err(|error| error.reworded(|reason| unreadable(address, reason)))?;
         if let Some(reason) = reading.obstacle {
-            return Err(ErrorKind::Server.error(unreadable(reason)).into());
+            return Err(ErrorKind::Server.error(unreadable(address, reason)).into());
         }
+        let size = reading.entry.size(part);
+        match self.attach(part, primary, reading, is_overdue, mailbox) {
+            Err(halt @ Halt::Lost(_)) => mailbox.report_lost(halt),
+            attached => attached?,
+        }
+        Ok(size)
+    }
+
+    fn attach(
+        &mut self,
+        part: usize,
+        primary: &Primary,
+        mut reading: Reading,
+        is_overdue: bool,
+        mailbox: &Mailbox,
+    ) -> Flow {
+        let (address, access) = (&primary.address, Arc::clone(&self.parts[part].servers.access));
         let own_id = reading.entry.replication_id.clone();
         let is_its = |line: &Line| match line.id() {
             _ if line.part != part || line.has_ended() => false,
@@ -186,7 +211,7 @@ impl Watcher {
                 (false, _) => Ok(()),
                 (true, _) => Err(match self.stranger(part, primary, &reading) {
                     halt if is_overdue => halt,
-                    _ => ErrorKind::Server.error(unreadable("it has another stream")).into(),
+                    _ => ErrorKind::Server.error(unreadable(address, "it has another stream")).into(),
                 }),
             };
         };
@@ -294,6 +319,17 @@ impl Watcher {
         Ok(())
     }
 
+    /// The last answers of the primaries that are read or judged.
+    fn last_look(&self) -> Look {
+        let (now, lines) = (Instant::now(), self.lines.iter().filter(|line| line.is_attached()));
+        let read = lines.clone().map(|line| line.last.entry.size(line.part));
+        let judged = self.attempts.values().filter_map(|attempts| attempts.judged.clone().ok());
+        let read_at = lines.filter_map(|line| now.checked_sub(line.age()));
+        let began =
+            read_at.chain(self.attempts.values().map(|attempts| attempts.first)).fold(now, Instant::min);
+        Look { sizes: read.chain(judged).collect(), began }
+    }
+
     fn send_rounds(&mut self, mailbox: &Mailbox) {
         let is_ready = |round: &mut Round| {
             self.lines.iter().zip(&round.entries).all(|(line, entry)| line.has(entry.offset))
@@ -310,6 +346,10 @@ impl Watcher {
         let count = part.view().map_or(0, |view| view.primaries.len());
         self.lines.iter().any(|line| line.is_of_cluster && line.is_attached() && line.last.primaries != count)
     }
+}
+
+fn unreadable(address: &Address, reason: &str) -> String {
+    format!("Cannot read {address}: {}.", reason.trim_end_matches('.'))
 }
 
 fn serves(primary: &Primary) -> bool {

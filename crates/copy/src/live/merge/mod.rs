@@ -66,6 +66,12 @@ pub(super) struct Entry {
     pub is_last: bool,
 }
 
+impl Entry {
+    pub fn size(&self, part: usize) -> Size {
+        Size { part, slots: self.own.clone(), keys: self.keys, process: self.process }
+    }
+}
+
 /// The offset from which a new primary continues a stream.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cut {
@@ -195,12 +201,7 @@ impl Merger {
             .filter(|(index, _)| entry(*index).is_none_or(|entry| !entry.is_last));
         position.streams = going.map(|(_, stream)| stream.place.clone()).collect();
         if let Some(round) = &self.passed {
-            let size = |(stream, entry): (&Stream, &Entry)| Size {
-                part: stream.place.part,
-                slots: entry.own.clone(),
-                keys: entry.keys,
-                process: entry.process,
-            };
+            let size = |(stream, entry): (&Stream, &Entry)| entry.size(stream.place.part);
             let serves =
                 |(stream, entry): &(&Stream, &Entry)| !stream.place.is_of_cluster || !entry.own.is_empty();
             position.sizes = self.streams.iter().zip(&round.entries).filter(serves).map(size).collect();

@@ -6,6 +6,8 @@ use crate::support::Server;
 
 /// A survey of a scanned source has this request after its look at the processes.
 const LATER_QUESTION: &str = "commandstats";
+/// Each attempt of a copy has this request before its look at the processes.
+const EARLIER_QUESTION: &str = "DESTINATION";
 /// The end of the request for a snapshot.
 const SNAPSHOT_REQUEST: &str = "?\r\n$2\r\n-1\r\n";
 const SMALL_BACKLOG: &str = "repl-backlog-size 16kb\nbackup-backlog-size 0";
@@ -82,6 +84,43 @@ fn a_restart_before_new_snapshots_is_noticed() {
         site.gate.bar(SNAPSHOT_REQUEST);
     });
     site.expect_that_a_restart_at_the_gate_costs_no_write();
+}
+
+#[test]
+fn a_restart_just_after_the_loss_of_the_position_is_noticed() {
+    let site = Site::start("", " --match f*");
+    site.gate.bar(EARLIER_QUESTION);
+    call(&site.source, "SET other 1; RENAME other fresh");
+    site.expect_that_a_restart_at_the_gate_costs_no_write();
+}
+
+#[test]
+fn a_restart_after_a_swap_of_databases_is_noticed() {
+    let site = Site::start("", "");
+    site.gate.bar(SNAPSHOT_REQUEST);
+    call(&site.source, "SWAPDB 5 6");
+    site.expect_that_a_restart_at_the_gate_costs_no_write();
+}
+
+#[test]
+fn a_restart_before_a_change_to_scan_is_noticed() {
+    let Site { mut source, destination, mut copy, .. } = Site::start("", "");
+    copy.arguments.push_str(" --scan");
+    copy.restart(|| {
+        source.kill();
+        source.start();
+    });
+    expect_kept_write(copy, &destination, "first");
+}
+
+#[test]
+fn a_flush_of_one_shard_is_no_loss() {
+    let (source, destination, copy) = two_shards("");
+    call(&source.cluster.nodes[0], "FLUSHALL");
+    copy.wait_for("new snapshots", || copy.snapshots() == 2);
+    call(&source.cluster.nodes[1], "INCR a");
+    copy.wait_for("a later write", || call(&destination, "GET a") == "3");
+    assert_eq!(call(&destination, "EXISTS b"), "0");
 }
 
 #[test]
