@@ -108,7 +108,9 @@ fn cell(mode: Mode, node: &NodeReport, column: &str) -> Option<String> {
         ("PRIMARY", Ok(Answer { watched: Some(watched), .. })) => Some(watched.primary.clone()),
         ("PRIMARY" | "REPLICA OF", Ok(answer)) => {
             let id = answer.primary_id().filter(|_| mode == Mode::Local);
-            replica_of(mode, answer).or(id.map(str::to_owned))
+            // The nodes of a fork have forgotten the hosts of the original cluster.
+            let shown = |address: String| if address.starts_with(':') { "unknown".into() } else { address };
+            replica_of(mode, answer).map(shown).or(id.map(str::to_owned))
         }
         _ => None,
     }

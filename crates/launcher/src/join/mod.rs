@@ -108,7 +108,13 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
         fail!(Process, "{}", reason.trim_end());
     }
     say(&settings::remarks(options, &machine::ports(&directory)));
-    say(&status::text(&directory, &Status::of_cluster(&directory).into_report()));
+    let report = Status::of_cluster(&directory).into_report();
+    if has_started.is_ok() && report.reason.is_some() {
+        say(
+            "The nodes have just started. Wait until all machines run, and repeat `shoal status` before you act on the advice below.\n",
+        );
+    }
+    say(&status::text(&directory, &report));
     Ok(i32::from(has_started.is_err()))
 }
 

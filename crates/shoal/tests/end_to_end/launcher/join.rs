@@ -443,7 +443,8 @@ fn a_restarted_node_gets_the_present_secret_and_password() {
 #[test]
 fn down_can_force_a_node_that_hangs() {
     let place = Place::with_ports("", 1);
-    succeed(&mut up(&place, 1, "--detach"));
+    let shown = succeed(&mut up(&place, 1, "--detach"));
+    assert!(shown.contains("have just started"), "{shown}");
     signal(place.pid(0), "STOP");
     assert!(place.succeed("down --force").contains("does not answer. Killing it."));
     assert_eq!(place.status()["state"], "stopped");
