@@ -6,11 +6,13 @@ use super::feed::keys_in;
 use super::notices::seconds_text;
 use super::position::{Look, Size};
 use super::restart::Process;
+use super::way_back;
 use super::writer::Writer;
 use crate::compare::CLOCKS_APART_MS;
 use crate::links::Link;
 use crate::side::{Shard, Side};
-use shoal_backup::{Outcome, count_text, size_text, time};
+use shoal_backup::{ErrorKind, Outcome, count_text, size_text, time};
+use shoal_manager::Operator;
 use shoal_protocol::info::{database_sizes, info_count, info_field};
 use std::time::Instant;
 
@@ -98,26 +100,7 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
         let (needed, limit) = (size_text(needed_bytes), size_text(limit_bytes));
         operator.warn(&format!("The keys take {needed}, and may not fit into the maxmemory of {limit}. A destination evicts nothing."));
     }
-    let is_small = |info: &str| {
-        info_field(info, "shoal_version").is_none()
-            && info_count(info, "repl_backlog_size") < BACKLOG_MIN_BYTES
-    };
-    if let Some((shard, info)) = sides[0].iter().find(|(_, info)| !options.scans && is_small(info)) {
-        operator.warn(&format!(
-            "The repl-backlog-size of {} is {}. An interruption with more writes than that needs new snapshots.",
-            shard.address,
-            size_text(info_count(info, "repl_backlog_size"))
-        ));
-    }
-    let counts_copy = |info: &str| {
-        info_field(info, "shoal_version").is_none() && info_field(info, "min_slaves_good_slaves").is_some()
-    };
-    if let Some((shard, _)) = sides[0].iter().find(|(_, info)| counts_copy(info)) {
-        operator.warn(&format!(
-            "{} counts the copy as a replica for its min-replicas-to-write, so it needs one real replica less.",
-            shard.address
-        ));
-    }
+    warn_about_settings(&sides[0], options, &operator);
     let lead_ms = |side: &mut Side| {
         let shard = side.serving().into_iter().next()?;
         side.at(&shard, Link::clock_ms).ok().map(|clock_ms| time::lead_ms(clock_ms, time::now_ms()))
@@ -131,8 +114,39 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
             "The clocks of both sides are {apart} apart, so keys expire at other moments. Set the clocks."
         ));
     }
+    if options.is_dry_run && sides[0].len() == 1 && choice.is_everything() {
+        let need = match way_back::check_values(source, writer) {
+            Err(error) if error.kind == ErrorKind::Refused => Some(format!("A switch with {error}")),
+            checked => checked?,
+        };
+        need.iter().for_each(|text| operator.print(text));
+    }
     operator.print(&action(start, options));
     Ok(())
+}
+
+/// Names the settings of a Redis source that do not suit a copy.
+fn warn_about_settings(primaries: &[(Shard, String)], options: &CopyOptions, operator: &Operator) {
+    let is_small = |info: &str| {
+        info_field(info, "shoal_version").is_none()
+            && info_count(info, "repl_backlog_size") < BACKLOG_MIN_BYTES
+    };
+    if let Some((shard, info)) = primaries.iter().find(|(_, info)| !options.scans && is_small(info)) {
+        operator.warn(&format!(
+            "The repl-backlog-size of {} is {}. An interruption with more writes than that needs new snapshots.",
+            shard.address,
+            size_text(info_count(info, "repl_backlog_size"))
+        ));
+    }
+    let counts_copy = |info: &str| {
+        info_field(info, "shoal_version").is_none() && info_field(info, "min_slaves_good_slaves").is_some()
+    };
+    if let Some((shard, _)) = primaries.iter().find(|(_, info)| counts_copy(info)) {
+        operator.warn(&format!(
+            "{} counts the copy as a replica for its min-replicas-to-write, so it needs one real replica less.",
+            shard.address
+        ));
+    }
 }
 
 fn infos(side: &mut Side) -> Outcome<Vec<(Shard, String)>> {

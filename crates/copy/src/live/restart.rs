@@ -38,6 +38,11 @@ impl Process {
         self.run != 0 && (self.run, self.stream) == (before.run, before.stream)
     }
 
+    /// Whether a restart or a failover has come between both looks.
+    pub fn replaces(self, before: Self) -> bool {
+        before.run != 0 && self.run != before.run
+    }
+
     /// The look at `before` has this age. A promoted replica has run already then.
     pub fn is_restart_of(self, before: Self, age: Duration) -> bool {
         self.run != before.run && self.uptime.saturating_sub(UPTIME_ERROR) <= age

@@ -11,7 +11,7 @@ use shoal_backup::{Error, ErrorKind, Target, TargetOptions, count_text};
 use shoal_formats::destination::CopyState;
 use shoal_protocol::quoting::quote;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read as _, Write as _};
+use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
@@ -49,12 +49,18 @@ pub(super) fn save(
         Err(Halt::Undone(_)) => Err("the site has lost the end of its stream".to_owned()),
         Err(halt) => return Err(halt),
     };
-    let path = keep(file, directory).map_err(unwritable)?;
+    // An empty list would look as if nothing were lost.
+    let is_empty = file.stream_position().map_err(unwritable)? == 0;
+    let path = || keep(file, directory).map(|path| path.display().to_string()).map_err(unwritable);
     let text = match listed {
-        Ok(changes) => format!("{} has the {changes} that {source} never got.", path.display()),
-        Err(reason) => {
-            format!("The lost writes cannot all be listed, because {reason}. The backup has their result.")
+        Ok(changes) => format!("{} has the {changes} that {source} never got.", path()?),
+        Err(reason) if is_empty => {
+            format!("The lost writes cannot be listed, because {reason}. The backup has their result.")
         }
+        Err(reason) => format!(
+            "{} has only some of the lost writes, because {reason}. The backup has the result of all.",
+            path()?
+        ),
     };
     tell(&operator, &text);
     let target = Target::open(&backup.to_string_lossy(), &TargetOptions::default())?;

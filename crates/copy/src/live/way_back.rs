@@ -22,19 +22,28 @@ pub(super) fn open(filter: &Filter, forward: &mut Writer) -> Outcome<(Writer, Op
         if is_other { refusal("a source that runs Shoal, or one primary of Redis.") } else { error }
     })?;
     back.destination.require_no_eviction()?;
-    let (wanted, is_required) = match redis_version(&mut back.destination.side)? {
+    let warning = check_values(&mut back.destination.side, forward)?;
+    Ok((back, warning))
+}
+
+/// Checks that the source can read the values of its destination. Returns a warning if that depends on the data.
+///
+/// # Errors
+/// It cannot read them.
+pub(super) fn check_values(source: &mut Side, forward: &mut Writer) -> Outcome<Option<String>> {
+    let (wanted, is_required) = match redis_version(source)? {
         Some((..7, _)) => return Err(refusal("Redis 7.0 or later.")),
         Some((7, 0)) => (10, true),
         Some((7, 4..) | (8.., _)) => (12, false),
-        _ => return Ok((back, None)),
+        _ => return Ok(None),
     };
     let remedy = format!("`CONFIG SET rdb-version-compat {wanted}` on all nodes of {}", forward.name());
     match has_compatibility(&mut forward.destination.side, wanted)? {
-        true => Ok((back, None)),
+        true => Ok(None),
         false if is_required => {
             Err(refusal(&format!("{remedy}, because Redis 7.0 cannot read newer values.")))
         }
-        false => Ok((back, Some(format!("If hash fields expire, the way back needs {remedy}.")))),
+        false => Ok(Some(format!("If hash fields expire, the way back needs {remedy}."))),
     }
 }
 

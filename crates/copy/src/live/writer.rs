@@ -168,7 +168,12 @@ impl Writer {
     /// A change of the source has failed here, so a key differs.
     fn see_fault(&mut self, fault: &str) -> Flow {
         if self.destination.is_foreign() {
-            warn(&self.operator, &format!("{fault}. A switch copies that key again."));
+            let remedy = if fault.contains("DUMP payload version") {
+                " Set rdb-version-compat at the source first."
+            } else {
+                ""
+            };
+            warn(&self.operator, &format!("{fault}. A switch copies that key again.{remedy}"));
             let is_first = self.position.fault.replace(fault.to_owned()).is_none();
             return if is_first { self.write(&[], self.record().state, None) } else { Ok(()) };
         }

@@ -238,9 +238,11 @@ impl Watcher {
         let mut recorder = Recorder::start(&access, address, Wish::Continue(line.id().to_owned(), offset))?;
         let start = recorder.await_start()?;
         if start.origin.is_some() {
-            return Err(Halt::Lost(format!(
-                "the backlog of {address} lacks changes. A larger repl-backlog-size avoids that"
-            )));
+            let cause = match reading.entry.process.replaces(line.last.entry.process) {
+                true => " from before a restart or a failover",
+                false => ". A larger repl-backlog-size avoids that",
+            };
+            return Err(Halt::Lost(format!("the backlog of {address} lacks changes{cause}")));
         }
         if line.needs_marks && !start.is_marked {
             return Err(Halt::Lost(format!("{address} runs another program than the primary before it")));

@@ -79,7 +79,10 @@ fn a_frozen_replica_does_not_lengthen_the_pause() {
 #[ignore = "needs Redis"]
 fn the_way_back_takes_long_commands_and_admits_a_failure() {
     let (old, mut new) = (source(Kind::Redis, ""), Server::shoal(""));
-    let copy = Copy::follow(&format!("{} {}", old.address(), new.address()));
+    let sides = format!("{} {}", old.address(), new.address());
+    let plan = super::try_run(&format!("{sides} --dry-run")).unwrap();
+    assert!(plan.contains("--reverse needs `CONFIG SET rdb-version-compat 10`"), "{plan}");
+    let copy = Copy::follow(&sides);
     refuse(&format!("switch {} --reverse", new.address()), "rdb-version-compat 10");
     call(&new, "CONFIG SET rdb-version-compat 10");
     call(&old, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru");

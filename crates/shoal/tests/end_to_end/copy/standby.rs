@@ -169,6 +169,27 @@ fn a_site_that_returns_saves_its_lost_writes() {
 }
 
 #[test]
+fn a_site_that_has_restarted_leaves_no_empty_list_of_lost_writes() {
+    let (mut first, second, saved) = (Server::shoal(SOURCE_LINES), Server::shoal(""), directory().unwrap());
+    call(&first, "SET a 1");
+    let mut copy = Copy::follow(&format!("{} {}", first.address(), second.address()));
+    copy.daemon.kill();
+    call(&first, "SET a 2; SAVE");
+    first.kill();
+    copy.order(&format!("open {} --force", second.address()));
+    first.start();
+    let copy = Copy::follow(&format!(
+        "{} {} --save-to {}",
+        second.address(),
+        first.address(),
+        saved.path().display()
+    ));
+    let log = copy.log();
+    assert!(log.contains("cannot be listed") && log.contains("before a restart"), "{log}");
+    assert!(!saved.path().join("lost-writes.txt").exists() && saved.path().join("backup").exists());
+}
+
+#[test]
 fn an_empty_site_has_nothing_to_save() {
     let (active, empty, saved) = (Server::shoal(SOURCE_LINES), Server::shoal(""), directory().unwrap());
     let copy = Copy::follow(&format!(
