@@ -155,12 +155,7 @@ fn a_primary_that_cannot_save_its_state_hands_over() {
     assert_eq!(primary.call(&["SET", &key, "kept"]), "OK");
     wait_for("the directory is deleted", LATER, || std::fs::remove_dir_all(primary.directory()).is_ok());
     // An open journal takes saves for a moment longer.
-    wait_for("the journal is closed", LATER, || {
-        let mut files = std::fs::read_dir(format!("/proc/{}/fd", primary.pid())).unwrap().flatten();
-        !files
-            .any(|file| file.path().read_link().is_ok_and(|path| path.to_string_lossy().contains("journal")))
-    });
-    assert!(primary.call(&["CLUSTER", "SAVECONFIG"]).starts_with("ERR"));
+    wait_for("a save fails", LATER, || primary.call(&["CLUSTER", "SAVECONFIG"]).starts_with("ERR"));
     wait_for("the replica serves the key", LATER, || cluster.nodes[3].call(&["GET", &key]) == "kept");
     wait_for("the old primary redirects", LATER, || primary.call(&["GET", &key]).starts_with("MOVED"));
 }
