@@ -6,11 +6,13 @@
 //! can be replayed.
 
 mod random;
+mod situations;
 mod time;
 mod timers;
 mod waiver;
 
 pub use random::Rng;
+pub use situations::{record_situation, take_situations};
 pub use time::{Monotonic, Now};
 pub use timers::Timers;
 
