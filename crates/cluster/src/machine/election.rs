@@ -273,6 +273,9 @@ impl Election {
 
     /// Takes the slots that the replaced primary had claimed without the knowledge of this node. This node has their
     /// keys with `durability`, if it imports them, or if the executor says so with `has_keys`.
+    ///
+    /// The two can have the same epoch, because SETSLOT NODE takes one without votes. The replaced primary then gives way, and
+    /// its slots would be left without an owner.
     pub fn inherit_late(&mut self, state: &mut State, has_keys: bool) {
         self.replaced.take_if(|key| state.node(*key).is_none_or(Node::is_replica));
         // A ratification in progress may give these slots to another shard.
@@ -283,7 +286,7 @@ impl Election {
             let is_imported =
                 || node.slots().iter().all(|slot| state.slots().importing().contains_key(&slot));
             node.has_slots()
-                && node.config_epoch < state.me().config_epoch
+                && node.config_epoch <= state.me().config_epoch
                 && (has_keys || state.config().is_durable || is_imported())
         };
         if let Some(old) = self.replaced.filter(|key| state.node(*key).is_some_and(has_leftovers)) {

@@ -97,3 +97,12 @@ fn an_election_beats_the_same_epoch_from_setslot() {
     let outputs = bench.pong(elected(4, bench.me().config_epoch));
     assert!(matches!(outputs.orders()[..], [NodeOrder::Follow { .. }]));
 }
+
+#[test]
+fn a_successor_inherits_the_slot_that_its_predecessor_has_taken_in_the_same_epoch() {
+    let mut bench = promoted(4, 1, key_move(MoveSide::Importing, 0));
+    let epoch = bench.me().config_epoch;
+    bench.pong(Header { config_epoch: epoch, slots: with(1, 0).into(), ..in_epoch(1, epoch) });
+    bench.pong(Header { primary: Some(id(4)), config_epoch: epoch, ..in_epoch(1, epoch) });
+    assert_eq!(bench.owner(0), Some(4));
+}
