@@ -5,7 +5,7 @@
 //! them holds more, the primary asks it to take over.
 //!
 //! A primary that has lost all keys waits for a silent replica without a time limit, because that replica may
-//! hold the last copy.
+//! hold the last copy. The primary that it has replaced counts too, even if that node has not announced its new role.
 
 use super::health::WRITABLE_DELAY_MS;
 use super::state::State;
@@ -40,7 +40,7 @@ pub(super) struct RestartCheck {
     has_had_keys: bool,
     /// See [`crate::nodes_conf::NodesConf::had_keys`].
     had_keys: bool,
-    /// The replicas that may hold the last copy of the keys that this node had before its start.
+    /// The members of the shard that may hold the last copy of the keys that this node had before its start.
     keepers: Vec<NodeKey>,
     has_logged_wait: bool,
     /// This replica was in step with an earlier primary of its shard, or was that primary.
@@ -58,11 +58,7 @@ pub(super) struct RestartCheck {
 impl RestartCheck {
     pub fn new(state: &State, had_keys: bool) -> Self {
         let stage = if state.me().votes() { RestartStage::Comparing } else { RestartStage::Settled };
-        let replicas = || state.nodes().replicas_of(state.myself()).filter(|_| had_keys);
-        // Clusters often list replicas that were replaced long ago.
-        let are_all_failed = replicas().all(|(_, node)| node.is_failed());
-        let keepers =
-            replicas().filter(|(_, node)| are_all_failed || !node.is_failed()).map(|(key, _)| key).collect();
+        let keepers = if had_keys { possible_keepers(state) } else { Vec::new() };
         Self { stage, started_at: state.now(), had_keys, keepers, ..Self::default() }
     }
 
@@ -231,9 +227,11 @@ impl RestartCheck {
                 && !self.copies.contains_key(key)
                 && !node.flags.has(NodeFlags::NO_FAILOVER)
         };
-        let replicas = state.nodes().replicas_of(state.myself()).filter(|_| state.config().protects_data);
+        if !state.config().protects_data {
+            return Vec::new();
+        }
         let (silent, names): (Vec<_>, Vec<_>) =
-            replicas.filter(is_awaited).map(|(key, node)| (key, node.id.to_string())).unzip();
+            other_members(state).filter(is_awaited).map(|(key, node)| (key, node.id.to_string())).unzip();
         if !silent.is_empty() && !std::mem::replace(&mut self.has_logged_wait, true) {
             let text = format!(
                 "This node has started without keys, and waits for the replicas that may have them: {}. \
@@ -244,6 +242,21 @@ impl RestartCheck {
         }
         silent
     }
+}
+
+/// The replicas of this node, and the earlier primaries of its shard that have no slots left.
+fn other_members(state: &State) -> impl Iterator<Item = (NodeKey, &Node)> {
+    let is_replaced =
+        |node: &Node| node.is_primary() && !node.has_slots() && node.shard_id == state.me().shard_id;
+    state.nodes().iter().filter(move |(_, node)| {
+        node.is_peer() && (node.primary == Some(state.myself()) || is_replaced(node))
+    })
+}
+
+/// Failed members count only if there are no others, because clusters often list nodes that were replaced long ago.
+fn possible_keepers(state: &State) -> Vec<NodeKey> {
+    let are_all_failed = other_members(state).all(|(_, node)| node.is_failed());
+    other_members(state).filter(|(_, node)| are_all_failed || !node.is_failed()).map(|(key, _)| key).collect()
 }
 
 /// Whether the silence of the replicas may be the fault of this node. It could not serve without the other primaries either.

@@ -123,6 +123,19 @@ fn a_primary_that_has_lost_all_keys_waits_for_its_replica_or_the_operator() {
     }
 }
 
+/// A replaced primary whose disk is full cannot announce that it has become a replica.
+#[test]
+fn a_primary_that_has_lost_all_keys_waits_for_the_primary_that_it_has_replaced() {
+    let mut bench = Bench::new(0);
+    bench.pong(Header { primary: None, slots: SlotSet::empty().into(), ..header(3) });
+    bench.machine.health = Health::new(&bench.machine.state, true);
+    bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+    bench.after(TIMEOUT_MS * 20);
+    assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
+    bench.open_links();
+    assert!(is_asked_after(&mut bench, ReplicaCopy::Stored));
+}
+
 #[test]
 fn only_a_current_replica_replaces_a_crashed_primary_at_once() {
     let current = NodeStatus { has_caught_up: true, ..just_cut_off(100) };
