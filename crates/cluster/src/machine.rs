@@ -41,6 +41,7 @@ mod replacement;
 mod restart;
 mod saved;
 mod self_election;
+mod sightings;
 mod slot_claims;
 mod slots;
 mod state;
@@ -609,13 +610,8 @@ impl ClusterMachine {
             self.carry_out(effect);
         }
         self.health.record_copy(&mut self.state, sender, header, extensions.copy);
-        if let Some(pause_ms) = extensions.pause_ms {
-            self.election.record_pause(&self.state, sender, pause_ms);
-        }
-        if extensions.take_over {
-            let effect = self.election.on_hand_over(&mut self.state, sender);
-            self.carry_out(effect);
-        }
+        let effect = self.election.learn_extensions(&mut self.state, sender, extensions);
+        self.carry_out(effect);
         self.learn_about_provisional_primaries(sender, header, extensions);
         // Only the leader knows all ratifications of its shard.
         let may_confirm =
@@ -716,7 +712,9 @@ impl ClusterMachine {
                 extensions.ratification = self.ratification.request_for(state, key);
                 extensions.key_moves = self.key_moves.for_receiver(state, key);
             }
-            extensions.wants_replacement = self.election.wants_replacement() && node.is_shoal();
+            if node.is_shoal() {
+                self.election.add_extensions(state, key, self.health.status(), &mut extensions);
+            }
             extensions.is_provisional = node.is_shoal()
                 && (state.me().is_provisional || state.provisional_primary() == Some(state.myself()));
             extensions.pause_ms = self.hand_over.pause_ms_for(key).filter(|_| node.is_shoal());

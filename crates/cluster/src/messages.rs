@@ -173,12 +173,24 @@ pub struct Extensions {
     pub take_over: bool,
     /// The sender is a primary, and pauses writes for this long so that the receiver can take over (Shoal).
     pub pause_ms: Option<u64>,
+    /// The sender is a replica that misses its primary, and asks when the receiver has last heard from it (Shoal).
+    pub asks_for_sighting: bool,
+    /// The answer to `asks_for_sighting` (Shoal).
+    pub sighting: Option<PrimarySighting>,
     /// The data of the sender, which is a replica of the receiver (Shoal).
     pub copy: Option<ReplicaCopy>,
     /// The claims for which the sender asks for votes. It is about to take these slots after a migration (Shoal).
     pub claims: Vec<ClaimRequest>,
     /// The moves by keys of the sender that concern the shard of the receiver, which is a replica (Shoal).
     pub key_moves: Vec<crate::KeyMove>,
+}
+
+/// The last time at which a voter has heard from the primary of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PrimarySighting {
+    pub primary: NodeId,
+    /// `None` if the voter has not heard from the primary since its own start.
+    pub age_ms: Option<u64>,
 }
 
 /// The keys of its shard that a replica holds. The numbers are those on the wire.

@@ -168,6 +168,51 @@ fn no_election_without_a_majority() {
     }
 }
 
+/// A minute is far more than `cluster-replica-validity-factor` allows.
+#[test]
+fn a_replica_with_all_writes_is_elected_when_a_majority_returns_late() {
+    for seed in 0..6 {
+        let noticed = seed % 2 == 0;
+        let crash = |node, down_ms| (1000, Fault::Crash { node, down_ms, noticed });
+        let scenario = late_election([crash(0, Some(60_000)), crash(1, None)]);
+        assert_eq!(passes(seed, &scenario)["promotions"], 1, "seed {seed}");
+    }
+}
+
+/// Node 4 misses a minute of writes of its primary, node 1. In the second case, the only voter that has seen this restarts.
+#[test]
+fn a_replica_that_has_missed_many_writes_is_not_elected() {
+    let cut_off = |group: &[usize]| {
+        (
+            1000,
+            Fault::Partition {
+                group: group.iter().copied().collect(),
+                others: None,
+                one_way: false,
+                for_ms: 61_000,
+            },
+        )
+    };
+    let crash = |node, down_ms| (61_000, Fault::Crash { node, down_ms, noticed: false });
+    for seed in 0..3 {
+        let alone = late_election([cut_off(&[4]), crash(1, None)]);
+        let with_a_voter = late_election([cut_off(&[2, 4, 5]), crash(1, None), crash(0, Some(2000))]);
+        for scenario in [alone, with_a_voter] {
+            let log = run(seed, &scenario, true).unwrap_or_else(|failure| panic!("{failure}")).log;
+            assert!(log.contains("Disconnected from master for longer than allowed"), "seed {seed}");
+            assert!(!log.contains("Failover election won"), "seed {seed}");
+        }
+    }
+}
+
+fn late_election(faults: impl IntoIterator<Item = (u64, Fault)>) -> Scenario {
+    let mut scenario = Scenario::calm(3, 1);
+    scenario.config.replica_validity_factor = 10;
+    scenario.faults_ms = 80_000;
+    script(&mut scenario, faults);
+    scenario
+}
+
 #[test]
 fn a_manual_failover_takes_no_time_and_no_failure() {
     for kind in [FailoverKind::Coordinated, FailoverKind::Force] {

@@ -5,6 +5,7 @@
 //! - A replica whose link was down before the crash of its primary waits for node-timeout.
 //! - A replica without data, or with those of another node (`neverInStep`), starts none unless
 //!   `cluster-replica-validity-factor` is 0, as in Redis.
+//! - A replica that had lost its link long before the [last sighting](super::sightings) of its primary starts none.
 //! - A replica with `replica-priority 0` has the flag `nofailover` and starts none. CLUSTER FAILOVER still promotes it.
 //!
 //! The replica logs the reason at once. Redis waits for node-timeout and five seconds.
@@ -12,10 +13,11 @@
 use super::effects::{Action, Check, Effect, Timer};
 use super::provisional_primary::Wish;
 use super::replacement::Replacement;
+use super::sightings::Sightings;
 use super::state::State;
 use super::vote::Voter;
 use super::{hand_over, links, ranking};
-use crate::messages::{Body, Header};
+use crate::messages::{Body, Extensions, Header};
 use crate::nodes_conf::NodesConf;
 use crate::tables::Node;
 use crate::view::NodeKey;
@@ -68,6 +70,7 @@ pub(super) struct Election {
     replaced: Option<NodeKey>,
     voter: Voter,
     replacement: Replacement,
+    sightings: Sightings,
 }
 
 /// A manual failover to this replica. [`hand_over`] has the side of the primary.
@@ -139,6 +142,7 @@ impl Election {
             never_synced: saved.is_some_and(|saved| saved.never_synced),
             status_at: state.now(),
             voter: Voter::new(state, saved),
+            sightings: Sightings::new(state),
             ..Self::default()
         }
     }
@@ -257,6 +261,7 @@ impl Election {
         self.never_synced |=
             state.my_primary() != Some(primary) && !(state.config().is_durable && is_same_shard);
         (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
+        self.sightings.record_follow();
         self.replacement = Replacement::default();
     }
 
@@ -334,8 +339,39 @@ impl Election {
         state.request(Check::Election);
     }
 
+    /// Adds the facts about elections to a message for a Shoal node.
+    pub fn add_extensions(
+        &self,
+        state: &State,
+        receiver: NodeKey,
+        status: &NodeStatus,
+        extensions: &mut Extensions,
+    ) {
+        let config = state.config();
+        let usual_silence_ms = config.replication_ping_period_s * 1000 + config.node_timeout_ms;
+        extensions.wants_replacement = self.wants_replacement();
+        extensions.asks_for_sighting = state.me().is_replica()
+            && state.votes(receiver)
+            && self.link_silence_ms(state, status) > usual_silence_ms;
+        extensions.sighting = self.sightings.answer_for(state, receiver);
+    }
+
+    /// Handles the extensions that concern elections.
+    pub fn learn_extensions(
+        &mut self,
+        state: &mut State,
+        sender: NodeKey,
+        extensions: &Extensions,
+    ) -> Option<Effect> {
+        self.sightings.learn(state, sender, extensions);
+        if let Some(pause_ms) = extensions.pause_ms {
+            self.record_pause(state, sender, pause_ms);
+        }
+        if extensions.take_over { self.on_hand_over(state, sender) } else { None }
+    }
+
     /// Handles the request of the primary to take over. The primary is about to shut down, or has lost its disk or its data.
-    pub fn on_hand_over(&mut self, state: &mut State, sender: NodeKey) -> Option<Effect> {
+    fn on_hand_over(&mut self, state: &mut State, sender: NodeKey) -> Option<Effect> {
         if state.my_primary() != Some(sender) || self.is_manual() || !state.config().stands_by_itself() {
             return None;
         }
@@ -360,7 +396,7 @@ impl Election {
     }
 
     /// Records the length of the pause that a primary of Shoal names.
-    pub fn record_pause(&mut self, state: &State, sender: NodeKey, pause_ms: u64) {
+    fn record_pause(&mut self, state: &State, sender: NodeKey, pause_ms: u64) {
         if let Some(manual) = self.manual.as_mut().filter(|_| state.my_primary() == Some(sender)) {
             manual.pause_ms = Some(pause_ms);
         }
@@ -387,6 +423,7 @@ impl Election {
 
     /// Gives up a manual failover after its timeout, and asks for the next step.
     pub fn cron(&mut self, state: &mut State) {
+        self.sightings.forget_unknown(state);
         if self.manual.take_if(|manual| manual.is_over(state)).is_some() {
             state.log(LogLevel::Warning, hand_over::TIMED_OUT);
         }
@@ -428,11 +465,9 @@ impl Election {
         if self.never_synced || status.is_without_data {
             return Err("This replica has not finished its first synchronization with the master.");
         }
-        let reported_ms = match status.primary_link {
-            PrimaryLink::Up { last_interaction_ms } => last_interaction_ms,
-            PrimaryLink::Down { since_ms } => since_ms,
-        };
-        let age_ms = reported_ms.saturating_add(state.ms_since(self.status_at));
+        // The data do not age while the primary takes no writes.
+        let age_ms =
+            self.link_silence_ms(state, status).saturating_sub(self.sightings.proven_silence_ms(state));
         // Every replica loses contact for the time that it takes to detect the failure. This time does not count.
         let age_ms = if age_ms > config.node_timeout_ms { age_ms - config.node_timeout_ms } else { age_ms };
         let allowed_ms = config.replication_ping_period_s * 1000
@@ -442,6 +477,15 @@ impl Election {
                  'cluster-replica-validity-factor' configuration option.");
         }
         Ok(())
+    }
+
+    /// The time since this replica has last received anything on its replication link.
+    fn link_silence_ms(&self, state: &State, status: &NodeStatus) -> u64 {
+        let reported_ms = match status.primary_link {
+            PrimaryLink::Up { last_interaction_ms } => last_interaction_ms,
+            PrimaryLink::Down { since_ms } => since_ms,
+        };
+        reported_ms.saturating_add(state.ms_since(self.status_at))
     }
 
     fn schedule(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus, is_manual: bool) {

@@ -7,12 +7,13 @@ use super::{
     EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE,
     EXTENSION_LAST_RATIFICATION, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY,
     EXTENSION_PROVISIONAL, EXTENSION_RATIFICATION, EXTENSION_REPLACEMENT, EXTENSION_SHARD_ID,
-    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
-    HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE, WireError,
+    EXTENSION_SIGHTING, EXTENSION_SIGHTING_QUESTION, EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS,
+    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE,
+    WireError,
 };
 use crate::messages::{
-    Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, Publication, RatificationRequest,
-    ReplicaCopy,
+    Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, PrimarySighting, Publication,
+    RatificationRequest, ReplicaCopy,
 };
 use crate::{ClientAddress, HostAddress, KeyMove, NodeFlags, NodeId, SlotSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -214,6 +215,12 @@ fn extension_data(
             let epoch = data.u64()?;
             let leftovers = Arc::new(SlotSet::from_bitmap(&data.array()?));
             extensions.ratification = Some(RatificationRequest { epoch, leftovers });
+        }
+        EXTENSION_SIGHTING_QUESTION => extensions.asks_for_sighting = true,
+        EXTENSION_SIGHTING => {
+            let primary = data.name()?;
+            let age_ms = Some(data.u64()?).filter(|&age_ms| age_ms != u64::MAX);
+            extensions.sighting = Some(PrimarySighting { primary, age_ms });
         }
         EXTENSION_TAKE_OVER => extensions.take_over = true,
         EXTENSION_PAUSE => extensions.pause_ms = Some(data.u64()?),

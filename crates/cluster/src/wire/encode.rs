@@ -6,8 +6,9 @@ use super::{
     EXTENSION_FORK_ID, EXTENSION_HOSTNAME, EXTENSION_HUMAN_NAME, EXTENSION_JOIN_DIGEST, EXTENSION_KEY_MOVE,
     EXTENSION_LAST_RATIFICATION, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY,
     EXTENSION_PROVISIONAL, EXTENSION_RATIFICATION, EXTENSION_REPLACEMENT, EXTENSION_SHARD_ID,
-    EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS, FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH,
-    HEADER_LENGTH, HOST_LENGTH, LIGHT_HEADER_LENGTH, LIGHT_KIND, SIGNATURE,
+    EXTENSION_SIGHTING, EXTENSION_SIGHTING_QUESTION, EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS,
+    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, LIGHT_HEADER_LENGTH, LIGHT_KIND,
+    SIGNATURE,
 };
 use crate::messages::{Body, Extensions, Gossip, GossipEntry, Message, Publication};
 
@@ -259,6 +260,13 @@ fn shoal_extensions(extensions: &Extensions, mut append: impl FnMut(u16, &[&[u8]
     }
     if let Some(request) = &extensions.ratification {
         append(EXTENSION_RATIFICATION, &[&request.epoch.to_be_bytes(), &request.leftovers.to_bitmap()]);
+    }
+    if extensions.asks_for_sighting {
+        append(EXTENSION_SIGHTING_QUESTION, &[]);
+    }
+    if let Some(sighting) = &extensions.sighting {
+        let age_ms = sighting.age_ms.unwrap_or(u64::MAX);
+        append(EXTENSION_SIGHTING, &[sighting.primary.as_bytes(), &age_ms.to_be_bytes()]);
     }
     if extensions.take_over {
         append(EXTENSION_TAKE_OVER, &[]);

@@ -91,6 +91,8 @@ fn bodies() -> Vec<Body> {
                     leftovers: claim(0).slots,
                 }),
                 pause_ms: Some(9000),
+                asks_for_sighting: true,
+                sighting: Some(crate::messages::PrimarySighting { primary: name(b'c'), age_ms: Some(70) }),
                 key_moves: Vec::from_iter(crate::KeyMove::parse(&format!("7={}", "c".repeat(40)))),
                 claims: vec![claim(8), claim(9)],
                 ..Extensions::default()
