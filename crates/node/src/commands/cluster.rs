@@ -15,6 +15,7 @@ use shoal_cluster::{
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
+use shoal_state_machine::record_situation;
 use shoal_store::commands::{ServedSlots, cluster_scan};
 use shoal_store::table::Item;
 use std::sync::Arc;
@@ -187,7 +188,13 @@ pub(super) fn forget(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>
     };
     let gives_up_member = context.node.replication.quorum.lacks_majority() && is_member(&*context.view()?);
     run(context, ClusterCommand::Forget { node })?;
-    if gives_up_member {
+    // A primary that still lacks its majority may only be cut off. A higher epoch would take the slots from its successor.
+    let continues =
+        gives_up_member && context.node.replication.quorum.hears_most_remaining_members(&context.node.base);
+    record_situation("a primary forgets a member, and still lacks its majority", || {
+        gives_up_member && !continues
+    });
+    if continues {
         // The reply is written. A change that cannot be saved is logged.
         _ = context.run_cluster_command(ClusterCommand::OutrankLostMembers);
     }

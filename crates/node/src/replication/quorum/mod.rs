@@ -139,6 +139,18 @@ impl Quorum {
         self.is_candidate() || self.leading().is_some_and(|leading| !leading.has_majority())
     }
 
+    /// Whether this primary and the members that answer it are a majority, if the forgotten members do not count.
+    pub fn hears_most_remaining_members(&self, base: &Base) -> bool {
+        let Some((own, members)) = self.own.as_ref().zip(self.members()) else { return false };
+        let forgotten = own.forgotten_nodes(base, &self.peers);
+        let remaining =
+            members.all().filter(|member| member.id == own.voter.id() || !forgotten.contains(&member.id));
+        let heard = remaining
+            .clone()
+            .filter(|member| member.id == own.voter.id() || self.peers.answering(member.id).is_some());
+        2 * heard.count() > remaining.count()
+    }
+
     /// Whether this node is a member that has caught up, or leads a majority whose members do not change.
     pub(super) fn is_settled(&self, config: &Config) -> bool {
         let voter = self.own.as_ref().map(|own| &own.voter);
