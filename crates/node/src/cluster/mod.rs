@@ -11,6 +11,7 @@ mod routing;
 mod shared;
 mod slot_migration;
 mod slot_stats;
+mod stray_copies;
 mod targets;
 
 pub(crate) use forwarding::{
@@ -344,7 +345,7 @@ impl ClusterState {
         orders: Vec<NodeOrder>,
     ) {
         self.count_slots(below.config());
-        self.router = Router::new(&view);
+        self.router.see_view(&view);
         if let Some(old) = below.set_view(Arc::clone(&view)) {
             self.events.record(below.now, &old, &view);
             self.leftovers.see_view(below, &mut self.migrations, &old, &view);

@@ -19,9 +19,10 @@
 //!
 //! While a slot migrates, a key can be on another node than its namesake in another database. So MOVE, and COPY into another
 //! database, get TRYAGAIN, as in Valkey 9. With `durability`, and for forwarding nodes, a transaction gets ASK only
-//! at EXEC.
+//! at EXEC. With `durability`, a write also gets TRYAGAIN if its key may have a [stray copy](super::stray_copies) at the target.
 
-use crate::base::Base;
+use super::stray_copies::StrayCopies;
+use crate::base::{Base, may_write};
 use shoal_cluster::view::{NodeFacts, NodeKey};
 use shoal_cluster::{ClientNetwork, ClusterView, EndpointKind, NodeFlags, SlotSet};
 use shoal_config::Config;
@@ -31,7 +32,7 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, ErrorReply, Request, SlotCursor, errors, keys};
 use shoal_server_core::Session;
-use shoal_state_machine::{Monotonic, Now};
+use shoal_state_machine::{Monotonic, Now, record_situation};
 use shoal_store::{Database, Keyspace};
 use shoal_upstream::Route;
 use std::cell::OnceCell;
@@ -50,6 +51,8 @@ pub(crate) enum Misroute {
     Split,
     /// The slot is moving, and only some of the keys are here.
     HalfMoved,
+    /// The slot is moving, and a key to be written may also exist at the target.
+    StrayCopy,
     /// The slot has no owner.
     Unserved,
     Down,
@@ -86,21 +89,21 @@ struct Presence {
     crosses_databases: bool,
 }
 
-/// The slots that this node serves under all circumstances: it owns them, they do not move, and the cluster is up. They are in a
-/// form that is fast to read, with the time after which their view is too old.
 #[derive(Debug, Default)]
-pub(crate) struct Router(Option<(Arc<SlotSet>, Monotonic)>);
+pub(crate) struct Router {
+    /// The slots that this node serves under all circumstances: it owns them, they do not move, and the cluster is up. They are
+    /// in a form that is fast to read, with the time after which their view is too old.
+    settled_slots: Option<(Arc<SlotSet>, Monotonic)>,
+    pub stray_copies: StrayCopies,
+}
 
 impl Router {
-    pub(super) fn new(view: &ClusterView) -> Self {
+    pub(super) fn see_view(&mut self, view: &ClusterView) {
         let is_settled = view.is_ok && view.migrating.is_empty() && view.importing.is_empty();
         let until = view.published_at.plus_ms(view.config.stuck_after_ms());
-        Self(
-            view.nodes
-                .iter()
-                .find(|node| is_settled && node.key == view.myself)
-                .map(|myself| (myself.slots.clone(), until)),
-        )
+        let myself = view.nodes.iter().find(|node| is_settled && node.key == view.myself);
+        self.settled_slots = myself.map(|myself| (myself.slots.clone(), until));
+        self.stray_copies.see_view(view);
     }
 
     /// Checks whether this node of a cluster can serve the keys of a request.
@@ -114,13 +117,13 @@ impl Router {
         flags: Flags,
     ) -> Result<(), Misroute> {
         if has_one_key(keys.command, &keys.request)
-            && let Some((slots, until)) = &self.0
+            && let Some((slots, until)) = &self.settled_slots
             && slots.contains(base.keys().database(session.database).slot_of(keys.request.argument(1)))
             && now.monotonic <= *until
         {
             return Ok(());
         }
-        check_route(base, now, session, keys, flags)
+        check_route(base, now, session, keys, flags, &self.stray_copies)
     }
 }
 
@@ -140,6 +143,10 @@ impl Misroute {
             }
             Self::Split => errors::CROSS_SLOT,
             Self::HalfMoved => errors::TRY_AGAIN,
+            Self::StrayCopy => ErrorReply::new(
+                "TRYAGAIN The move of this key was interrupted, so it cannot be written. Finish the move, for example with \
+                 shoal cli --cluster fix",
+            ),
             Self::Unserved => errors::CLUSTER_DOWN_UNBOUND,
             Self::Down => errors::CLUSTER_DOWN,
             Self::DownForWrites => {
@@ -165,6 +172,21 @@ impl<'a> RequestKeys<'a> {
         let transaction = session.transaction.as_ref().filter(|_| self.command.id == CommandId::Exec);
         flags.contains(Flags::WRITE)
             || transaction.is_some_and(|transaction| transaction.any_flags.contains(Flags::WRITE))
+    }
+
+    /// Whether the request may write a key that also exists at the target of its slot.
+    fn may_write_stray_copy(&self, session: &Session, flags: Flags, slot: u16, copies: &StrayCopies) -> bool {
+        let writes = match &session.transaction {
+            Some(transaction) if self.command.id == CommandId::Exec => {
+                transaction.queue.iter().any(|(command, _)| may_write(command, command.flags))
+            }
+            // A queued command is checked at EXEC.
+            Some(_) => false,
+            None => may_write(self.command, flags),
+        };
+        let mut has_copy = false;
+        self.for_each(session, |key| has_copy |= copies.may_exist(slot, key));
+        writes && has_copy
     }
 
     fn summary(&self, base: &Base, session: &Session) -> &Summary {
@@ -270,6 +292,7 @@ fn check_route(
     session: &Session,
     keys: &RequestKeys<'_>,
     flags: Flags,
+    stray_copies: &StrayCopies,
 ) -> Result<(), Misroute> {
     let command = keys.command;
     let Some(view) = base.view() else {
@@ -306,10 +329,21 @@ fn check_route(
         && missing > 0
     {
         return match here {
-            0 if asks_only_at_exec(base, session, command) => Ok(()),
+            0 if asks_only_at_exec(base, session, command) => {
+                record_situation("a queued command names a key that has moved", || true);
+                Ok(())
+            }
             0 => Err(Misroute::Elsewhere { slot, node: target.key, is_ask: true }),
             _ => Err(Misroute::HalfMoved),
         };
+    }
+    if target.is_some()
+        && here > 0
+        && base.is_durable()
+        && keys.may_write_stray_copy(session, flags, slot, stray_copies)
+    {
+        record_situation("a write meets a key whose MIGRATE was interrupted", || true);
+        return Err(Misroute::StrayCopy);
     }
     if is_asked {
         let has_several = summary.has_several || selects && here + missing > 1;

@@ -472,3 +472,41 @@ fn the_router_names_the_reason_without_a_text() {
         assert_eq!(router.check(&ground.base, now, &session, &keys, command.flags), expected);
     }
 }
+
+#[test]
+fn a_durable_source_refuses_writes_to_keys_that_may_have_a_copy_at_the_target() {
+    use super::{Misroute, RequestKeys};
+    let mut fixture = node_with(view());
+    fixture.check("MSET {a}sent v {a}kept v", "+OK");
+    show(&mut fixture, migrating());
+    let check = |fixture: &Fixture, line: &str| {
+        let request = shoal_protocol::OwnedRequest::new(line.split(' '));
+        let command = shoal_protocol::Command::lookup(request.as_request().argument(0)).unwrap();
+        let session = shoal_server_core::Session::new(1, Default::default(), fixture.host.clock);
+        let keys = RequestKeys::new(command, request.as_request());
+        fixture.node.cluster.router.check(
+            &fixture.node.base,
+            fixture.host.clock,
+            &session,
+            &keys,
+            command.flags,
+        )
+    };
+    assert_eq!(check(&fixture, "DEL {a}kept"), Ok(()), "without durability, the rules are those of Redis");
+    fixture.node.base.core_mut().config.durability = shoal_config::Durability::Replicated;
+    assert_eq!(
+        check(&fixture, "DEL {a}kept"),
+        Err(Misroute::StrayCopy),
+        "another process has opened the slot"
+    );
+
+    let stray_copies = &mut fixture.node.cluster.router.stray_copies;
+    stray_copies.record_opened(slot("a"));
+    stray_copies.record_unanswered(slot("a"), b"{a}sent");
+    for line in ["DEL {a}kept", "GET {a}sent", "MIGRATE h 1 {a}sent 0 10"] {
+        assert_eq!(check(&fixture, line), Ok(()), "{line}");
+    }
+    for line in ["DEL {a}sent", "PEXPIRE {a}sent 1", "EVAL return 1 {a}sent"] {
+        assert_eq!(check(&fixture, line), Err(Misroute::StrayCopy), "{line}");
+    }
+}

@@ -146,7 +146,13 @@ pub(super) fn set_slot(context: &mut NodeContext<'_>, mut arguments: Arguments<'
         context.node.cluster.fences.raise(slot, context.node.base.core().next_client_id());
     }
     let keys_in_slot = context.keys().slot_len(slot) as u64;
-    run(context, ClusterCommand::SetSlot { slot, action, keys_in_slot })
+    let begins_migration =
+        matches!(action, SetSlotAction::Migrating(_)) && !context.view()?.migrating.contains_key(&slot);
+    run(context, ClusterCommand::SetSlot { slot, action, keys_in_slot })?;
+    if begins_migration {
+        context.node.cluster.router.stray_copies.record_opened(slot);
+    }
+    Ok(())
 }
 
 pub(super) fn bump_epoch(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {

@@ -318,6 +318,9 @@ fn send(context: &mut NodeContext<'_>, order: &Order<'_>, port: u16, batch: &Bat
     if result.failure.is_some() {
         context.host.remote().close(&order.host, port);
         context.node.cluster.targets.unselect(&order.target());
+        for key in &batch.keys {
+            context.node.cluster.router.stray_copies.record_unanswered(key_slot(key), key);
+        }
     }
     // A server that refuses the connection sends only its reason.
     if let Some(at) = batch.name_at.filter(|at| at + 1 < result.replies.len()) {

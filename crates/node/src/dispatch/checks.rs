@@ -14,7 +14,7 @@ use shoal_config::Config;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, CommandId, ErrorReply, Outcome, Request, errors};
 use shoal_server_core::{ClientCore, ClientKind, Close, Handle, ReplyMode, Session, check_subscriber};
-use shoal_state_machine::Now;
+use shoal_state_machine::{Now, record_situation};
 
 impl Node {
     /// Applies the checks of the caller's source.
@@ -146,11 +146,17 @@ impl Node {
         let misroute = route.and_then(Result::err);
         // ASK and TRYAGAIN show which keys exist.
         if let Some(gate) = self.base.pauses().gate().filter(|_| !self.base.is_loading())
-            && matches!(misroute, None | Some(Misroute::HalfMoved | Misroute::Elsewhere { is_ask: true, .. }))
+            && matches!(
+                misroute,
+                None | Some(
+                    Misroute::HalfMoved | Misroute::StrayCopy | Misroute::Elsewhere { is_ask: true, .. }
+                )
+            )
             && needed_access(session, command, flags)
                 .or(inspects_keys(command, &keys.request).then_some(Hold::All))
                 .is_some_and(|needed| needed <= gate.stops)
         {
+            record_situation("a command on a migrating slot waits for the members", || misroute.is_some());
             return Err(Refusal::Gate);
         }
         if let Some(misroute) = misroute {
