@@ -238,6 +238,11 @@ impl<W> Participant<W> {
         Ok(())
     }
 
+    /// Whether a span has sent HOLD, and has not left yet.
+    pub fn has_holds(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// The data of a working branch, for a message on another connection.
     pub fn work_of(&mut self, id: SpanId) -> Option<&mut W> {
         self.branches.get_mut(&id)?.work()

@@ -3,6 +3,7 @@
 
 mod claims;
 mod events;
+mod failover_pause;
 mod fences;
 mod forwarding;
 mod healing;
@@ -26,13 +27,14 @@ pub(crate) use slot_migration::{EpochBounds, JobFacts, propagate_deletions};
 pub(crate) use slot_stats::{SlotCost, SlotStats};
 pub use targets::TARGETS_MAX;
 
-use crate::base::{Below, Event, PauseKind, PauseReason, end_blocking};
+use crate::base::{Below, Event, end_blocking};
 use crate::change_log::StreamLog;
 use crate::host::{ClusterAnswer, NO_PACKET_FILTER, cluster_config};
 use crate::persistence::Persistence;
 use crate::replication::{Leading, Reason, Replication};
 use claims::Claims;
 use events::ClusterEvents;
+use failover_pause::FailoverPause;
 use fences::Fences;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
@@ -60,6 +62,7 @@ pub(crate) struct ClusterState {
     pub migrations: Migrations,
     pub targets: Targets,
     pub fences: Fences,
+    pub failover_pause: FailoverPause,
     claims: Claims,
     leftovers: Leftovers,
     /// `None` without `cluster-shared-settings`.
@@ -150,11 +153,9 @@ impl ClusterState {
                 self.apply_view(below, persistence, replication, view, orders);
             }
             MachineMessage::PauseWrites { ticket, for_ms } => {
-                let until = below.now.monotonic.plus_ms(for_ms);
-                below.begin_pause(PauseReason::Failover, PauseKind::Writes, until);
-                below.notify(NodeMessage::Paused { ticket, offset: below.stream().offset() });
+                self.failover_pause.request(below, ticket, for_ms)
             }
-            MachineMessage::Unpause => below.end_pause(PauseReason::Failover),
+            MachineMessage::Unpause => self.failover_pause.end(below),
             MachineMessage::EpochAgreed { ticket, epoch } => {
                 if self.claims.record_confirmed(ticket) {
                     self.review_claims(below, replication);
@@ -255,6 +256,7 @@ impl ClusterState {
         if !below.is_cluster() {
             return;
         }
+        self.failover_pause.advance(below);
         let mut status = replication.status(below);
         status.is_leader &= self.claims.is_complete();
         let interval_ms = STATUS_INTERVAL_MS.min(below.config().cluster_node_timeout_ms / 8);

@@ -120,6 +120,7 @@ fn answer(context: &mut NodeContext<'_>, id: SpanId, verb: Verb) -> Answered {
             check_expiries(base, &slots, unlocked)?;
         }
         Verb::Extend { silence_ms } => base.dataset_mut().spans.branch(connection, id)?.extend(silence_ms),
+        Verb::Hold if context.node.cluster.failover_pause.is_waiting() => return Err(NOT_SERVED),
         Verb::Hold => base.dataset_mut().spans.hold(now.monotonic, connection, id)?,
         Verb::Run(steps) => return Ok(Some(Answer::Replies(span_steps::run(context, id, steps)?))),
         Verb::Queue(steps) => span_steps::queue(context, id, steps)?,
