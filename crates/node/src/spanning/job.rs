@@ -302,6 +302,7 @@ impl Job {
         let guesses = Guesses::except(self.lessons.wrong_guesses.clone());
         Some(Client {
             session,
+            first_view: below.view().cloned(),
             now: below.now,
             is_follower,
             libraries: self.lessons.libraries.clone(),

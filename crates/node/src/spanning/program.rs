@@ -11,6 +11,7 @@ use crate::base::{Base, Below};
 use crate::cluster::{Order, OrderKind, all_keep_order, selected_by};
 use crate::dataset::{Conditions, run_privately};
 use crate::scripts::ScriptName;
+use shoal_cluster::ClusterView;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::encoded::array_reply;
 use shoal_protocol::partners::Partners;
@@ -20,7 +21,7 @@ use shoal_search::Catalogue;
 use shoal_server_core::Session;
 use shoal_spanning::plans::{self, Next, Plan, Retry, Scratch, Scratched, Wait};
 use shoal_spanning::{Call, SlotCommand};
-use shoal_state_machine::Now;
+use shoal_state_machine::{Now, record_situation};
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Keyspace, Layout};
 use std::sync::Arc;
@@ -70,6 +71,9 @@ pub(super) struct Program {
 pub(super) struct Client {
     /// A copy, for the checks of rights.
     pub session: Box<Session>,
+    /// The view by which the attempt has chosen its participants. A command for all shards must follow this view, because a
+    /// newer one can name two slots that the attempt has locked at the same node, and none of another node.
+    pub first_view: Option<Arc<ClusterView>>,
     /// The time for all its commands, on all nodes.
     pub now: Now,
     /// An earlier attempt has found one of the nodes without memory. So scripts see a full server.
@@ -366,9 +370,16 @@ pub(super) fn next_of(below: &mut Below<'_>, client: &mut Client, plan: &mut Pla
     let view = below.view().cloned();
     let large_bytes =
         all_keep_order(below).then(|| below.config().reply_slice_size_bytes.min(LARGE_OPERAND_BYTES));
+    let shards = || {
+        let slots = shard_slots(client.first_view.as_deref());
+        record_situation("the owners change during a span on all keys", || {
+            slots != shard_slots(view.as_deref())
+        });
+        slots
+    };
     let mut scratch = EmptyKeys { now: client.now, base: below.base, session: &client.session, keys: None };
     plan.next(&mut plans::Surroundings {
-        shards: &|| shard_slots(view.as_deref()),
+        shards: &shards,
         scratch: &mut scratch,
         owners: &|slot| owner_of(view.as_deref(), slot),
         large_bytes,

@@ -43,7 +43,7 @@ pub(in crate::spanning) fn next(below: &mut Below<'_>, client: &mut Client, plan
     if plan.rounds().is_empty() {
         client.catalogue = Some(DatabaseIndexes::catalogue_of(below.keys().database(step.database)));
     }
-    let shards = shard_slots(below.view().map(AsRef::as_ref));
+    let shards = shard_slots(client.first_view.as_deref());
     let mut rounds = Rounds { command, step, replies: plan.rounds().iter(), shards };
     rounds.follow(below, client).map_or_else(|Stop(next)| next, Next::Reply)
 }
