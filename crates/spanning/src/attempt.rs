@@ -19,7 +19,8 @@ const TEMPORARY: [&[u8]; 5] = [b"TRYAGAIN ", b"LOADING ", b"CLUSTERDOWN ", b"REA
 /// A branch with more changes becomes the home, because a home writes them only once.
 const LARGE_BYTES: usize = 1024 * 1024;
 const UNSERVED: &[u8] = b"CLUSTERDOWN Hash slot not served";
-const UNREACHABLE: &[u8] = b"CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
+/// The error of an attempt that has lost a participant before its decision.
+pub const UNREACHABLE: &[u8] = b"CLUSTERDOWN A node of the transaction does not reply. Nothing was changed";
 /// An earlier release refuses the commands and values that it does not know.
 const UPGRADE_ADVICE: &[u8] = b". If a node runs an earlier release, upgrade it";
 const OLD_NODE: &[u8] =

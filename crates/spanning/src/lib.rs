@@ -22,7 +22,7 @@ mod tests;
 mod waiters;
 mod words;
 
-pub use attempt::{Attempt, Call, Failure, Owners, Peer, Progress};
+pub use attempt::{Attempt, Call, Failure, Owners, Peer, Progress, UNREACHABLE};
 pub use ledger::{Changes, Ledger, Record};
 pub use message::{Answer, Claim, Memory, Message, PartOf, SlotCommand, SpanId, StepKind, Verb, Wanted};
 pub use participant::{ALIVE_MS, Branch, Commit, Connection, Participant, Refusal};

@@ -4,9 +4,10 @@ use super::late_replies::Inquiry;
 use super::links::{LinkId, Links, Owner};
 use super::{Tools, myself, owner_of};
 use crate::base::Below;
+use shoal_cluster::{ClusterView, NodeFlags};
 use shoal_protocol::SlotRanges;
-use shoal_spanning::{ALIVE_MS, Answer, Attempt, Call, Failure, Message, Peer, Progress, Verb};
-use shoal_state_machine::{Monotonic, Now};
+use shoal_spanning::{ALIVE_MS, Answer, Attempt, Call, Failure, Message, Peer, Progress, UNREACHABLE, Verb};
+use shoal_state_machine::{Monotonic, Now, record_situation};
 use shoal_upstream::HOLD_LIMIT_MS;
 use std::collections::BTreeMap;
 
@@ -205,6 +206,12 @@ impl Carrier {
         }
         let limit_ms = failover_ms(below) + self.extension_ms;
         let view = below.view().map(AsRef::as_ref);
+        // A node that this one does not hear may still receive ALIVE. It would keep its locks for an attempt that cannot end.
+        if silent_ms >= ALIVE_MS / 2 && self.attempt.participants().any(|(peer, _)| is_suspected(view, peer))
+        {
+            record_situation("a coordinator does not hear a participant", || true);
+            self.attempt.abort(Failure::Temporary(UNREACHABLE.to_vec()));
+        }
         let is_lost = |(peer, slots): &(Peer, &SlotRanges)| {
             silent_ms > limit_ms
                 || silent_ms >= ALIVE_MS / 2
@@ -214,6 +221,11 @@ impl Carrier {
             self.attempt.lose(peer);
         }
     }
+}
+
+fn is_suspected(view: Option<&ClusterView>, peer: Peer) -> bool {
+    let node = view.and_then(|view| view.node_by_name(&peer.0));
+    node.is_some_and(|node| node.flags.has(NodeFlags::SUSPECTED | NodeFlags::FAILED))
 }
 
 /// The time for which a request waits for a shard without a working primary.
