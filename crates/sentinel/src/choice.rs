@@ -6,6 +6,7 @@ use crate::info::{Membership, Role};
 use crate::interface::Address;
 use crate::lineage::{GRACE_MS, Standing};
 use crate::watch::is_due;
+use shoal_state_machine::record_situation;
 use std::fmt;
 
 /// A PING must have been answered within this number of periods.
@@ -148,6 +149,7 @@ impl Group {
             && report.dataset.keeps_prefix
             && self.lineage.is_conclusive(false)
             && !self.lineage.knows(report);
+        record_situation("a replica has only the writes of an empty master", || has_other_origin);
         ((!standing.has_data() || has_other_origin) && !is_next_best)
             .then_some("does not have the data of the group")
     }

@@ -9,7 +9,7 @@ use super::{Action, ORDER_VALID_MS, Output, REPEAT_MS, Turn, address_of, is_foun
 use crate::{LogLevel, NodeId};
 use shoal_planner::steps::{lacks_members, unfit_members};
 use shoal_planner::{Cause, Goal, Layout, Next, Node, Obstacle, Step};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 
 /// A shorter silence of a node is the usual delay of its reports.
 const SILENCE_MS: u64 = 3000;
@@ -287,6 +287,7 @@ fn task_of<'a>(turn: &Turn<'_>, step: &Step<'a>) -> Option<(&'a Node, NodeId, Op
             (source, Some(Task::MoveSlots(id_of(target)?, slots)))
         }
         Step::Forget(lost) if turn.view.node_by_name(lost.id.as_bytes()).is_none() => {
+            record_situation("the coordinator does not know a lost member", || true);
             let primary = NodeId::parse(lost.primary()?.as_bytes())?;
             return Some((lost, primary, Some(Task::Forget(id_of(lost)?))));
         }

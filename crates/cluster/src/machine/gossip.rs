@@ -12,7 +12,7 @@ use crate::nodes_conf::MAX_NODES;
 use crate::tables::{Capability, Node, Ports};
 use crate::view::NodeKey;
 use crate::{HostAddress, LinkId, LogLevel, NodeFlags, NodeId};
-use shoal_state_machine::{Monotonic, Rng};
+use shoal_state_machine::{Monotonic, Rng, record_situation};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -319,9 +319,11 @@ pub(super) fn learn_facts(state: &mut State, sender: NodeKey, header: &Header, e
         has_changed = true;
         // A failed primary cannot tell that it belongs to the shard of the replica that has replaced it. A
         // sender without slots has only left that shard.
-        let is_replaced = |node: &Node| {
-            node.shard_id == earlier && node.is_failed() && !node.has_slots() && !header.slots.is_empty()
-        };
+        let is_left_behind = |node: &Node| node.shard_id == earlier && node.is_failed() && !node.has_slots();
+        let is_replaced = |node: &Node| is_left_behind(node) && !header.slots.is_empty();
+        record_situation("a member leaves the shard of a failed node", || {
+            header.slots.is_empty() && state.nodes().iter().any(|(_, node)| is_left_behind(node))
+        });
         let members = state.nodes_mut().iter_mut();
         for (_, member) in members.filter(|(_, node)| node.primary == Some(sender) || is_replaced(node)) {
             member.shard_id = shard_id;

@@ -16,7 +16,7 @@ use super::state::State;
 use crate::tables::{Capability, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeStatus, SafeSlots, SlotSet};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use std::cmp::Reverse;
 
 /// The delay for each replica that comes first. That replica may be unable to stand.
@@ -78,6 +78,9 @@ impl ProvisionalPrimary {
         // A founder may have taken all slots a moment ago. A provisional primary without slots would leave it without members.
         let is_founded =
             state.nodes().voters().next().is_some() || status.safe_slots.is_some_and(|safe| !safe.is_empty);
+        record_situation("replicas miss a founder before they know of the founding", || {
+            wish == Wish::OfMajority && !is_founded
+        });
         let is_ready = wish == Wish::OfMajority
             && is_founded
             && status.follows_member

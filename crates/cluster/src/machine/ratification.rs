@@ -20,7 +20,7 @@ use crate::tables::{Capability, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeId, NodeStatus, SlotSet};
 use shoal_replication::quorum::Rule;
-use shoal_state_machine::{Monotonic, Rng};
+use shoal_state_machine::{Monotonic, Rng, record_situation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -59,6 +59,9 @@ impl Ratification {
     /// Begins the attempts that are due, and asks the missing voters again.
     pub fn cron(&mut self, state: &mut State, rng: &mut Rng, has_outdated_claim: bool) -> Vec<Effect> {
         self.give_way(state);
+        record_situation("an unconfirmed claim lets a provisional primary go first", || {
+            has_outdated_claim && state.now() < self.waits_until
+        });
         let has_leftovers =
             || state.is_self_electing() && state.me().has_slots() && !leftovers(state).is_empty();
         let is_needed = state.me().is_provisional || has_outdated_claim || has_leftovers();
@@ -226,6 +229,7 @@ pub(super) fn see_demotion(state: &mut State, key: NodeKey) {
         .find(|(other, _)| *other == key)
         .map(|(_, node)| node.slots().union(&state.vacated()));
     if let Some(slots) = slots.filter(|_| state.me().is_provisional) {
+        record_situation("a predecessor with slots follows a provisional primary", || true);
         state.set_vacated(slots);
     }
 }

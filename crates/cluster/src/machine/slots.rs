@@ -18,6 +18,7 @@ use crate::messages::Header;
 use crate::tables::{Capability, Claim, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeFlags, NodeId, SlotSet};
+use shoal_state_machine::record_situation;
 use std::sync::Arc;
 
 /// The log text for a node whose shard has lost its last slot.
@@ -63,6 +64,9 @@ pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
             && node.config_epoch.max(header.config_epoch) < owner.config_epoch
     };
     let named = nodes.find(&primary).and_then(|key| nodes.get(key));
+    record_situation("a primary returns as the replica of a forgotten node", || {
+        named.is_none() && header.config_epoch <= owner.config_epoch
+    });
     header.config_epoch <= owner.config_epoch
         && named.is_none_or(|node| node.primary == Some(sender) || is_being_replaced(node))
 }
@@ -71,10 +75,9 @@ pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
 /// With `durability`, even the same slots cannot be served, because no voter confirms the old epoch.
 pub(super) fn knows_forgotten_claim(state: &State, header: &Header) -> bool {
     let me = state.me();
-    header.primary == Some(me.id)
-        && header.config_epoch > me.config_epoch
-        && me.is_primary()
-        && (state.config().is_durable || !header.slots.minus(me.slots()).is_empty())
+    let is_later = header.primary == Some(me.id) && header.config_epoch > me.config_epoch && me.is_primary();
+    record_situation("a primary returns with a nodes.conf from before its claim", || is_later);
+    is_later && (state.config().is_durable || !header.slots.minus(me.slots()).is_empty())
 }
 
 /// Handles the UPDATE message, in which one node describes the slots of another.

@@ -10,7 +10,7 @@ use crate::replication::{Leading, Quorum};
 use shoal_cluster::view::{NodeFacts, ViewRole};
 use shoal_cluster::{ClusterView, MoveSide, NodeMessage, SafeSlots, SlotSet};
 use shoal_replication::quorum::Rule;
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use std::collections::BTreeSet;
 
 /// The time after which an unanswered request is repeated. The cluster state machine has given it up by then.
@@ -147,6 +147,7 @@ pub(super) fn reserve_epoch(view: &ClusterView, leading: &mut Leading) {
 /// such changes, and each can be a part of a transaction with other slots.
 pub(super) fn may_grant(quorum: &Quorum, slots: &SlotSet, offset: u64) -> bool {
     if quorum.has_confirmed(offset) == Some(false) {
+        record_situation("a grant waits for unconfirmed changes", || true);
         return false;
     }
     match quorum.leading().and_then(|leading| Some((leading, leading.safe_slots()?))) {

@@ -20,7 +20,7 @@ use shoal_cluster::{
 use shoal_config::Config;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::{ErrorReply, errors};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use std::net::IpAddr;
 
 /// A durable primary without slots waits this long for its members. Then it continues without them, unless its
@@ -163,6 +163,9 @@ impl Healing {
             && (below.keys().is_empty() || has_only_old_keys(below, view));
         self.lacks_members_since = lacks_members.then(|| self.lacks_members_since.unwrap_or(now));
         if self.lacks_members_since.take_if(|since| now.ms_since(*since) >= EMPTY_SHARD_WAIT_MS).is_some() {
+            record_situation("a primary returns with keys after the end of its shard", || {
+                !below.keys().is_empty()
+            });
             replication.quorum.start_again(now);
         }
     }

@@ -20,7 +20,7 @@ use shoal_config::Durability;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::value::{Decoder, Value};
 use shoal_server_core::{Close, Handle};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -371,6 +371,7 @@ impl ExportJob {
                     below.warn("A granted slot migration is revoked.");
                     // A grant that still waits for the members has given nothing away, so it needs no votes.
                     let was_made = self.wants_grant.take().is_none();
+                    record_situation("a grant that waits for the members is revoked", || !was_made);
                     self.reclaim(below, was_made.then_some(epoch_max));
                 }
                 ExportOutput::Close => {

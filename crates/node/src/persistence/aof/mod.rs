@@ -39,6 +39,7 @@ use rewrites::{Rewrite, Rewrites};
 use shoal_config::{AppendFsync, Config, Durability};
 use shoal_formats::aof::BaseForm;
 use shoal_server_core::info::Lines;
+use shoal_state_machine::record_situation;
 
 /// The state of the append-only file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -309,6 +310,7 @@ impl Aof {
         }
         // `restart` rewrites the files when the data are back. An earlier rewrite would leave them closed.
         if self.is_damaged {
+            record_situation("a member with damaged files gets BGREWRITEAOF", || true);
             return RewriteAnswer::Scheduled;
         }
         if below.snapshots().running().is_some() || below.changes().is_collecting() {

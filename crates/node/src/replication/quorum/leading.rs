@@ -7,7 +7,7 @@ use crate::base::{Below, Event, Gate, Hold};
 use shoal_cluster::SafeSlots;
 use shoal_config::Durability;
 use shoal_replication::quorum::{Facts, Lead, Leader, MemberId, Members, Notice, Others, Rule, Wishes};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 
 /// Held replies take at most this part of the limit for clients, so that a slow member disconnects no client.
 const HELD_SHARE: u64 = 4;
@@ -157,6 +157,9 @@ impl Leading {
         } else {
             self.leader.lease_until()
         };
+        record_situation("the leader of a pair that heals has only its own lease", || {
+            self.replies_until < facts.now && facts.now < self.leader.lease_until()
+        });
         if below.is_cluster() && confirmed != self.confirmed() {
             below.raise(Event::Acknowledged);
         }
