@@ -16,6 +16,7 @@ mod machines;
 mod manual;
 mod package;
 mod sim;
+mod soak;
 mod test;
 mod tidy;
 
@@ -57,6 +58,8 @@ enum Verb {
     Arm(arm::Options),
     /// Simulate clusters or replication under faults that each seed selects
     Sim(sim::Options),
+    /// Run all simulations with new seeds, at low priority
+    Soak(soak::Options),
     /// Compare the replies to random commands with those of an installed redis-server
     Diff(diff::Options),
     /// Follow documents about Redis clusters to their end, with Shoal in the place of Redis
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
         Verb::Package(options) => package::run(options),
         Verb::Arm(options) => arm::run(options),
         Verb::Sim(options) => sim::run(options),
+        Verb::Soak(options) => soak::run(options),
         Verb::Diff(options) => diff::run(options),
         Verb::Documents(options) => documents::run(options),
         Verb::Manual(options) => manual::run(options),

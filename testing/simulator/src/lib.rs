@@ -16,6 +16,7 @@
 
 mod addresses;
 mod checkers;
+mod circumstances;
 mod disk;
 mod event;
 mod faults;
@@ -36,6 +37,7 @@ mod runner;
 mod scale;
 mod scenario;
 mod sentinel;
+mod soak;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -49,5 +51,6 @@ pub use report::{Failure, Report};
 pub use runner::{Options, Simulation, Summary, Waiver};
 pub use scale::{KillReport, ScaleOptions, ScaleProgress, ScaleReport, run_scale};
 pub use scenario::{FaultRates, Formation, Sabotage, Scenario};
+pub use soak::{Case, Soak};
 pub use steps::{Step, StepFault, StepFaultKind, Victim};
 pub use whole_nodes::{CountingAllocator, Promise};

@@ -1,5 +1,7 @@
 //! The results of a run. All simulations use these types.
 
+use crate::circumstances::Pairs;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The numbers and the events of a run, or the sums of several runs. `report["name"]` reads a number.
@@ -8,6 +10,10 @@ pub struct Report {
     numbers: Vec<(&'static str, u64)>,
     /// All events as text. A simulation may leave it empty if [`crate::Options::log`] is not set.
     pub log: String,
+    /// The rare branches that the code has reached. See [`shoal_state_machine::record_situation`].
+    pub(crate) situations: BTreeSet<&'static str>,
+    /// The features and faults that have met.
+    pub(crate) pairs: Pairs,
 }
 
 /// A broken invariant.
@@ -65,7 +71,7 @@ impl Report {
 
 impl FromIterator<(&'static str, u64)> for Report {
     fn from_iter<I: IntoIterator<Item = (&'static str, u64)>>(numbers: I) -> Self {
-        Self { numbers: numbers.into_iter().collect(), log: String::new() }
+        Self { numbers: numbers.into_iter().collect(), ..Self::default() }
     }
 }
 

@@ -5,6 +5,7 @@ use crate::scenario::Scenario;
 use crate::whole_nodes::{self, Promise, Topology};
 use crate::{play, proxy, replication, sentinel};
 use shoal_replication::quorum::Rule;
+use shoal_state_machine::take_situations;
 use std::sync::{Mutex, PoisonError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,8 +106,9 @@ impl Simulation {
             Some(Waiver::Spanning(rule)) => return rule.without(run),
             None => {}
         }
+        take_situations().for_each(drop);
         let model = |scenario: Scenario| play::run(seed, &scenario, options.log);
-        match self {
+        let mut report = match self {
             Self::Model => model(Scenario::random(seed, options.nodes)),
             Self::Moving => model(Scenario::moving(seed, options.nodes)),
             Self::Containers => model(Scenario::containers(seed, options.nodes)),
@@ -118,7 +120,16 @@ impl Simulation {
             Self::Replication => replication::run(seed),
             Self::Sentinels => sentinel::run(seed),
             Self::Proxy => proxy::run(seed),
-        }
+        }?;
+        report.situations.extend(take_situations());
+        Ok(report)
+    }
+
+    /// Like [`Simulation::run`], but a panic is a failure too.
+    pub(crate) fn run_caught(self, seed: u64, options: Options) -> Result<Report, Failure> {
+        std::panic::catch_unwind(|| self.run(seed, options)).unwrap_or_else(|_| {
+            Err(Failure { seed, time_us: 0, text: "the run panics".to_owned(), log: String::new() })
+        })
     }
 
     /// Runs seeds on several threads. `see` receives the result of each seed as soon as it is known.
@@ -134,9 +145,7 @@ impl Simulation {
         let next = || lock().0.next();
         let work = || {
             while let Some(seed) = next() {
-                let result = std::panic::catch_unwind(|| self.run(seed, options)).unwrap_or_else(|_| {
-                    Err(Failure { seed, time_us: 0, text: "the run panics".to_owned(), log: String::new() })
-                });
+                let result = self.run_caught(seed, options);
                 let (_, see, summary) = &mut *lock();
                 see(seed, &result);
                 match &result {

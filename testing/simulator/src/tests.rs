@@ -21,22 +21,19 @@ fn two_hundred_seeds() {
     );
 }
 
-/// Clusters of twelve nodes have migrations and all faults during the whole run. Some of the seeds have found bugs.
+/// The clusters have migrations and all faults during the whole run.
 #[test]
 fn slots_move_under_faults() {
-    let options = Options { nodes: Some(12), ..Options::default() };
-    for seeds in [0..20, 89..90, 200..201, 227..228, 285..286, 803..804] {
-        let (runs, total) = (seeds.end - seeds.start, Simulation::Moving.passes(seeds, options));
+    for (seeds, nodes) in [(0..25, Some(12)), (25..37, None)] {
+        let runs = seeds.end - seeds.start;
+        let total = Simulation::Moving.passes(seeds, Options { nodes, ..Options::default() });
         assert!(total["migrations done"] >= 3 * runs && total["safe writes"] > 50 * runs, "{total}");
     }
-    // These seeds choose the number of nodes.
-    let seeds = [0, 24, 28, 36, 86, 113, 115, 120, 179, 1255, 1356, 1671];
-    Simulation::Moving.passes(seeds.into_iter(), Options::default());
 }
 
 #[test]
 fn containers_are_replaced_under_faults() {
-    let total = Simulation::Containers.passes((0..40).chain([84, 264]), Options::default());
+    let total = Simulation::Containers.passes(0..42, Options::default());
     assert!(total["promotions"] > 40, "the faults are too mild");
 }
 

@@ -194,12 +194,8 @@ impl Clients {
         }
         if let Some(place) = index.checked_sub(PIPELINES.start) {
             let pause_max_us = if now_us < self.hurry_until_us { PIPELINE_PAUSE_US } else { 4 * PAUSE_US };
-            let load = self.focus.map(|focus| Load {
-                keys: &self.keys,
-                focus,
-                nodes: self.nodes.len(),
-                pause_max_us,
-            });
+            let load =
+                self.focus.map(|focus| Load { keys: &self.keys, focus, nodes: &self.nodes, pause_max_us });
             if let Some(pipeline) = self.pipelines.get_mut(place) {
                 pipeline.run(load, &mut self.history, network, journal);
             }

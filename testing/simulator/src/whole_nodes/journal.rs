@@ -1,6 +1,7 @@
 //! The log, the numbers and the first failure of a run.
 
 use super::heap::Account;
+use crate::circumstances::{Circumstance, Meetings};
 use crate::report::Report;
 use std::fmt::Write as _;
 
@@ -23,6 +24,7 @@ const NUMBERS: &[&str] = &[
     "judged messages",
     "woken workers",
     "audits of aggregates",
+    "expired keys",
     "written documents",
     "judged searches",
     "failed searches",
@@ -82,13 +84,14 @@ const COUNTED_LINES: [(&str, &str); 8] = [
 
 pub(super) struct Journal {
     report: Report,
+    meetings: Meetings,
     keeps_log: bool,
     failure: Option<String>,
 }
 
 impl Journal {
     pub fn new(keeps_log: bool) -> Self {
-        Self { report: Report::new(NUMBERS), keeps_log, failure: None }
+        Self { report: Report::new(NUMBERS), meetings: Meetings::default(), keeps_log, failure: None }
     }
 
     pub fn of_healing(keeps_log: bool) -> Self {
@@ -116,6 +119,20 @@ impl Journal {
 
     pub fn count(&mut self, name: &str, amount: u64) {
         self.report.add(name, amount);
+    }
+
+    /// Records a feature that the whole run has.
+    pub fn record_feature(&mut self, feature: Circumstance) {
+        self.meetings.add_feature(feature, &mut self.report.pairs);
+    }
+
+    /// Records a fault or an operation of the present episode.
+    pub fn record_event(&mut self, event: Circumstance) {
+        self.meetings.add_event(event, &mut self.report.pairs);
+    }
+
+    pub fn begin_episode(&mut self) {
+        self.meetings.end_events();
     }
 
     /// Records a failure in a place that cannot return it. Only the first one is kept.

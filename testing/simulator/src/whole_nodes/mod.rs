@@ -45,6 +45,7 @@
 //! 15. The destination of a compaction rule between slots has the aggregates of its source, except after a takeover.
 //! 16. No search names a document twice. Outside of episodes with takeovers, it sees each document in a state that the
 //!     document has had during the search. At the end, searches equal a scan, and all nodes have the same catalogue.
+//! 17. A key keeps its time to live through all faults and moves. It exists until that time, and on no node afterwards.
 //!
 //! A time is calm unless it lies between the first fault of an episode and 2 seconds after the cluster has settled. With
 //! `cluster-forwarding-split yes`, rules 11 and 13 and the order of messages do not hold.
@@ -60,6 +61,7 @@ mod caller;
 mod clients;
 mod cluster;
 mod executor;
+mod expiry;
 mod files;
 pub(crate) mod healing;
 mod heap;

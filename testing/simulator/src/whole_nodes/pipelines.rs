@@ -37,7 +37,7 @@ pub(super) struct Pipeline {
 pub(super) struct Load<'a> {
     pub keys: &'a [Key],
     pub focus: u16,
-    pub nodes: usize,
+    pub nodes: &'a [usize],
     pub pause_max_us: u64,
 }
 
@@ -87,6 +87,9 @@ impl Pipeline {
             }
         }
         let Some(load) = load.filter(|_| self.due_us <= now_us) else { return };
+        if load.nodes.is_empty() {
+            return;
+        }
         if self.open.is_empty() && network.rng.chance(1, 20) {
             self.close(network);
         }
@@ -108,7 +111,7 @@ impl Pipeline {
         let now_us = network.now_us();
         let mut lines = Vec::new();
         let (node, connection) = *self.connection.get_or_insert_with(|| {
-            let node = network.rng.index(load.nodes);
+            let node = load.nodes[network.rng.index(load.nodes.len())];
             self.caller.open(network, node);
             lines.extend((self.index % 2 == 1).then(|| (Asked::Step, format!("AUTH {} secret", USER.0))));
             (node, now_us * PIPELINES.end as u64 + self.index as u64)

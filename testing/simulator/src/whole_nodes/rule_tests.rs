@@ -4,7 +4,9 @@
 
 use super::clients::TIMEOUT_US;
 use super::history::Promise;
-use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who};
+use super::plan::{
+    Contents, Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who,
+};
 use super::sabotage::Sabotage;
 use super::world::World;
 use shoal_replication::quorum::Rule;
@@ -46,6 +48,7 @@ fn plan(topology: Topology, steps: &[Timed]) -> Plan {
         values: Values::Small,
         has_slow_replicas: false,
         has_banks: false,
+        contents: Contents::default(),
         visitors: None,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,

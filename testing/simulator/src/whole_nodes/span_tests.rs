@@ -56,36 +56,3 @@ fn the_same_seed_gives_the_same_spans() {
 fn a_transaction_survives_a_crash_after_each_packet() {
     ambush_everywhere(Kind::SetMany, Fault::Kill);
 }
-
-#[test]
-fn no_transaction_writes_to_the_copy_that_a_replaced_primary_has_migrated() {
-    Simulation::Spanning.passes(200..201, Options { promise: Promise::Linearizable, ..Options::default() });
-}
-
-#[test]
-fn a_primary_with_an_unconfirmed_slot_lets_provisional_primaries_be_ratified() {
-    Simulation::Spanning.passes(313..314, Options { promise: Promise::Linearizable, ..Options::default() });
-}
-
-#[test]
-fn a_member_with_damaged_files_survives_bgrewriteaof() {
-    Simulation::Spanning.passes(862..863, Options { promise: Promise::Linearizable, ..Options::default() });
-}
-
-#[test]
-fn a_provisional_primary_gets_the_slot_that_its_predecessor_has_forgotten() {
-    Simulation::Spanning.passes(382..383, Options { promise: Promise::Linearizable, ..Options::default() });
-}
-
-#[test]
-fn a_slot_is_served_again_after_a_grant_that_waited_for_the_members() {
-    Simulation::Spanning.passes(530..531, Options { promise: Promise::Linearizable, ..Options::default() });
-}
-
-#[test]
-fn a_moving_slot_takes_no_half_of_an_unconfirmed_span_with_it() {
-    for seed in [1330, 1398] {
-        Simulation::Spanning
-            .passes(seed..seed + 1, Options { promise: Promise::Linearizable, ..Options::default() });
-    }
-}

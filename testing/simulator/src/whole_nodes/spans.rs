@@ -49,7 +49,7 @@ pub(super) fn open_bank(cluster: &mut Cluster, layout: &Layout, slot: Option<u16
 
 /// Returns the hash tags of this slot and of one slot of each shard.
 pub(super) fn spread_tags(cluster: &mut Cluster, layout: &Layout, slot: Option<u16>) -> Vec<u32> {
-    let mut keys = Key::all(layout.shards.len());
+    let mut keys = Key::all(cluster.settings.shards);
     cluster.network.rng.shuffle(&mut keys);
     let of_shard = |shard| keys.iter().find(|key| layout.owners[&key.slot] == shard);
     let chosen = (0..layout.shards.len()).filter_map(of_shard);
@@ -57,7 +57,7 @@ pub(super) fn spread_tags(cluster: &mut Cluster, layout: &Layout, slot: Option<u
         chosen.chain(keys.iter().filter(|key| Some(key.slot) == slot)).map(|key| key.tag).collect();
     // A shard may have lost all slots with keys.
     for key in &keys {
-        tags.extend((tags.len() < layout.shards.len()).then_some(key.tag));
+        tags.extend((tags.len() < cluster.settings.shards).then_some(key.tag));
     }
     tags.into_iter().collect()
 }

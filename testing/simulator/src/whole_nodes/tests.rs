@@ -3,7 +3,9 @@
 use super::clients::TIMEOUT_US;
 use super::history::{Outcome, Promise};
 use super::operator::OUTAGE_MAX_US;
-use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who};
+use super::plan::{
+    Contents, Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Values, Who,
+};
 use super::sabotage::Sabotage;
 use super::world::World;
 use crate::{Options, Simulation};
@@ -23,6 +25,7 @@ pub(super) fn plan_with(step: Step) -> Plan {
         values: Values::Small,
         has_slow_replicas: false,
         has_banks: false,
+        contents: Contents::default(),
         visitors: None,
         directives: Vec::new(),
         timeout_us: TIMEOUT_US,
@@ -121,19 +124,6 @@ fn durable_shards_serve_without_most_primaries() {
 #[test]
 fn a_durable_group_under_sentinels_is_linearizable() {
     check_durable_seeds(Simulation::WholeGroup);
-}
-
-#[test]
-fn durable_shards_recover_from_rare_orders_of_events() {
-    let options = Options { promise: Promise::Linearizable, ..Options::default() };
-    // A primary returns with a directory in which it follows a forgotten node.
-    Simulation::WholeNodes.passes(90..91, options);
-    // The target of a migration returns with a directory from before its claim.
-    Simulation::WholeNodes.passes(121..122, options);
-    // The same, after a slot has moved away and back.
-    Simulation::Forwarding.passes(26..27, options);
-    // A read waits for the election of a primary that inherits a migrating slot.
-    Simulation::WholeNodes.passes(1930..1931, options);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::ballast::{Ballast, check_evictions};
 use super::clients::{Clients, TIMEOUT_US};
 use super::cluster::Cluster;
+use super::expiry::ExpiringKeys;
 use super::history::{Outcome, Promise, Write};
 use super::journal::Journal;
 use super::keys::{Key, numbers_in};
@@ -32,6 +33,7 @@ pub(super) struct World {
     rounds: Rounds,
     ballast: Ballast,
     search: Audit,
+    expiring: ExpiringKeys,
     /// The layout and the time of the last settled cluster.
     layout: Layout,
     settled_us: u64,
@@ -61,6 +63,7 @@ impl World {
             rounds: Rounds::default(),
             ballast: Ballast::default(),
             search: Audit::default(),
+            expiring: ExpiringKeys::default(),
             layout: Layout::default(),
             settled_us: 0,
             lost: Vec::new(),
@@ -100,12 +103,13 @@ impl World {
         self.search.conclude(&mut self.operator, &mut self.cluster, &self.layout)
     }
 
-    /// The slots and the names of the keys of all banks, rounds and documents.
+    /// The slots and the names of the keys of all banks, rounds and documents, and of those with a long time to live.
     fn keys_of_episodes(&self) -> Vec<(u16, String)> {
         spans::bank_keys(&self.cluster)
             .into_iter()
             .chain(self.rounds.keys())
             .chain(self.search.keys())
+            .chain(self.expiring.lasting_keys())
             .collect()
     }
 
@@ -147,15 +151,12 @@ impl World {
             *cluster.clients.history.outcome_mut(number) =
                 Outcome::Confirmed { node, end_us, is_replicated: false };
         }
-        // The streams of these seeds have the marks of a backup.
-        for shard in (0..layout.shards.len()).filter(|_| self.seed % 8 == 5) {
-            operator.order(cluster, layout.primary(shard), "REPLCONF backup 3600")?;
-        }
+        operator.ask_for_backup_marks(cluster, &layout)?;
         let shard = self.plan.episodes.first().map_or(0, |episode| episode.shard);
         let key = Key::all(layout.shards.len()).into_iter().find(|key| layout.owners[&key.slot] == shard);
         let key = key.ok_or("no keys")?;
         self.ballast = Ballast::write(operator, cluster, layout.primary(shard), key)?;
-        if self.seed % 4 == 3 {
+        if cluster.settings.contents.has_modules {
             self.ballast.add_modules(operator, cluster, layout.primary(shard), key)?;
             cluster.clients.visitors.uses_modules = true;
             if cluster.settings.topology == Topology::Cluster {
@@ -167,10 +168,12 @@ impl World {
     }
 
     fn run_episode(&mut self, episode: &Episode) -> Result<(), String> {
-        let Self { cluster, layout, rounds, .. } = self;
+        let Self { cluster, layout, rounds, operator, expiring, .. } = self;
         if episode.first_fault_us().is_none() {
             rounds.await_calm(cluster)?;
         }
+        expiring.write(operator, cluster, layout)?;
+        cluster.journal.begin_episode();
         let begin_us = cluster.network.now_us();
         cluster.record(|| format!("episode {episode:?} in {:?}, {:?}", layout.shards, layout.owners));
         cluster.back_up();
@@ -219,6 +222,7 @@ impl World {
         let mut moved = None;
         for (at_us, step) in &episode.steps {
             operator.wait_until(cluster, begin_us + at_us)?;
+            step.circumstance().into_iter().for_each(|event| cluster.journal.record_event(event));
             match *step {
                 Step::Command(who, line) => {
                     let _ = operator.order(cluster, layout.node(who), line);
@@ -303,7 +307,8 @@ impl World {
         if let Some(at_us) = episode.first_fault_us().or((!shards.is_empty()).then_some(0)) {
             self.rounds.disturb(begin_us + at_us, settled_us);
         }
-        self.rounds.end(&mut self.operator, &mut self.cluster, &self.layout, may_lose_writes)
+        self.rounds.end(&mut self.operator, &mut self.cluster, &self.layout, may_lose_writes)?;
+        self.expiring.check(&mut self.operator, &mut self.cluster, &self.layout)
     }
 
     /// Reads all keys, and checks their histories. Returns the number of keys that each shard must have.

@@ -1,6 +1,7 @@
 //! The effects of faults on processes, disks and the network.
 
 use super::{Cluster, Event, Member};
+use crate::circumstances::Circumstance;
 use crate::whole_nodes::bus::Bus;
 use crate::whole_nodes::clients::Clients;
 use crate::whole_nodes::network::Actor;
@@ -35,6 +36,7 @@ impl Cluster {
 
     pub(super) fn cause(&mut self, fault: Fault, nodes: &[usize], for_us: u64) {
         let until_us = self.network.now_us() + for_us;
+        self.journal.record_event(fault.circumstance());
         match fault {
             Fault::Kill
             | Fault::PowerCut
@@ -89,6 +91,7 @@ impl Cluster {
     /// Cuts the power of a node, which later starts with an empty directory.
     pub fn wipe(&mut self, node: usize, down_us: u64) {
         self.record(|| format!("n{node} is wiped"));
+        self.journal.record_event(Circumstance::LostMachine);
         self.crash(node, Fault::PowerCut, down_us);
         self.members[node].files.wipe();
     }
@@ -96,6 +99,7 @@ impl Cluster {
     /// Cuts the power of a node permanently.
     pub fn unplug(&mut self, node: usize) {
         self.record(|| format!("n{node} is lost"));
+        self.journal.record_event(Circumstance::LostMachine);
         self.members[node].is_present = false;
         self.network.cut_power(node, self.network.now_us() + FOR_GOOD_US);
         self.end_process(node, 0);

@@ -16,6 +16,7 @@ use super::plan::{Fault, Settings, Topology, Values};
 use super::sabotage::Sabotage;
 use super::watcher::{Watcher, ready_states};
 use crate::addresses::address;
+use crate::circumstances::Circumstance;
 use crate::link::Quality;
 use crate::queue::Queue;
 use crate::scenario::{Scenario, ready_configurations};
@@ -96,7 +97,8 @@ enum Event {
 }
 
 impl Cluster {
-    pub fn without_nodes(settings: Settings, clients: Clients, journal: Journal, rng: Rng) -> Self {
+    pub fn without_nodes(settings: Settings, clients: Clients, mut journal: Journal, rng: Rng) -> Self {
+        settings.circumstances().for_each(|feature| journal.record_feature(feature));
         Self {
             network: Network::new(rng),
             names: Names::default(),
@@ -178,6 +180,7 @@ impl Cluster {
     /// Kills a node permanently.
     pub fn remove(&mut self, node: usize) {
         self.record(|| format!("n{node} ends permanently"));
+        self.journal.record_event(Circumstance::LostMachine);
         self.members[node].is_present = false;
         self.crash(node, Fault::Kill, 0);
     }

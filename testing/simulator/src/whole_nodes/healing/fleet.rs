@@ -169,7 +169,7 @@ impl Fleet {
     }
 
     /// Whether each shard keeps its data, and a majority of the primaries or of its members can replace its primary.
-    fn survives(&self, cluster: &Cluster, nodes: &[usize]) -> bool {
+    pub fn survives(&self, cluster: &Cluster, nodes: &[usize]) -> bool {
         let Some(views) = cluster.views().filter(|views| views.len() == self.seats.len()) else {
             return false;
         };

@@ -3,7 +3,8 @@
 use super::fleet::{Fleet, ZONES};
 use crate::checkers::check_views;
 use crate::whole_nodes::cluster::Cluster;
-use crate::whole_nodes::operator::Operator;
+use crate::whole_nodes::keys::Key;
+use crate::whole_nodes::operator::{Layout, Operator};
 use crate::whole_nodes::plan::Durability;
 use shoal_cluster::SlotSet;
 use shoal_cluster::coordination::Size;
@@ -91,6 +92,13 @@ impl Shards {
     pub fn owner(&self, slot: u16) -> Result<usize, String> {
         let shard = self.shards.iter().find(|shard| shard.slots.contains(slot));
         shard.map(|shard| shard.nodes[0]).ok_or_else(|| format!("the slot {slot} has no owner"))
+    }
+
+    /// The members of the shards, and the owners of the slots with keys.
+    pub fn layout(&self, cluster: &Cluster) -> Layout {
+        let owner_of = |slot| Some((slot, self.shards.iter().position(|shard| shard.slots.contains(slot))?));
+        let owners = Key::all(cluster.settings.shards).into_iter().filter_map(|key| owner_of(key.slot));
+        Layout::new(self.shards.iter().map(|shard| shard.nodes.clone()).collect(), owners.collect())
     }
 
     /// Checks that the members of each shard are equal, that spares are empty, and that there are `count` keys.

@@ -8,13 +8,16 @@
 //! 3. After each episode the goal is reached, as [`goal`] judges it from the views of the nodes.
 //! 4. No step follows the goal, or happens during a pause.
 //! 5. In the last episode, a copy never passes for its original, and an unfit node is not promoted. See [`mistakes`].
+//!
+//! The seed also draws forwarding, transactions across shards, search and expiry, with the rules of [`super`]. See [`workloads`].
 
 mod fleet;
 mod goal;
 mod mistakes;
 mod plan;
+mod workloads;
 
-use super::ballast::{Ballast, check_evictions};
+use super::ballast::check_evictions;
 use super::clients::{Clients, TIMEOUT_US};
 use super::cluster::Cluster;
 use super::history::Promise;
@@ -22,13 +25,16 @@ use super::journal::Journal;
 use super::keys::{Key, numbers_in};
 use super::operator::Operator;
 use super::plan::Fault;
+use super::tellers::Load;
+use crate::circumstances::Circumstance;
 use crate::report::{Failure, Report};
 use fleet::Fleet;
 use goal::Shards;
 use mistakes::Scene;
 use plan::{Deed, Episode, Plan};
 use shoal_cluster::coordination::Size;
-use shoal_state_machine::Rng;
+use shoal_state_machine::{Rng, record_situation};
+use workloads::Workloads;
 
 /// The time for which a cluster at its goal must take no step. It is longer than all grace times.
 const REST_US: u64 = 5_000_000;
@@ -45,7 +51,7 @@ struct World {
     cluster: Cluster,
     operator: Operator,
     fleet: Fleet,
-    ballast: Ballast,
+    workloads: Workloads,
     size: Size,
     /// The nodes that stop when the goal is reached.
     leaving: Vec<usize>,
@@ -56,12 +62,13 @@ struct World {
 pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report, Failure> {
     let plan = Plan::random(seed, promise);
     let clients = Clients::new(&plan.settings);
-    let journal = Journal::of_healing(keeps_log);
+    let mut journal = Journal::of_healing(keeps_log);
+    journal.record_feature(Circumstance::Healing);
     let mut world = World {
         cluster: Cluster::without_nodes(plan.settings.clone(), clients, journal, Rng::new(seed)),
         operator: Operator::new(plan.settings.shards),
         fleet: Fleet::new(&plan),
-        ballast: Ballast::default(),
+        workloads: Workloads::default(),
         size: plan.size,
         leaving: Vec::new(),
         settled_us: 0,
@@ -89,12 +96,13 @@ impl World {
         self.cluster.record(|| format!("{:?}", self.plan));
         let mut shards = Shards::default();
         for (index, episode) in self.plan.episodes.clone().iter().enumerate() {
+            if index > 0 {
+                self.workloads.begin_episode(&mut self.operator, &mut self.cluster, &shards)?;
+            }
             shards = self.run_episode(episode)?;
             if index == 0 {
-                let key = self.keys()[0];
-                let owner = shards.owner(key.slot)?;
-                self.ballast = Ballast::write(&mut self.operator, &mut self.cluster, owner, key)?;
-                self.settle()?;
+                self.workloads.fill(&mut self.operator, &mut self.cluster, &shards)?;
+                shards = self.settle()?;
             }
         }
         let steps = self.cluster.journal.number("steps");
@@ -104,33 +112,42 @@ impl World {
         }
         self.cluster.clients.rest();
         self.cluster.run_for(TIMEOUT_US)?;
+        self.cluster.run_until(u64::MAX, |cluster| cluster.clients.are_pipelines_done().then_some(()));
+        self.cluster.run_until(u64::MAX, |cluster| cluster.clients.searchers.are_done().then_some(()));
         self.check_keys(&shards)
     }
 
     fn run_episode(&mut self, episode: &Episode) -> Result<Shards, String> {
         self.cluster.record(|| format!("episode {episode:?}"));
         self.cluster.journal.count("episodes", 1);
+        self.cluster.journal.begin_episode();
+        self.cluster.back_up();
         let begin_us = self.cluster.network.now_us();
         let mut end_us = begin_us;
         for (at_us, deed) in &episode.deeds {
             self.cluster.run_for((begin_us + at_us).saturating_sub(self.cluster.network.now_us()))?;
             self.cluster.record(|| format!("{deed:?}"));
             self.hurry();
+            deed.circumstance().into_iter().for_each(|event| self.cluster.journal.record_event(event));
             self.perform(*deed)?;
             end_us = end_us.max(self.cluster.network.now_us() + deed.duration_us());
         }
         self.cluster.run_for(end_us.saturating_sub(self.cluster.network.now_us()))?;
         self.fleet.complete_answers(&mut self.cluster);
+        record_situation("a leaving node returns after it was forgotten", || {
+            self.has_forgotten_leaving_node()
+        });
         let mut shards = self.settle()?;
         if !self.leaving.is_empty() {
             self.fleet.retire(&mut self.cluster, &std::mem::take(&mut self.leaving));
             shards = self.settle()?;
         }
         let now_us = self.cluster.network.now_us();
-        if episode.deeds.iter().any(|(_, deed)| deed.is_fault()) {
+        let has_fault = episode.deeds.iter().any(|(_, deed)| deed.is_fault());
+        let begin_us = self.settled_us.saturating_sub(UNREPLICATED_US);
+        if has_fault {
             let mut slots: Vec<u16> = self.keys().iter().map(|key| key.slot).collect();
             slots.dedup();
-            let begin_us = self.settled_us.saturating_sub(UNREPLICATED_US);
             for slot in slots {
                 self.cluster.clients.history.record_takeover(slot, begin_us..=now_us);
             }
@@ -139,7 +156,24 @@ impl World {
         if self.cluster.journal.number("foundings") > 1 + self.fleet.destroyed_founders {
             return Err("a second cluster was founded".to_owned());
         }
+        let may_lose_writes = has_fault && self.plan.promise == Promise::Asynchronous;
+        self.workloads.end_episode(
+            &mut self.operator,
+            &mut self.cluster,
+            &shards,
+            may_lose_writes.then_some(begin_us),
+        )?;
         Ok(shards)
+    }
+
+    /// Whether a node of the fleet does not know a leaving node that still runs.
+    fn has_forgotten_leaving_node(&self) -> bool {
+        let mut ids = self.leaving.iter().filter_map(|&node| Some(self.cluster.view(node)?.my_facts()?.id));
+        let views: Vec<_> =
+            self.fleet.nodes().into_iter().filter_map(|node| self.cluster.view(node)).collect();
+        ids.any(|id| {
+            views.iter().filter(|view| view.node_by_name(id.as_bytes()).is_none()).count() * 2 > views.len()
+        })
     }
 
     fn record_states(&mut self) {
@@ -155,7 +189,11 @@ impl World {
         let keys = self.keys();
         let Cluster { clients, network, .. } = &mut self.cluster;
         let slot = keys[network.rng.index(keys.len())].slot;
-        clients.focus_on(network, slot, network.now_us() + HURRY_US);
+        let until_us = network.now_us() + HURRY_US;
+        clients.focus_on(network, slot, until_us);
+        if !clients.tellers.banks.is_empty() {
+            clients.tellers.work(network, Load::Mixed, until_us);
+        }
     }
 
     fn perform(&mut self, deed: Deed) -> Result<(), String> {
@@ -170,6 +208,12 @@ impl World {
                 let nodes = fleet.choose(cluster, victims);
                 if fleet.destroy(cluster, &nodes, return_kind, for_us) {
                     self.leaving.retain(|node| !nodes.contains(node));
+                }
+            }
+            Deed::Damage { fault, victims, for_us } => {
+                let nodes = fleet.choose(cluster, victims);
+                if fleet.survives(cluster, &nodes) {
+                    cluster.schedule_fault(cluster.network.now_us(), fault, nodes, for_us);
                 }
             }
             Deed::OmitAddresses => fleet.omit_addresses(cluster),
@@ -255,8 +299,8 @@ impl World {
     /// Checks the history of each key, and that all members of a shard have exactly its keys.
     fn check_keys(&mut self, shards: &Shards) -> Result<(), String> {
         let keys = self.keys();
-        let Self { cluster, operator, .. } = self;
-        let mut count = self.ballast.check(operator, cluster, shards.owner(self.ballast.slot)?)?;
+        let Self { cluster, operator, workloads, .. } = self;
+        let mut count = workloads.conclude(operator, cluster, shards)?;
         for key in keys {
             operator.database = key.database(cluster.settings.databases());
             let reply = operator.order(cluster, shards.owner(key.slot)?, &key.read_all())?;

@@ -1,9 +1,10 @@
 //! The settings and the episodes that a seed chooses for a cluster that heals itself.
 
 use super::mistakes::Mistake;
+use crate::circumstances::Circumstance;
 use crate::whole_nodes::clients::Clients;
 use crate::whole_nodes::history::Promise;
-use crate::whole_nodes::plan::{self, Durability, Fault, Settings, Storage, Topology, Values, pick};
+use crate::whole_nodes::plan::{self, DAMAGES, Durability, Fault, Settings, Storage, Topology, Values, pick};
 use shoal_cluster::coordination::{REPLICAS_MAX, Size};
 use shoal_state_machine::Rng;
 
@@ -45,6 +46,12 @@ pub(super) enum Deed {
         return_kind: Return,
         for_us: u64,
     },
+    /// Nodes restart with damaged, missing or old files, unless the cluster could not survive their loss.
+    Damage {
+        fault: Fault,
+        victims: Victims,
+        for_us: u64,
+    },
     /// The name server gives partial answers until the faults of the episode end.
     OmitAddresses,
     Resize(Size),
@@ -76,7 +83,9 @@ pub(super) enum Return {
 impl Deed {
     pub fn duration_us(self) -> u64 {
         match self {
-            Self::Disturb { for_us, .. } | Self::Destroy { for_us, .. } => for_us,
+            Self::Disturb { for_us, .. } | Self::Destroy { for_us, .. } | Self::Damage { for_us, .. } => {
+                for_us
+            }
             _ => 0,
         }
     }
@@ -84,8 +93,24 @@ impl Deed {
     pub fn is_fault(self) -> bool {
         match self {
             Self::Mistake(mistake) => mistake.is_fault(),
-            _ => matches!(self, Self::Disturb { .. } | Self::Destroy { .. }),
+            _ => matches!(self, Self::Disturb { .. }) || self.takes_data(),
         }
+    }
+
+    /// The operation or the mistake. The cluster records faults itself, when they happen.
+    pub fn circumstance(self) -> Option<Circumstance> {
+        match self {
+            Self::Resize(_) | Self::RestartWith(_) => Some(Circumstance::AtomicMove),
+            Self::Retire => Some(Circumstance::PlannedFailover),
+            Self::Start => Some(Circumstance::NewMember),
+            Self::Mistake(Mistake::Copies { .. }) => Some(Circumstance::CopiedNode),
+            Self::Mistake(Mistake::WrongClock { .. }) => Some(Circumstance::WrongClock),
+            _ => None,
+        }
+    }
+
+    fn takes_data(self) -> bool {
+        matches!(self, Self::Destroy { .. } | Self::Damage { .. })
     }
 }
 
@@ -126,7 +151,20 @@ impl Plan {
             settings.directives.push(("maxmemory-extra", pick(rng, &["256kb", "2mb"])));
             settings.directives.push(("maxmemory-extra-spool", pick(rng, &["yes", "no"])));
         }
+        add_features(&mut settings, rng);
         Self { settings, promise, size, has_one_name, episodes }
+    }
+}
+
+/// Draws the features that do not depend on the episodes.
+fn add_features(settings: &mut Settings, rng: &mut Rng) {
+    // Without `durability`, a restart of all members of a shard would lose more than the writes of its episode.
+    if settings.durability != Durability::Async {
+        settings.storage = pick(rng, &[Storage::Always, Storage::EverySecond, Storage::Snapshots]);
+    }
+    if rng.chance(1, 3) {
+        settings.directives.push(("cluster-forwarding", "yes"));
+        settings.has_banks = rng.chance(1, 2);
     }
 }
 
@@ -159,7 +197,7 @@ impl Dice<'_> {
     fn episode(&mut self) -> Episode {
         let old_size = self.size;
         let mut deeds = Vec::new();
-        match self.rng.index(12) {
+        match self.rng.index(14) {
             0 if let size = self.other_size()
                 && size != self.line =>
             {
@@ -176,6 +214,7 @@ impl Dice<'_> {
                 deeds.push((0, Deed::Resize(self.size)));
             }
             6 => deeds.push((0, Deed::Retire)),
+            7 | 8 => deeds.push((0, self.damage())),
             _ => {
                 let victims = pick(self.rng, &[Victims::One, Victims::Leader, Victims::Zone, Victims::Zone]);
                 deeds.push((0, self.destruction(victims)));
@@ -185,7 +224,8 @@ impl Dice<'_> {
         // A change of the goal reaches the other nodes before a node can be destroyed with it.
         let has_copies = old_size.replicas.min(self.size.replicas) > 0;
         if !deeds[0].1.is_fault() && has_copies && self.rng.chance(1, 3) {
-            deeds.push((1_000_000 + self.rng.below(4_000_000), self.destruction(Victims::One)));
+            let loss = if self.rng.chance(1, 3) { self.damage() } else { self.destruction(Victims::One) };
+            deeds.push((1_000_000 + self.rng.below(4_000_000), loss));
         }
         let may_restart = self.may_restart(&deeds, old_size);
         for _ in 0..self.rng.index(3) {
@@ -209,9 +249,14 @@ impl Dice<'_> {
         Deed::Destroy { victims, return_kind, for_us: self.duration_us() }
     }
 
+    fn damage(&mut self) -> Deed {
+        let victims = pick(self.rng, &[Victims::One, Victims::Leader]);
+        Deed::Damage { fault: pick(self.rng, &DAMAGES), victims, for_us: self.duration_us() }
+    }
+
     /// Whether the promise of `durability` covers restarts beside these deeds.
     fn may_restart(&self, deeds: &[(u64, Deed)], old_size: Size) -> bool {
-        let destroys = deeds.iter().any(|(_, deed)| matches!(deed, Deed::Destroy { .. }));
+        let destroys = deeds.iter().any(|(_, deed)| deed.takes_data());
         match self.durability {
             Durability::Async => true,
             // A restart can lose data, and so counts as a destruction.
@@ -225,7 +270,7 @@ impl Dice<'_> {
         let cut_off = Fault::CutOff { clients: self.rng.index(Clients::COUNT) };
         let mut faults = vec![cut_off, cut_off, cut_off, Fault::Pause, Fault::BreakConnections, Fault::Slow];
         if may_restart {
-            faults.extend([Fault::Kill, Fault::PowerCut, Fault::PowerCut, Fault::Terminate]);
+            faults.extend([Fault::Kill, Fault::PowerCut, Fault::PowerCut, Fault::Terminate, Fault::FullDisk]);
         }
         let fault = pick(self.rng, &faults);
         let many = if fault == Fault::PowerCut { Victims::All } else { Victims::Half };

@@ -42,6 +42,11 @@ pub(super) struct Layout {
 }
 
 impl Layout {
+    /// The layout of a cluster that has chosen its shards itself.
+    pub fn new(shards: Vec<Vec<usize>>, owners: BTreeMap<u16, usize>) -> Self {
+        Self { shards, owners, ..Self::default() }
+    }
+
     pub fn node(&self, who: Who) -> usize {
         self.shards.get(who.shard).unwrap_or(&self.sentinels)[who.rank]
     }
@@ -125,6 +130,16 @@ impl Operator {
                 result => return result,
             }
         }
+    }
+
+    /// Lets the primaries write the time marks of a backup into their streams, if the run has them.
+    pub fn ask_for_backup_marks(&mut self, cluster: &mut Cluster, layout: &Layout) -> Result<(), String> {
+        if cluster.settings.contents.has_backup_marks {
+            for nodes in &layout.shards {
+                self.order(cluster, nodes[0], "REPLCONF backup 3600")?;
+            }
+        }
+        Ok(())
     }
 
     /// Waits until a node of the shard confirms a write. The fault has begun at `since_us`.

@@ -1,5 +1,6 @@
 //! The settings and the episodes of a run. A seed or a test chooses them.
 
+mod circumstances;
 mod forwarding;
 mod outages;
 mod spanning;
@@ -40,7 +41,7 @@ const CHOICES: [(&str, &[&str]); 10] = [
 ];
 
 /// The faults that take synced data from a node.
-const DAMAGES: [Fault; 5] =
+pub(super) const DAMAGES: [Fault; 5] =
     [Fault::LoseKeys, Fault::LoseDisk, Fault::FlipBit, Fault::ShortFile, Fault::OldDirectory];
 
 const FEW_CLIENTS: (&str, &str) = ("maxclients", "200");
@@ -69,12 +70,24 @@ pub(super) struct Settings {
     pub has_slow_replicas: bool,
     /// Each episode has a bank, whose clients send transactions across shards.
     pub has_banks: bool,
+    pub contents: Contents,
     /// The pace of the clients that check the order of forwarding ports, if the run has them.
     pub visitors: Option<Pace>,
     pub directives: Vec<(&'static str, &'static str)>,
     /// The time after which clients give up most requests.
     pub timeout_us: u64,
     pub sabotage: Sabotage,
+}
+
+/// The kinds of data beside the keys of the clients. A seed draws each of them independently.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Contents {
+    /// Values of the built-in modules, and in a cluster also documents that clients search.
+    pub has_modules: bool,
+    /// Keys that expire during the episodes.
+    pub has_expiry: bool,
+    /// The replication streams have the time marks of a backup.
+    pub has_backup_marks: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,6 +234,7 @@ impl Plan {
             values: pick(rng, &[Values::Small, Values::Uneven, Values::NearLimit]),
             has_slow_replicas: rng.chance(1, 5),
             has_banks: false,
+            contents: Contents::random(seed),
             visitors: None,
             directives: CHOICES.iter().map(|(name, values)| (*name, pick(rng, values))).collect(),
             timeout_us: TIMEOUT_US,
@@ -237,6 +251,17 @@ impl Plan {
         let sizes = vec![settings.replicas + 1; settings.shards];
         let episodes = (0..EPISODES).map(|_| Dice::new(&settings, &sizes, rng).episode()).collect();
         Self { settings, episodes, promise }
+    }
+}
+
+impl Contents {
+    fn random(seed: u64) -> Self {
+        let rng = &mut Rng::new(seed ^ 0x636f_6e74);
+        Self {
+            has_modules: rng.chance(1, 4),
+            has_expiry: rng.chance(1, 3),
+            has_backup_marks: rng.chance(1, 8),
+        }
     }
 }
 

@@ -17,6 +17,7 @@ fn short_and_long_searches_are_exact_while_the_cluster_changes() {
     ] {
         let counts = [(3, "1"), (7, "128kb")].map(|(seed, slice)| {
             let mut plan = plan_with(step.clone());
+            plan.settings.contents.has_modules = true;
             plan.settings.directives.extend([("reply-slice-size", slice), ("cluster-forwarding", "yes")]);
             let report = World::new(seed, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"));
             assert!(report["judged searches"] > 0 && report["written documents"] > 0, "{report}");
@@ -32,6 +33,7 @@ fn searches_near_the_memory_limit_are_exact_and_evict_nothing() {
     for step in [Step::MoveSlot { to: 1 }, Step::Command(Who { shard: 0, rank: 1 }, "CLUSTER FAILOVER")] {
         let mut plan = plan_with(step);
         plan.settings.values = Values::NearLimit;
+        plan.settings.contents.has_modules = true;
         let report = World::new(3, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"));
         assert!(report["judged searches"] > 0 && report["failed searches"] == 0, "{report}");
     }
