@@ -1,7 +1,8 @@
 //! The record of a request whose reply is still to come.
 
-use shoal_protocol::Command;
+use crate::resending::{Effect, Rule};
 use shoal_protocol::command::Flags;
+use shoal_protocol::{Command, CommandId};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Monotonic, Now};
 
@@ -41,6 +42,8 @@ pub enum Task {
     StreamEnd,
     /// A question of the owner on the connection of WATCH.
     WatchCheck,
+    /// The question of `recalls.rs`.
+    ClientId,
 }
 
 /// A reply that a server will send.
@@ -109,6 +112,17 @@ impl Expected {
     #[inline]
     pub(crate) fn may_write(&self) -> bool {
         self.command.is_none_or(|command| !command.flags.contains(Flags::READONLY))
+    }
+
+    /// WATCH ends with its connection. FT.CURSOR writes no key, but a repeated READ would skip a page.
+    pub(crate) fn effect(&self) -> Effect {
+        let uses_cursor = self.command.is_some_and(|command| command.parent == Some(CommandId::FtCursor));
+        match self.task {
+            Task::FirstWatch => Effect::None,
+            Task::Waiting if !Rule::BlockedWrites.applies() => Effect::None,
+            _ if self.may_write() || uses_cursor => Effect::Possible,
+            _ => Effect::None,
+        }
     }
 
     /// A request of the proxy itself without a time limit.

@@ -7,6 +7,7 @@ use crate::encoded::encoded_words;
 use crate::expected::{Expected, Recipient, Task};
 use crate::links::{LinkKind, Purpose};
 use crate::questions::{ask, send_asking};
+use crate::recalls;
 use crate::replies::{Answer, error};
 use crate::state::State;
 use shoal_protocol::CommandId;
@@ -66,7 +67,9 @@ pub(crate) fn send_encoded(
                 }
                 expected = wait.attempt(now.monotonic, expected, limit_ms);
             }
-            take(state, core, client, server, Purpose::Own)
+            let index = take(state, core, client, server, Purpose::Own);
+            recalls::prepare(state, core, now, index, &expected);
+            index
         }
         Task::FirstWatch => bind_transaction(state, core, client, server, is_asking),
         _ => choose(state, core, server, client),

@@ -20,12 +20,9 @@ const REFUSALS: [&str; 7] = [
     "-MASTERDOWN Link with ",
 ];
 
-pub(super) fn may_write(command: &Command) -> bool {
-    matches!(command.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
-}
-
 pub(super) fn is_script(command: &Command) -> bool {
-    may_write(command) || matches!(command.id, CommandId::EvalRo | CommandId::EvalshaRo | CommandId::FcallRo)
+    matches!(command.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
+        || matches!(command.id, CommandId::EvalRo | CommandId::EvalshaRo | CommandId::FcallRo)
 }
 
 /// Whether the text alone shows that an error comes from a script with keys in this slot.

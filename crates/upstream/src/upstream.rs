@@ -16,7 +16,7 @@ use crate::slow_requests::SlowRequests;
 use crate::state::State;
 use crate::versions::VersionRound;
 use crate::views::{self, Views};
-use crate::{handover, health, link_choice, questions, replicas, rights, stops, tunnels, versions};
+use crate::{handover, health, link_choice, questions, recalls, replicas, rights, stops, tunnels, versions};
 use shoal_protocol::{Command, CommandId};
 use shoal_server_core::{ClientCore, ClientKind, Handle, Identity};
 use shoal_state_machine::{Monotonic, Now};
@@ -217,6 +217,7 @@ impl Upstream {
             if views::has_outstayed(&mut self.state, now.monotonic, index) {
                 self.fail_open_link(core, now, index, views::REPLACED);
             }
+            recalls::send(&mut self.state, core, now, index);
         }
         self.state.links().iter().any(|link| link.replaced_at().is_some())
     }
@@ -618,7 +619,13 @@ impl Upstream {
         if link.server().is_some_and(|server| health::record_reply(&mut self.state, server, reply.len())) {
             self.retries.hurry(now.monotonic);
         }
-        if expected.to.is_some() {
+        if expected.task == Task::Waiting {
+            let reply = recalls::translate(&self.state, index, reply);
+            self.pass_on(core, now, index, expected, reply);
+            if recalls::ends_link(reply) {
+                self.state.link_mut(index).retire();
+            }
+        } else if expected.to.is_some() {
             self.pass_on(core, now, index, expected, reply);
         } else {
             if self.state.settings().dialect.repeats_requests {
@@ -648,6 +655,7 @@ impl Upstream {
             }
             (Task::Version, Some(server)) => versions::take_answer(state, server, reply),
             (Task::ReplicaCheck, Some(server)) => replicas::take_answer(state, server, reply),
+            (Task::ClientId, _) => recalls::take_id(state, index, reply),
             (Task::StreamEnd, _) => {
                 let reader = link.requests().back().and_then(|last| last.to);
                 if let Some(wait) = reader.and_then(|to| state.client_mut(to.client).wait_mut()) {

@@ -2,7 +2,7 @@
 //!
 //! A batch is only a faster way. If it meets any obstacle before its decision, the pipelines go to one shard after another.
 
-use super::carrier::Carrier;
+use super::carrier::{Carrier, delivery_of};
 use super::links::Owner;
 use super::{REPLIES_LOST, Surroundings, Tools, UNKNOWN, error_reply};
 use crate::base::Below;
@@ -10,6 +10,7 @@ use crate::cluster::Pipeline;
 use shoal_protocol::{ErrorReply, SlotRanges};
 use shoal_spanning::{Failure, Progress};
 use shoal_state_machine::Monotonic;
+use shoal_upstream::resending::{Effect, may_send_again};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -119,7 +120,7 @@ impl Batches {
                     }
                 }
             }
-            Some(Failure::Unknown) => {
+            Some(failure) if !may_send_again(delivery_of(&failure), Effect::Possible) => {
                 pipelines.iter().for_each(|pipeline| answer(node, pipeline, std::iter::empty(), &UNKNOWN));
             }
             Some(Failure::Conflict) if !waits => {

@@ -8,6 +8,7 @@ use shoal_protocol::SlotRanges;
 use shoal_spanning::{ALIVE_MS, Answer, Attempt, Call, Failure, Message, Peer, Progress, Verb};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_upstream::HOLD_LIMIT_MS;
+use shoal_upstream::resending::Delivery;
 use std::collections::BTreeMap;
 
 /// The time for which an attempt keeps its first locks while it waits for further ones.
@@ -219,4 +220,15 @@ impl Carrier {
 /// The time for which a request waits for a shard without a working primary.
 pub(super) fn failover_ms(below: &Below<'_>) -> u64 {
     below.config().cluster_node_timeout_ms.saturating_mul(2).max(HOLD_LIMIT_MS)
+}
+
+/// The knowledge about the requests of a failed attempt. Without a decision, no participant can apply them later.
+pub(super) fn delivery_of(failure: &Failure) -> Delivery {
+    match failure {
+        Failure::Conflict | Failure::Reserved(_) | Failure::Temporary(_) | Failure::Refused(_) => {
+            Delivery::Refused
+        }
+        Failure::Unknown => Delivery::Unanswered,
+        Failure::RepliesLost => Delivery::Answered,
+    }
 }

@@ -15,6 +15,7 @@ use shoal_protocol::partners::needs_partners;
 use shoal_protocol::scanner::bulk;
 use shoal_spanning::{ALIVE_MS, Message, Peer};
 use shoal_state_machine::Monotonic;
+use shoal_upstream::resending::{Effect, may_send_again};
 
 /// The time for the replies to WATCH, SCRIPT SHOW, FUNCTION LIST and YIELD.
 const QUESTION_MS: u64 = 2000;
@@ -202,7 +203,9 @@ fn await_shipment(
     let below = &mut node.below();
     let is_abandoned = orders[0].session(below).is_none();
     let (replies, written) = match shipment.advance(below, &mut tools.links, owner, is_abandoned)? {
-        Arrived::Refusal => return Some(Ending::Ready),
+        Arrived::Nothing(delivery) if may_send_again(delivery, Effect::Possible) => {
+            return Some(Ending::Ready);
+        }
         Arrived::Replies(mut replies) if replies.len() >= orders.len() => {
             let written = replies.get(orders.len()).and_then(|slots| SlotRanges::parse(bulk(slots)?));
             replies.truncate(orders.len());

@@ -9,7 +9,7 @@
 //!
 //! A job has one order, or several scripts with common slots. These run one after another under the same locks.
 
-use super::carrier::{Carrier, failover_ms};
+use super::carrier::{Carrier, delivery_of, failover_ms};
 use super::errands::{Ending, Errand};
 use super::guesses::{Guesses, Site};
 use super::libraries::{self, Codes};
@@ -29,6 +29,7 @@ use shoal_server_core::{Handle, Session};
 use shoal_spanning::{Failure, Message, Peer, Refusal, Verb};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::FAILOVER_MS;
+use shoal_upstream::resending::{Effect, may_send_again};
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
@@ -420,6 +421,12 @@ impl Job {
     }
 
     fn fail(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, run: &Run, failure: Failure) -> State {
+        let effect =
+            if run.programs.iter().all(Program::only_reads) { Effect::None } else { Effect::Possible };
+        if !may_send_again(delivery_of(&failure), effect) {
+            return self.end(node, &error_reply(&UNKNOWN));
+        }
+
         let owner = self.owner();
         let below = &mut node.below();
         let now = below.now.monotonic;
@@ -467,7 +474,7 @@ impl Job {
                 self.due_at(now)
             }
             Failure::Refused(text) => return self.take_refusal(node, run, &text),
-            Failure::Unknown | Failure::RepliesLost => return self.end(node, &error_reply(&UNKNOWN)),
+            Failure::Unknown | Failure::RepliesLost => self.retry(node, run.began_at, UNKNOWN.as_bytes()),
         };
         node.below().stats_mut().span_retries += 1;
         state

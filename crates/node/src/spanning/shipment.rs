@@ -13,6 +13,7 @@ use shoal_protocol::keys;
 use shoal_protocol::slot::key_slot;
 use shoal_spanning::{Answer, Message, Peer, SlotCommand, Verb, Words};
 use shoal_state_machine::Monotonic;
+use shoal_upstream::resending::Delivery;
 use std::collections::BTreeMap;
 
 pub(super) struct Shipment {
@@ -24,10 +25,8 @@ pub(super) struct Shipment {
 pub(super) enum Arrived {
     /// One for each script.
     Replies(Vec<Vec<u8>>),
-    /// The other node has not begun the script.
-    Refusal,
-    /// The other node may have committed it.
-    Nothing,
+    /// The other node has sent no replies.
+    Nothing(Delivery),
 }
 
 /// The node that should coordinate the scripts of one client, unless it is this one.
@@ -93,14 +92,14 @@ impl Shipment {
                 Some(if let Answer::Replies(replies) = Answer::parse(&reply) {
                     Arrived::Replies(replies)
                 } else {
-                    Arrived::Refusal
+                    Arrived::Nothing(Delivery::Refused)
                 })
             }
             Ok(None) if !is_abandoned && is_healthy(below, self.site) && !is_late() => None,
             _ => {
-                let arrived = if links.was_open(self.link) { Arrived::Nothing } else { Arrived::Refusal };
+                let delivery = Delivery::on_lost_connection(links.was_open(self.link));
                 links.close(below, self.link);
-                Some(arrived)
+                Some(Arrived::Nothing(delivery))
             }
         }
     }

@@ -10,8 +10,6 @@ use shoal_state_machine::Monotonic;
 pub const FAILOVER_MS: u64 = 60_000;
 /// The time that a server may need to notice a timeout. A command that has waited this long has also found a working server.
 const SLACK_MS: u64 = 1000;
-/// The time in which the proxy learns of a failover that has closed a connection.
-const NEWS_MS: u64 = 500;
 
 #[derive(Debug)]
 pub(crate) struct Wait {
@@ -19,8 +17,6 @@ pub(crate) struct Wait {
     timeout: Option<Timeout>,
     /// The first and the last of the present failures.
     failures: Option<(Monotonic, Monotonic)>,
-    /// The server that may have carried out the command, and the time at which its connection failed.
-    lost: Option<(usize, Monotonic)>,
     streams: StreamEnds,
     /// The command, for another check of its rights.
     request: OwnedRequest,
@@ -54,7 +50,6 @@ impl Wait {
         Self {
             timeout: timeout_of(now, command, request),
             failures: None,
-            lost: None,
             streams,
             request: OwnedRequest::new(request.iter()),
             look: Look::Unknown,
@@ -67,19 +62,6 @@ impl Wait {
 
     pub fn streams(&mut self) -> &mut StreamEnds {
         &mut self.streams
-    }
-
-    /// Records that the command was on a failed connection. Returns false if no other attempt is possible.
-    pub fn lose(&mut self, now: Monotonic, server: Option<usize>, expected: &Expected) -> bool {
-        if expected.may_write() {
-            self.lost = server.map(|server| (server, now));
-        }
-        !self.streams.could_skip() && (server.is_some() || !expected.may_write())
-    }
-
-    /// If this server may have carried out the command, returns the time until which the command waits for another one.
-    pub fn avoids(&self, server: usize) -> Option<Monotonic> {
-        self.lost.filter(|&(other, _)| other == server).map(|(_, at)| at.plus_ms(NEWS_MS))
     }
 
     /// The limits of an attempt that begins now. `limit_ms` is the pool's limit for other requests.

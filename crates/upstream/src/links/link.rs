@@ -3,6 +3,7 @@
 use super::lanes::Lanes;
 use crate::expected::{Expected, Recipient, Task};
 use crate::pool::ServerReport;
+use crate::recalls::Recall;
 use crate::replies::Batch;
 use shoal_protocol::OutputBuffer;
 use shoal_protocol::scanner::ReplyScanner;
@@ -89,6 +90,7 @@ pub(crate) struct Link {
     /// Requests that wait until the connection is open and prepared.
     waiting: OutputBuffer,
     replaced_at: Option<Monotonic>,
+    recall: Recall,
     batch: Batch,
     /// The held requests to which the probes in `expected` belong.
     probes: VecDeque<Recipient>,
@@ -169,6 +171,14 @@ impl Link {
 
     pub fn set_replaced_at(&mut self, at: Option<Monotonic>) {
         self.replaced_at = at;
+    }
+
+    pub fn recall(&self) -> Recall {
+        self.recall
+    }
+
+    pub fn set_recall(&mut self, recall: Recall) {
+        self.recall = recall;
     }
 
     /// Whether a request with this task has no reply yet.

@@ -95,10 +95,6 @@ impl Server {
         self.health.away_until.is_some()
     }
 
-    pub(crate) fn is_failing(&self) -> bool {
-        self.health.failures > 0
-    }
-
     /// How long the server has failed already.
     pub(crate) fn failing_ms(&self, now: Monotonic) -> u64 {
         self.health.failing_since.map_or(0, |since| now.ms_since(since))

@@ -5,7 +5,7 @@
 //! -LOADING, -TRYAGAIN, no connection … ──▶ holds.rs ──────▶ the server of the key, until the time limit
 //! ```
 //!
-//! `order.rs` keeps the requests of a client from overtaking each other meanwhile.
+//! `resending.rs` decides whether a request may be sent again. `order.rs` keeps the requests of a client from overtaking each other meanwhile.
 
 mod holds;
 mod order;
@@ -21,11 +21,12 @@ use crate::link_choice::{lose_watch, send_encoded};
 use crate::pool::Data;
 use crate::replicas::needs_primary;
 use crate::replies::{Answer, Redirection};
+use crate::resending::{Delivery, may_send_again};
 use crate::state::State;
 use crate::stops::STOPPED;
 use crate::{questions, scripts};
 use holds::{Holds, Named};
-use order::{cannot_repeat, may_send_again, precedes};
+use order::{find_lost, is_way_clear, precedes};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, RequestReader, keys};
 use shoal_server_core::{ClientCore, Handle};
@@ -88,7 +89,7 @@ impl Retries {
     /// The next time at which held requests need attention.
     pub fn wake_at(&self, state: &State) -> Option<Monotonic> {
         let times = self.holds.clients().iter().flat_map(|&client| {
-            let retry_at = may_send_again(&self.holds, state, client).then(|| self.holds.retry_at(client));
+            let retry_at = is_way_clear(&self.holds, state, client).then(|| self.holds.retry_at(client));
             self.holds.of(client).iter().map(Held::ends_at).chain(retry_at)
         });
         times.min()
@@ -99,7 +100,7 @@ impl Retries {
         for client in self.holds.begin_round() {
             let late = self.holds.extract(client, |held| held.ends_at() <= now.monotonic);
             let is_due =
-                self.holds.retry_at(client) <= now.monotonic && may_send_again(&self.holds, state, client);
+                self.holds.retry_at(client) <= now.monotonic && is_way_clear(&self.holds, state, client);
             let due = self.holds.extract(client, |_| is_due);
             self.holds.end_visit(client);
             refuse_all(state, core, late);
@@ -167,12 +168,14 @@ impl Retries {
             return false;
         }
         state.doubt_view();
+        let is_script = expected.command.is_some_and(scripts::is_script);
+        let delivery = if is_script { Delivery::Answered } else { Delivery::Refused };
         // A script that only reads can be repeated, but it must not choose a server, which would get the password.
         let is_doubtful =
-            if redirection == Redirection::Later { scripts::may_write } else { scripts::is_script };
+            !may_send_again(delivery, expected.effect()) || is_script && redirection != Redirection::Later;
         // Later requests take the same way, so that they stay behind the script.
-        let needs_probe = expected.command.is_some_and(is_doubtful)
-            || (state.link(link).has_probes() && self.holds.awaits_probe(to.client));
+        let needs_probe =
+            is_doubtful || (state.link(link).has_probes() && self.holds.awaits_probe(to.client));
         if !needs_probe || reply == STOPPED || expected.task != Task::Usual {
             return self.follow(state, core, now, exchange, redirection, target);
         }
@@ -228,16 +231,13 @@ impl Retries {
         }
         let copies = state.link_mut(link).take_copies();
         let expected = state.reset(core, link);
-        // The server has read none of the requests if the connection was not ready.
-        let is_lost = if was_ready { cannot_repeat(&expected) } else { vec![false; expected.len()] };
+        let is_lost = find_lost(&expected, Delivery::on_lost_connection(was_ready));
         for ((expected, request), is_lost) in expected.into_iter().zip(copies).zip(is_lost) {
-            let Some(to) = expected.to else { continue };
+            if expected.to.is_none() {
+                continue;
+            }
             state.record_return(core, &expected);
-            let wait = state
-                .client_mut(to.client)
-                .wait_mut()
-                .filter(|_| was_ready && expected.task == Task::Waiting);
-            let is_lost = is_lost || wait.is_some_and(|wait| !wait.lose(now.monotonic, server, &expected));
+            let is_lost = is_lost || was_ready && could_skip(state, &expected);
             if is_lost && expected.may_write() {
                 self.lose_overtaker(state, core, &expected, &request);
             }
@@ -279,10 +279,8 @@ impl Retries {
             }
             Redirection::Later => None,
         };
-        let could_skip =
-            state.client_mut(to.client).wait_mut().is_some_and(|wait| wait.streams().could_skip());
         match expected.task {
-            Task::Waiting if could_skip => {
+            Task::Waiting if could_skip(state, expected) => {
                 state.answer(core, expected, Answer::Reply(PLACE_LOST));
                 return true;
             }
@@ -361,24 +359,11 @@ impl Retries {
 
     fn retry(&mut self, state: &mut State, core: &mut ClientCore, now: Now, held: Held, way: Option<Way>) {
         let expected = held.expected;
-        let may_wait = match way {
-            Some(Way { server, is_asking }) => {
-                let wait = expected.to.and_then(|to| state.client(to.client).wait());
-                let Some(until) = wait.and_then(|wait| wait.avoids(server)) else {
-                    return send_encoded(state, core, now, server, expected, &held.request, is_asking);
-                };
-                // The client gets the error if this server works and stays the primary.
-                let is_failing = state.server(server).is_failing();
-                if is_failing {
-                    questions::ping(state, core, now, server);
-                }
-                state.doubt_view();
-                is_failing || now.monotonic < until
-            }
-            None => true,
-        };
+        if let Some(Way { server, is_asking }) = way {
+            return send_encoded(state, core, now, server, expected, &held.request, is_asking);
+        }
         let error = held.error.clone();
-        if !(may_wait && self.hold(state, core, now, Held { named: None, ..held })) {
+        if !self.hold(state, core, now, Held { named: None, ..held }) {
             state.refuse(core, &expected, &error);
         }
     }
@@ -399,7 +384,7 @@ impl Retries {
         if !self.holds.of(to.client).iter().any(|held| precedes(held, &to, target.home, &keys)) {
             return false;
         }
-        let is_repeated = !expected.may_write()
+        let is_repeated = may_send_again(Delivery::Answered, expected.effect())
             && expected.task == Task::Usual
             && self.hold(state, core, now, Held::new(*expected, target, request.to_vec(), UNSETTLED));
         if !is_repeated {
@@ -448,11 +433,19 @@ pub(crate) fn read_from_primary(
     let Some(to) = expected.recipient(core) else { return false };
     let (Some(home), _) = read_again(state, core, to.client, request) else { return false };
     let Ok(primary) = state.reach(home, false) else { return false };
-    if state.client(to.client).has_written_after(&to) {
+    if !may_send_again(Delivery::Answered, expected.effect())
+        || state.client(to.client).has_written_after(&to)
+    {
         return false;
     }
     send_encoded(state, core, now, primary, Expected { redirections: 1, ..*expected }, request, false);
     true
+}
+
+/// Whether another attempt of a blocked XREAD could skip entries.
+fn could_skip(state: &mut State, expected: &Expected) -> bool {
+    let wait = expected.to.and_then(|to| state.client_mut(to.client).wait_mut());
+    expected.task == Task::Waiting && wait.is_some_and(|wait| wait.streams().could_skip())
 }
 
 /// The servers that can take over a request whose connection to `server` has failed.

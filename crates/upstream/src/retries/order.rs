@@ -9,7 +9,8 @@
 //! 4. Held requests of one home leave together only for the same connection. The others follow after their replies.
 
 use super::holds::{Held, Holds};
-use crate::expected::{Expected, Recipient, Task};
+use crate::expected::{Expected, Recipient};
+use crate::resending::{Delivery, may_send_again};
 use crate::state::State;
 use shoal_server_core::Handle;
 use std::collections::{BTreeSet, VecDeque};
@@ -22,7 +23,7 @@ pub(super) fn precedes(held: &Held, to: &Recipient, home: usize, keys: &BTreeSet
 }
 
 /// Whether no request on its way can still overtake the held requests of a client.
-pub(super) fn may_send_again(holds: &Holds, state: &State, client: Handle) -> bool {
+pub(super) fn is_way_clear(holds: &Holds, state: &State, client: Handle) -> bool {
     let mut checked = BTreeSet::new();
     let is_free = |held: &Held| {
         let Some(link) = held.named.as_ref().and_then(|named| named.on_link) else { return false };
@@ -32,16 +33,16 @@ pub(super) fn may_send_again(holds: &Holds, state: &State, client: Handle) -> bo
     !holds.awaits_probe(client) && (!state.client(client).has_sent() || holds.of(client).iter().all(is_free))
 }
 
-/// Whether each of these requests may have changed data, or comes before such a request of the same client. Sent again, it would
-/// happen twice or too late. For a command that waits for data, its `Wait` decides.
-pub(super) fn cannot_repeat(expected: &VecDeque<Expected>) -> Vec<bool> {
+/// Whether each request of a failed connection is lost. Sent again, it could run twice, or after a later request of its client
+/// that may have run.
+pub(super) fn find_lost(expected: &VecDeque<Expected>, delivery: Delivery) -> Vec<bool> {
     let mut writers = BTreeSet::new();
     let mut is_lost = vec![false; expected.len()];
     for (expected, is_lost) in expected.iter().zip(&mut is_lost).rev() {
         let client = expected.to.map(|to| to.client.0);
-        let is_read = matches!(expected.task, Task::Waiting | Task::FirstWatch) || !expected.may_write();
-        *is_lost = !is_read || client.is_some_and(|client| writers.contains(&client));
-        if !is_read {
+        let is_harmless = may_send_again(delivery, expected.effect());
+        *is_lost = !is_harmless || client.is_some_and(|client| writers.contains(&client));
+        if !is_harmless {
             writers.extend(client);
         }
     }

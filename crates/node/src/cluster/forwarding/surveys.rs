@@ -20,6 +20,7 @@ use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::Monotonic;
 use shoal_upstream::layout::Address;
 use shoal_upstream::replies::Answer;
+use shoal_upstream::resending::{Delivery, Effect, may_send_again};
 use shoal_upstream::{Expected, LinkId, Shape, Upstream};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -219,8 +220,7 @@ impl Surveys {
         }
         for asked in std::mem::take(&mut line.asked) {
             self.record(below.core_mut(), upstream, asked.survey, &address, None);
-            // A message that may have arrived is not sent again.
-            if !was_ready {
+            if may_send_again(Delivery::on_lost_connection(was_ready), Effect::Possible) {
                 asked.use_bus(below);
             }
         }

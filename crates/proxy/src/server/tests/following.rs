@@ -83,14 +83,10 @@ fn endless_redirections_do_not_reach_the_client() {
 }
 
 #[test]
-fn waiting_clients_leave_a_frozen_primary() {
+fn waiting_readers_leave_a_frozen_primary() {
     for (request, again) in [
-        ("BLPOP k1 0", "BLPOP k1 0"),
-        ("BLMPOP 30 1 k1 LEFT", "BLMPOP 8.5 1 k1 LEFT"),
-        (
-            "XREADGROUP GROUP block c BLOCK 30000 STREAMS k1 >",
-            "XREADGROUP GROUP block c BLOCK 8500 STREAMS k1 >",
-        ),
+        ("XREAD BLOCK 0 STREAMS k1 5", "XREAD BLOCK 0 STREAMS k1 5"),
+        ("XREAD BLOCK 30000 STREAMS k1 5", "XREAD BLOCK 8500 STREAMS k1 5"),
         ("SSUBSCRIBE k1", "SSUBSCRIBE k1"),
     ] {
         let (mut fixture, _) = cluster("");
@@ -109,6 +105,23 @@ fn waiting_clients_leave_a_frozen_primary() {
         assert_eq!(fixture.received(7003), [again]);
         assert_eq!(fixture.server.report().servers.last().unwrap().connections, 20, "{request}");
         assert!(clients.iter().all(|&client| fixture.output(client).is_empty()));
+    }
+}
+
+#[test]
+fn a_redirected_wait_keeps_its_end() {
+    for (request, again) in [
+        ("BLMPOP 30 1 k1 LEFT", "BLMPOP 10 1 k1 LEFT"),
+        (
+            "XREADGROUP GROUP block c BLOCK 30000 STREAMS k1 >",
+            "XREADGROUP GROUP block c BLOCK 10000 STREAMS k1 >",
+        ),
+    ] {
+        let (mut fixture, client) = cluster("");
+        fixture.ask(client, request);
+        fixture.wait_ms(20_000);
+        fixture.answer(7002, MOVED);
+        assert_eq!(fixture.received(7003), [again]);
     }
 }
 

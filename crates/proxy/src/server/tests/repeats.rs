@@ -5,6 +5,19 @@ use super::*;
 
 const MOVED: &str = "-MOVED 12706 127.0.0.1:7003\r\n";
 const LOADING: &str = "-LOADING Redis is loading the dataset in memory\r\n";
+const DEMOTED: &str =
+    "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n";
+const BLOCKED_WRITES: [&str; 9] = [
+    "BLPOP k1 0",
+    "BRPOP k1 0",
+    "BLMOVE k1 k1 LEFT RIGHT 0",
+    "BRPOPLPUSH k1 k1 0",
+    "BLMPOP 0 1 k1 LEFT",
+    "BZPOPMIN k1 0",
+    "BZPOPMAX k1 0",
+    "BZMPOP 0 1 k1 MIN",
+    "XREADGROUP GROUP g c BLOCK 0 STREAMS k1 >",
+];
 const TRIAL: &str = "EVAL #!lua\nreturn 1 1 k1";
 
 #[test]
@@ -69,21 +82,82 @@ fn a_reader_of_streams_keeps_its_place() {
 }
 
 #[test]
-fn a_lost_blocked_write_moves_only_to_another_primary() {
-    for request in ["BLPOP k1 0", "BLMOVE k1 k1 LEFT RIGHT 0", "XREADGROUP GROUP g c BLOCK 0 STREAMS k1 >"] {
+fn a_blocked_write_without_a_reply_is_not_sent_again() {
+    for request in BLOCKED_WRITES.into_iter().chain(["FT.CURSOR READ k1 7"]) {
         for primary in [7002, 7003] {
             let (mut fixture, client) = cluster("");
             fixture.ask(client, request);
+            assert_eq!(fixture.received(7002), [request]);
             fixture.hang_up(7002);
+            assert!(
+                fixture.output(client).ends_with("has closed the connection before its reply\r\n"),
+                "{request}"
+            );
             fixture.wait_ms(50);
-            assert_eq!(fixture.received(7002), ["PING"]);
-            fixture.answer(7002, "+PONG\r\n");
             fixture.answer(7001, &slots(primary));
             fixture.wait_ms(500);
-            assert_eq!(fixture.output(client).starts_with("-ERR "), primary == 7002);
-            assert_eq!(fixture.received(primary).contains(&request.to_owned()), primary == 7003);
+            let is_connected = fixture.links.contains_key(&primary);
+            assert!(!is_connected || !fixture.received(primary).contains(&request.to_owned()), "{request}");
         }
     }
+}
+
+#[test]
+fn a_blocked_write_follows_the_refusal_of_its_server() {
+    for request in BLOCKED_WRITES {
+        for refusal in [MOVED, DEMOTED] {
+            let (mut fixture, client) = cluster("");
+            fixture.ask(client, request);
+            fixture.wait_ms(1000);
+            fixture.answer(7001, &slots(7003));
+            fixture.answer(7002, refusal);
+            fixture.wait_ms(20);
+            assert_eq!(fixture.received(7003), [request]);
+            assert_eq!(fixture.output(client), "");
+        }
+    }
+}
+
+#[test]
+fn a_blocked_write_leaves_a_frozen_primary_with_an_error() {
+    for request in BLOCKED_WRITES {
+        let (mut fixture, client) = cluster("");
+        fixture.ask(client, request);
+        fixture.wait_ms(1000);
+        fixture.answer(7001, &slots(7003));
+        fixture.wait_ms(1000);
+        assert_eq!(fixture.output(client), "-ERR 127.0.0.1:7002: is no longer a primary\r\n");
+        fixture.wait_ms(500);
+        assert!(!fixture.links.contains_key(&7003), "{request}");
+    }
+}
+
+#[test]
+fn a_blocked_write_is_recalled_from_a_primary_that_sentinels_have_replaced() {
+    const RECALLED: &str = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
+    let view = |port: u16| format!("*2\r\n$9\r\n127.0.0.1\r\n$4\r\n{port}\r\n*0\r\n*0\r\n");
+    let keys = "listen = '127.0.0.1:1'\nsentinels = ['127.0.0.1:7001']\ngroups = [{ name = 'a' }]";
+    let (mut fixture, client) = Fixture::with(&format!("[pools.alpha]\n{keys}\n")).with_client();
+    fixture.turn();
+    fixture.answer(7001, &view(7002));
+    fixture.ask(client, "BLPOP k1 0");
+    assert_eq!(fixture.received(7002), ["CLIENT ID", "BLPOP k1 0"]);
+    fixture.answer(7002, &format!(":7\r\n{RECALLED}"));
+    assert_eq!(fixture.output(client), RECALLED, "an operator has ended the wait");
+
+    fixture.ask(client, "BLPOP k1 0");
+    assert_eq!(fixture.received(7002), ["BLPOP k1 0"]);
+    let own = fixture.links[&7002];
+    fixture.wait_ms(1000);
+    fixture.answer(7001, &view(7003));
+    fixture.wait_ms(100);
+    assert_eq!(fixture.received(7002).last().unwrap(), "CLIENT UNBLOCK 7 ERROR");
+    assert!(!fixture.links.contains_key(&7003), "the command can still take an element");
+    fixture.links.insert(7002, own);
+    fixture.answer(7002, RECALLED);
+    fixture.wait_ms(20);
+    assert_eq!(fixture.received(7003), ["CLIENT ID", "BLPOP k1 0"]);
+    assert_eq!(fixture.output(client), "");
 }
 
 #[test]

@@ -9,6 +9,7 @@ for_each_kind! {
     predixy_sentinel_two_groups,
     predixy_sentinel_one_group,
     predixy_failover,
+    predixy_worker_outlasts_a_planned_failover,
     predixy_cluster,
 }
 
@@ -116,6 +117,19 @@ fn predixy_failover(kind: Kind) {
     // This write waits for the next primary.
     assert_eq!(client.text(&["SET", "k1", "z"]), "OK");
     assert_eq!(client.text(&["GET", "k1"]), "z");
+}
+
+fn predixy_worker_outlasts_a_planned_failover(kind: Kind) {
+    let group = Watched::start(kind, &[kind]);
+    let text = pool(&group.sentinels, &[NAME]).replace("ServerTimeout 1\n", "ServerTimeout 20\n");
+    let proxy = Proxy::predixy(|_| text);
+    let mut worker = proxy.connect();
+    worker.send(&["BLPOP", "jobs", "0"]);
+    group.servers[0].wait_for_info("clients", "blocked_clients", "1");
+    assert_eq!(group.sentinels[0].call(&["SENTINEL", "FAILOVER", NAME]), "OK");
+    let new = group.wait_for_failover(0);
+    assert_eq!(group.servers[new].call(&["RPUSH", "jobs", "first"]), "1");
+    assert_eq!(shoal_harness::connection::text_of(&worker.read()), "jobs\nfirst");
 }
 
 /// A client without an idea of clusters uses all nodes, also while a slot moves and after a failover.
