@@ -5,6 +5,7 @@ use crate::scenario::Scenario;
 use crate::whole_nodes::{self, Promise, Topology};
 use crate::{play, proxy, replication, sentinel};
 use shoal_replication::quorum::Rule;
+use shoal_upstream::resending;
 use std::sync::{Mutex, PoisonError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +47,7 @@ pub struct Options {
 pub enum Waiver {
     Durability(Rule),
     Spanning(shoal_spanning::Rule),
+    Resending(resending::Rule),
 }
 
 /// All safety rules of `durability`.
@@ -87,9 +89,10 @@ impl std::str::FromStr for Waiver {
         let is_named = |rule: &dyn std::fmt::Debug| format!("{rule:?}") == name;
         let of_durability = RULES.into_iter().find(|rule| is_named(rule)).map(Self::Durability);
         let of_spans = shoal_spanning::Rule::ALL.into_iter().find(|rule| is_named(rule)).map(Self::Spanning);
-        of_durability
-            .or(of_spans)
-            .ok_or_else(|| format!("the rules are {RULES:?} and {:?}", shoal_spanning::Rule::ALL))
+        let blocked = resending::Rule::BlockedWrites;
+        of_durability.or(of_spans).or(is_named(&blocked).then_some(Self::Resending(blocked))).ok_or_else(
+            || format!("the rules are {RULES:?}, {:?} and {blocked:?}", shoal_spanning::Rule::ALL),
+        )
     }
 }
 
@@ -103,6 +106,7 @@ impl Simulation {
         match options.waived {
             Some(Waiver::Durability(rule)) => return rule.without(run),
             Some(Waiver::Spanning(rule)) => return rule.without(run),
+            Some(Waiver::Resending(rule)) => return rule.without(run),
             None => {}
         }
         let model = |scenario: Scenario| play::run(seed, &scenario, options.log);

@@ -45,6 +45,9 @@
 //! 15. The destination of a compaction rule between slots has the aggregates of its source, except after a takeover.
 //! 16. No search names a document twice. Outside of episodes with takeovers, it sees each document in a state that the
 //!     document has had during the search. At the end, searches equal a scan, and all nodes have the same catalogue.
+//! 17. Each job of a queue reaches one worker, unless a blocking request has ended with an unknown outcome. A takeover of a
+//!     queue's shard may deliver a job again. It may lose a job only together with the write that has added it.
+//! 18. In calm times, no worker gets an error. These include coordinated failovers and moving slots.
 //!
 //! A time is calm unless it lies between the first fault of an episode and 2 seconds after the cluster has settled. With
 //! `cluster-forwarding-split yes`, rules 11 and 13 and the order of messages do not hold.

@@ -298,6 +298,7 @@ impl World {
         }
         for slot in slots {
             self.cluster.clients.history.record_takeover(slot, self.settled_us..=settled_us);
+            self.rounds.record_takeover(slot);
         }
         (self.layout, self.settled_us) = (layout, settled_us);
         if let Some(at_us) = episode.first_fault_us().or((!shards.is_empty()).then_some(0)) {

@@ -148,6 +148,6 @@ fn fate_of(request: &str, replies: &[Value], end_us: u64) -> Option<Fate> {
     (!has_error).then_some(Fate::Applied { end_us })
 }
 
-fn begins(reply: &Value, beginnings: &[&str]) -> bool {
+pub(super) fn begins(reply: &Value, beginnings: &[&str]) -> bool {
     reply.as_error().is_some_and(|text| beginnings.iter().any(|beginning| text.starts_with(beginning)))
 }

@@ -1,9 +1,10 @@
-//! Checks that a forwarding port keeps the order of one server. These are the rules 11 to 15 of [`super`].
+//! Checks that a forwarding port keeps the order of one server. These are the rules 11 to 15, 17 and 18 of [`super`].
 //!
 //! ```text
 //!  Rounds ── Visitors ── Writers ────▶ Effects: order of requests, clients that close early
 //!                    ├── Publishers ─▶ Messages: order and delivery
 //!                    ├── Meter: a compaction rule between slots
+//!                    ├── Queues ─────▶ Deliveries: each job once, or an error
 //!                    └── Workers: blocked clients
 //! ```
 //!
@@ -16,6 +17,7 @@ mod line;
 mod messages;
 mod meter;
 mod publishers;
+mod queues;
 mod rounds;
 mod scene;
 #[cfg(test)]
@@ -28,6 +30,7 @@ use super::network::{Actor, Network};
 use super::tellers::TELLERS;
 use meter::Meter;
 use publishers::Publishers;
+use queues::Queue;
 pub(super) use rounds::Rounds;
 use scene::Scene;
 use workers::Workers;
@@ -60,6 +63,7 @@ pub(super) struct Visitors {
     writers: Writers,
     publishers: Publishers,
     workers: Workers,
+    queues: Vec<Queue>,
     meter: Meter,
     /// The time of the next burst, or `None` while the visitors rest.
     due_us: Option<u64>,
@@ -74,6 +78,9 @@ impl Visitors {
         self.publishers.receive(network, journal);
         self.meter.receive(network, journal);
         self.workers.run(&self.scene, network, journal);
+        for queue in &mut self.queues {
+            queue.run(&self.scene, self.hurry_until_us, network, journal);
+        }
         if self.due_us.is_none_or(|due_us| now_us < due_us) {
             return;
         }
@@ -95,6 +102,9 @@ impl Visitors {
     }
 
     fn are_done(&self) -> bool {
-        self.writers.are_done() && self.publishers.are_done() && self.meter.is_done()
+        self.writers.are_done()
+            && self.publishers.are_done()
+            && self.meter.is_done()
+            && self.queues.iter().all(Queue::is_done)
     }
 }

@@ -7,6 +7,7 @@ use super::line::Fate;
 use super::messages::DELIVERY_US;
 use super::meter::Meter;
 use super::publishers::Publishers;
+use super::queues::Queue;
 use super::scene::Scene;
 use super::workers::{ELEMENT, Workers};
 use super::writers::{Writers, value_in};
@@ -16,7 +17,7 @@ use crate::whole_nodes::operator::{Layout, Operator};
 use crate::whole_nodes::spans::spread_tags;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The length of a round without an episode.
 const CALM_ROUND_US: u64 = 300_000;
@@ -28,12 +29,19 @@ const WAKE_MAX_US: u64 = 2_000_000;
 const REFUSED_MAX_US: u64 = 8_000_000;
 /// The time in which the requests of a closed connection must run.
 const ABANDONED_MAX_US: u64 = 1_000_000;
+/// The time in which workers usually empty their queues, and the limit. A request can wait 10 seconds for a silent node.
+const DRAIN_US: u64 = 300_000;
+const DRAIN_MAX_US: u64 = 15_000_000;
 
 #[derive(Default)]
 pub(in crate::whole_nodes) struct Rounds {
     calm: Calm,
     /// The begin of the open round.
     begin_us: Option<u64>,
+    /// The slots whose shards have had a takeover in the open round.
+    taken_slots: BTreeSet<u16>,
+    /// The number of migrations by key before the open round.
+    key_moves: u64,
     /// The keys of all rounds. A request with an unknown outcome can create a key after its round.
     keys: Vec<String>,
     /// The first failure of each rule.
@@ -56,6 +64,11 @@ impl Rounds {
     /// Records the time from the first fault of an episode until the cluster has settled.
     pub fn disturb(&mut self, begin_us: u64, settled_us: u64) {
         self.calm.disturb(begin_us, settled_us);
+    }
+
+    /// Records a takeover of the shard of a slot in the open round.
+    pub fn record_takeover(&mut self, slot: u16) {
+        self.taken_slots.insert(slot);
     }
 
     /// Waits until the earlier faults excuse nothing.
@@ -86,6 +99,9 @@ impl Rounds {
     pub fn begin(&mut self, cluster: &mut Cluster, layout: &Layout, slot: Option<u16>, hurry_until_us: u64) {
         let Some(pace) = cluster.settings.visitors else { return };
         let tags = spread_tags(cluster, layout, slot);
+        let focus = tags.iter().position(|tag| Some(key_slot(tag.to_string().as_bytes())) == slot);
+        self.taken_slots.clear();
+        self.key_moves = cluster.journal.number("migrations by key");
         let (visitors, network) = (&mut cluster.clients.visitors, &mut cluster.network);
         let now_us = network.now_us();
         self.begin_us = Some(now_us);
@@ -95,12 +111,14 @@ impl Rounds {
         if network.rng.chance(1, 2) {
             visitors.workers.begin(&visitors.scene, network);
         }
+        visitors.queues = Queue::draw_all(&visitors.scene, focus.unwrap_or(0), network);
         visitors.send_at(network, now_us, FIRST_BURST_US);
     }
 
     /// Lets the clients begin no further requests.
     pub fn rest(cluster: &mut Cluster) {
         cluster.clients.visitors.due_us = None;
+        cluster.clients.visitors.queues.iter_mut().for_each(Queue::rest);
     }
 
     /// Judges the open round in a settled cluster, and deletes its keys.
@@ -116,6 +134,7 @@ impl Rounds {
         cluster.run_until(u64::MAX, |cluster| cluster.clients.visitors.are_done().then_some(()));
         let desk = &mut Desk { operator, cluster, layout };
         self.judge_worker(desk)?;
+        let of_queues = self.judge_queues(desk, begin_us, may_lose_writes)?;
         self.judge_effects(desk, begin_us, may_lose_writes)?;
         let aggregates = desk.cluster.clients.visitors.meter.close(&mut desk.cluster.network);
         if !may_lose_writes {
@@ -129,6 +148,7 @@ impl Rounds {
             Writers::lists(scene),
             Writers::strings(scene),
             Workers::keys(scene),
+            of_queues,
             of_meter.unwrap_or_default(),
             of_publishers.to_vec(),
         ]
@@ -191,6 +211,49 @@ impl Rounds {
         Ok(())
     }
 
+    /// Also closes the queues, and returns their keys.
+    fn judge_queues(
+        &mut self,
+        desk: &mut Desk<'_>,
+        begin_us: u64,
+        may_lose_writes: bool,
+    ) -> Result<Vec<String>, String> {
+        let has_moved_keys = desk.cluster.journal.number("migrations by key") > self.key_moves;
+        let mut keys = Vec::new();
+        while let Some(Queue { shape, .. }) = desk.cluster.clients.visitors.queues.first() {
+            let is_taken = |key: &String| self.taken_slots.contains(&key_slot(key.as_bytes()));
+            // A takeover can undo the removal of a job. It can also lose a key that MIGRATE has moved without its ledger, or
+            // give new entries of a stream lower IDs than those that its reader has got.
+            let may_repeat = may_lose_writes && shape.keys.iter().any(is_taken);
+            let may_miss = may_repeat && (has_moved_keys || !shape.takes_jobs());
+            let ledgers = shape.ledgers.clone();
+            let added: Vec<u64> = desk.read_lists(&ledgers)?.into_values().flatten().collect();
+            desk.await_jobs(DRAIN_US, |queue| queue.deliveries.missing(&added).is_empty());
+            desk.await_jobs(DRAIN_MAX_US, |queue| {
+                may_miss || queue.deliveries.check_complete(&added).is_ok()
+            });
+
+            let mut queue = desk.cluster.clients.visitors.queues.remove(0);
+            queue.close(&mut desk.cluster.network);
+            let Queue { shape, deliveries, .. } = queue;
+            let explain = |text: String| format!("{shape}: {text}");
+            let journal = &mut desk.cluster.journal;
+            journal.count("delivered jobs", deliveries.jobs.len() as u64);
+            if !may_miss {
+                self.note("lost job", deliveries.check_complete(&added).map_err(explain));
+                journal.count("jobs lost with an error", deliveries.missing(&added).len() as u64);
+            }
+            if !may_repeat {
+                self.note("surplus job", deliveries.check_once().map_err(explain));
+            }
+            if self.calm.covers(begin_us, desk.cluster.network.now_us()) {
+                self.note("disturbed worker", deliveries.first_failure.map_or(Ok(()), Err));
+            }
+            keys.extend(shape.keys.into_iter().chain(ledgers));
+        }
+        Ok(keys)
+    }
+
     fn judge_effects(
         &mut self,
         desk: &mut Desk<'_>,
@@ -249,6 +312,14 @@ impl Rounds {
 }
 
 impl Desk<'_> {
+    /// Waits until the first queue meets a condition, or for this time.
+    fn await_jobs(&mut self, time_us: u64, is_met: impl Fn(&Queue) -> bool) {
+        let deadline_us = self.cluster.network.now_us() + time_us;
+        self.cluster.run_until(deadline_us, |cluster| {
+            cluster.clients.visitors.queues.first().is_none_or(&is_met).then_some(())
+        });
+    }
+
     fn read_lists(&mut self, keys: &[String]) -> Result<Lists, String> {
         let replies = self.ask_each(keys, |key| format!("LRANGE {key} 0 -1"))?;
         let list = |(key, reply): (&String, Value)| {
