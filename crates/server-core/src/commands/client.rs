@@ -117,11 +117,13 @@ pub(super) fn kill(context: &mut ConnectionContext<'_>, mut arguments: Arguments
     for &handle in &chosen {
         if handle == own {
             context.session.close = Close::AfterReply;
-        } else {
-            if let Some(session) = context.core.clients.session_mut(handle) {
-                session.killed_at = Some(context.now.monotonic);
-            }
-            context.core.close(handle, Close::Now);
+        } else if let Some(session) = context.core.clients.session_mut(handle) {
+            // Sentinels send REPLICAOF and this command in one transaction. The error of a blocked client proves that its
+            // command has taken nothing, so a short last reply may still leave. A second kill does not wait for it.
+            let is_first = session.killed_at.replace(context.now.monotonic).is_none();
+            let is_leaving =
+                session.close == Close::AfterReply && session.output.len() <= crate::UNCHECKED_OUTPUT_BYTES;
+            context.core.close(handle, if is_first && is_leaving { Close::AfterReply } else { Close::Now });
         }
     }
     if !is_old_form {
