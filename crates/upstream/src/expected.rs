@@ -35,6 +35,10 @@ pub enum Task {
     /// The request of `stops.rs`. It may fail too.
     Resume,
     ReplicaCheck,
+    /// The question of `ring_replicas.rs`.
+    Inspection,
+    /// The PING for a failed server.
+    Test,
     Version,
     /// The probe of `scripts.rs`, or a held request that waits for its result.
     Probe,

@@ -12,6 +12,8 @@ use shoal_state_machine::Now;
 pub(crate) const BAD_REPLY: &str = "Invalid argument";
 pub(crate) const TIMED_OUT: &str = "Connection timed out";
 pub(crate) const HUNG_UP: &str = "unknown";
+/// The replies to PING of a server that runs, but serves no keys yet. Other errors, such as a missing permission, concern only PING.
+const UNREADY: [&[u8]; 3] = [b"-LOADING ", b"-BUSY ", b"-MASTERDOWN "];
 
 /// Records that a connection to a server has failed.
 pub(crate) fn record_failure(state: &mut State, now: Now, server: usize, reason: &str) {
@@ -41,14 +43,21 @@ pub(crate) fn record_reply(state: &mut State, server: usize, bytes: usize) -> bo
     has_returned
 }
 
+/// Takes the reply to the test of a failed server. An ejected server gets its keys again if it can serve them. The other servers
+/// keep these keys meanwhile, whereas the server of a shard returns with any reply, because its requests can only wait for it.
+pub(crate) fn take_test(state: &mut State, server: usize, reply: &[u8]) {
+    let is_unready = UNREADY.iter().any(|start| reply.starts_with(start));
+    if state.server(server).is_away() && !is_unready {
+        state.pool_mut().readmit(server);
+        state.notice(server, "returns to the pool");
+    }
+}
+
 /// Tries the failed servers whose time has come.
 pub(crate) fn try_failed_servers(state: &mut State, core: &mut ClientCore, now: Now) {
     let retry_ms = state.settings().retry_ms;
     for server in state.pool_mut().take_due(now.monotonic, retry_ms) {
-        if state.pool().is_ring() {
-            state.pool_mut().readmit(server);
-            state.notice(server, "returns to the pool");
-        } else if state.server(server).role() == Role::Sentinel {
+        if state.server(server).role() == Role::Sentinel {
             state.server_mut(server).forgive();
         } else {
             questions::ping(state, core, now, server);

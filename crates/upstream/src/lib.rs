@@ -5,7 +5,7 @@
 //!              │
 //!  servers ──▶ Upstream: gives each reply and each failure to its part
 //!              │
-//!            parts: Retries, Views, ReplicaChecks, VersionRound
+//!            parts: Retries, Views, ReplicaChecks, Inspections, VersionRound
 //!              │
 //!            State: Pool (key → server), Links (connections), Clients (order of replies) ──▶ Events
 //! ```
@@ -44,6 +44,7 @@ pub mod replies;
 pub mod resending;
 mod retries;
 mod rights;
+mod ring_replicas;
 mod scripts;
 mod settings;
 mod slow_requests;

@@ -50,7 +50,7 @@ pub(crate) fn connect_shared(state: &mut State, server: usize) -> usize {
 pub(crate) fn ping(state: &mut State, core: &mut ClientCore, now: Now, server: usize) {
     let link = connect_shared(state, server);
     if state.link(link).requests().is_empty() {
-        let expected = Expected::unanswered(now, PING_MS);
+        let expected = Expected::unanswered(now, PING_MS).with_task(Task::Test, 0);
         state.send(core, link, expected, |output| output.extend(b"*1\r\n$4\r\nPING\r\n"));
     }
 }

@@ -13,6 +13,7 @@ use shoal_protocol::{Command, CommandId};
 use shoal_server_core::{ClientCore, Handle};
 use shoal_state_machine::{Monotonic, Now};
 
+pub(crate) const INFO: &[u8] = b"*1\r\n$4\r\nINFO\r\n";
 /// The limits for the time between two questions to a replica.
 const CHECK_MS: std::ops::RangeInclusive<u64> = 50..=1000;
 /// The time until a replica that has closed a connection is asked for its data.
@@ -61,7 +62,7 @@ impl ReplicaChecks {
                 let server = state.server_mut(server);
                 server.set_data(server.data().min(Data::Old));
             } else {
-                questions::ask(state, core, now, link, Task::ReplicaCheck, b"*1\r\n$4\r\nINFO\r\n");
+                questions::ask(state, core, now, link, Task::ReplicaCheck, INFO);
             }
         }
     }
@@ -126,8 +127,8 @@ pub fn needs_primary(command: &Command) -> bool {
 }
 
 /// Reads the reply to INFO.
-fn data_in(reply: &[u8]) -> Data {
-    let has = |start: &str| reply.split(|&byte| byte == b'\n').any(|line| line.starts_with(start.as_bytes()));
+pub(crate) fn data_in(reply: &[u8]) -> Data {
+    let has = |start: &str| has_line(reply, start);
     // The operator can forbid or rename INFO.
     if has("master_link_status:up") || has("-NOPERM") || has("-ERR unknown") {
         Data::Current
@@ -136,6 +137,10 @@ fn data_in(reply: &[u8]) -> Data {
     } else {
         Data::Missing
     }
+}
+
+pub(crate) fn has_line(reply: &[u8], start: &str) -> bool {
+    reply.split(|&byte| byte == b'\n').any(|line| line.starts_with(start.as_bytes()))
 }
 
 /// Whether a read can have this reply because a key is missing.

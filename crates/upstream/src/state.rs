@@ -374,7 +374,7 @@ impl State {
             self.emit(Event::AsideEnded { link: self.links[index].id(index), was_ready });
         }
         if let Some(server) = closed.server {
-            self.server_mut(server).record_lost_requests(closed.unanswered.len());
+            self.server_mut(server).forget_requests(closed.unanswered.len());
         }
         closed.unanswered
     }

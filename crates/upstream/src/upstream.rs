@@ -11,6 +11,7 @@ use crate::pool::{LinkEnd, Pool, Role, Server, ServerReport};
 use crate::replicas::ReplicaChecks;
 use crate::replies::{Answer, Redirection, error, only_result};
 use crate::retries::{self, Exchange, Retries};
+use crate::ring_replicas::{self, Inspections};
 use crate::settings::Settings;
 use crate::slow_requests::SlowRequests;
 use crate::state::State;
@@ -28,6 +29,7 @@ pub struct Upstream {
     retries: Retries,
     views: Views,
     replica_checks: ReplicaChecks,
+    inspections: Inspections,
     versions: VersionRound,
     slow_requests: SlowRequests,
     /// See [`Upstream::set_greeting`].
@@ -66,6 +68,7 @@ impl Upstream {
             state,
             retries: Retries::default(),
             views: Views::default(),
+            inspections: Inspections::default(),
             versions: VersionRound::default(),
             slow_requests: SlowRequests::default(),
             greeting: Vec::new(),
@@ -81,6 +84,7 @@ impl Upstream {
         state.reconfigure(now.monotonic, settings);
         self.views = Views::default();
         self.replica_checks = ReplicaChecks::new(state, now.monotonic);
+        self.inspections.follow_up(now.monotonic);
         self.versions = VersionRound::default();
         questions::preconnect(state);
         let has_new_channels = channels != state.pool_mut().channel_address();
@@ -106,6 +110,7 @@ impl Upstream {
             self.pool().wake_at(),
             self.retries.wake_at(&self.state),
             self.replica_checks.wake_at(),
+            self.inspections.wake_at(),
             self.versions.deadline(),
         ];
         self.state.links().iter().filter_map(Link::deadline).chain(others.into_iter().flatten()).min()
@@ -128,6 +133,7 @@ impl Upstream {
     /// Sends the questions to servers and the held requests whose time has come.
     pub fn send_due(&mut self, core: &mut ClientCore, now: Now) {
         self.replica_checks.work(&mut self.state, core, now);
+        self.inspections.work(&mut self.state, core, now);
         self.versions.work(&mut self.state, core, now);
         self.retries.work(&mut self.state, core, now);
     }
@@ -469,6 +475,7 @@ impl Upstream {
             .cloned()
             .chain(own)
             .chain(stops::setup_request(&self.state, index))
+            .chain(ring_replicas::setup_request(&self.state, index))
             .collect();
         if let Some(server) = self.state.link(index).server() {
             self.state.server_mut(server).record_opening(setup.len());
@@ -484,6 +491,7 @@ impl Upstream {
         if let Some(server) = self.state.link(index).server() {
             self.state.server_mut(server).record_end(LinkEnd::ClosedByServer);
             self.replica_checks.hurry(now.monotonic);
+            ring_replicas::record_hang_up(&mut self.state, index, server);
         }
         if !self.state.link(index).requests().is_empty() {
             return self.fail_link(core, now, index, HUNG_UP);
@@ -616,8 +624,15 @@ impl Upstream {
     ) -> Option<Origin> {
         let link = self.state.link_mut(index);
         let is_setup = link.count_setup();
-        if link.server().is_some_and(|server| health::record_reply(&mut self.state, server, reply.len())) {
-            self.retries.hurry(now.monotonic);
+        match link.server() {
+            // A server that answers INFO and then fails each request must still be ejected.
+            Some(server) if expected.task == Task::Inspection => {
+                self.state.server_mut(server).forget_requests(1)
+            }
+            Some(server) if health::record_reply(&mut self.state, server, reply.len()) => {
+                self.retries.hurry(now.monotonic)
+            }
+            _ => {}
         }
         if expected.task == Task::Waiting {
             let reply = recalls::translate(&self.state, index, reply);
@@ -626,7 +641,13 @@ impl Upstream {
                 self.state.link_mut(index).retire();
             }
         } else if expected.to.is_some() {
-            self.pass_on(core, now, index, expected, reply);
+            self.pass_on(
+                core,
+                now,
+                index,
+                expected,
+                ring_replicas::screen(&self.state, index, expected, reply),
+            );
         } else {
             if self.state.settings().dialect.repeats_requests {
                 self.state.link_mut(index).drop_copy(expected);
@@ -655,6 +676,13 @@ impl Upstream {
             }
             (Task::Version, Some(server)) => versions::take_answer(state, server, reply),
             (Task::ReplicaCheck, Some(server)) => replicas::take_answer(state, server, reply),
+            (Task::Inspection, Some(server)) => {
+                self.inspections.take_answer(state, now.monotonic, server, reply)
+            }
+            (Task::Test, Some(server)) => {
+                health::take_test(state, server, reply);
+                self.inspections.follow_up(now.monotonic);
+            }
             (Task::ClientId, _) => recalls::take_id(state, index, reply),
             (Task::StreamEnd, _) => {
                 let reader = link.requests().back().and_then(|last| last.to);

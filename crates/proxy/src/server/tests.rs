@@ -3,6 +3,7 @@
 mod following;
 mod load;
 mod repeats;
+mod returns;
 mod shards;
 mod users;
 
@@ -53,6 +54,9 @@ struct Fixture {
     links: BTreeMap<u16, (LinkId, Handle)>,
     /// The ports on which nothing listens.
     down: Vec<u16>,
+    /// The replies of independent servers to the INFO of a new connection. A missing one is that of a primary, and an empty one
+    /// is left to the test.
+    infos: BTreeMap<u16, &'static str>,
 }
 
 impl Fixture {
@@ -78,7 +82,7 @@ impl Fixture {
         let clock =
             Clock { now: Now { unix_us: 1_000_000, monotonic: Monotonic(1_000_000) }, log: Vec::new() };
         let server = ProxyServer::new(clock.now, config, ServerIdentity::default(), 1).unwrap();
-        Self { server, clock, links: BTreeMap::new(), down: Vec::new() }
+        Self { server, clock, links: BTreeMap::new(), down: Vec::new(), infos: BTreeMap::new() }
     }
 
     fn connect(&mut self) -> Handle {
@@ -114,7 +118,21 @@ impl Fixture {
                 let opened =
                     self.server.link_opened(self.clock.now, &mut self.clock, link, Identity::default());
                 self.links.insert(port, (link, opened.unwrap()));
+                self.answer_inspection(port);
             }
+        }
+    }
+
+    /// Answers INFO if a new connection to an independent server waits for nothing else.
+    fn answer_inspection(&mut self, port: u16) {
+        let (link, handle) = self.links[&port];
+        let info = self.infos.get(&port).copied().unwrap_or("role:master\r\n");
+        let is_ring = self.server.report().servers.iter().all(|server| server.role.is_none());
+        let output = self.server.core.output_mut(handle).unwrap();
+        if is_ring && !info.is_empty() && output.to_vec() == frame("INFO").as_bytes() {
+            output.clear();
+            let reply = format!("${}\r\n{info}\r\n", info.len());
+            self.server.link_input(self.clock.now, &mut self.clock, link, handle, reply.as_bytes());
         }
     }
 
@@ -233,8 +251,8 @@ fn clients_need_the_password_of_the_pool() {
         fixture.ask(client, line);
         assert_eq!(fixture.output(client), expected, "{line}");
     }
-    assert_eq!(fixture.received(7001), ["AUTH secret"]);
-    fixture.answer(7001, "+OK\r\n");
+    assert_eq!(fixture.received(7001), ["AUTH secret", "INFO"]);
+    fixture.answer(7001, "+OK\r\n+info\r\n");
     assert_eq!(fixture.received(7001), ["GET k1"]);
     fixture.answer(7001, "$1\r\na\r\n");
     assert_eq!(fixture.output(client), "$1\r\na\r\n");
@@ -282,7 +300,10 @@ fn failed_servers_leave_the_ring_for_a_time() {
     fixture.ask(client, "GET hello");
     assert_eq!(fixture.received(7001), ["GET hello"]);
     fixture.down.clear();
+    fixture.answer(7001, "$-1\r\n");
     fixture.wait_ms(1000);
+    assert_eq!(fixture.received(7002), ["PING"]);
+    fixture.answer(7002, "+PONG\r\n");
     fixture.ask(client, "GET hello");
     assert_eq!(fixture.received(7002), ["GET hello"]);
     let log = fixture.clock.log.join("\n");
@@ -459,7 +480,7 @@ fn a_refused_database_is_an_error() {
     let (mut fixture, client) = Fixture::full_with("password = \"secret\"\ndatabase = 3").with_client();
     fixture.ask(client, "AUTH secret");
     fixture.ask(client, "SET k1 a");
-    assert_eq!(fixture.received(7001), ["AUTH secret", "SELECT 3"], "the data wait for the database");
+    assert_eq!(fixture.received(7001), ["AUTH secret", "SELECT 3", "INFO"], "the data wait for the database");
     fixture.answer(7001, "+OK\r\n-ERR DB index is out of range\r\n");
     let expected = "+OK\r\n-ERR one: refuses a request of the proxy: ERR DB index is out of range\r\n";
     assert_eq!(fixture.output(client), expected);
@@ -470,7 +491,9 @@ fn databases_and_protocols_have_their_own_connections() {
     let mut fixture = Fixture::full();
     let (client, other) = (fixture.connect(), fixture.connect());
     fixture.ask(other, "GET k1");
-    for (request, setup) in [("SELECT 3", &["SELECT 3"][..]), ("HELLO 3", &["HELLO 3", "SELECT 3"])] {
+    for (request, setup) in
+        [("SELECT 3", &["SELECT 3", "INFO"][..]), ("HELLO 3", &["HELLO 3", "SELECT 3", "INFO"])]
+    {
         fixture.ask(client, request);
         fixture.output(client);
         fixture.ask(client, "GET k1");
@@ -508,15 +531,15 @@ fn invalidations_follow_the_earlier_replies() {
     fixture.output(client);
     fixture.ask(client, "CLIENT TRACKING ON OPTIN");
     let (&port, _) = fixture.links.first_key_value().unwrap();
-    fixture.answer(port, "%0\r\n");
-    assert_eq!(fixture.received(port)[1..], ["CLIENT TRACKING ON OPTIN"]);
+    fixture.answer(port, "%0\r\n+info\r\n");
+    assert_eq!(fixture.received(port)[2..], ["CLIENT TRACKING ON OPTIN"]);
     fixture.answer(port, "+OK\r\n");
     assert_eq!(fixture.output(client), "+OK\r\n");
     for request in ["CLIENT CACHING YES", "GET k1", "GET hello"] {
         fixture.ask(client, request);
     }
     let other = if port == 7001 { 7002 } else { 7001 };
-    fixture.answer(other, "%0\r\n+OK\r\n");
+    fixture.answer(other, "%0\r\n+info\r\n+OK\r\n");
     let received = [7001, 7002].map(|port| fixture.received(port));
     assert!(received[0].ends_with(&["CLIENT CACHING YES".to_owned(), "GET k1".to_owned()]), "{received:?}");
     assert!(received[1].ends_with(&["GET hello".to_owned()]), "{received:?}");

@@ -6,7 +6,7 @@ mod ring;
 mod servers;
 mod shards;
 
-pub(crate) use servers::{Data, LinkEnd};
+pub(crate) use servers::{Data, Inspection, LinkEnd};
 pub use servers::{Role, Server, ServerReport};
 
 use crate::layout::{Address, Layout, NamedShard, ServerAddress, ServersConfig, View};
@@ -223,6 +223,15 @@ impl Pool {
     pub(crate) fn readmit(&mut self, server: usize) {
         self.servers[server].forgive();
         self.redistribute();
+    }
+
+    /// Records the answer of an independent server to INFO. Its keys may move.
+    pub(crate) fn record_inspection(&mut self, server: usize, inspection: Inspection) {
+        let old = self.servers[server].inspected_data();
+        self.servers[server].set_inspection(inspection);
+        if self.servers[server].inspected_data() != old {
+            self.redistribute();
+        }
     }
 
     /// The time when the next failed server is tried again.

@@ -1,8 +1,8 @@
-//! Independent servers. A key belongs to one of those that are not ejected.
+//! Independent servers. A key belongs to one of those that are not ejected, and have the best data.
 
 use super::servers::Servers;
 use crate::layout::RingConfig;
-use crate::placement::{Ring, Server, hash_part};
+use crate::placement::{Distribution, Ring, Server, hash_part};
 use shoal_state_machine::Rng;
 
 pub struct RingPool {
@@ -52,5 +52,10 @@ impl RingPool {
 fn ring(config: &RingConfig, servers: &Servers) -> Ring {
     let names: Vec<Server<'_>> =
         config.servers.iter().map(|server| Server { name: &server.name, weight: server.weight }).collect();
-    Ring::new(config.distribution, &names, |server| !servers[server].is_away())
+    let may_move_keys = config.ejects || config.distribution == Distribution::Random;
+    let present = servers.iter().filter(|(_, server)| !server.is_away());
+    let best = present.map(|(_, server)| server.inspected_data()).max();
+    Ring::new(config.distribution, &names, |server| {
+        !servers[server].is_away() && (!may_move_keys || Some(servers[server].inspected_data()) == best)
+    })
 }

@@ -28,6 +28,15 @@ pub(crate) enum Data {
     Current,
 }
 
+/// The answer of an independent server to INFO. It lasts until the next one, which precedes the reads of each connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Inspection {
+    Unanswered,
+    /// The server has closed the connection instead.
+    Refused,
+    Answered(Data),
+}
+
 /// The failures since the last good reply.
 #[derive(Clone, Copy, Debug, Default)]
 struct Health {
@@ -53,6 +62,7 @@ pub struct Server {
     role: Role,
     health: Health,
     data: Data,
+    inspection: Inspection,
     /// The Redis version that the server has reported last.
     version: Option<[u8; 3]>,
     /// The number of requests without a reply.
@@ -69,6 +79,7 @@ impl Server {
             role,
             health: Health::default(),
             data: Data::Unknown,
+            inspection: Inspection::Unanswered,
             version: None,
             open_requests: 0,
             report: ServerReport { name: name.to_owned(), ..ServerReport::default() },
@@ -116,6 +127,20 @@ impl Server {
 
     pub(crate) fn set_data(&mut self, data: Data) {
         self.data = data;
+    }
+
+    pub(crate) fn inspection(&self) -> Inspection {
+        self.inspection
+    }
+
+    pub(super) fn set_inspection(&mut self, inspection: Inspection) {
+        self.inspection = inspection;
+    }
+
+    /// The data of an independent server. Only a replica can lack some.
+    #[inline]
+    pub(crate) fn inspected_data(&self) -> Data {
+        if let Inspection::Answered(data) = self.inspection { data } else { Data::Current }
     }
 
     pub(crate) fn version(&self) -> Option<[u8; 3]> {
@@ -171,7 +196,8 @@ impl Server {
         self.report.monitors[place].record(&monitors[place], duration_us);
     }
 
-    pub(crate) fn record_lost_requests(&mut self, count: usize) {
+    /// Ends requests without counting their replies.
+    pub(crate) fn forget_requests(&mut self, count: usize) {
         self.open_requests = self.open_requests.saturating_sub(count as u32);
     }
 
@@ -326,6 +352,7 @@ impl Servers {
         for server in &mut self.0 {
             if let Some((_, old)) = former.iter().find(|(_, old)| old.name() == server.name()) {
                 server.health = old.health;
+                server.inspection = old.inspection;
                 server.report = old.report.clone();
             }
         }

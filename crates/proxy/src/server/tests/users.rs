@@ -135,7 +135,7 @@ fn broadcasts_name_only_keys_that_the_user_may_read() {
     let client = fixture.connect();
     fixture.server.config.reported_redis_version = Some("8.8.0".to_owned());
     fixture.ask_all(client, "HELLO 3,CLIENT TRACKING ON BCAST");
-    fixture.answer(7001, "%0\r\n+OK\r\n");
+    fixture.answer(7001, "%0\r\n+info\r\n+OK\r\n");
     fixture.output(client);
     let push = |keys: String| format!(">2\r\n$10\r\ninvalidate\r\n{keys}");
     fixture.answer(7001, &[frame("secret ok w"), frame("secret"), "_\r\n".to_owned()].map(push).concat());

@@ -89,13 +89,13 @@ fn requests_before_the_end_of_the_input_are_answered() {
 
 #[test]
 fn large_replies_and_hot_keys_come_from_all_servers() {
-    let servers = [(); 2].map(|()| Server::shoal("commandlog-reply-larger-than 5000"));
+    let servers = [(); 2].map(|()| Server::shoal("commandlog-reply-larger-than 50000"));
     let proxy = start(&[&servers[0], &servers[1]], "", "");
     let mut client = proxy.connect();
     assert_eq!(client.text(&["HOTKEYS", "GET"]), "");
     assert_eq!(client.text(&["HOTKEYS", "START", "METRICS", "1", "NET"]), "OK");
     for (server, key) in servers.iter().zip(["first", "second"]) {
-        assert_eq!(server.call(&["SETRANGE", key, "5000", "x"]), "5001");
+        assert_eq!(server.call(&["SETRANGE", key, "50000", "x"]), "50001");
         server.call(&["GET", key]);
     }
     assert_eq!(client.text(&["HOTKEYS", "STOP"]), "OK");

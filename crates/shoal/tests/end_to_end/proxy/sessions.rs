@@ -1,6 +1,7 @@
 //! Plays the recorded sessions of twemproxy again. `twemproxy.md` has the requests and the replies.
 //!
-//! The proxy differs in two points. Where twemproxy drops the connection, it sends an error. And it reads requests as Redis does.
+//! The proxy differs in three points. Where twemproxy drops the connection, it sends an error. And it reads requests as Redis does.
+//! It also tests an ejected server before that gets keys again.
 
 use crate::proxy::pool::{NAMES, Program, Proxy};
 use crate::proxy::replay::{self, Check, nothing_happens};
@@ -95,17 +96,22 @@ fn sessions_with_failures(kind: Kind) {
         play(
             &proxy,
             title,
-            |_, _| false,
+            // twemproxy gives keys to a server that is still down.
+            |_, reply| title.ends_with("one failure") && reply.contains("Connection refused"),
             |event| match event {
                 "the second server stops" => {
                     servers[1].kill();
                     let errors = || proxy.statistics()["alpha"][NAMES[1]]["server_err"].as_u64();
                     wait_for("the failed connection", SOON, || errors() == Some(1));
                 }
-                "2.1 s later, still down" => proxy.wait_for_log("returns to the pool", 1),
+                "2.1 s later, still down" => {
+                    let errors = || proxy.statistics()["alpha"][NAMES[1]]["server_err"].as_u64();
+                    wait_for("the failed test", SOON, || errors() > Some(1));
+                    assert_eq!(proxy.connect().text(&["GET", "hello"]), "elsewhere");
+                }
                 "started again, empty, and 2.1 s later" => {
                     servers[1].start();
-                    proxy.wait_for_log("returns to the pool", 2);
+                    proxy.wait_for_log("returns to the pool", 1);
                 }
                 _ => panic!("unexpected event: {event}"),
             },
