@@ -147,6 +147,15 @@ impl Config {
         self.maxmemory_bytes = self.maxmemory.bytes(own_bytes);
     }
 
+    /// The most memory that a client can ask for in advance, as with BF.RESERVE.
+    pub fn value_max_bytes(&self) -> u64 {
+        let limit_bytes =
+            [self.maxmemory_bytes, self.available_memory_bytes].into_iter().find(|bytes| *bytes > 0);
+        // The rest is for the stacks of threads and the gaps of the allocator. A failed allocation ends the process.
+        let mappable_bytes = self.address_space_bytes.map(|bytes| bytes / 3 * 2);
+        limit_bytes.into_iter().chain(mappable_bytes).min().unwrap_or(u64::MAX)
+    }
+
     /// Finds the directive with this name, if CONFIG SET may change it. Also returns the name or alias that matched.
     fn settable(
         &self,

@@ -50,6 +50,8 @@ macro_rules! directives {
             pub file: FileDirectives,
             /// The memory that the process may use. [`Config::follow_memory`] sets it; 0 means unknown.
             pub available_memory_bytes: u64,
+            /// The address space that the limits of the process leave at its start. `None` without such a limit.
+            pub address_space_bytes: Option<u64>,
             /// The value of `maxmemory` in bytes, also if the directive has a percentage. 0 means no limit.
             pub maxmemory_bytes: u64,
         }
@@ -60,6 +62,7 @@ macro_rules! directives {
                     $($field: $default,)+
                     file: FileDirectives::default(),
                     available_memory_bytes: 0,
+                    address_space_bytes: None,
                     maxmemory_bytes: 0,
                 }
             }

@@ -21,6 +21,15 @@ pub fn disk_free_bytes(directory: &Path) -> Option<u64> {
     Some(if has_inodes { disk.f_bavail.saturating_mul(disk.f_frsize) } else { 0 })
 }
 
+/// The bytes that this process can still map under `ulimit -v` and `ulimit -d`. `None` without such a limit.
+pub fn free_address_space_bytes() -> Option<u64> {
+    use rustix::process::{Resource, getrlimit};
+    let free_bytes = |(resource, name): (Resource, &str)| {
+        Some(getrlimit(resource).current?.saturating_sub(bytes_in("/proc/self/status", name).unwrap_or(0)))
+    };
+    [(Resource::As, "VmSize:"), (Resource::Data, "VmData:")].into_iter().filter_map(free_bytes).min()
+}
+
 /// The RAM of the machine.
 pub fn total_bytes() -> u64 {
     static TOTAL: OnceLock<u64> = OnceLock::new();

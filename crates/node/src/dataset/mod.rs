@@ -270,10 +270,7 @@ impl Dataset {
             field_events: config.notify_keyspace_events.contains(KeyspaceEvents::SUBKEY_CHANNELS),
             newest_stream_fields: shoal_config::parse_version(config.reported_redis_version.as_bytes())
                 >= Some([8, 6, 0]),
-            value_max_bytes: [config.maxmemory_bytes, config.available_memory_bytes]
-                .into_iter()
-                .find(|bytes| *bytes > 0)
-                .unwrap_or(u64::MAX),
+            value_max_bytes: config.value_max_bytes(),
             evicts: evicts(config),
             memory: self.options.memory,
             is_cluster: config.cluster_enabled,

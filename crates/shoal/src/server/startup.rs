@@ -144,6 +144,7 @@ fn read_config(run: &RunOptions) -> Result<Config, i32> {
         config.availability_zone = env::var(DEFAULT_ZONE_VARIABLE).unwrap_or_default();
     }
     config.follow_memory(shoal_transport::process_stats().available_bytes());
+    config.address_space_bytes = shoal_system::facts::free_address_space_bytes();
     if !config.aclfile.is_empty() {
         let failed = |message| log_error(format!("Aborting Redis startup because of ACL errors: {message}"));
         config.file.acl_text = Some(read_file(Path::new(&config.aclfile)).map_err(failed)?);
