@@ -1,11 +1,11 @@
 //! MONITOR: shows every command to the clients that monitor. This module also records slow and large commands.
 
 use crate::client_core::ClientCore;
-use crate::{Handle, LogKind, Session};
+use crate::{Handle, LINK_NAME, LogKind, Session};
 use shoal_protocol::command::Flags;
 use shoal_protocol::quoting::quote;
 use shoal_protocol::secrets::secret_words;
-use shoal_protocol::{Command, Request};
+use shoal_protocol::{Command, CommandId, Request};
 use shoal_state_machine::Now;
 use std::fmt::Write as _;
 
@@ -104,7 +104,9 @@ impl ClientCore {
         command: &'static Command,
         request: &Request<'_>,
     ) {
-        if self.monitors.is_empty() {
+        // Nodes select a database for each question to each other, also without any client.
+        if self.monitors.is_empty() || command.id == CommandId::Select && session.name == LINK_NAME.as_bytes()
+        {
             return;
         }
         let secrets = secret_words(command, request.iter());

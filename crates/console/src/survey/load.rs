@@ -7,10 +7,25 @@ use shoal_protocol::command::{Categories, Flags};
 use shoal_protocol::info::{info_field, info_fields, info_number, property};
 use shoal_protocol::value::Value;
 
-/// The commands of consoles, Sentinels and replicas. They are not requests of applications.
-const OVERHEAD: [&str; 15] = [
-    "auth", "client", "cluster", "command", "config", "hello", "info", "latency", "memory", "monitor",
-    "ping", "psync", "replconf", "slowlog", "span",
+/// The commands of consoles, Sentinels and other nodes, and those that prepare a connection. They are not requests of applications.
+const OVERHEAD: [&str; 17] = [
+    "auth",
+    "client",
+    "cluster",
+    "command",
+    "config",
+    "ft._shard",
+    "hello",
+    "info",
+    "latency",
+    "memory",
+    "monitor",
+    "ping",
+    "psync",
+    "replconf",
+    "select",
+    "slowlog",
+    "span",
 ];
 /// The commands with which the console walks over the keys.
 const SCANNING: [&str; 3] = ["scan", "type", "pttl"];
@@ -164,7 +179,8 @@ mod tests {
     fn rates_count_the_requests_of_applications() {
         let info = "keyspace_hits:30\r\nkeyspace_misses:10\r\nspan_commits:8\r\n";
         let commands = "cmdstat_get:calls=100,usec=300\r\ncmdstat_set:calls=100,usec=700\r\n\
-                        cmdstat_cluster|nodes:calls=9,usec=9000\r\n";
+                        cmdstat_cluster|nodes:calls=9,usec=9000\r\ncmdstat_select:calls=8,usec=8\r\n\
+                        cmdstat_ft._shard|page:calls=8,usec=80\r\n";
         let histograms =
             [histogram("get", &[2, 100]), histogram("set", &[4, 97, 66, 100]), histogram("info", &[528, 50])]
                 .concat();

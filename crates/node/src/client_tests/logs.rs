@@ -84,6 +84,17 @@ fn large_requests_and_replies_are_kept_on_all_paths() {
 }
 
 #[test]
+fn monitors_do_not_see_the_select_of_another_node() {
+    let mut fixture = Fixture::new();
+    let watcher = fixture.connect();
+    fixture.run(&format!("CLIENT SETNAME {}", shoal_server_core::LINK_NAME));
+    fixture.check_as(watcher, "MONITOR", "+OK");
+    fixture.check("SELECT 1", "+OK");
+    fixture.run("GET k");
+    assert_eq!(fixture.received(watcher), ["+1700000000.000000 [1 127.0.0.1:50000] \"GET\" \"k\""]);
+}
+
+#[test]
 fn monitors_see_commands() {
     let mut fixture = Fixture::new();
     let watcher = fixture.connect();
