@@ -485,7 +485,7 @@ impl Session {
         }
         err!("Error: {error}");
         if error.is_disconnect() {
-            self.hints.explain_disconnect();
+            self.hints.explain_disconnect(&self.options.server.address());
         }
         let can_continue = self.interactive || self.options.server.group.is_used();
         if can_continue && error.is_disconnect() { Ok(Err(Failed)) } else { Err(Exit(1)) }

@@ -158,8 +158,12 @@ impl Client {
     /// # Errors
     /// The connection ended or the value did not arrive in time.
     pub fn receive_any(&mut self) -> Result<Value, ClientError> {
-        if !self.pending.is_empty() {
-            self.flush()?;
+        if !self.pending.is_empty()
+            && let Err(error) = self.flush()
+        {
+            // A server can say why it refuses a large request, and close the connection before the request has ended.
+            let last_reply = if error.is_disconnect() { self.receive_any().ok() } else { None };
+            return last_reply.filter(Value::is_error).ok_or(error);
         }
         let mut received_bytes = 0;
         loop {

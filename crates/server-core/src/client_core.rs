@@ -252,11 +252,9 @@ impl ClientCore {
             self.stats.protocol_errors += 1;
             if error == ProtocolError::BufferLimit {
                 self.stats.query_limit_disconnections += 1;
-                session.close = Close::Now;
-            } else {
-                session.reply().error(&ErrorReply::from(format!("ERR {error}")));
-                session.close = Close::AfterReply;
             }
+            session.reply().error(&protocol_error_reply(error));
+            session.close = Close::AfterReply;
             self.stats.count_error("ERR");
             self.clients.mark_pending(handle);
         }
@@ -328,6 +326,16 @@ impl ClientCore {
         self.stats.total_commands += 1;
         self.stats.command_us += duration_us;
     }
+}
+
+/// The last reply on a connection whose input cannot be read. Redis sends none at `client-query-buffer-limit`.
+pub fn protocol_error_reply(error: ProtocolError) -> ErrorReply {
+    let advice = if error == ProtocolError::BufferLimit {
+        ". Raise client-query-buffer-limit, or send less"
+    } else {
+        ""
+    };
+    format!("ERR {error}{advice}").into()
 }
 
 pub(crate) const PROTECTED_MODE: &str = "DENIED Redis is running in protected mode because protected mode is enabled and no \

@@ -29,7 +29,7 @@ mod turn;
 mod user_lines;
 mod web_requests;
 
-pub use client_core::{ClientCore, ServerIdentity};
+pub use client_core::{ClientCore, ServerIdentity, protocol_error_reply};
 pub use client_line::{ClientType, held_bytes, memory_bytes, own_bytes, write_line};
 pub use clients::{Clients, Handle};
 pub use command_log::{LogKind, LoggedCommand};

@@ -135,7 +135,7 @@ impl ClientCore {
         self.stats.query_limit_disconnections += 1;
     }
 
-    /// Logs that the input of a client exceeds `client-query-buffer-limit`. The client gets no reply that says so.
+    /// Logs that the input of a client exceeds `client-query-buffer-limit`.
     #[cold]
     pub fn log_input_limit(&self, now: Now, host: &mut (impl CoreHost + ?Sized), handle: Handle) {
         let Some(session) = self.clients.session(handle) else { return };

@@ -1,7 +1,14 @@
 //! Advice for errors that an option avoids. It goes to standard error, once in a run.
 
+use shoal_client::{Address, Client, Timeouts};
 use shoal_protocol::value::Value;
 use shoal_terminal::output::err;
+use std::time::Duration;
+
+/// The time for the connection that shows whether a server still answers.
+const PROBE_LIMIT: Duration = Duration::from_secs(2);
+const CLOSED_BY_SERVER: &str = "The server still answers, and has closed only this connection. Its log says if the request or \
+    the reply has exceeded a limit, such as client-query-buffer-limit, client-output-buffer-limit or maxmemory.";
 
 /// The beginnings of errors, and the advice for them.
 const HINTS: [(&[&str], &str); 3] = [
@@ -43,10 +50,19 @@ impl Hints {
         }
     }
 
-    /// A port with TLS closes a connection without TLS before the first reply.
-    pub(crate) fn explain_disconnect(&mut self) {
-        if !std::mem::replace(&mut self.is_tls_settled, true) && !shoal_client::uses_tls() {
-            err!("Hint: {}", shoal_manager::WITHOUT_TLS);
+    /// Explains a connection that was closed before its first reply. A port with TLS does that to each connection without TLS,
+    /// and a limit only to one. So a second connection tells them apart.
+    pub(crate) fn explain_disconnect(&mut self, address: &Address) {
+        if std::mem::replace(&mut self.is_tls_settled, true) {
+            return;
+        }
+        let Ok(mut client) = Client::connect(address, Timeouts::all(PROBE_LIMIT)) else { return };
+        match client.call(&["PING"]) {
+            Ok(_) => err!("Hint: {CLOSED_BY_SERVER}"),
+            Err(error) if error.is_disconnect() && !shoal_client::uses_tls() => {
+                err!("Hint: {}", shoal_manager::WITHOUT_TLS);
+            }
+            Err(_) => {}
         }
     }
 

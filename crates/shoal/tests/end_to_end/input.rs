@@ -100,6 +100,41 @@ fn a_client_that_leaves_makes_room_for_the_next() {
     }
 }
 
+/// The larger argument does not fit into the buffers of the system, so the connection ends while the client still writes.
+#[test]
+fn an_argument_above_the_input_limit_gets_an_error() {
+    let server = Setup::shoal().conf("client-query-buffer-limit 1mb").start();
+    for size_bytes in [1_500_000, 30_000_000] {
+        let address = shoal_client::Address::local(server.port());
+        let mut client =
+            shoal_client::Client::connect(&address, shoal_client::Timeouts::all(crate::support::LATER))
+                .unwrap();
+        let reply = client.call(&["SET", "large", &"x".repeat(size_bytes)]).unwrap();
+        assert!(reply.as_error().is_some_and(|text| text.contains("client-query-buffer-limit")), "{reply:?}");
+        assert!(client.call(&["PING"]).is_err());
+    }
+    assert_eq!(server.info("stats", "client_query_buffer_limit_disconnections").as_deref(), Some("2"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn sketches_fit_into_a_limited_address_space() {
+    for option in ["-v", "-d"] {
+        let script = format!("ulimit {option} 1000000 && exec \"$@\"");
+        let server = Setup::shoal().conf("save ''").through(&["sh", "-c", &script, "sh"]).start();
+        for request in
+            ["BF.RESERVE a 0.0001 1000000000", "CF.RESERVE a 1000000000", "CMS.INITBYDIM a 100000000 5"]
+        {
+            let reply = server.call(&request.split(' ').collect::<Vec<_>>());
+            assert!(reply.starts_with("OOM "), "{option}, {request}: {reply}");
+        }
+        // Each of these filters has 240 MB.
+        let fits = |key: &&str| server.call(&["BF.RESERVE", key, "0.0001", "100000000"]) == "OK";
+        assert!((1..=2).contains(&["a", "b", "c", "d", "e"].into_iter().filter(fits).count()), "{option}");
+        assert_eq!(server.call(&["BF.ADD", "a", "item"]), "1");
+    }
+}
+
 /// Refused clients keep their connections open. The server still has a descriptor for the next one.
 #[test]
 fn refused_clients_do_not_use_up_the_descriptors() {

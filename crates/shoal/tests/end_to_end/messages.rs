@@ -132,12 +132,21 @@ fn a_port_with_tls_says_what_the_client_lacks() {
         (format!("cli {tls} -p {port} --scan"), "Give one with --cert and --key"),
         (format!("cli {tls} --cluster check 127.0.0.1:{port}"), "Give one with --cert and --key"),
         (format!("status {tls} 127.0.0.1:{port}"), "Give one with --cert and --key"),
+        (format!("cli -p {port} PING"), "add --tls and --cacert"),
         (format!("cli --cluster check 127.0.0.1:{port}"), "add --tls and --cacert"),
         (format!("cli -a secret --cluster check 127.0.0.1:{port}"), "add --tls and --cacert"),
     ] {
         let output = shoal(&words);
         assert!(output.contains(expected), "{words}: {output}");
     }
+}
+
+#[test]
+fn a_connection_that_a_limit_has_closed_does_not_blame_tls() {
+    let server = Server::shoal("client-output-buffer-limit normal 1mb 0 0");
+    assert_eq!(server.call(&["SETRANGE", "large", "3000000", "x"]), "3000001");
+    let output = shoal(&format!("cli -p {} GET large", server.port()));
+    assert!(output.contains("client-output-buffer-limit") && !output.contains("--tls"), "{output:.300}");
 }
 
 #[test]

@@ -258,7 +258,7 @@ impl RelayContext<'_> {
             return self.core.protocol_error(client, error);
         }
         self.core.stats.protocol_errors += 1;
-        self.refuse(client, &format!("ERR {error}").into());
+        self.refuse(client, &shoal_server_core::protocol_error_reply(error));
         self.end_after_replies(client);
     }
 
