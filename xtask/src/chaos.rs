@@ -24,6 +24,12 @@ pub struct Options {
     /// The replicas of each primary in the experiment [default: 2]
     #[arg(long, value_name = "N", value_parser = ["1", "2"], requires = "experiment")]
     replicas: Option<String>,
+    /// Instead, kill the primaries of the cluster of docs/production.md, while workers wait for jobs. Does not need root
+    #[arg(long, conflicts_with_all = ["seconds", "durability", "spanning", "experiment", "proxy", "tls"])]
+    queues: bool,
+    /// The number of kills with --queues [default: 50]
+    #[arg(long, value_name = "N", requires = "queues")]
+    kills: Option<u64>,
     /// Let the clients use a proxy in front of the cluster
     #[arg(long)]
     proxy: bool,
@@ -40,8 +46,20 @@ pub struct Options {
 
 /// Runs one seed. Needs the rights of root.
 pub fn run(options: Options) -> Outcome<()> {
-    let Options { seconds, seed, durability, spanning, experiment, replicas, proxy, tls, keep, binary } =
-        options;
+    let Options {
+        seconds,
+        seed,
+        durability,
+        spanning,
+        experiment,
+        replicas,
+        queues,
+        kills,
+        proxy,
+        tls,
+        keep,
+        binary,
+    } = options;
     let binary = match binary {
         named @ Some(_) => workspace::program_or(named)?,
         None => workspace::program(true)?,
@@ -54,6 +72,8 @@ pub fn run(options: Options) -> Outcome<()> {
         .args(spanning.then_some("--spanning"))
         .args(experiment.then_some("--experiment"))
         .args(replicas.iter().flat_map(|count| ["--replicas", count]))
+        .args(queues.then_some("--queues"))
+        .args(kills.map(|count| ["--kills".to_owned(), count.to_string()]).into_iter().flatten())
         .args(proxy.then_some("--proxy"))
         .args(tls.then_some("--tls"))
         .args(keep.then_some("--keep"));

@@ -15,7 +15,8 @@
 //! - The history of each key is linearizable between unplanned failovers.
 //! - No key is evicted. Each seed draws its [settings](variety), and the data always fit.
 //!
-//! The module [`strict`] has the runs for the directive `durability`, which allow no loss at a failover.
+//! The module [`strict`] has the runs for the directive `durability`, which allow no loss at a failover. The module
+//! [`queues`] has a run of its own, for workers on forwarding ports.
 
 pub mod client;
 pub mod cluster;
@@ -24,6 +25,7 @@ pub mod faults;
 pub mod load;
 pub mod network;
 pub mod proxy;
+pub mod queues;
 pub mod run;
 pub mod strict;
 pub mod variety;

@@ -4,6 +4,7 @@
 
 use shoal_chaos::cluster::Durability;
 use shoal_chaos::network::Network;
+use shoal_chaos::queues;
 use shoal_chaos::run::{Settings, run};
 use shoal_chaos::strict::porcupine;
 use shoal_chaos::variety::Variety;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 const USAGE: &str = "Usage: shoal-chaos --program PATH [--seed S] [--seconds N] [--nodes N] [--clients N] [--proxy] [--tls] [--keep]
                    [--durability async|replicated|disk] [--spanning] [--experiment [--replicas 1|2]]
+       shoal-chaos --program PATH --queues [--kills N] [--seed S] [--keep]
 
 Runs a cluster of PATH, each node in a network namespace, under faults and load, and compares in the end. Takes root's
 rights for the namespaces. With --proxy, the clients use a proxy that knows the cluster. --keep leaves the nodes' files and logs, and says where.
@@ -21,10 +23,19 @@ rights for the namespaces. With --proxy, the clients use a proxy that knows the 
 The seed chooses the settings of the nodes, and without --nodes and --proxy also their durability.
 With --durability, each shard has three members and no failover may lose a write. Porcupine also checks the history, which
 needs Go. --experiment only cuts a primary off with its client, and counts the lost writes. It needs redis-cli.
---spanning adds transactions across shards to a run with durability, and checks that they are strictly serializable.";
+--spanning adds transactions across shards to a run with durability, and checks that they are strictly serializable.
+--queues starts the cluster of docs/production.md instead, and kills a primary N times, by default 50. Workers with BLPOP, BLMOVE
+and XREADGROUP must lose no job without an error. It needs user namespaces, but not root.";
+
+const DEFAULT_KILLS: u64 = 50;
+/// The options of `unshare` for a run with queues. The end of its first process ends all others.
+const NAMESPACES: [&str; 7] =
+    ["--user", "--map-root-user", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
 
 struct Arguments {
     settings: Settings,
+    /// The number of kills, in a run with queues.
+    kills: Option<u64>,
     /// The prefix of the namespaces, and the directory. Set only in the inner process.
     inside: Option<(String, PathBuf)>,
 }
@@ -35,9 +46,15 @@ fn main() -> ExitCode {
         println!("{USAGE}");
         return ExitCode::SUCCESS;
     }
-    let result = parse(&words).and_then(|arguments| match &arguments.inside {
-        Some((prefix, directory)) => run(&arguments.settings, prefix, directory, |line| println!("{line}")),
-        None => outside(&words, &arguments),
+    let result = parse(&words).and_then(|arguments| {
+        let Some((prefix, directory)) = &arguments.inside else { return outside(&words, &arguments) };
+        let settings = &arguments.settings;
+        match arguments.kills {
+            Some(kills) => {
+                queues::run(&settings.program, directory, settings.seed, kills, |line| println!("{line}"))
+            }
+            None => run(settings, prefix, directory, |line| println!("{line}")),
+        }
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -65,6 +82,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             uses_tls: false,
             keep: false,
         },
+        kills: None,
         inside: None,
     };
     let (mut nodes, mut replicas, mut clients) = (None, None, None);
@@ -84,6 +102,8 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--clients" => clients = Some(number(value()?)? as usize),
             "--proxy" => settings.has_proxy = true,
             "--tls" => settings.uses_tls = true,
+            "--queues" => _ = arguments.kills.get_or_insert(DEFAULT_KILLS),
+            "--kills" => arguments.kills = Some(number(value()?)?),
             "--keep" => settings.keep = true,
             "--inside" => arguments.inside = Some((value()?.clone(), value()?.into())),
             _ => return Err(format!("unknown word: {word}\n{USAGE}")),
@@ -152,13 +172,19 @@ fn outside(words: &[String], arguments: &Arguments) -> Result<(), String> {
     let prefix = format!("shoal-chaos-{}", std::process::id());
     let directory =
         tempfile::Builder::new().prefix("shoal-chaos-").tempdir().map_err(|error| error.to_string())?;
-    if arguments.settings.durability.is_some() && !arguments.settings.is_experiment {
+    let settings = &arguments.settings;
+    let has_queues = arguments.kills.is_some();
+    if settings.durability.is_some() && !settings.is_experiment && !has_queues {
         porcupine::build(directory.path())?;
     }
-    let network = Network::create(&prefix, arguments.settings.nodes)?;
+    let network = (!has_queues).then(|| Network::create(&prefix, settings.nodes)).transpose()?;
     let itself = std::env::current_exe().map_err(|error| error.to_string())?;
-    let mut command = Command::new("ip");
-    command.args(["netns", "exec", &network.hub()]).arg(itself).args(words);
+    let mut command = Command::new(if has_queues { "unshare" } else { "ip" });
+    match &network {
+        Some(network) => command.args(["netns", "exec", &network.hub()]),
+        None => command.args(NAMESPACES),
+    };
+    command.arg(itself).args(words);
     let status = command.arg("--inside").arg(&prefix).arg(directory.path()).status();
     if arguments.settings.keep {
         println!("the nodes' files: {}", directory.keep().display());
@@ -166,6 +192,6 @@ fn outside(words: &[String], arguments: &Arguments) -> Result<(), String> {
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(_) => Err(format!("seed {} fails", arguments.settings.seed)),
-        Err(error) => Err(format!("ip netns exec: {error}")),
+        Err(error) => Err(format!("{}: {error}", command.get_program().display())),
     }
 }
