@@ -7,7 +7,7 @@
 //! | was on a connection that has failed, however long it had been blocked there | `Unanswered` |
 //! | has got another reply, or an error that its script could have made up | `Answered` |
 //!
-//! A failover is no proof that a request has not run, because the new primary may have received its effect. A caller can have
+//! A failover does not prove that a request has not run, because the new primary may have received its effect. A caller can have
 //! further reasons not to send a request again, such as the order of its client's requests.
 
 /// The knowledge about the last attempt of a request.

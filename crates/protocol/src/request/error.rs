@@ -20,7 +20,7 @@ pub enum ProtocolError {
     InvalidLength,
     /// An argument is too long before authentication.
     UnauthenticatedLength,
-    /// The pending bytes exceed `client-query-buffer-limit`. The connection is closed without a reply.
+    /// The pending bytes exceed `client-query-buffer-limit`. The connection is closed after an error.
     BufferLimit,
 }
 
