@@ -14,6 +14,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+/// One for the queues of a shard, and one for each queue across shards. Spans with a common slot would wait for each other.
+pub(super) const TAGS_PER_SHARD: usize = 4;
 /// The beginning of the name of each job. Its number follows.
 const JOB: &str = "job";
 /// The pause of a producer between two jobs, and that of any client after an error.
@@ -56,9 +58,11 @@ struct Line {
 
 impl Queue {
     /// Starts a queue for each command in each shard, and one for each command with keys of two shards.
-    pub fn start_all(tags: &[u32], rng: &mut Rng) -> Vec<Self> {
-        let single = tags.iter().map(|&tag| [tag, tag]);
-        let pairs = single.chain(tags.first_chunk().copied());
+    pub fn start_all(tags: &[Vec<u32>], rng: &mut Rng) -> Vec<Self> {
+        let single = tags.iter().map(|own| [[own[0]; 2]; 3]);
+        let across =
+            tags.first_chunk().map(|[first, second]| [1, 2, 3].map(|place| [first[place], second[place]]));
+        let pairs = single.chain(across);
         let requests = pairs.enumerate().flat_map(|(index, tags)| Requests::of_all_commands(index, tags));
         requests.map(|requests| Self::start(requests, rng)).collect()
     }
@@ -96,12 +100,13 @@ impl Queue {
 }
 
 impl Requests {
-    /// Only the key with the first tag gets jobs, so that they have one order.
-    fn of_all_commands(index: usize, tags: [u32; 2]) -> [Self; 3] {
-        let keys = |name: &str| [0, 1].map(|rank| format!("{{{}}}{name}{index}-{rank}", tags[rank]));
-        let [list, other] = keys("list");
-        let [source, destination] = keys("moved");
-        let [stream, idle] = keys("stream");
+    /// Each command has a pair of tags. Only the key with the first tag gets jobs, so that they have one order.
+    fn of_all_commands(index: usize, pairs: [[u32; 2]; 3]) -> [Self; 3] {
+        let keys =
+            |name: &str, tags: [u32; 2]| [0, 1].map(|rank| format!("{{{}}}{name}{index}-{rank}", tags[rank]));
+        let [list, other] = keys("list", pairs[0]);
+        let [source, destination] = keys("moved", pairs[1]);
+        let [stream, idle] = keys("stream", pairs[2]);
         [
             Self {
                 prepare: Vec::new(),

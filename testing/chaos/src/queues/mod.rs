@@ -20,13 +20,13 @@ use site::{LIMIT, Site};
 use std::path::Path;
 
 /// The number of jobs that each worker must get between two kills.
-const JOBS_BETWEEN_KILLS: usize = 20;
+const JOBS_BETWEEN_KILLS: usize = 5;
 
 /// Runs in private namespaces, whose end removes all nodes.
 pub fn run(program: &Path, directory: &Path, seed: u64, kills: u64, say: impl Fn(&str)) -> Outcome<()> {
     let rng = &mut Rng::new(seed);
     let site = Site::start(program, directory)?;
-    let queues = Queue::start_all(&site.tags_of_shards()?, rng);
+    let queues = Queue::start_all(&site.tags_of_shards(load::TAGS_PER_SHARD)?, rng);
     for kill in 1..=kills {
         await_jobs(&queues)?;
         say(&format!("kill {kill} of {kills}: the primary {}", site.kill_primary(rng)?));

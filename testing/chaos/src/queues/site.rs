@@ -72,13 +72,13 @@ impl Site {
         Ok(())
     }
 
-    /// One hash tag for each range of slots.
-    pub fn tags_of_shards(&self) -> Outcome<Vec<u32>> {
-        let tag_in = |share: &Share| {
+    /// This number of hash tags for each range of slots.
+    pub fn tags_of_shards(&self, count: usize) -> Outcome<Vec<Vec<u32>>> {
+        let tags_in = |share: &Share| {
             let is_inside = |tag: &u32| share.slots.contains(&key_slot(tag.to_string().as_bytes()).into());
-            (0..u32::MAX).find(is_inside)
+            (0..u32::MAX).filter(is_inside).take(count).collect()
         };
-        Ok(shares()?.iter().filter_map(tag_in).collect())
+        Ok(shares()?.iter().map(tags_in).collect())
     }
 
     /// Kills a primary, and waits until `shoal up` has started it again. Returns its address.
