@@ -5,7 +5,7 @@
 //!              │
 //!  servers ──▶ Upstream: gives each reply and each failure to its part
 //!              │
-//!            parts: Retries, Views, ReplicaChecks, VersionRound
+//!            parts: Retries, Views, ReplicaChecks, Inspections, VersionRound
 //!              │
 //!            State: Pool (key → server), Links (connections), Clients (order of replies) ──▶ Events
 //! ```
@@ -37,11 +37,14 @@ mod links;
 pub mod placement;
 mod pool;
 mod questions;
+mod recalls;
 mod relay;
 mod replicas;
 pub mod replies;
+pub mod resending;
 mod retries;
 mod rights;
+mod ring_replicas;
 mod scripts;
 mod settings;
 mod slow_requests;

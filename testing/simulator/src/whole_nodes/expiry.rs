@@ -1,4 +1,4 @@
-//! Writes keys with a time to live before each episode, and checks them after it. This is rule 17 of [`super`].
+//! Writes keys with a time to live before each episode, and checks them after it. This is rule 19 of [`super`].
 //!
 //! Each slot with keys gets one *short* key, which expires at about the time of the faults, and one *lasting* key. A transaction
 //! first gives the lasting key a short time too, and then extends it. So a node that expires keys while it replays a stream or a
