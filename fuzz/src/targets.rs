@@ -290,6 +290,7 @@ fn replication(data: &[u8]) {
         resume: None,
         is_failover: false,
         has_dual_channel: true,
+        sync_buffer_bytes: Some(1 << 20),
         expectation: Some(Expectation {
             own,
             node,

@@ -303,7 +303,7 @@ directives! {
     /// Whether a full synchronisation may use a separate connection for the snapshot. The primary and the replica must both
     /// enable it.
     dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Kind::Bool, [NEWER];
-    /// Whether a snapshot for a replica has its own connection (Redis 8).
+    /// Whether `replica-full-sync-buffer-limit` applies (Redis 8). The primary and the replica must both enable it.
     repl_rdb_channel: bool = true, "repl-rdb-channel", Kind::Bool, [HIDDEN];
     /// The password that a replica shows its primary.
     primary_auth: Vec<u8> = Vec::new(), "masterauth" / "primaryauth", OPTIONAL, [SENSITIVE];
@@ -350,8 +350,8 @@ directives! {
     replica_announce_port: u16 = 0, "replica-announce-port" / "slave-announce-port", integer(0, 65535), [];
     /// Whether Sentinel lists the replica.
     replica_announced: bool = true, "replica-announced", Kind::Bool, [];
-    /// The maximum number of bytes that a replica keeps while it loads a snapshot (Redis 8). 0 means the limit of a replica's
-    /// output.
+    /// The size of the changes that may wait for this replica during a [full synchronisation](memory.md#full-synchronisations),
+    /// beyond the primary's `client-output-buffer-limit` (Redis 8). 0 means this server's hard limit for the output of replicas.
     replica_full_sync_buffer_limit_bytes: u64 = 0, "replica-full-sync-buffer-limit", memory(0, LONG), [HIDDEN];
     /// Whether a replica continues when it cannot write to its append-only file.
     replica_ignore_disk_write_errors: bool = false, "replica-ignore-disk-write-errors", Kind::Bool, [];

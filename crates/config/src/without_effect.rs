@@ -44,8 +44,6 @@ pub(crate) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("rdma-port", RDMA),
     ("rdma-rx-size", RDMA),
     ("repl-mptcp", MULTIPATH),
-    ("repl-rdb-channel", "See `dual-channel-replication-enabled`."),
-    ("replica-full-sync-buffer-limit", "`client-output-buffer-limit` applies."),
     ("replica-lazy-flush", "Another thread always frees the old data."),
     ("search-enable-unstable-features", "All features of search are always available."),
     ("search-workers", "Long queries use the thread of all long reads."),

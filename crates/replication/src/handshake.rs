@@ -18,6 +18,7 @@
 use crate::id::ReplicationId;
 use crate::introduction::{Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
 use crate::line::{ByLine, LineReader};
+use crate::sync_buffer::sync_buffer_capability;
 use crate::transfer::{Framing, MARK_BYTES};
 use shoal_protocol::Features;
 
@@ -56,6 +57,8 @@ pub struct HandshakeSettings {
     pub is_failover: bool,
     /// The snapshot may arrive on a separate connection. See [`crate::SnapshotChannel`].
     pub has_dual_channel: bool,
+    /// The size of the stream that the primary should keep during a full synchronisation. `None` leaves it to the primary.
+    pub sync_buffer_bytes: Option<u64>,
     /// The conditions for the other server. `None` accepts any server.
     pub expectation: Option<Expectation>,
 }
@@ -237,6 +240,10 @@ impl Handshake {
         }
         if settings.expectation.is_some() {
             words.extend([b"capa", INTRODUCTION_CAPABILITY]);
+        }
+        let sync_buffer = settings.sync_buffer_bytes.map(sync_buffer_capability);
+        if let Some(capability) = &sync_buffer {
+            words.extend([b"capa", capability.as_bytes()]);
         }
         bytes.extend_from_slice(&encode(&words));
         bytes.extend_from_slice(&encode(&Self::VERSION));

@@ -12,6 +12,7 @@ mod introduction;
 mod line;
 pub mod quorum;
 mod stream;
+mod sync_buffer;
 mod transfer;
 
 pub use choice::{Choice, Continuable, Refusal, choose};
@@ -21,4 +22,5 @@ pub use history::{Comparison, History};
 pub use id::ReplicationId;
 pub use introduction::{Consent, Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
 pub use stream::Stream;
+pub use sync_buffer::announced_sync_buffer;
 pub use transfer::{Framing, MARK_BYTES, Received, Transfer};

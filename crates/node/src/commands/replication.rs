@@ -218,6 +218,8 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 replica.has_psync2 |= value.eq_ignore_ascii_case(b"psync2");
                 replica.has_dual_channel |= value.eq_ignore_ascii_case(b"dual-channel");
                 replica.features |= Features::of_capability(value);
+                replica.sync_buffer_bytes =
+                    shoal_replication::announced_sync_buffer(value).or(replica.sync_buffer_bytes);
                 wants_introduction |= value == INTRODUCTION_CAPABILITY;
             }
             b"version" => {

@@ -14,6 +14,7 @@ mod outdated;
 mod primary;
 mod quorum;
 mod replica;
+mod sync_buffer;
 mod waits;
 
 #[cfg(test)]

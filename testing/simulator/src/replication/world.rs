@@ -55,6 +55,8 @@ pub(crate) struct World {
     pub partitions: Partitions,
     histories: Histories,
     has_ended_faults: bool,
+    /// All writes of a run fit into the allowance of a full synchronisation, so no output limit may end one.
+    has_allowances: bool,
     pub report: Report,
 }
 
@@ -62,6 +64,7 @@ impl World {
     pub fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let count = 3 + rng.index(3);
+        let has_allowances = seed.is_multiple_of(2);
         let members = (0..count).map(|index| {
             let mut pick = |words: &[&str]| rng.choose(words).copied().unwrap_or_default().to_owned();
             let directives = vec![
@@ -71,6 +74,7 @@ impl World {
                 ("dual-channel-replication-enabled", pick(&["yes", "yes", "no"])),
                 ("repl-backlog-size", pick(&["16kb", "64kb", "1mb"])),
                 ("client-output-buffer-limit", pick(&["replica 0 0 0", "replica 40kb 20kb 2"])),
+                ("repl-rdb-channel", if has_allowances { "yes" } else { "no" }.to_owned()),
                 ("save", pick(&["3600 1 300 100 60 10000", "\"\""])),
                 ("repl-timeout", pick(&["5", "12"])),
                 ("repl-ping-replica-period", pick(&["1", "3"])),
@@ -78,7 +82,7 @@ impl World {
             Member::new(FIRST_PORT + index as u16, directives)
         });
         let members = members.collect();
-        Self::of(seed, rng, members)
+        Self { has_allowances, ..Self::of(seed, rng, members) }
     }
 
     /// Creates a world with these nodes. They are not started yet.
@@ -95,6 +99,7 @@ impl World {
             partitions: Partitions::default(),
             histories: Histories::default(),
             has_ended_faults: false,
+            has_allowances: false,
             report: Report::new(NUMBERS),
         }
     }
@@ -224,6 +229,9 @@ impl World {
                         u64::from(line.contains("overcoming of output buffer limits")),
                     );
                     let _ = writeln!(self.report.log, "{:>7} [{index}] {line}", self.now_ms);
+                    if self.has_allowances && line.contains("has not finished its full synchronisation") {
+                        return Err(format!("node {index} has dropped a replica within its allowance"));
+                    }
                 }
             }
             self.observe(index, Changes::Several)?;

@@ -68,8 +68,8 @@ impl ReplicaTable {
             || self.stream_position(handle).is_some_and(|offset| offset < base.stream().end())
     }
 
-    /// Returns the number of bytes that wait in memory for a replica, and its output limits. The limits are at least the backlog
-    /// size, so that a replica stays connected while the backlog can still serve it.
+    /// Returns the bytes that wait in memory for a replica beyond its allowance, and its output limits. The limits are at least
+    /// the backlog size, so that a replica stays connected while the backlog can still serve it.
     fn replica_output(&self, base: &Base, handle: Handle) -> (u64, shoal_config::OutputBufferLimit) {
         let mut limit = base.config().client_output_buffer_limit.replica;
         let backlog_bytes = base.config().repl_backlog_size_bytes;
@@ -83,7 +83,8 @@ impl ReplicaTable {
         let stream = base.stream().bytes();
         let of_stream = replica
             .map_or(0, |replica| stream.end().saturating_sub(replica.position.max(stream.kept_from())));
-        (own + of_stream, limit)
+        let allowance_bytes = replica.map_or(0, |replica| replica.allowance_bytes);
+        ((own + of_stream).saturating_sub(allowance_bytes), limit)
     }
 
     /// Disconnects the replicas that would ignore the new commands of the stream, before they get them.

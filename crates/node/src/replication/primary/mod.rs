@@ -27,6 +27,7 @@ mod spool;
 pub(super) use backups::mark_stream;
 pub(crate) use replicas::{Replica, WithoutKeys};
 
+use super::sync_buffer::allowance_bytes;
 use crate::base::{Base, Below, Event, PauseReason};
 use crate::host::{Action, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
@@ -174,6 +175,10 @@ impl Primary {
         session.kind = ClientKind::Replica;
         let replica = self.replicas.entry(handle);
         replica.is_pre_psync = asked.is_none();
+        // The allowance of a client that never acknowledges would never end.
+        if asked.is_some() || replica.is_snapshot_channel {
+            replica.allowance_bytes = allowance_bytes(below.config(), replica.sync_buffer_bytes);
+        }
         replica.ack_at = below.now.monotonic;
         delay_small_packets(below, handle);
         self.replicas.set_stage(handle, Stage::AwaitSnapshot { since: below.now.monotonic });
@@ -289,6 +294,10 @@ impl Primary {
         replica.ack_offset = replica.ack_offset.max(offset);
         replica.synced_offset = synced_offset;
         replica.has_loaded = true;
+        if replica.is_online() {
+            let lag_bytes = below.stream().end().saturating_sub(replica.position);
+            replica.allowance_bytes = replica.allowance_bytes.min(lag_bytes);
+        }
         replica.ack_at = below.now.monotonic;
         if matches!(replica.stage, Stage::AwaitAck | Stage::BesideSnapshot) {
             self.replicas.set_stage(handle, Stage::Online);
@@ -314,6 +323,12 @@ impl Primary {
         if replica.is_over_limit {
             let text = format!("Replica {name} is disconnected for overcoming of output buffer limits.");
             below.warn(&text);
+            if !replica.has_loaded && !replica.is_pre_psync {
+                below.warn(&format!(
+                    "Replica {name} has not finished its full synchronisation. The waiting writes have exceeded the budget of \
+                     memory, or the sum of client-output-buffer-limit and the replica's replica-full-sync-buffer-limit."
+                ));
+            }
         }
         below.notice(&format!("Connection with replica {name} lost."));
         self.full_syncs.record_loss(below, session, &replica, &name);
@@ -429,6 +444,9 @@ impl Primary {
         session.output.extend(answer.as_bytes());
         let channel = replica.snapshot_channel.take();
         replica.has_loaded = channel.is_none();
+        if channel.is_some() {
+            replica.allowance_bytes = allowance_bytes(below.config(), replica.sync_buffer_bytes);
+        }
         let is_beside = channel.is_some_and(|channel| self.replicas.take_over(channel));
         let stage = if is_beside { Stage::BesideSnapshot } else { Stage::Online };
         self.replicas.set_stage(handle, stage);

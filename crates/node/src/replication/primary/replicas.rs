@@ -62,6 +62,10 @@ pub(crate) struct Replica {
     pub has_psync2: bool,
     /// The replica supports receiving snapshot and stream on two connections.
     pub has_dual_channel: bool,
+    /// The buffer for a full synchronisation that the replica has announced. Only Shoal announces one.
+    pub sync_buffer_bytes: Option<u64>,
+    /// The waiting bytes that do not count for the output limits, until the replica has caught up after its snapshot.
+    pub(super) allowance_bytes: u64,
     pub is_snapshot_only: bool,
     /// This connection is only for the snapshot. The replica receives the stream on another connection.
     pub is_snapshot_channel: bool,
@@ -358,6 +362,11 @@ impl ReplicaTable {
     /// The oldest offset that a replica still needs.
     pub fn oldest_position(&self) -> Option<u64> {
         self.all.values().filter(|replica| replica.needs_stream()).map(|replica| replica.position).min()
+    }
+
+    /// The largest allowance of a replica in its full synchronisation.
+    pub(super) fn allowance_max_bytes(&self) -> u64 {
+        self.all.values().map(|replica| replica.allowance_bytes).max().unwrap_or(0)
     }
 
     /// The number of replicas that have acknowledged everything up to this offset.

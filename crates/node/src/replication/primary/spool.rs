@@ -25,8 +25,8 @@ const PIECE_MIN_BYTES: u64 = 1024;
 const PIECE_SHARE: u64 = 64;
 /// The most open writes. Each replica has at most one open read.
 const WRITES_MAX: usize = 8;
-/// The file can have this multiple of the used memory, or the hard limit of a replica's output. A full synchronisation is
-/// cheaper than a longer stream.
+/// The file can have this multiple of the used memory, or the hard limit of a replica's output and its allowance. A full
+/// synchronisation is cheaper than a longer stream.
 const CAPACITY_FACTOR: u64 = 2;
 /// The time after a failed write in which no new file is tried.
 const RETRY_MS: u64 = 30_000;
@@ -89,7 +89,7 @@ impl StreamSpool {
             let is_wanted =
                 is_allowed && below.budget().lacks_room_for_stream() && below.now.monotonic >= self.retry_at;
             let first = is_wanted.then(|| replicas.oldest_position()).flatten();
-            let file = first.map(|first| File::new(below, first));
+            let file = first.map(|first| File::new(below, first, replicas.allowance_max_bytes()));
             self.file = file.filter(|file| file.first + file.piece_bytes <= until);
         }
         let Some(file) = &mut self.file else { return };
@@ -127,13 +127,13 @@ impl StreamSpool {
 }
 
 impl File {
-    fn new(below: &mut Below<'_>, first: u64) -> Self {
+    fn new(below: &mut Below<'_>, first: u64, allowance_bytes: u64) -> Self {
         let hard_bytes = below.config().client_output_buffer_limit.replica.hard_bytes;
         let share_bytes = below.budget().limit_bytes().unwrap_or(u64::MAX) / PIECE_SHARE;
         Self {
             origin: first,
             capacity_bytes: (below.host.used_memory_bytes() * CAPACITY_FACTOR)
-                .max(hard_bytes)
+                .max(hard_bytes.saturating_add(allowance_bytes))
                 .max(PIECE_MAX_BYTES),
             piece_bytes: share_bytes.clamp(PIECE_MIN_BYTES, PIECE_MAX_BYTES),
             first,

@@ -281,6 +281,7 @@ impl ReplicaLink {
             resume: base.stream().resume(),
             is_failover: false,
             has_dual_channel: config.dual_channel_replication_enabled && self.retries.may_use_dual_channel(),
+            sync_buffer_bytes: Some(super::sync_buffer::own_buffer_bytes(config)),
             expectation: None,
         }
     }

@@ -440,9 +440,10 @@ impl Net {
 
     fn take_output(&mut self, index: usize, handle: Handle, count: usize) -> Vec<u8> {
         let node = &mut self.members[index].fixture.node;
-        let mut bytes: Vec<u8> =
-            node.output_slices(handle, 3).iter().flat_map(|slice| slice.to_vec()).collect();
-        bytes.truncate(count);
+        let mut bytes = Vec::new();
+        for slice in node.output_slices(handle, 3) {
+            bytes.extend_from_slice(&slice[..slice.len().min(count - bytes.len())]);
+        }
         if !bytes.is_empty() {
             node.output_sent(handle, bytes.len());
         }
