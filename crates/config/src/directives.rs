@@ -325,7 +325,7 @@ directives! {
     repl_backlog_size_bytes: u64 = 1048576, "repl-backlog-size", memory(1, LONG), [];
     /// The size of the replication backlog while `shoal backup --follow` runs, and for an hour after that. A restarted backup
     /// needs it to continue without a gap. It is at most a tenth of `maxmemory`, and causes no eviction.
-    backup_backlog_size_bytes: u64 = 67108864, "backup-backlog-size", memory(0, LONG), [NEWER];
+    backup_backlog_size_bytes: u64 = crate::BACKUP_BACKLOG_DEFAULT_BYTES, "backup-backlog-size", memory(0, LONG), [NEWER];
     /// Seconds between the disconnection of the last replica and the release of the backlog. 0 means that the backlog stays.
     repl_backlog_ttl_seconds: u64 = 3600, "repl-backlog-ttl", integer(0, LONG), [];
     /// Whether the system delays small packets to replicas to combine them.

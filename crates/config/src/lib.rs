@@ -67,3 +67,6 @@ pub use rewrite::SentinelText;
 
 /// The Redis version that the server reports to clients and tools.
 pub const REDIS_VERSION: &str = "8.8.0";
+
+/// The default of `backup-backlog-size`. Only this size yields to the budget of memory.
+pub const BACKUP_BACKLOG_DEFAULT_BYTES: u64 = 64 << 20;

@@ -161,6 +161,13 @@ impl Base {
         ];
         counts.into_iter().flatten().fold(0, u64::saturating_add)
     }
+
+    /// The part of the replication backlog that the user has chosen beyond its share of the budget. It never shrinks, so
+    /// clients and replicas would pay for it without end if it counted.
+    fn backlog_beyond_budget_bytes(&self) -> u64 {
+        let held_bytes = self.chosen_backlog_bytes().min(self.changes.stream.bytes().size_bytes() as u64);
+        held_bytes.saturating_sub(self.budget.buffer_max_bytes())
+    }
 }
 
 impl Below<'_> {
@@ -188,8 +195,9 @@ impl Below<'_> {
         self.base.dataset.options_mut().memory =
             MemoryGauge { process_bytes: self.host.memory_counter(), uncounted_bytes: used_bytes };
         let data_bytes = process_bytes.saturating_sub(used_bytes);
-        (self.budget.used_bytes, self.budget.limit_bytes) =
-            (used_bytes, limit_of(&self.core.config, data_bytes));
+        self.budget.limit_bytes = limit_of(&self.core.config, data_bytes);
+        let used_bytes = used_bytes.saturating_sub(self.backlog_beyond_budget_bytes());
+        self.budget.used_bytes = used_bytes;
         let limit_bytes = self.budget.limit_bytes.unwrap_or(u64::MAX);
         let stalled_ms = self.snapshots().stalled_ms(now);
         let snapshot_bytes = stalled_ms.map_or(0, |_| self.dataset.keys().snapshot_memory().bytes());

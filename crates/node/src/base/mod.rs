@@ -354,17 +354,30 @@ impl Base {
         self.core.clients.session(handle).map(|session| session.output.len())
     }
 
-    /// The size of the stream that is kept without a reader. A backup gets more, so that it can continue after its restart.
+    /// The size of the stream that is kept without a reader. The budget cuts only the default size for a backup.
     pub fn backlog_bytes(&self) -> u64 {
+        self.chosen_backlog_bytes().max(self.backup_backlog_bytes().min(self.budget.buffer_max_bytes()))
+    }
+
+    /// The size of the backlog that the user has chosen, which does not depend on the budget.
+    pub fn chosen_backlog_bytes(&self) -> u64 {
+        let config = &self.core.config;
+        if config.backup_backlog_size_bytes == shoal_config::BACKUP_BACKLOG_DEFAULT_BYTES {
+            return config.repl_backlog_size_bytes;
+        }
+        config.repl_backlog_size_bytes.max(self.backup_backlog_bytes())
+    }
+
+    /// The backlog with which a backup can continue after its restart. 0 without a backup.
+    pub fn backup_backlog_bytes(&self) -> u64 {
         /// The part of `maxmemory` that a backup can get.
         const SHARE: u64 = 10;
         let config = &self.core.config;
-        let for_backup = match config.maxmemory_bytes {
+        match config.maxmemory_bytes {
             _ if !self.changes.stream.marks.are_on() => 0,
             0 => config.backup_backlog_size_bytes,
             limit => config.backup_backlog_size_bytes.min(limit / SHARE),
-        };
-        config.repl_backlog_size_bytes.max(for_backup).min(self.budget.buffer_max_bytes())
+        }
     }
 
     /// The memory that is kept for slow replicas and backups beyond the backlog.

@@ -43,12 +43,14 @@ pub(super) fn stream_info(base: &Base, primary: &Primary, failover_state: &str, 
         text,
         "replicas_waiting_psync:{waiting}\r\nmaster_failover_state:{failover_state}\r\nmaster_replid:{id}\r\nmaster_replid2:{second_id}\r\n\
          master_repl_offset:{}\r\nsecond_repl_offset:{second_offset}\r\nrepl_backlog_active:{}\r\n\
-         repl_backlog_size:{}\r\nrepl_backlog_first_byte_offset:{}\r\nrepl_backlog_histlen:{}\r\n",
+         repl_backlog_size:{}\r\nrepl_backlog_first_byte_offset:{}\r\nrepl_backlog_histlen:{}\r\n\
+         repl_backlog_effective_size:{}\r\n",
         end - 1,
         i32::from(first.is_some()),
         base.config().repl_backlog_size_bytes,
         first.unwrap_or(0),
         first.map_or(0, |first| end - first),
+        base.backlog_bytes(),
     );
 }
 

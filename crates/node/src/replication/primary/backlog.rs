@@ -18,11 +18,13 @@ pub(crate) struct Backlog {
     no_replicas_since: Monotonic,
     /// The end of the stream at which the sizes are checked again.
     next_check_at: u64,
+    /// The wanted size of the last warning about the budget.
+    warned_bytes: u64,
 }
 
 impl Backlog {
     pub(super) fn new(now: Monotonic) -> Self {
-        Self { spool: StreamSpool::default(), no_replicas_since: now, next_check_at: 0 }
+        Self { spool: StreamSpool::default(), no_replicas_since: now, next_check_at: 0, warned_bytes: 0 }
     }
 
     pub fn spool(&self) -> &StreamSpool {
@@ -89,6 +91,30 @@ impl Backlog {
         self.next_check_at = base.stream().end() + FEED_CHECK_BYTES;
         let first = self.first_needed(base, replicas).max(1);
         base.stream_mut().trim(first);
+    }
+
+    /// Warns once for each size that exceeds the backlog's share of the budget.
+    pub(super) fn warn_of_budget(&mut self, below: &mut Below<'_>) {
+        let chosen_bytes = below.chosen_backlog_bytes();
+        let wanted_bytes = chosen_bytes.max(below.backup_backlog_bytes());
+        let share_bytes = below.budget().buffer_max_bytes();
+        if !below.stream().has_backlog() || wanted_bytes <= share_bytes || wanted_bytes == self.warned_bytes {
+            return;
+        }
+        self.warned_bytes = wanted_bytes;
+        let text = if chosen_bytes < wanted_bytes {
+            format!(
+                "The backlog for backups keeps {} bytes instead of {wanted_bytes}, because the budget beside maxmemory is small. \
+                 A backup-backlog-size other than the default is not cut.",
+                below.backlog_bytes()
+            )
+        } else {
+            format!(
+                "The backlog keeps its configured {chosen_bytes} bytes, but the budget beside maxmemory has only {share_bytes} \
+                 bytes for it. The server needs the difference in addition to maxmemory and the budget."
+            )
+        };
+        below.warn(&text);
     }
 
     /// Frees the backlog after `repl-backlog-ttl` seconds without replicas. Later writes are not recorded, so a new history

@@ -377,6 +377,7 @@ impl Primary {
         self.ping_replicas(below);
         self.replicas.close_silent(below);
         self.backlog.free_if_due(below, &self.replicas);
+        self.backlog.warn_of_budget(below);
         self.full_syncs.start_due(below, persistence, &mut self.replicas);
         if !self.replicas.need_snapshot_file() {
             persistence.saves.remove_sync_file(below, &persistence.aof);

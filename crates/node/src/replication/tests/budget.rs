@@ -115,13 +115,37 @@ fn a_replica_whose_stream_cannot_be_read_synchronises_again() {
 }
 
 #[test]
-fn the_backlog_takes_at_most_half_of_the_budget() {
-    let mut net = following(1, &[("repl-backlog-size", "100mb")]);
-    for _ in 0..10 {
-        write(net.node(0), 40);
-        net.settle();
+fn a_backlog_that_the_user_has_set_wins_over_the_budget() {
+    let mut net = following(1, &[("repl-backlog-size", "2mb")]);
+    let value = "x".repeat(50_000);
+    for _ in 0..60 {
+        net.check(0, &format!("SET written {value}"), "+OK");
     }
-    assert_eq!(net.info(0, "repl_backlog_histlen"), (BUDGET_BYTES / 2).to_string());
+    net.pass_s(3);
+    for field in ["repl_backlog_histlen", "repl_backlog_effective_size"] {
+        assert_eq!(net.info(0, field), (2 << 20).to_string());
+    }
+    assert!(net.node(0).host.has_logged("The backlog keeps its configured 2097152 bytes"));
+    assert!(net.node(0).node.base.budget().used_bytes() < BUDGET_BYTES as u64, "the others keep their room");
+    assert_equal_after(&mut net, 1, 1);
+}
+
+#[test]
+fn the_budget_cuts_only_the_default_backlog_of_a_backup() {
+    for (size, kept_bytes, text) in [
+        ("64mb", BUDGET_BYTES / 2, "The backlog for backups keeps 524288 bytes instead of 67108864"),
+        ("3mb", 3 << 20, "The backlog keeps its configured 3145728 bytes"),
+    ] {
+        let mut net = following(1, &[("backup-backlog-size", size)]);
+        let primary = net.node(0);
+        let backup = primary.connect();
+        primary.run_as(backup, "REPLCONF backup 3600");
+        primary.run_as(backup, "PSYNC ? -1");
+        net.pass_s(3);
+        assert_eq!(net.info(0, "repl_backlog_effective_size"), kept_bytes.to_string());
+        let warnings = net.node(0).host.log.iter().filter(|(_, line)| line.contains(text));
+        assert_eq!(warnings.count(), 1, "{size}");
+    }
 }
 
 #[test]
