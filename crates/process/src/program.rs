@@ -95,7 +95,7 @@ pub fn identity(config: &Config, prepared: &Prepared, listeners: &Listeners, see
         shown.push(format!("name=tls,bind={},port={}", config.bind.0.join(",bind="), config.tls_port));
     }
     if !config.unixsocket.is_empty() {
-        shown.push(format!("name=unix,bind={}", config.unixsocket));
+        shown.push(format!("name=unix,bind={}", shoal_server_core::info::list_value(&config.unixsocket)));
     }
     ServerIdentity { listeners: shown, ..process_identity(&prepared.program, &prepared.supervisor, seed) }
 }

@@ -7,6 +7,7 @@ use crate::stats::{Rate, SlowCalls, ThreadStats};
 use shoal_protocol::command::COMMANDS;
 use shoal_protocol::fixed_point;
 use shoal_state_machine::Now;
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 /// The interface with which the event loop waits for its sockets.
@@ -77,13 +78,13 @@ integer_values!(u8, u16, u32, u64, usize, i32, i64);
 
 impl<T: AsRef<str> + ?Sized> FieldValue for &T {
     fn push_to(self, text: &mut String) {
-        text.push_str(self.as_ref());
+        text.push_str(&one_line(self.as_ref()));
     }
 }
 
 impl FieldValue for String {
     fn push_to(self, text: &mut String) {
-        text.push_str(&self);
+        self.as_str().push_to(text);
     }
 }
 
@@ -180,10 +181,10 @@ impl ClientCore {
         lines.field("configured_hz", config.hz);
         lines.field("clients_hz", config.hz);
         lines.field("lru_clock", now.unix_s() & LRU_CLOCK_MASK);
-        lines.field("executable", one_line(&identity.executable));
-        lines.field("config_file", one_line(config.file.path.as_deref().unwrap_or_default()));
+        lines.field("executable", &identity.executable);
+        lines.field("config_file", config.file.path.as_deref().unwrap_or_default());
         lines.field("io_threads_active", u8::from(self.io_thread_count > 0));
-        lines.field("availability_zone", one_line(&config.availability_zone));
+        lines.field("availability_zone", &config.availability_zone);
         if let Some(remaining_ms) = shutdown_remaining_ms {
             lines.field("shutdown_in_milliseconds", remaining_ms);
         }
@@ -350,8 +351,26 @@ pub fn cpu_info(system_us: [u64; 3], user_us: [u64; 3], lines: &mut Lines) {
 
 /// Replaces each control character and line end with `_`, as the cluster bus does in the name of a zone. A text of a user could
 /// otherwise add fields to INFO.
-pub fn one_line(text: &str) -> String {
-    text.replace(|letter: char| letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}'), "_")
+pub fn one_line(text: &str) -> Cow<'_, str> {
+    replacing(text, breaks_line)
+}
+
+/// Like [`one_line`], for a value in a list such as `name=…,status=ok`. A comma would add an item.
+pub fn list_value(text: &str) -> Cow<'_, str> {
+    replacing(text, |letter| breaks_line(letter) || letter == ',')
+}
+
+/// Like [`one_line`], for the name of a field. A colon would end the name.
+pub(crate) fn field_name(text: &str) -> Cow<'_, str> {
+    replacing(text, |letter| breaks_line(letter) || letter == ':')
+}
+
+fn breaks_line(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}')
+}
+
+fn replacing(text: &str, is_unfit: fn(char) -> bool) -> Cow<'_, str> {
+    if text.contains(is_unfit) { text.replace(is_unfit, "_").into() } else { text.into() }
 }
 
 /// The text of [`Human`].
@@ -377,5 +396,14 @@ mod tests {
         {
             assert_eq!(human(bytes), expected);
         }
+    }
+
+    #[test]
+    fn no_text_adds_a_line_or_an_item() {
+        let mut lines = Lines::default();
+        lines.field("borrowed", "a\r\nrole:master");
+        lines.field("owned", "é\u{2028}\u{85},b".to_owned());
+        assert_eq!(lines.0, "borrowed:a__role:master\r\nowned:é__,b\r\n");
+        assert_eq!(list_value("::1,port=1\n"), "::1_port=1_");
     }
 }

@@ -56,6 +56,8 @@ pub struct ThreadStats {
 
 /// The maximum number of different error codes. Without a limit, scripts with random error codes could fill the memory.
 const ERROR_CODES_MAX: usize = 128;
+/// A longer code is cut. Telegraf stops reading INFO at a line of 64 KiB.
+const ERROR_CODE_MAX_LETTERS: usize = 128;
 
 /// The number of samples for the average of a rate.
 const SAMPLES: usize = 16;
@@ -175,10 +177,14 @@ impl Stats {
 
     pub fn count_error(&mut self, code: &str) {
         self.total_errors += 1;
-        if let Some(count) = self.errors.get_mut(code) {
+        // A script chooses its own codes. The client gets a space for a line end, so the code ends there.
+        let word = code.split(['\r', '\n']).next().unwrap_or_default();
+        let end = word.char_indices().nth(ERROR_CODE_MAX_LETTERS).map_or(word.len(), |(at, _)| at);
+        let name = crate::info::field_name(&word[..end]);
+        if let Some(count) = self.errors.get_mut(&*name) {
             *count += 1;
         } else if self.errors.len() < ERROR_CODES_MAX {
-            self.errors.insert(code.into(), 1);
+            self.errors.insert(name.into(), 1);
         }
     }
 
@@ -214,5 +220,16 @@ mod tests {
         stats.count_error("CODE1");
         assert_eq!(stats.errors.len(), ERROR_CODES_MAX);
         assert_eq!((stats.total_errors, stats.errors["CODE1"]), (1001, 2));
+    }
+
+    #[test]
+    fn each_error_code_is_the_name_of_one_field() {
+        let mut stats = Stats::default();
+        for code in ["quota:max=5", "quota\tmax=5", "invalid\r\norder", "invalid", &"é".repeat(70_000)] {
+            stats.count_error(code);
+        }
+        let long = "é".repeat(ERROR_CODE_MAX_LETTERS);
+        let counts = ["quota_max=5", "invalid", &long].map(|name| stats.errors[name]);
+        assert_eq!(counts, [2, 2, 1]);
     }
 }

@@ -12,7 +12,7 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_replication::INTRODUCTION_CAPABILITY;
 use shoal_replication::quorum::Report;
-use shoal_server_core::info::one_line;
+use shoal_server_core::info::list_value;
 use shoal_server_core::{ClientKind, write_line};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
@@ -339,7 +339,7 @@ fn announced_address(value: &[u8]) -> Result<Option<String>, ErrorReply> {
             value.len()
         )));
     }
-    Ok(Some(one_line(&String::from_utf8_lossy(value))).filter(|address| !address.is_empty()))
+    Ok(Some(list_value(&String::from_utf8_lossy(value)).into_owned()).filter(|address| !address.is_empty()))
 }
 
 fn link_channels(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {

@@ -3,7 +3,7 @@
 use super::report::PoolReport;
 use super::{Action, ProxyServer, predixy};
 use shoal_protocol::{OutputBuffer, Reply};
-use shoal_server_core::info::{Lines, cpu_info, is_wanted};
+use shoal_server_core::info::{Lines, cpu_info, is_wanted, list_value};
 use shoal_state_machine::Now;
 use shoal_upstream::replies::Answer;
 use shoal_upstream::{Call, Expected, Role, Shape};
@@ -99,8 +99,11 @@ impl ProxyServer {
             for (index, server) in report.servers.iter().enumerate() {
                 let role =
                     if server.role.is_none_or(|role| role == Role::Primary) { "primary" } else { "replica" };
-                let value =
-                    format!("address={},role={role},away={}", server.address, u8::from(server.is_away));
+                let value = format!(
+                    "address={},role={role},away={}",
+                    list_value(&server.address.to_string()),
+                    u8::from(server.is_away)
+                );
                 lines.field(&format!("proxy_server{index}"), value);
             }
         }

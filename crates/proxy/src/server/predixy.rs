@@ -6,6 +6,7 @@ use super::{Action, ProxyServer};
 use crate::config::predixy::{LatencyMonitor, SAMPLES, bytes};
 use crate::config::{PoolConfig, PredixyConfig};
 use shoal_protocol::{CommandId, OutputBuffer, Reply};
+use shoal_server_core::info::one_line;
 use shoal_upstream::Call;
 use shoal_upstream::{Role, ServerReport, Steps};
 use std::fmt::Write;
@@ -164,7 +165,8 @@ fn sections(
     let mut sections = Vec::new();
     let mut add = |name: &str, title: &str, fields: Vec<(&str, String)>| {
         if wanted == "all" || wanted == name {
-            let lines: String = fields.into_iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
+            let lines: String =
+                fields.into_iter().map(|(name, value)| format!("{name}:{}\n", one_line(&value))).collect();
             sections.push(format!("# {title}\n{lines}"));
         }
     };
@@ -225,9 +227,9 @@ fn server_text(server: &ServerReport) -> String {
     format!(
         "Server:{}\nRole:{role}\nGroup:{}\nDC:{}\nCurrentIsFail:{}\nConnections:{}\nConnect:{}\nRequests:{}\nResponses:{}\n\
          SendBytes:{}\nRecvBytes:{}\n",
-        server.name,
-        server.shard,
-        server.centre,
+        one_line(&server.name),
+        one_line(&server.shard),
+        one_line(&server.centre),
         u8::from(server.is_away),
         server.connections,
         server.attempts,
@@ -239,13 +241,13 @@ fn server_text(server: &ServerReport) -> String {
 }
 
 fn server_monitor(monitor: &LatencyMonitor, place: usize, server: &ServerReport) -> String {
-    let title = format!("\n# ServerLatencyMonitor\nServerLatencyMonitorName:{} ", server.name);
+    let title = format!("\n# ServerLatencyMonitor\nServerLatencyMonitorName:{} ", one_line(&server.name));
     monitor_text(&title, monitor, server.monitors.get(place))
 }
 
 /// The lines of a latency monitor: its name after `title`, the steps with requests, and the total.
 fn monitor_text(title: &str, monitor: &LatencyMonitor, steps: Option<&Steps>) -> String {
-    let mut text = format!("{title}{}\n", monitor.name);
+    let mut text = format!("{title}{}\n", one_line(&monitor.name));
     let steps = steps.map(|steps| steps.0.as_slice()).unwrap_or_default();
     let (sum_us, count) =
         steps.iter().fold((0, 0), |(sum_us, count), step| (sum_us + step.0, count + step.1));

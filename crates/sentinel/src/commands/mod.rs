@@ -9,6 +9,7 @@ use crate::interface::{Address, Answer, Request};
 use crate::machine::{NO_SUCH_MASTER, Sentinel};
 use fields::{Fields, master_fields, peer_fields, replica_fields};
 use shoal_protocol::{ErrorReply, Reply, errors};
+use shoal_server_core::info::list_value;
 
 /// The number of events that EVENTS returns without COUNT.
 const EVENTS_SHOWN: usize = 100;
@@ -387,8 +388,9 @@ impl Sentinel {
             let address = common.shown(&group.master.address);
             let (replicas, sentinels) = (group.replicas.len(), group.peers.len() + 1);
             text.push_str(&format!(
-                "master{index}:name={},status={status},address={address},slaves={replicas},sentinels={sentinels}\r\n",
-                group.name
+                "master{index}:name={},status={status},address={},slaves={replicas},sentinels={sentinels}\r\n",
+                list_value(&group.name),
+                list_value(&address.to_string())
             ));
         }
         text
@@ -397,7 +399,9 @@ impl Sentinel {
     /// One line for each group, with the metrics that INFO lacks.
     pub fn measurements(&self) -> String {
         let line = |(index, group): (usize, &Group)| {
-            let (name, address) = (&group.name, self.common.shown(&group.master.address));
+            let name = list_value(&group.name);
+            let shown = self.common.shown(&group.master.address).to_string();
+            let address = list_value(&shown);
             let replicas = group.replicas.values().filter(|server| server.down_since.is_none()).count();
             let sentinels = 1 + group.peers.values().filter(|peer| peer.down_since.is_none()).count();
             let quorum = quorum_report(&self.common, group).unwrap_or_else(|error| error.to_string());

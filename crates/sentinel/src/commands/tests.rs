@@ -171,6 +171,15 @@ fn options_of_the_whole_sentinel() {
 const CONFIG_USAGE_START: &str = "ERR Only SENTINEL CONFIG GET";
 
 #[test]
+fn the_name_of_a_group_adds_no_item_to_info() {
+    let group = GroupState { master: Address::new("10.0.0.1", 6379), ..GroupState::default() };
+    let groups = [("n,status=odown".to_owned(), group)].into();
+    let sentinel =
+        Sentinel::new(Now::default(), State { settings: Settings::default(), epoch: 0, groups }, 1);
+    assert!(sentinel.info().contains("master0:name=n_status=odown,status=ok,"), "{}", sentinel.info());
+}
+
+#[test]
 fn info_lists_the_masters() {
     let info = sentinel().info();
     assert!(

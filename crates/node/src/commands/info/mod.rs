@@ -284,4 +284,22 @@ mod tests {
             assert!(text.contains(&format!("\r\n{line}\r\n")), "{line} is missing in {text}");
         }
     }
+
+    #[test]
+    fn the_texts_of_users_stay_within_their_fields() {
+        let mut fixture = Fixture::new();
+        fixture.run(r#"EVAL "return redis.error_reply(ARGV[1])" 0 "quota:max=5 reached""#);
+        fixture.run(r#"EVAL "return {err=ARGV[1]}" 0 "invalid\r\norder number""#);
+        let replica = fixture.connect();
+        fixture.run_as(replica, r#"REPLCONF ip-address "a,port=1\n""#);
+        fixture.run_as(replica, "PSYNC ? -1");
+        let text = fixture.text("INFO");
+        for start in
+            ["errorstat_quota_max=5:count=1", "errorstat_invalid:count=1", "slave0:ip=a_port=1_,port=0"]
+        {
+            assert!(text.contains(&format!("\r\n{start}")), "{start} is missing in {text}");
+        }
+        fixture.run(r#"REPLICAOF "a\r\nrole:master" 1"#);
+        assert!(!fixture.text("INFO").contains("\nrole:master"));
+    }
 }

@@ -7,6 +7,7 @@ use super::{Own, Quorum, Role};
 use crate::base::{Base, Below};
 use shoal_config::Durability;
 use shoal_replication::quorum::{Members, Notice};
+use shoal_server_core::info::list_value;
 use std::fmt::Write as _;
 
 /// A word for programs, and the reason why the promise does not hold.
@@ -63,7 +64,9 @@ pub(super) fn write(below: &Below<'_>, quorum: &Quorum, text: &mut String) {
     if matches!(role, Role::Follower(_)) {
         let names = members.into_iter().flat_map(|members| &members.current).map(|member| &member.name);
         text.extend(
-            names.enumerate().map(|(index, name)| format!("durability_member{index}:name={name}\r\n")),
+            names
+                .enumerate()
+                .map(|(index, name)| format!("durability_member{index}:name={}\r\n", list_value(name))),
         );
     } else {
         write_primary(below, role, own.zip(members), peers, text);
@@ -115,7 +118,7 @@ fn write_primary(
         (!steps.is_empty()).then(|| format!("durability_wait_histogram_usec:{}\r\n", steps.join(","))),
     );
     for (index, (name, state)) in lines.into_iter().enumerate() {
-        let _ = write!(text, "durability_member{index}:name={name},state={state}\r\n");
+        let _ = write!(text, "durability_member{index}:name={},state={state}\r\n", list_value(name));
     }
 }
 

@@ -27,6 +27,7 @@ use retries::Retries;
 use shoal_protocol::Reply;
 use shoal_protocol::request::RequestReader;
 use shoal_replication::{HandshakeSettings, Objection, Output};
+use shoal_server_core::info::one_line;
 use shoal_server_core::{ClientKind, Handle, Identity, ReplyMode, Session};
 use shoal_state_machine::Monotonic;
 use snapshot_receive::Arrival;
@@ -237,7 +238,7 @@ impl ReplicaLink {
     }
 
     pub fn info(&self, below: &Below<'_>, guard: &Guard, text: &mut String) {
-        let _ = write!(text, "master_host:{}\r\nmaster_port:{}\r\n", self.host, self.port);
+        let _ = write!(text, "master_host:{}\r\nmaster_port:{}\r\n", one_line(&self.host), self.port);
         self.connection.info(below, text);
         if let Some(objection) = guard.objection() {
             let _ = write!(text, "master_sync_refused:{}\r\n", objection.name());
