@@ -100,7 +100,7 @@ impl Node {
                 return status;
             }
         };
-        if let Some(question) = Question::of(&self.base, command, &request) {
+        if let Some(question) = Question::of(&self.base, handle, command, &request) {
             return self.run_and_ask(now, host, handle, request, question);
         }
         let earlier_output = forwarding.begin_here(&mut self.base, handle);

@@ -14,7 +14,7 @@ pub mod series;
 mod tests;
 mod texts;
 
-pub use texts::{LINK_NAME, without_databases};
+pub use texts::{LINK_NAME, reads_short_databases, with_short_databases, without_databases};
 
 use crate::encoded::{array_reply, error, integer, integer_reply, is_null};
 use crate::request::Request;

@@ -20,6 +20,23 @@ pub fn without_databases(info: &[u8]) -> Vec<u8> {
     with_keyspace(info, |_| String::new())
 }
 
+/// Whether the client with this name gets only the four fields of Redis 8 for a database.
+///
+/// `redis_exporter` before 1.81 drops a line with more fields, and no version reads the fifth. Other programs can read each field by its
+/// name, so they keep all.
+pub fn reads_short_databases(client_name: &[u8]) -> bool {
+    client_name == b"redis_exporter"
+}
+
+/// A reply of INFO for a client of [`reads_short_databases`].
+pub fn with_short_databases(info: &[u8]) -> Vec<u8> {
+    let shortened = |line: &str| match line.split_once(",keys_with_volatile_items=") {
+        Some((start, _)) => format!("{start}\r\n"),
+        None => line.to_owned(),
+    };
+    with_keyspace(info, |section| section.split_inclusive('\n').map(shortened).collect())
+}
+
 /// Replaces the section Keyspace of the first reply with the sums of all.
 pub(super) fn keyspace(replies: &[(u32, &[u8])], uncounted: usize) -> Option<Vec<u8>> {
     let ((_, first), others) = replies.split_first()?;

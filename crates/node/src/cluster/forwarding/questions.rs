@@ -6,8 +6,12 @@ use crate::base::Base;
 use crate::change_log::encoded;
 use shoal_cluster::messages::Publication;
 use shoal_protocol::encoded::error;
-use shoal_protocol::join::{Join, JoinKind, Joined, PartErrors, Targets, is_not_busy, without_databases};
+use shoal_protocol::join::{
+    Join, JoinKind, Joined, PartErrors, Targets, is_not_busy, reads_short_databases, with_short_databases,
+    without_databases,
+};
 use shoal_protocol::{Command, CommandId, Request};
+use shoal_server_core::Handle;
 use shoal_server_core::info::is_wanted;
 
 pub(crate) struct Question {
@@ -16,6 +20,8 @@ pub(crate) struct Question {
     request: Vec<u8>,
     /// The message of DELIVER. A node that does not take that request gets it on the bus.
     pub(super) publication: Option<Publication>,
+    /// The client has asked for INFO, and gets fewer fields for each database.
+    has_short_databases: bool,
 }
 
 /// The encoded replies of all nodes.
@@ -34,7 +40,7 @@ impl Answers {
 
 impl Question {
     /// Returns `None` if the reply of this node is enough.
-    pub fn of(base: &Base, command: &Command, request: &Request<'_>) -> Option<Self> {
+    pub fn of(base: &Base, client: Handle, command: &Command, request: &Request<'_>) -> Option<Self> {
         let kind = match command.targets {
             Targets::Nodes(kind) => kind,
             // EVALSHA finds a script at any node.
@@ -57,7 +63,9 @@ impl Question {
             CommandId::ConfigSet if base.config().shares_settings() => return None,
             _ => encoded(&words),
         };
-        Some(Self { name: command.name, kind, request, publication: None })
+        let has_short_databases = kind == JoinKind::Keyspace
+            && base.session(client).is_some_and(|session| reads_short_databases(&session.name));
+        Some(Self { name: command.name, kind, request, publication: None, has_short_databases })
     }
 
     pub(super) fn of_message(channel: &[u8], message: &[u8]) -> Self {
@@ -67,6 +75,7 @@ impl Question {
             kind: JoinKind::Sum,
             request: encoded(&[b"DELIVER", channel, message]),
             publication,
+            has_short_databases: false,
         }
     }
 
@@ -105,7 +114,8 @@ impl Question {
                 refusal => join.fail(&self.unconfirmed(member, refusal)),
             };
         }
-        joined.map(Joined::into_reply).unwrap_or_default()
+        let reply = joined.map(Joined::into_reply).unwrap_or_default();
+        if self.has_short_databases { with_short_databases(&reply) } else { reply }
     }
 
     /// The error for a command that changes each node, such as CONFIG SET without shared settings.

@@ -302,4 +302,16 @@ mod tests {
         fixture.run(r#"REPLICAOF "a\r\nrole:master" 1"#);
         assert!(!fixture.text("INFO").contains("\nrole:master"));
     }
+
+    #[test]
+    fn only_the_exporter_gets_four_fields_for_a_database() {
+        let mut fixture = Fixture::new();
+        fixture.run("HSET h a 1");
+        fixture.run("HEXPIRE h 9000 FIELDS 1 a");
+        for (name, rest) in [("redis_exporter", ""), ("other", ",keys_with_volatile_items=1")] {
+            fixture.run(&format!("CLIENT SETNAME {name}"));
+            let line = format!("db0:keys=1,expires=0,avg_ttl=0,subexpiry=1{rest}\r\n");
+            assert!(fixture.text("INFO ALL").contains(&line), "{name}");
+        }
+    }
 }

@@ -137,6 +137,7 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
 }
 
 pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let is_short = shoal_protocol::join::reads_short_databases(&facts.session.name);
     let Facts { node, now, .. } = facts;
     let mut rng = node.base.rng().fork();
     for (index, database) in node.keyspace().databases().enumerate() {
@@ -144,12 +145,15 @@ pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {
             continue;
         }
         let timed_hashes = database.timed_hashes_len();
-        let value = format!(
-            "keys={},expires={},avg_ttl={},subexpiry={timed_hashes},keys_with_volatile_items={timed_hashes}",
+        let mut value = format!(
+            "keys={},expires={},avg_ttl={},subexpiry={timed_hashes}",
             database.visible_len().0,
             database.visible_len().1,
             average_ttl_ms(database, now.unix_ms(), &mut rng)
         );
+        if !is_short {
+            value += &format!(",keys_with_volatile_items={timed_hashes}");
+        }
         lines.field(&format!("db{index}"), value);
     }
 }

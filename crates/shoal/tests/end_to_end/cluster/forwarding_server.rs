@@ -26,7 +26,9 @@ fn a_replica_describes_one_primary_with_all_keys() {
         assert!(!info.contains("master_host") && info.contains("\r\n\r\n# Keysizes"), "{info}");
         assert!(field(&info, "db0").unwrap().starts_with("keys=3,expires=1,avg_ttl=9"), "{info}");
         assert!(field(&info, "db2").unwrap().starts_with("keys=1,expires=0,avg_ttl=0,"), "{info}");
-        check(&mut client, &[("ROLE", "master\n")]);
+        check(&mut client, &[("ROLE", "master\n"), ("CLIENT SETNAME redis_exporter", "OK")]);
+        let short = field(&client.text(&["INFO", "ALL"]), "db2");
+        assert_eq!(short.unwrap(), "keys=1,expires=0,avg_ttl=0,subexpiry=0");
         for (name, value) in [("databases", "4"), ("cluster-enabled", "no")] {
             assert_eq!(nodes.connect(index).text(&["CONFIG", "GET", name]), format!("{name}\n{value}"));
         }
