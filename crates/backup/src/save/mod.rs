@@ -56,7 +56,7 @@ const TICK_TIME: Duration = Duration::from_millis(50);
 const REVIEW_TIME: Duration = Duration::from_secs(1);
 /// A single backup fails after a fault has lasted this long.
 const FAULT_LIMIT: Duration = Duration::from_secs(30);
-/// A follower ends after its credentials have been refused for this long. Its supervisor then starts it with the present ones.
+/// The time for which the credentials must be refused before [`SaveOptions::exits_on_refusal`] ends a follower.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(20);
 /// The time for a primary to tell its clock at the start, and the number of primaries that are asked.
 const CLOCK_LIMIT: Duration = Duration::from_secs(2);
@@ -71,6 +71,8 @@ pub struct SaveOptions {
     pub servers: Servers,
     pub operator: Operator,
     pub follows: bool,
+    /// A follower ends if its credentials stay refused. Its supervisor then starts it with the present ones.
+    pub exits_on_refusal: bool,
     /// The time between two batches of changes.
     pub batch_time: Duration,
     /// The age at which a follower replaces a snapshot.
@@ -86,6 +88,7 @@ impl SaveOptions {
             servers,
             operator,
             follows: false,
+            exits_on_refusal: false,
             batch_time: Duration::from_secs(1),
             snapshot_age: Duration::from_secs(6 * 3600),
             keep: None,
@@ -119,7 +122,7 @@ impl Status {
 ///
 /// # Errors
 /// The servers or the target cannot be used at the start. Later, a follower ends only if another process writes to its target, or if
-/// its credentials are refused.
+/// its credentials are refused and it must end then.
 pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u64> {
     let mut surveyor = Surveyor::new(options.servers.clone());
     let survey = surveyor.first_survey(FAULT_LIMIT)?;
@@ -295,7 +298,9 @@ impl Recorder<'_> {
                         || ErrorKind::Server.error("The primaries confirm no moment for all slots.");
                     return Err(self.notices.oldest().cloned().unwrap_or_else(no_moment));
                 }
-            } else if let Some(refusal) = self.notices.lasting_refusal(REFUSAL_LIMIT) {
+            } else if self.options.exits_on_refusal
+                && let Some(refusal) = self.notices.lasting_refusal(REFUSAL_LIMIT)
+            {
                 let advice =
                     "The backup ends, because only a new process reads new passwords, keys and certificates.";
                 return Ok(Some(refusal.clone().reworded(|text| format!("{text}\n{advice}"))));

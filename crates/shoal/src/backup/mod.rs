@@ -79,6 +79,9 @@ fn backup_command() -> Command {
     let command = Command::new("shoal backup")
         .about("Saves a cluster, a Sentinel group or one server, with one moment for all shards")
         .arg(flag("follow").help("Also stores all later changes, until SIGTERM or Ctrl-C"))
+        .arg(flag("exit-on-refusal").requires("follow").help(
+            "Exits with 1 if the credentials are refused for 20 seconds, for a supervisor that restarts it",
+        ))
         .arg(
             duration("store-every")
                 .requires("follow")
@@ -179,6 +182,7 @@ fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome 
     let options = SaveOptions {
         batch_time: matches.get_one("store-every").copied().unwrap_or(usual.batch_time),
         follows: matches.get_flag("follow"),
+        exits_on_refusal: matches.get_flag("exit-on-refusal"),
         snapshot_age: matches.get_one("snapshot-every").copied().unwrap_or(usual.snapshot_age),
         keep: matches.get_one("keep").copied(),
         ..usual

@@ -32,6 +32,7 @@ spec:
             - {{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:6379
             - {{ quote $backup.target }}
             - --follow
+            - --exit-on-refusal
             - --keep={{ $backup.keep }}
             - --snapshot-every={{ $backup.snapshotEvery }}
             - --spool=/tmp

@@ -186,12 +186,20 @@ fn a_follower_ends_when_its_directory_gets_another_history() {
 }
 
 #[test]
-fn a_follower_ends_when_its_password_has_changed() {
+fn a_follower_ends_at_a_refused_password_only_on_request() {
     let (server, target) = (Server::shoal("user saver on >old +@all"), Target::directory());
-    let mut follower = target.follow(&format!("{} --user saver -a old", server.address()));
+    let login = format!("{} --user saver -a old", server.address());
+    let patient_target = Target::directory();
+    let patient = patient_target.follow(&login);
+    let mut follower = target.follow(&format!("{login} --exit-on-refusal"));
     call(&server, "ACL SETUSER saver resetpass >new");
     wait_for("the follower gives up", LATER * 2, || target.log().contains("The backup ends"));
     assert_eq!(follower.wait_for_end().unwrap().code(), Some(1));
+
+    assert!(patient_target.log().contains("WRONGPASS"), "{}", patient_target.log());
+    call(&server, "ACL SETUSER saver resetpass >old");
+    patient_target.wait_for_present();
+    stop(patient);
 }
 
 #[test]
