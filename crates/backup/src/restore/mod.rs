@@ -131,12 +131,6 @@ fn plan(
     let Some(primary) = survey.primaries.first() else {
         fail!(Server: "The cluster has no working primary.")
     };
-    if survey.is_replica {
-        fail!(
-            Refused: "{address} is a replica of {0}. To restore into it alone, send it REPLICAOF NO ONE first. To change both, name {0}.",
-            primary.address
-        );
-    }
     let entry = survey.node.as_ref().unwrap_or(&primary.address);
     let context = &Context::new(Access::clone(access), operator.clone());
     let mut destination = Destination::open(entry, context, options.existing, options.wish.is_partial)?;
@@ -149,6 +143,12 @@ fn plan(
     }
     let look = destination.look(&content.files)?;
     show_plan(operator, options, target, &content, &look);
+    if survey.is_replica {
+        operator.print(&format!(
+            "  {address} is a replica, so the keys go to its primary {}. After REPLICAOF NO ONE, it would get them alone.",
+            primary.address
+        ));
+    }
     if let Some(settings) = content.settings.as_ref().filter(|_| options.has_settings) {
         let primaries = look.arrivals.iter().map(|(address, arrival)| (address.as_str(), arrival.bytes));
         settings::require_room(&options.servers, settings, primaries)?;

@@ -26,14 +26,17 @@ fn the_database_of_a_url_gets_the_keys() {
 }
 
 #[test]
-fn the_address_of_a_replica_does_not_change_its_primary() {
+fn the_address_of_a_replica_leads_to_its_primary() {
     let primary = Server::shoal("");
     call(&primary, "SET a old");
     let (target, replica) =
         (saved(&primary), Server::shoal(&format!("replicaof 127.0.0.1 {}", primary.port())));
     call(&primary, "SET a live");
-    target.refuse(&format!("restore TARGET {} --replace", replica.address()), "REPLICAOF NO ONE");
+    let restore = format!("restore TARGET {}", replica.address());
+    target.refuse(&restore, &format!("is a replica, so the keys go to its primary {}", primary.address()));
     assert_eq!(call(&primary, "GET a"), "live");
+    target.run(&format!("{restore} --replace"));
+    assert_eq!(call(&primary, "GET a"), "old");
 }
 
 #[test]
