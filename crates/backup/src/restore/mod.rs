@@ -29,7 +29,7 @@ use crate::scratch::Scratch;
 use crate::servers::{Servers, Surveyor};
 use crate::{Error, ErrorKind, Outcome, Target, bridges, count_text, labels, periods, size_text, time};
 use shoal_manager::backup::NODES_FILE;
-use shoal_manager::restore::{Destination, Look, Restored, snapshots_in};
+use shoal_manager::restore::{Destination, Look, MayEvict, Restored, snapshots_in};
 use shoal_manager::{Access, Context, Operator};
 use shoal_protocol::SlotRanges;
 use stage::Selection;
@@ -52,6 +52,8 @@ pub struct RestoreOptions {
     pub renamed: Vec<RenamedCommand>,
     /// Also restores the shared directives and the users.
     pub has_settings: bool,
+    /// Nodes that have keys may evict some. Empty nodes always may.
+    pub allows_eviction: bool,
     /// Ends after the plan.
     pub is_dry_run: bool,
 }
@@ -76,7 +78,7 @@ pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Ou
         operator.print("Nothing was changed, because of --dry-run.");
         return Ok(());
     }
-    let Restored { keys, expired, kept, unserved, libraries } = destination.restore(&content.files).map_err(|error| {
+    let Restored { keys, expired, kept, unserved, libraries, evicted } = destination.restore(&content.files).map_err(|error| {
         let advice = "A part of the keys is restored. Remove the cause, and repeat the command with --replace or --keep-existing.";
         Error::from(error).reworded(|text| format!("{text}\n{advice}"))
     })?;
@@ -99,6 +101,12 @@ pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Ou
         count_text(keys, "key"),
         if libraries > 0 { " and the function libraries" } else { "" }
     ));
+    if evicted > 0 {
+        operator.warn(&format!(
+            "The destination is full, and has evicted {} meanwhile. To get all keys, raise maxmemory and repeat the command with --keep-existing.",
+            count_text(evicted, "key")
+        ));
+    }
     Ok(())
 }
 
@@ -134,6 +142,7 @@ fn plan(
     let entry = survey.node.as_ref().unwrap_or(&primary.address);
     let context = &Context::new(Access::clone(access), operator.clone());
     let mut destination = Destination::open(entry, context, options.existing, options.wish.is_partial)?;
+    destination.allow_eviction(if options.allows_eviction { MayEvict::All } else { MayEvict::EmptyNodes });
     if primary.slots.is_none() {
         destination.follow_primary(move || Some(surveyor.survey().ok()?.primaries.pop()?.address));
     }

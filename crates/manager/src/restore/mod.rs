@@ -27,6 +27,7 @@ use delivery::{Delivery, Locate, has_slots};
 use functions::{refuse_other_libraries, restore_libraries};
 use keys::{Pass, Restoration, refuse_module};
 use room::Evictions;
+pub use room::MayEvict;
 use serde_json::json;
 use shoal_client::Address;
 use shoal_formats::rdb::RdbEvent;
@@ -62,6 +63,8 @@ pub struct Restored {
     /// The keys without a working primary, which a partial restore leaves out.
     pub unserved: u64,
     pub libraries: usize,
+    /// The keys that the destination has evicted meanwhile, restored or not.
+    pub evicted: u64,
 }
 
 /// The keys that a restore would send, and those that it would leave out.
@@ -102,6 +105,7 @@ pub struct Destination {
     existing: (Existing, Existing),
     is_partial: bool,
     has_looked: bool,
+    may_evict: MayEvict,
     /// The search definitions, as far as they are known before the keys.
     definitions: Definitions,
 }
@@ -140,6 +144,7 @@ impl Destination {
             existing: (existing, existing),
             is_partial,
             has_looked: false,
+            may_evict: MayEvict::None,
             definitions: Definitions::default(),
         })
     }
@@ -147,6 +152,10 @@ impl Destination {
     /// `locate` finds the primary after a failover. A cluster does not need it.
     pub fn follow_primary(&mut self, locate: impl FnMut() -> Option<Address> + 'static) {
         self.locate = Some(Box::new(locate));
+    }
+
+    pub fn allow_eviction(&mut self, may_evict: MayEvict) {
+        self.may_evict = may_evict;
     }
 
     /// It changes nothing.
@@ -174,7 +183,7 @@ impl Destination {
             seen.into_iter().map(|(address, seen)| (address.to_string(), seen)).collect();
         for member in delivery.cluster.members.iter_mut().filter(|member| has_slots(member)) {
             let arrival = *arrivals.entry(member.node.address()).or_default();
-            room::require(member, arrival)?;
+            room::require(member, arrival, self.may_evict)?;
         }
         (self.has_looked, self.definitions) = (true, definitions);
         Ok(Look { arrivals, expired, unserved })
@@ -210,7 +219,7 @@ impl Destination {
     fn send(&mut self, snapshots: &[PathBuf], announce: impl Fn(&Path)) -> Outcome<Restored> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         let (mut existing, mut first) = (self.existing.0, None);
-        let mut evictions = Evictions::new(delivery);
+        let mut evictions = Evictions::new(delivery, self.may_evict);
         // The indexes then grow with the keys, while their memory is watched.
         if evictions.are_possible() {
             indexes::restore(delivery.cluster, &self.definitions, self.existing.1)?;
@@ -243,7 +252,13 @@ impl Destination {
                     indexes::await_scans(delivery.cluster)?;
                 }
                 let keys = (first.keys + first.unserved).saturating_sub(restored.unserved);
-                return Ok(Restored { keys, unserved: restored.unserved, libraries, ..first });
+                return Ok(Restored {
+                    keys,
+                    unserved: restored.unserved,
+                    libraries,
+                    evicted: evictions.count(),
+                    ..first
+                });
             }
             log!(
                 self.context.operator,
@@ -280,6 +295,7 @@ pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outco
         existing,
         is_partial: false,
         has_looked: false,
+        may_evict: MayEvict::None,
         definitions,
     };
     let Restored { keys, expired, kept, libraries, .. } = destination

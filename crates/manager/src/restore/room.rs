@@ -11,8 +11,18 @@ use std::collections::BTreeMap;
 /// The size of the values after which the nodes are asked again. The plan cannot know the memory that a value needs.
 const CHECK_BYTES: usize = 256 * 1024;
 
+/// The nodes that may evict keys during a restore, as their `maxmemory-policy` says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MayEvict {
+    None,
+    /// The nodes that have no keys before. They lose nothing that they had, and a full cache never fits exactly.
+    EmptyNodes,
+    All,
+}
+
 /// Watches the nodes that evict keys at a limit.
 pub(super) struct Evictions {
+    may_evict: MayEvict,
     /// For the address of each such node, before the restore and at the last check.
     first: BTreeMap<String, Reading>,
     last: BTreeMap<String, Reading>,
@@ -27,29 +37,56 @@ struct Reading {
 }
 
 /// Refuses keys that cannot fit beside those of a primary.
-pub(super) fn require(member: &mut LinkedNode, arrival: Arrival) -> Outcome {
+pub(super) fn require(member: &mut LinkedNode, arrival: Arrival, may_evict: MayEvict) -> Outcome {
     let facts = Facts::read(&member.text(&["INFO", "memory"])?, "");
+    if facts.evicts && may_evict == MayEvict::All {
+        return Ok(());
+    }
     let needed_bytes = arrival.bytes.max(facts.counted_memory_bytes + arrival.new_bytes);
     if facts.memory_max_bytes == 0 || needed_bytes <= facts.memory_max_bytes || arrival.keys == 0 {
         return Ok(());
     }
     fail!(
         "{} would need at least {} with the restored keys, but its maxmemory is {}. It would evict keys, or refuse them. \
-         Raise maxmemory, or restore fewer keys.",
+         Raise maxmemory, or restore fewer keys.{}",
         member.node.address(),
         shown_bytes(needed_bytes),
-        shown_bytes(facts.memory_max_bytes)
+        shown_bytes(facts.memory_max_bytes),
+        if facts.evicts { may_evict.advice() } else { "" }
     )
 }
 
+impl MayEvict {
+    fn allows(self, before: &Reading) -> bool {
+        self == Self::All || self == Self::EmptyNodes && !before.has_keys
+    }
+
+    fn advice(self) -> &'static str {
+        if self == Self::EmptyNodes { " --allow-eviction accepts evictions." } else { "" }
+    }
+}
+
 impl Evictions {
-    pub fn new(delivery: &mut Delivery<'_>) -> Self {
+    pub fn new(delivery: &mut Delivery<'_>, may_evict: MayEvict) -> Self {
         let first = readings(delivery);
-        Self { last: first.clone(), first, unchecked_bytes: 0 }
+        Self { may_evict, last: first.clone(), first, unchecked_bytes: 0 }
     }
 
     pub fn are_possible(&self) -> bool {
         !self.first.is_empty()
+    }
+
+    /// The number of keys that were evicted up to the last check.
+    pub fn count(&self) -> u64 {
+        self.count_at(|_| true)
+    }
+
+    fn count_at(&self, is_chosen: impl Fn(&Reading) -> bool) -> u64 {
+        let added = |(address, now): (&String, &Reading)| {
+            let first = self.first.get(address).filter(|first| is_chosen(first))?;
+            Some(now.evicted_keys.saturating_sub(first.evicted_keys))
+        };
+        self.last.iter().filter_map(added).sum()
     }
 
     /// Records a value that was sent, and asks the nodes if that is due.
@@ -68,29 +105,33 @@ impl Evictions {
         for (address, now) in &self.last {
             let grown_bytes =
                 earlier.get(address).map_or(0, |earlier| earlier.free_bytes.saturating_sub(now.free_bytes));
-            let had_keys = self.first.get(address).is_some_and(|first| first.has_keys);
-            if had_keys && now.free_bytes < 2 * grown_bytes / scale as u64 {
-                fail!("{address} is about to evict keys, so the restore has stopped. Raise maxmemory.");
+            let is_guarded =
+                self.first.get(address).is_some_and(|first| first.has_keys && !self.may_evict.allows(first));
+            if is_guarded && now.free_bytes < 2 * grown_bytes / scale as u64 {
+                fail!(
+                    "{address} is about to evict keys, so the restore has stopped. Raise maxmemory.{}",
+                    self.may_evict.advice()
+                );
             }
         }
         Ok(())
     }
 
     /// # Errors
-    /// A node has evicted keys.
+    /// A node has evicted keys, although it must not.
     pub fn check(&mut self, delivery: &mut Delivery<'_>) -> Outcome {
         if !self.are_possible() {
             return Ok(());
         }
         delivery.finish()?;
         self.last = readings(delivery);
-        let added = |(address, now): (&String, &Reading)| {
-            self.first.get(address).map_or(0, |first| now.evicted_keys.saturating_sub(first.evicted_keys))
-        };
-        match self.last.iter().map(added).sum() {
-            0u64 => Ok(()),
+        match self.count_at(|first| !self.may_evict.allows(first)) {
+            0 => Ok(()),
             count => {
-                fail!("{count} keys were evicted during the restore, so it has stopped. Raise maxmemory.")
+                fail!(
+                    "{count} keys were evicted during the restore, so it has stopped. Raise maxmemory.{}",
+                    self.may_evict.advice()
+                )
             }
         }
     }

@@ -64,6 +64,7 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
                 .map(renamed_command)
                 .collect(),
             has_settings: matches.get_flag("settings"),
+            allows_eviction: matches.get_flag("allow-eviction"),
             is_dry_run: matches.get_flag("dry-run"),
         };
         outlive_output();
@@ -127,6 +128,7 @@ fn restore_command() -> Command {
         .arg(option("rename-command", "OLD").num_args(2).value_names(["OLD", "NEW"]).action(ArgAction::Append).help("A directive of that name that the saved servers had; can be repeated"))
         .arg(flag("replace").help("Overwrites existing keys and libraries"))
         .arg(flag("keep-existing").conflicts_with("replace").help("Leaves existing keys and libraries as they are"))
+        .arg(flag("allow-eviction").help("Lets a cache that has keys evict some for the restored ones"))
         .arg(flag("settings").help("Also sets the shared directives and the users of the backup"))
         .arg(flag("dry-run").help("Checks the backup and shows the plan, but changes nothing"));
     with_spool(with_servers(with_target(command)))

@@ -59,6 +59,27 @@ fn a_restore_does_not_push_live_keys_out() {
 }
 
 #[test]
+fn a_cache_evicts_for_a_restore_if_it_was_empty_or_on_request() {
+    // These keys need much more memory than their values, so the plan accepts them.
+    let server = Server::shoal("maxmemory-policy allkeys-lru");
+    server.call(&["EVAL", "for i = 1, 40 do for j = 1, 1000 do redis.call('zadd', i, j, j) end end", "0"]);
+    let target = saved(&server);
+    let restore = format!("restore TARGET {}", server.address());
+    let used_bytes: u64 = server.info("memory", "used_memory").unwrap().parse().unwrap();
+    call(&server, &format!("FLUSHALL SYNC; CONFIG SET maxmemory {}", used_bytes - 1_000_000));
+    let output = target.run(&restore);
+    let evicted = server.info("stats", "evicted_keys").unwrap();
+    assert!(
+        output.contains("Restored 40 keys") && output.contains(&format!("has evicted {evicted} keys")),
+        "{output}"
+    );
+
+    target.refuse(&format!("{restore} --keep-existing"), "--allow-eviction accepts evictions");
+    let output = target.run(&format!("{restore} --replace --allow-eviction"));
+    assert!(output.contains("has evicted"), "{output}");
+}
+
+#[test]
 fn large_collections_are_sent_in_parts() {
     let (server, small) = (Server::shoal(""), Server::shoal("proto-max-bulk-len 1mb"));
     let script = "for i = 1, 300 do local v = i .. string.rep('x', 4000) redis.call('rpush', 'list', v) \
