@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `options` | the command line: one table, from which parsing and `--help` derive |
 //! | `session` | connect, AUTH, SELECT, HELLO, redirections, printing |
+//! | `encoding` | input with a byte order mark, or in UTF-16 |
 //! | `format` | replies as text |
 //! | `repl` | the prompt: history, completion, hints, help |
 //! | `sentinel` | the primary of a group, from its Sentinels |
@@ -16,6 +17,7 @@
 mod benchmark;
 mod cluster;
 mod connection;
+mod encoding;
 mod format;
 mod modes;
 mod options;
@@ -116,7 +118,9 @@ fn evaluate(options: Options, mut arguments: Vec<Vec<u8>>) -> Outcome<i32> {
     if let Some(comma) = comma {
         arguments.remove(comma);
     }
-    let mut words = [vec![b"EVAL".to_vec(), script, keys.to_string().into_bytes()], arguments].concat();
+    let mut words =
+        [vec![b"EVAL".to_vec(), encoding::plain_text(script), keys.to_string().into_bytes()], arguments]
+            .concat();
     options::insert_standard_input(&session.options.standard_input, &mut words)?;
     Ok(i32::from(session.issue(&words, repeat)?.is_err()))
 }

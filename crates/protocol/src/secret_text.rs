@@ -13,11 +13,7 @@ impl SecretText {
     pub fn read(bytes: &[u8]) -> Self {
         let trimmed =
             |bytes: &[u8]| bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii().to_vec();
-        let forms = [(4, false), (4, true), (2, false), (2, true)];
-        match forms
-            .into_iter()
-            .find_map(|(unit_bytes, is_big_endian)| decode(bytes, unit_bytes, is_big_endian))
-        {
+        match decode_wide(bytes) {
             Some(text) => Self { secret: trimmed(text.as_bytes()), undecoded: Some(trimmed(bytes)) },
             None => Self { secret: trimmed(bytes), undecoded: None },
         }
@@ -41,7 +37,12 @@ pub fn warning_about(source: &str, value: &[u8]) -> Option<String> {
     ))
 }
 
-/// Decodes UTF-16 or UTF-32. Without a byte order mark, only a text in ASCII is recognised.
+/// Decodes UTF-16 or UTF-32, and keeps a byte order mark. Without that mark, only a text in ASCII is recognised.
+pub fn decode_wide(bytes: &[u8]) -> Option<String> {
+    let forms = [(4, false), (4, true), (2, false), (2, true)];
+    forms.into_iter().find_map(|(unit_bytes, is_big_endian)| decode(bytes, unit_bytes, is_big_endian))
+}
+
 fn decode(bytes: &[u8], unit_bytes: usize, is_big_endian: bool) -> Option<String> {
     let number = |unit: &[u8]| {
         let add = |number: u32, byte: &u8| number << 8 | u32::from(*byte);

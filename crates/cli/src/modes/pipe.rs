@@ -5,6 +5,7 @@
 
 mod cluster;
 
+use crate::encoding::piped_commands;
 use crate::session::Session;
 use crate::text::lossy;
 use shoal_protocol::value::{Value, encode_request};
@@ -82,7 +83,7 @@ pub(super) fn run(session: &mut Session) -> Outcome {
 /// been printed.
 fn copy_input(mut writer: impl Write, magic: &[u8], finished: &AtomicBool) -> Outcome {
     let mut chunk = vec![0; CHUNK_LENGTH];
-    let mut input = std::io::stdin().lock();
+    let mut input = piped_commands(std::io::stdin().lock())?;
     loop {
         let count = input.read(&mut chunk).or_fail("Error reading from stdin")?;
         if count == 0 {

@@ -6,6 +6,7 @@ pub(crate) mod table;
 
 use crate::cluster::flags::Flags;
 use crate::connection::{ConnectionOptions, Setting};
+use crate::encoding::{is_parsed_text, plain_text};
 use crate::format::{Delimiters, OutputFormat};
 use crate::text::{lossy, option_integer, option_number, read_standard_input};
 use crate::version;
@@ -375,16 +376,21 @@ fn help_text() -> String {
 
 /// Inserts standard input into the words of a command, at the position that `-x` or `-X` selects.
 pub(crate) fn insert_standard_input(source: &StandardInput, words: &mut Vec<Vec<u8>>) -> Outcome {
-    match source {
-        StandardInput::Unused => {}
-        StandardInput::LastArgument => words.push(read_standard_input()?),
+    let index = match source {
+        StandardInput::Unused => return Ok(()),
+        StandardInput::LastArgument => {
+            words.push(Vec::new());
+            words.len() - 1
+        }
         StandardInput::Tag(tag) => {
-            let Some(place) = words.iter_mut().find(|word| *word == tag) else {
+            let Some(index) = words.iter().position(|word| word == tag) else {
                 fail!("Using -X option but stdin tag not match.");
             };
-            *place = read_standard_input()?;
+            index
         }
-    }
+    };
+    let input = read_standard_input()?;
+    words[index] = if is_parsed_text(words, index) { plain_text(input) } else { input };
     Ok(())
 }
 

@@ -7,6 +7,7 @@
 //! ```
 
 use super::super::primaries;
+use crate::encoding::piped_commands;
 use crate::session::{Complaints, Session};
 use crate::text::lossy;
 use shoal_client::{Client, SlotMap, redirection_in};
@@ -63,7 +64,7 @@ pub(super) fn run(session: &mut Session) -> Outcome {
     let mut totals = Totals::default();
     let mut reader = RequestReader::new();
     let (mut batch, mut open, mut bytes) = (Vec::new(), None, 0);
-    let mut input = std::io::stdin().lock();
+    let mut input = piped_commands(std::io::stdin().lock())?;
     loop {
         let count = input.read(reader.space()).or_fail("Error reading from stdin")?;
         if count == 0 {
