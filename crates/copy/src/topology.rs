@@ -1,14 +1,21 @@
 //! The parts of a side. A part finds its own primaries. Only a pool has several parts, which do not know each other.
 
 use crate::pool::PoolFile;
-use shoal_backup::servers::Servers;
+use shoal_backup::servers::{Servers, Surveyor};
+use shoal_backup::{Error, ErrorKind};
+use shoal_client::Timeouts;
 use shoal_formats::crc64::crc64;
+use shoal_manager::{Access, Login};
 use shoal_proxy::config::Spread;
 use shoal_upstream::placement::{HashTag, KeyHash, Ring, hash_part};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The number of keys whose parts show a placement.
 const SAMPLE_KEYS: u32 = 16_384;
+
+/// The time for a server to show that it needs no login.
+const PROBE_LIMIT: Duration = Duration::from_secs(2);
 
 /// The servers of a side, as the user names them.
 #[derive(Clone)]
@@ -53,6 +60,21 @@ impl Topology {
             placement: Arc::new(Placement::Whole),
             databases: Databases::All,
             file: None,
+        }
+    }
+
+    /// Keeps this password away from the parts that have none. They would refuse it, and it may belong to the other side.
+    pub fn withhold_password(&mut self, password: &[u8]) {
+        for part in &mut self.parts {
+            let login = &part.access.login;
+            if login.user.is_some() || login.password.as_deref() != Some(password) {
+                continue;
+            }
+            let access = Access { login: Login::default(), ..Access::clone(&part.access) };
+            let anonymous = Servers::new(part.address.clone(), part.group.clone(), access);
+            if needs_no_login(&anonymous) {
+                *part = anonymous;
+            }
         }
     }
 
@@ -101,5 +123,19 @@ impl Databases {
             Self::Only(number) => (database == number).then_some(0),
             Self::All | Self::Below(_) => self.at_servers(database),
         }
+    }
+}
+
+/// Asks a primary, because its Sentinels can be open while it has a password.
+fn needs_no_login(servers: &Servers) -> bool {
+    let Ok(survey) = Surveyor::without_settings(servers.clone()).survey() else { return false };
+    let Some(primary) = survey.primaries.first() else { return false };
+    let Ok(mut client) = servers.access.connect(&primary.address, Timeouts::all(PROBE_LIMIT)) else {
+        return false;
+    };
+    // A certificate can log in as another user. Servers before Redis 6 have no users.
+    match client.text(&["ACL", "WHOAMI"]) {
+        Ok(user) => user == "default",
+        Err(error) => Error::from(error).kind == ErrorKind::Refused && client.run(&["PING"]).is_ok(),
     }
 }

@@ -6,7 +6,7 @@ use shoal_backup::Error;
 use shoal_backup::servers::Servers;
 use shoal_copy::{Choice, Topology};
 use shoal_manager::operator::{Manner, Operator};
-use shoal_terminal::access::AccessOptions;
+use shoal_terminal::access::{AccessOptions, variable};
 use shoal_terminal::frontend::attend;
 use std::ffi::OsString;
 use std::path::Path;
@@ -85,12 +85,17 @@ impl Logins {
         let (access, of_url) = self.own[side as usize]
             .for_side(&self.common, url, &format!("SHOAL_{name}_AUTH"))
             .map_err(|_| WRONG_USE)?;
-        if is_file {
+        let mut topology = if is_file {
             let read =
                 |_: &Operator| Ok(Topology::of_pool(Path::new(text), pool.map(String::as_str), &access)?);
-            return attend(Manner::default(), read).map_err(|_| WRONG_USE);
+            attend(Manner::default(), read).map_err(|_| WRONG_USE)?
+        } else {
+            Topology::of_servers(Servers::new(address.unwrap_or(of_url), group.cloned(), access))
+        };
+        if let Some(password) = variable("AUTH") {
+            topology.withhold_password(password.as_encoded_bytes());
         }
-        Ok(Topology::of_servers(Servers::new(address.unwrap_or(of_url), group.cloned(), access)))
+        Ok(topology)
     }
 }
 

@@ -251,6 +251,18 @@ fn each_side_has_its_own_login_and_encryption() {
 }
 
 #[test]
+fn the_password_of_the_environment_does_not_reach_a_side_without_one() {
+    let (open, locked) = (Server::shoal(""), Server::shoal("requirepass word"));
+    for sides in [[&open, &locked], [&locked, &open]] {
+        let mut command = Command::new(SHOAL);
+        command.arg("compare").args(sides.map(Server::address)).env("REDISCLI_AUTH", "word");
+        let text = crate::support::driver::text(&command.output().unwrap());
+        assert!(text.contains("no difference"), "{text}");
+    }
+    assert_eq!(open.info("commandstats", "cmdstat_auth"), None);
+}
+
+#[test]
 fn a_reader_needs_no_right_to_the_shared_settings() {
     let cluster = Cluster::start(vec![
         Cluster::setup(Kind::Shoal)
