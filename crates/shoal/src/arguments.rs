@@ -21,8 +21,11 @@ pub(crate) fn parse(command: Command, words: Vec<String>) -> Result<ArgMatches, 
     })
 }
 
-/// Returns `None` for a URL.
+/// Returns `None` for a URL. A port alone belongs to this machine.
 pub(crate) fn tcp_address(text: &str) -> Option<Address> {
+    if let Ok(port @ 1..=65_535) = text.parse() {
+        return Some(Address::Tcp { host: "127.0.0.1".to_owned(), port });
+    }
     let (host, port, _) = parse_address(text).filter(|_| !text.contains("://"))?;
     (!host.is_empty() && (1..=65_535).contains(&port)).then_some(Address::Tcp { host, port })
 }
@@ -70,5 +73,11 @@ mod tests {
         for text in ["redis://h/3x", "redis://h/-1", "redis://h:1?db=3", "redis://h/%33"] {
             assert!(database_in(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_port_alone_is_an_address() {
+        assert_eq!(tcp_address("7000").unwrap().to_string(), "127.0.0.1:7000");
+        assert!(["0", "65536", "host"].iter().all(|text| check_address(text).is_err()));
     }
 }

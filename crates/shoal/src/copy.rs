@@ -12,8 +12,10 @@ use shoal_terminal::output::outlive_output;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-const SOURCE_HELP: &str = "Any node, Sentinel or server, as host:port or as a URL; or the file of a proxy";
-const DESTINATION_HELP: &str = "Any node, Sentinel or server of the destination, as host:port or as a URL";
+const SOURCE_HELP: &str =
+    "Any node, Sentinel or server, as host:port, local port or URL; or the file of a proxy";
+const DESTINATION_HELP: &str =
+    "Any node, Sentinel or server of the destination, as host:port, local port or URL";
 
 /// Runs `shoal copy`. Returns the exit code.
 pub fn copy_main(arguments: Vec<OsString>) -> i32 {

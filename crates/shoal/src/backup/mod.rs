@@ -17,7 +17,8 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-const ADDRESS: &str = "Any node, Sentinel or server, as host:port or as a redis:// or rediss:// URL";
+const ADDRESS: &str =
+    "Any node, Sentinel or server, as host:port, as a local port, or as a redis:// or rediss:// URL";
 const TARGET: &str = "A directory, or s3://BUCKET/PREFIX with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL";
 
 /// Runs `shoal backup`. Returns the exit code.
