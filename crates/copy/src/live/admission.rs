@@ -42,6 +42,10 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
     let (record, is_same) = (stored.record(), position.is_of(facts.source));
     let reset = format!("`shoal copy reset {name}` lets a copy replace its data.");
     let refusal = match (record.state, source_record.state) {
+        (CopyState::Open, _) if is_same && !is_returning && keys == 0 => format!(
+            "{name} is empty, but it was opened after a copy of this source, so clients may use it. If they do not, run \
+             `shoal copy reset {name}` and repeat this command."
+        ),
         (CopyState::Open, _) if is_same && !is_returning => format!(
             "{name} was opened after a copy of this source, so clients may use it. To make the source its standby, swap both and add --save-to. \
  To give up its data instead, empty it and run `shoal copy reset {name}`."
@@ -65,7 +69,11 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
             "{name} was the source before, and can have writes that were never copied. --save-to DIR saves its data, and then replaces them."
         ),
         (CopyState::Open, _) => {
-            format!("{name} has {}. A destination must be empty.", count_text(keys, "key"))
+            format!(
+                "{name} has {}. A destination must be empty. `shoal cli -c --scan` lists its keys. If you need none of them, send \
+                 FLUSHALL to each of its primaries.",
+                count_text(keys, "key")
+            )
         }
         (CopyState::Retired, _) => format!("{name} was closed by a switch to {}. {reset}", record.peer),
         _ if position.source.is_empty() => return Ok(Start::Replace),
@@ -118,6 +126,8 @@ mod tests {
             (Open, "other", 1, "returning", Err("--save-to")),
             (Open, "", 1, "returning save", Ok(Start::SaveFirst)),
             (Open, "own", 0, "save", Err("clients may use it")),
+            (Open, "own", 0, "", Err("is empty, but")),
+            (Open, "own", 1, "", Err("empty it and run")),
             (Open, "own", 0, "returning", Ok(Start::Fill)),
             (Open, "", 0, "split", Err("Only some shards")),
             (Open, "", 0, "foreign", Err("cannot be a destination")),
