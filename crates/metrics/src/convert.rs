@@ -76,6 +76,8 @@ pub fn metrics(info: &str, now_s: f64) -> String {
     let fields: Vec<(&str, &str)> = info_fields(info).collect();
     let find = |name| value_of(&fields, name);
     let primary = [("master_host", find("master_host")), ("master_port", find("master_port"))];
+    // The uptime belongs to the moment of the reply, and the second can have changed since.
+    let now_s = number(find("server_time_usec")).map_or(now_s, |time_us| time_us / 1e6);
     let mut metrics = Metrics::default();
     metrics.gauge("up", &[], 1.0);
     for &(name, value) in &fields {
@@ -294,5 +296,11 @@ mod tests {
         ] {
             assert_eq!(text.lines().filter(|line| line.starts_with(start)).count(), 1, "{start}\n{text}");
         }
+    }
+
+    #[test]
+    fn the_start_time_follows_from_the_clock_of_the_reply() {
+        let text = metrics("server_time_usec:100999999\r\nuptime_in_seconds:10\r\n", 101.0);
+        assert!(text.contains("redis_start_time_seconds 90\n"), "{text}");
     }
 }

@@ -154,7 +154,9 @@ impl ClientCore {
     /// The section Server.
     pub fn server_info(&self, now: Now, mode: &str, shutdown_remaining_ms: Option<u64>, lines: &mut Lines) {
         let (config, identity) = (&self.config, &self.identity);
-        let uptime_s = now.monotonic.ms_since(self.started_at.monotonic) / 1000;
+        // The uptime grows when the second of the clock does, as in Redis. Exporters subtract both to get the time of the start.
+        let elapsed_us = now.monotonic.0.saturating_sub(self.started_at.monotonic.0);
+        let uptime_s = (self.started_at.unix_us % 1_000_000 + elapsed_us) / 1_000_000;
         lines.field("redis_version", &config.reported_redis_version);
         lines.field("shoal_version", env!("CARGO_PKG_VERSION"));
         lines.field("shoal_commit", identity.commit);

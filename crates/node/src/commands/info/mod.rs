@@ -314,4 +314,18 @@ mod tests {
             assert!(fixture.text("INFO ALL").contains(&line), "{name}");
         }
     }
+
+    #[test]
+    fn the_clock_and_the_uptime_always_give_the_same_start() {
+        let mut fixture = Fixture::new();
+        fixture.advance_ms(600);
+        let started_at = fixture.host.clock;
+        fixture.node.base.core_mut().started_at = started_at;
+        for _ in 0..10 {
+            fixture.advance_ms(300);
+            let uptime_s =
+                shoal_protocol::info::info_count(&fixture.text("INFO server"), "uptime_in_seconds");
+            assert_eq!(fixture.host.clock.unix_s() - uptime_s, started_at.unix_s());
+        }
+    }
 }
