@@ -306,7 +306,7 @@ directives! {
     /// Whether a full synchronisation may use a separate connection for the snapshot. The primary and the replica must both
     /// enable it.
     dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", Kind::Bool, [NEWER];
-    /// Whether a snapshot for a replica has its own connection (Redis 8).
+    /// Whether `replica-full-sync-buffer-limit` applies (Redis 8). The primary and the replica must both enable it.
     repl_rdb_channel: bool = true, "repl-rdb-channel", Kind::Bool, [HIDDEN];
     /// The password that a replica shows its primary.
     primary_auth: Vec<u8> = Vec::new(), "masterauth" / "primaryauth", OPTIONAL, [SENSITIVE];
@@ -328,7 +328,7 @@ directives! {
     repl_backlog_size_bytes: u64 = 1048576, "repl-backlog-size", memory(1, LONG), [];
     /// The size of the replication backlog while `shoal backup --follow` runs, and for an hour after that. A restarted backup
     /// needs it to continue without a gap. It is at most a tenth of `maxmemory`, and causes no eviction.
-    backup_backlog_size_bytes: u64 = 67108864, "backup-backlog-size", memory(0, LONG), [NEWER];
+    backup_backlog_size_bytes: u64 = crate::BACKUP_BACKLOG_DEFAULT_BYTES, "backup-backlog-size", memory(0, LONG), [NEWER];
     /// Seconds between the disconnection of the last replica and the release of the backlog. 0 means that the backlog stays.
     repl_backlog_ttl_seconds: u64 = 3600, "repl-backlog-ttl", integer(0, LONG), [];
     /// Whether the system delays small packets to replicas to combine them.
@@ -353,8 +353,8 @@ directives! {
     replica_announce_port: u16 = 0, "replica-announce-port" / "slave-announce-port", integer(0, 65535), [];
     /// Whether Sentinel lists the replica.
     replica_announced: bool = true, "replica-announced", Kind::Bool, [];
-    /// The maximum number of bytes that a replica keeps while it loads a snapshot (Redis 8). 0 means the limit of a replica's
-    /// output.
+    /// The size of the changes that may wait for this replica during a [full synchronisation](memory.md#full-synchronisations),
+    /// beyond the primary's `client-output-buffer-limit` (Redis 8). 0 means this server's hard limit for the output of replicas.
     replica_full_sync_buffer_limit_bytes: u64 = 0, "replica-full-sync-buffer-limit", memory(0, LONG), [HIDDEN];
     /// Whether a replica continues when it cannot write to its append-only file.
     replica_ignore_disk_write_errors: bool = false, "replica-ignore-disk-write-errors", Kind::Bool, [];

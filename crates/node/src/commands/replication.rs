@@ -12,7 +12,7 @@ use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_replication::INTRODUCTION_CAPABILITY;
 use shoal_replication::quorum::Report;
-use shoal_server_core::info::one_line;
+use shoal_server_core::info::list_value;
 use shoal_server_core::{ClientKind, write_line};
 use shoal_store::commands::timeout::timeout_given_in_ms;
 
@@ -218,6 +218,8 @@ pub(super) fn replconf(context: &mut NodeContext<'_>, mut arguments: Arguments<'
                 replica.has_psync2 |= value.eq_ignore_ascii_case(b"psync2");
                 replica.has_dual_channel |= value.eq_ignore_ascii_case(b"dual-channel");
                 replica.features |= Features::of_capability(value);
+                replica.sync_buffer_bytes =
+                    shoal_replication::announced_sync_buffer(value).or(replica.sync_buffer_bytes);
                 wants_introduction |= value == INTRODUCTION_CAPABILITY;
             }
             b"version" => {
@@ -337,7 +339,7 @@ fn announced_address(value: &[u8]) -> Result<Option<String>, ErrorReply> {
             value.len()
         )));
     }
-    Ok(Some(one_line(&String::from_utf8_lossy(value))).filter(|address| !address.is_empty()))
+    Ok(Some(list_value(&String::from_utf8_lossy(value)).into_owned()).filter(|address| !address.is_empty()))
 }
 
 fn link_channels(context: &mut NodeContext<'_>, value: &[u8]) -> Outcome {

@@ -17,7 +17,8 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-const ADDRESS: &str = "Any node, Sentinel or server, as host:port or as a redis:// or rediss:// URL";
+const ADDRESS: &str =
+    "Any node, Sentinel or server, as host:port, as a local port, or as a redis:// or rediss:// URL";
 const TARGET: &str = "A directory, or s3://BUCKET/PREFIX with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL";
 
 /// Runs `shoal backup`. Returns the exit code.
@@ -64,6 +65,7 @@ pub fn restore_main(arguments: Vec<OsString>) -> i32 {
                 .map(renamed_command)
                 .collect(),
             has_settings: matches.get_flag("settings"),
+            allows_eviction: matches.get_flag("allow-eviction"),
             is_dry_run: matches.get_flag("dry-run"),
         };
         outlive_output();
@@ -79,6 +81,9 @@ fn backup_command() -> Command {
     let command = Command::new("shoal backup")
         .about("Saves a cluster, a Sentinel group or one server, with one moment for all shards")
         .arg(flag("follow").help("Also stores all later changes, until SIGTERM or Ctrl-C"))
+        .arg(flag("exit-on-refusal").requires("follow").help(
+            "Exits with 1 if the credentials are refused for 20 seconds, for a supervisor that restarts it",
+        ))
         .arg(
             duration("store-every")
                 .requires("follow")
@@ -124,6 +129,7 @@ fn restore_command() -> Command {
         .arg(option("rename-command", "OLD").num_args(2).value_names(["OLD", "NEW"]).action(ArgAction::Append).help("A directive of that name that the saved servers had; can be repeated"))
         .arg(flag("replace").help("Overwrites existing keys and libraries"))
         .arg(flag("keep-existing").conflicts_with("replace").help("Leaves existing keys and libraries as they are"))
+        .arg(flag("allow-eviction").help("Lets a cache that has keys evict some for the restored ones"))
         .arg(flag("settings").help("Also sets the shared directives and the users of the backup"))
         .arg(flag("dry-run").help("Checks the backup and shows the plan, but changes nothing"));
     with_spool(with_servers(with_target(command)))
@@ -179,6 +185,7 @@ fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome 
     let options = SaveOptions {
         batch_time: matches.get_one("store-every").copied().unwrap_or(usual.batch_time),
         follows: matches.get_flag("follow"),
+        exits_on_refusal: matches.get_flag("exit-on-refusal"),
         snapshot_age: matches.get_one("snapshot-every").copied().unwrap_or(usual.snapshot_age),
         keep: matches.get_one("keep").copied(),
         ..usual

@@ -284,4 +284,48 @@ mod tests {
             assert!(text.contains(&format!("\r\n{line}\r\n")), "{line} is missing in {text}");
         }
     }
+
+    #[test]
+    fn the_texts_of_users_stay_within_their_fields() {
+        let mut fixture = Fixture::new();
+        fixture.run(r#"EVAL "return redis.error_reply(ARGV[1])" 0 "quota:max=5 reached""#);
+        fixture.run(r#"EVAL "return {err=ARGV[1]}" 0 "invalid\r\norder number""#);
+        let replica = fixture.connect();
+        fixture.run_as(replica, r#"REPLCONF ip-address "a,port=1\n""#);
+        fixture.run_as(replica, "PSYNC ? -1");
+        let text = fixture.text("INFO");
+        for start in
+            ["errorstat_quota_max=5:count=1", "errorstat_invalid:count=1", "slave0:ip=a_port=1_,port=0"]
+        {
+            assert!(text.contains(&format!("\r\n{start}")), "{start} is missing in {text}");
+        }
+        fixture.run(r#"REPLICAOF "a\r\nrole:master" 1"#);
+        assert!(!fixture.text("INFO").contains("\nrole:master"));
+    }
+
+    #[test]
+    fn only_the_exporter_gets_four_fields_for_a_database() {
+        let mut fixture = Fixture::new();
+        fixture.run("HSET h a 1");
+        fixture.run("HEXPIRE h 9000 FIELDS 1 a");
+        for (name, rest) in [("redis_exporter", ""), ("other", ",keys_with_volatile_items=1")] {
+            fixture.run(&format!("CLIENT SETNAME {name}"));
+            let line = format!("db0:keys=1,expires=0,avg_ttl=0,subexpiry=1{rest}\r\n");
+            assert!(fixture.text("INFO ALL").contains(&line), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_clock_and_the_uptime_always_give_the_same_start() {
+        let mut fixture = Fixture::new();
+        fixture.advance_ms(600);
+        let started_at = fixture.host.clock;
+        fixture.node.base.core_mut().started_at = started_at;
+        for _ in 0..10 {
+            fixture.advance_ms(300);
+            let uptime_s =
+                shoal_protocol::info::info_count(&fixture.text("INFO server"), "uptime_in_seconds");
+            assert_eq!(fixture.host.clock.unix_s() - uptime_s, started_at.unix_s());
+        }
+    }
 }

@@ -26,14 +26,17 @@ fn the_database_of_a_url_gets_the_keys() {
 }
 
 #[test]
-fn the_address_of_a_replica_does_not_change_its_primary() {
+fn the_address_of_a_replica_leads_to_its_primary() {
     let primary = Server::shoal("");
     call(&primary, "SET a old");
     let (target, replica) =
         (saved(&primary), Server::shoal(&format!("replicaof 127.0.0.1 {}", primary.port())));
     call(&primary, "SET a live");
-    target.refuse(&format!("restore TARGET {} --replace", replica.address()), "REPLICAOF NO ONE");
+    let restore = format!("restore TARGET {}", replica.address());
+    target.refuse(&restore, &format!("is a replica, so the keys go to its primary {}", primary.address()));
     assert_eq!(call(&primary, "GET a"), "live");
+    target.run(&format!("{restore} --replace"));
+    assert_eq!(call(&primary, "GET a"), "old");
 }
 
 #[test]
@@ -53,6 +56,27 @@ fn a_restore_does_not_push_live_keys_out() {
     call(&server, &format!("CONFIG SET maxmemory {}", used_bytes + 3_000_000));
     saved(&sets).refuse(&restore, "is about to evict keys");
     assert_eq!(server.info("stats", "evicted_keys").unwrap(), "0");
+}
+
+#[test]
+fn a_cache_evicts_for_a_restore_if_it_was_empty_or_on_request() {
+    // These keys need much more memory than their values, so the plan accepts them.
+    let server = Server::shoal("maxmemory-policy allkeys-lru");
+    server.call(&["EVAL", "for i = 1, 40 do for j = 1, 1000 do redis.call('zadd', i, j, j) end end", "0"]);
+    let target = saved(&server);
+    let restore = format!("restore TARGET {}", server.address());
+    let used_bytes: u64 = server.info("memory", "used_memory").unwrap().parse().unwrap();
+    call(&server, &format!("FLUSHALL SYNC; CONFIG SET maxmemory {}", used_bytes - 1_000_000));
+    let output = target.run(&restore);
+    let evicted = server.info("stats", "evicted_keys").unwrap();
+    assert!(
+        output.contains("Restored 40 keys") && output.contains(&format!("has evicted {evicted} keys")),
+        "{output}"
+    );
+
+    target.refuse(&format!("{restore} --keep-existing"), "--allow-eviction accepts evictions");
+    let output = target.run(&format!("{restore} --replace --allow-eviction"));
+    assert!(output.contains("has evicted"), "{output}");
 }
 
 #[test]
