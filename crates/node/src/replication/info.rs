@@ -20,6 +20,7 @@ pub(super) fn replicas_info(below: &Below<'_>, primary: &Primary, text: &mut Str
             "slave{index}:ip={address},port={port},state={state},offset={offset},lag={lag_s}{kind}\r\n"
         );
     }
+    primary.broken_syncs.info(below.now.monotonic, text);
 }
 
 /// The numbers of backups and of good replicas, where they apply.

@@ -16,6 +16,7 @@
 
 mod backlog;
 mod backups;
+mod broken_syncs;
 mod full_sync;
 mod limits;
 mod refusal;
@@ -32,6 +33,7 @@ use crate::host::{Action, SnapshotTarget};
 use crate::persistence::{Aof, Persistence};
 use crate::snapshots::SNAPSHOT_AHEAD_BYTES;
 use backlog::{Backlog, ensure_backlog};
+use broken_syncs::BrokenSyncs;
 use full_sync::{FullSyncs, cancel_stream, cancel_useless_snapshot};
 use refusal::log_refusal;
 use replicas::{ReplicaTable, Stage};
@@ -51,6 +53,7 @@ pub(crate) struct Primary {
     pub replicas: ReplicaTable,
     pub backlog: Backlog,
     pub full_syncs: FullSyncs,
+    pub broken_syncs: BrokenSyncs,
     /// The number of runs of the periodic tasks.
     seconds: u64,
     /// The end of the stream when the replicas were last marked as having output.
@@ -65,6 +68,7 @@ impl Primary {
             replicas: ReplicaTable::default(),
             backlog: Backlog::new(now),
             full_syncs: FullSyncs::new(),
+            broken_syncs: BrokenSyncs::default(),
             seconds: 0,
             read_until: 0,
             modules_until: 0,
@@ -289,6 +293,7 @@ impl Primary {
         replica.ack_offset = replica.ack_offset.max(offset);
         replica.synced_offset = synced_offset;
         replica.has_loaded = true;
+        self.broken_syncs.forget(replica.address(Some(session)), replica.port);
         replica.ack_at = below.now.monotonic;
         if matches!(replica.stage, Stage::AwaitAck | Stage::BesideSnapshot) {
             self.replicas.set_stage(handle, Stage::Online);
@@ -316,6 +321,11 @@ impl Primary {
             below.warn(&text);
         }
         below.notice(&format!("Connection with replica {name} lost."));
+        // Tools that only fetch a snapshot announce no port.
+        let is_unfinished = !replica.has_loaded && !replica.is_snapshot_only && !replica.is_pre_psync;
+        if replica.port != 0 && (is_unfinished || replica.is_over_limit) {
+            self.broken_syncs.record(below.now.monotonic, replica.address(Some(session)), replica.port);
+        }
         self.full_syncs.record_loss(below, session, &replica, &name);
         self.replicas.count_good(below);
         self.backlog.record_loss(below, &self.replicas);
