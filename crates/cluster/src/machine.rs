@@ -788,6 +788,7 @@ impl ClusterMachine {
             messages_received: counts.received,
             links_over_limit: counts.over_limit,
             manual_failover: self.election.is_manual() || self.hand_over.is_pausing(),
+            failover_obstacle: self.election.obstacle,
             restart: self.health.restart_stage(),
             identity: self.identity.facts(state),
             config: state.config().clone(),

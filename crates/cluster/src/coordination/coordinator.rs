@@ -24,7 +24,7 @@ const VOLUNTARY_RETRY_MAX_MS: u64 = 600_000;
 /// A status names at most this number of unfit members.
 const UNFIT_MAX: usize = 256;
 
-const NO_OWNER: &str = "This node has met a cluster, but none of its primaries with slots. Start them. If they are \
+const NO_OWNER: &str = "This node has met a cluster, but none of its primaries with slots. Start those that do not run. Only if they are \
                         lost, send CLUSTER FAILOVER TAKEOVER to a replica of each.";
 
 #[derive(Debug, Default)]

@@ -121,7 +121,7 @@ impl Discovery {
                 return Some(format!("finds no address for {}.", seed.name));
             }
             let Contact { ip, port, bus_port } = contacts.iter().find(|contact| self.node_at(view, **contact).is_none())?;
-            Some(format!("gets no answer from {ip}:{port}. Start that node, and check its port {bus_port}, its secret and TLS."))
+            Some(format!("gets no answer from {ip}:{port}. If that node runs, check its port {bus_port}, its secret and TLS."))
         })
     }
 

@@ -58,6 +58,8 @@ pub(super) struct Election {
     quick_retries: u32,
     /// The reasons why this replica does not replace its failed primary, and the time of the last log line about each.
     cannot_failover: BTreeMap<&'static str, Monotonic>,
+    /// The reason why this replica does not stand for the election that is due.
+    pub obstacle: Option<&'static str>,
     /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
     never_synced: bool,
     /// Whether the executor has said that this node is not a member of a durable shard.
@@ -146,6 +148,7 @@ impl Election {
     /// Does the next step of an election, if there is a reason for one.
     pub fn run(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) -> Vec<Effect> {
         let is_manual = self.manual.is_some_and(|manual| manual.can_start && !manual.is_over(state));
+        self.obstacle = None;
         let is_forced = is_manual || self.replacement.is_agreed(state, status);
         if !has_reason_for_election(state, is_forced) || state.provisional_primary().is_some() && !is_manual {
             self.phase = Phase::Idle;
@@ -155,6 +158,7 @@ impl Election {
             return Vec::new();
         }
         if !is_manual && let Err(reason) = self.check_fitness(state, status) {
+            self.obstacle = Some(reason);
             return Vec::from_iter(self.log_cannot_failover(state, reason));
         }
         let now = state.now();

@@ -94,6 +94,8 @@ pub struct ClusterView {
     pub links_over_limit: u64,
     /// Whether a manual failover is running. Meanwhile replicas must not vote or be elected.
     pub manual_failover: bool,
+    /// The reason why this replica does not replace its failed primary.
+    pub failover_obstacle: Option<&'static str>,
     pub restart: RestartStage,
     pub identity: IdentityFacts,
     /// The configuration in force.

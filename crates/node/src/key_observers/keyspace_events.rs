@@ -156,6 +156,7 @@ mod tests {
             messages_received: [0; MESSAGE_TYPES],
             links_over_limit: 0,
             manual_failover: false,
+            failover_obstacle: None,
             key_moves: Default::default(),
             restart: shoal_cluster::view::RestartStage::Settled,
             identity: Default::default(),

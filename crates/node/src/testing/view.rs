@@ -70,6 +70,7 @@ pub fn cluster_view(node_count: u32, owners: SlotOwners) -> ClusterView {
         messages_received: Default::default(),
         links_over_limit: 0,
         manual_failover: false,
+        failover_obstacle: None,
         key_moves: Default::default(),
         restart: shoal_cluster::view::RestartStage::Settled,
         identity: shoal_cluster::view::IdentityFacts::default(),

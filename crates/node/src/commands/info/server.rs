@@ -117,6 +117,9 @@ pub(super) fn cluster(facts: &mut Facts<'_>, lines: &mut Lines) {
         exclusion.iter().chain(twin).take(1).for_each(|fault| lines.field("cluster_identity_fault", fault));
         foreigner.iter().for_each(|caller| lines.field("cluster_foreign_caller", caller));
     }
+    if let Some(reason) = view.and_then(|view| view.failover_obstacle) {
+        lines.field("cluster_failover_obstacle", reason);
+    }
     if let Some(healing) = &facts.node.cluster.healing {
         let (state, detail) = healing.coordination.state(facts.now.monotonic, view);
         lines.field("cluster_goal_state", state.word());

@@ -15,8 +15,8 @@ type State = (&'static str, Option<&'static str>);
 const OK: State = ("ok", None);
 const FETCHING: &str =
     "This primary copies newer data from a member. If that lasts, check its masterauth and its log.";
-const ELECTING: &str = "This primary needs the votes of more members. Start them. If they are lost, send it CLUSTER FAILOVER TAKEOVER.";
-const ELECTING_ALONE: &str = "This primary needs the votes of more members. Start them, and make them its replicas. If they are \
+const ELECTING: &str = "This primary needs the votes of more members. Start those that do not run. Only if they are lost, send it CLUSTER FAILOVER TAKEOVER.";
+const ELECTING_ALONE: &str = "This primary needs the votes of more members. Start those that do not run, and make them its replicas. If they are \
                               lost, send it REPLICAOF NO ONE FORCE. A new primary waits for the replicas that Sentinels \
                               know, and with 'replica-protect-data yes' for at least one.";
 const DAMAGED: &str = "The files of this member have lost confirmed writes. It copies them from the others, so \
@@ -121,7 +121,7 @@ fn write_primary(
 
 fn leader_state(level: Durability, leading: &Leading, members: &Members) -> State {
     if !leading.has_majority() {
-        let reason = "Too few members are in step, so commands on keys are refused. Start them. If they are lost, use CLUSTER \
+        let reason = "Too few members are in step, so commands on keys are refused. Start those that do not run. Only if they are lost, use CLUSTER \
                       FORGET, or REPLCONF FORGET-MEMBER outside a cluster.";
         ("no_majority", Some(reason))
     } else if leading.is_stalled() {
