@@ -15,4 +15,4 @@ pub use error::{ClientError, io_error_text, is_passing};
 pub use slot_map::{SlotMap, redirection_in};
 pub use stream::{Preferences, begin_connecting, prefer, sort_addresses};
 pub use tls::{Encryption, secure, use_tls, uses_tls};
-pub use wait::{Probe, TimedOut, wait_for};
+pub use wait::{Probe, TimedOut, Waiting, wait_for};

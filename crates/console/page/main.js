@@ -32,7 +32,7 @@ const VIEWS = [
   ['command', 'Command line', command],
   ['actions', 'Actions', actions],
 ];
-const STATES = { ok: 'All is well', warning: 'Needs attention', critical: 'Requests fail' };
+const STATES = { starting: 'Starting', warning: 'Needs attention', critical: 'Requests fail' };
 
 /** @type {Overview | null} */
 let overview = null;
@@ -104,7 +104,8 @@ function page() {
   const [name, title, view] =
     VIEWS.find(([other]) => `#${other}` === location.hash.split('?')[0]) ?? VIEWS[0];
   const state = !failure && overview?.state;
-  document.title = `${state && state !== 'ok' ? '(!) ' : ''}${title} · Shoal console`;
+  const badge = state === 'ok' ? overview?.headline.replace(/\.$/, '') : state && STATES[state];
+  document.title = `${state && state !== 'ok' && state !== 'starting' ? '(!) ' : ''}${title} · Shoal console`;
   /** @param {[string, string, View]} entry */
   const link = ([other, text]) =>
     h(
@@ -129,7 +130,7 @@ function page() {
         h(
           'span',
           { role: 'status' },
-          state && h('a.badge', { class: state, href: '#overview' }, STATES[state]),
+          state && h('a.badge', { class: state, href: '#overview' }, badge),
         ),
         select('Theme', themes, theme, chooseTheme),
       ),

@@ -11,7 +11,7 @@ import * as slots from './slots.js';
 /** The number of findings that are shown at first. */
 const FINDINGS_SHOWN = 4;
 const FORMS = { cluster: 'Cluster', sentinel: 'Sentinel group', server: 'Server' };
-const SIGNS = { ok: '✓', warning: '!', critical: '✕' };
+const SIGNS = { ok: '✓', starting: '…', warning: '!', critical: '✕' };
 const GOAL_LEVELS = { reached: 'ok', working: 'note', waiting: 'warning', paused: 'warning' };
 
 let showsAllFindings = false;
@@ -36,13 +36,13 @@ export function render(overview) {
  * Says whether all is well, and if not, what to do.
  * @param {Overview} overview
  */
-export function health({ state, findings, nodes, totals, form, address, name }) {
+export function health({ state, headline: verdict, findings, nodes, totals, form, address, name }) {
   const problems = findings.filter(({ level }) => level !== 'note').length;
   const headline =
     nodes.length === 0
       ? `Waiting for ${address}`
-      : state === 'ok'
-        ? 'All is well'
+      : state === 'ok' || state === 'starting'
+        ? verdict.replace(/\.$/, '')
         : plural(problems, 'problem');
   const programs = [...new Set(nodes.map((node) => node.software).filter(Boolean))];
   /** @param {Finding} finding */

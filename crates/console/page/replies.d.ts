@@ -60,7 +60,8 @@ interface Overview {
   address: string;
   name: string | null;
   form: 'cluster' | 'sentinel' | 'server' | null;
-  state: 'ok' | 'warning' | 'critical';
+  state: 'ok' | 'starting' | 'warning' | 'critical';
+  headline: string;
   findings: Finding[];
   domains: Domain[];
   losses: string[];

@@ -8,7 +8,7 @@ import { badge, card, empty, input, meter, scroller } from './parts.js';
 /** With more nodes, the table has a filter. */
 const UNFILTERED_NODES_MAX = 12;
 /** @type {Record<string, string>} */
-const LEVELS = { up: 'ok', failed: 'critical', down: 'critical', unknown: 'note' };
+const LEVELS = { up: 'ok', failed: 'critical', down: 'critical', unreachable: 'critical', unknown: 'note' };
 /** The hues of the first shards. Further ones are spread over the colour circle. */
 const HUES = [215, 290, 75, 155, 350, 255, 40, 120];
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_client::{Address, Client, ClientError, Timeouts};
+use shoal_planner::layout::NOT_RUNNING;
 use shoal_tls::{Identity, Settings, Tls, Trust};
 
 use crate::directives::Directives;
@@ -20,6 +21,10 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const USER_VARIABLE: &str = "SHOAL_USER";
 /// A full server sends this error instead of any reply.
 pub(crate) const TOO_MANY_CLIENTS: &str = "max number of clients";
+/// The reason for the silence of a node of `--join` without a process.
+pub(crate) const NO_PROCESS: &str = "is not running";
+/// The same for one whose process takes no connections.
+pub(crate) const NO_SOCKET: &str = "does not answer";
 
 pub(crate) fn connect(port: u16) -> Result<Client, ClientError> {
     connect_to(&Address::local(port))
@@ -61,12 +66,12 @@ pub(crate) fn is_locked(client: Result<Client, ClientError>) -> bool {
 /// Connects to a node only if it runs in this directory. A copied socket could lead to the original.
 pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client, String> {
     if directory.mode() == Mode::Local {
-        directory.process(port).ok_or("not running")?;
+        directory.process(port).ok_or(NOT_RUNNING)?;
         return Ok(connect(port)?);
     }
-    directory.process(port).ok_or("is not running")?;
+    directory.process(port).ok_or(NO_PROCESS)?;
     let common = directory.common();
-    let socket = directory.node_path(port).join("socket");
+    let socket = directory.work_path(port).join("socket");
     // A node that is starting has its configuration, and no socket yet.
     let address = if socket.exists() || directory.config_path(port).exists() {
         Address::Unix(socket)
@@ -75,7 +80,7 @@ pub(crate) fn connect_own(directory: &DataDirectory, port: u16) -> Result<Client
         let host = common.text("bind-source-addr").unwrap_or_else(|| "127.0.0.1".to_owned());
         Address::Tcp { host, port: port.into() }
     };
-    let mut client = Client::connect(&address, Timeouts::all(JOIN_TIMEOUT)).map_err(|_| "does not answer")?;
+    let mut client = Client::connect(&address, Timeouts::all(JOIN_TIMEOUT)).map_err(|_| NO_SOCKET)?;
     log_in(&mut client, &common).map_err(|error| format!("does not answer ({error})"))?;
     Ok(client)
 }

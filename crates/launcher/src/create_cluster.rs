@@ -8,19 +8,20 @@
 //! As with the original, the nodes share the working directory and are known only by their ports. So they
 //! have no supervisor.
 
-use shoal_client::{Client, ClientError};
+use shoal_client::{Client, ClientError, Waiting};
 use shoal_cluster::config::BUS_PORT_OFFSET;
 use std::env::VarError;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::connection::connect;
 use crate::error::{Error, Outcome, error, fail};
 use crate::ports;
 use crate::process::Program;
+use crate::progress::tell;
 use crate::progress::{POLL_INTERVAL, say};
 
 /// The timeout for nodes to answer after the start, and to end after a stop.
@@ -222,17 +223,18 @@ fn start(settings: &Settings) -> Outcome<i32> {
 
 /// Waits until `holds` is true for every port.
 fn wait(settings: &Settings, complaint: &str, holds: impl Fn(u16) -> bool) -> Outcome<i32> {
-    let deadline = Instant::now() + READY_TIMEOUT;
+    let waiting = Waiting::begin();
     let mut rest: Vec<u16> = settings.ports().collect();
     loop {
         rest.retain(|&port| !holds(port));
         if rest.is_empty() {
             return Ok(0);
         }
-        if Instant::now() > deadline {
-            let ports: Vec<String> = rest.iter().map(u16::to_string).collect();
-            fail!(Cluster, "nodes {} {complaint}.", ports.join(", "));
+        let ports = Vec::from_iter(rest.iter().map(u16::to_string)).join(", ");
+        if waiting.elapsed() > READY_TIMEOUT {
+            fail!(Cluster, "nodes {ports} {complaint}.");
         }
+        tell(&waiting, || format!("the nodes {ports}. They {complaint}."));
         std::thread::sleep(POLL_INTERVAL);
     }
 }

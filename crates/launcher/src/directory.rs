@@ -1,8 +1,10 @@
 //! The data directory of the nodes of this machine. Each node has a directory there, named by its port.
 
+use std::ffi::OsStr;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use shoal_cluster::nodes_conf::NodesConf;
@@ -83,8 +85,18 @@ impl DataDirectory {
         self.root.join(port.to_string())
     }
 
+    /// The directory in which a node works. A `dir` in the file of `--config` leads it out of its own one.
+    pub(crate) fn work_path(&self, port: u16) -> PathBuf {
+        let own = self.node_path(port);
+        let other = if self.mode == Mode::Join { self.common().value("dir") } else { None };
+        match other {
+            Some(path) => own.join(OsStr::from_bytes(&path)),
+            None => own,
+        }
+    }
+
     pub(crate) fn log_path(&self, port: u16) -> PathBuf {
-        self.node_path(port).join("log")
+        self.work_path(port).join("log")
     }
 
     pub(crate) fn config_path(&self, port: u16) -> PathBuf {
@@ -92,7 +104,7 @@ impl DataDirectory {
     }
 
     pub(crate) fn pid_path(&self, port: u16) -> PathBuf {
-        self.node_path(port).join("redis.pid")
+        self.work_path(port).join("redis.pid")
     }
 
     /// The directives of all nodes.
@@ -102,14 +114,14 @@ impl DataDirectory {
 
     /// The `nodes.conf` of a node, if the file is valid and complete.
     pub(crate) fn nodes_conf(&self, port: u16) -> Option<NodesConf> {
-        let text = fs::read_to_string(self.node_path(port).join("nodes.conf")).ok()?;
+        let text = fs::read_to_string(self.work_path(port).join("nodes.conf")).ok()?;
         NodesConf::parse(&text).ok()?.filter(|_| !NodesConf::is_cut_off(&text))
     }
 
     /// The process of a node, if it runs.
     pub(crate) fn process(&self, port: u16) -> Option<i32> {
         let process = process::saved(&self.pid_path(port))?;
-        let own = self.node_path(port).canonicalize().ok()?;
+        let own = self.work_path(port).canonicalize().ok()?;
         let works_in = shoal_system::working_directory(process)?;
         // Linux adds this word to the path of a deleted directory.
         (works_in == own || works_in == own.with_file_name(format!("{port} (deleted)"))).then_some(process)

@@ -12,6 +12,10 @@ use shoal_protocol::cluster_nodes::Node as Line;
 
 use crate::survey::{self, Answer, NodeReport, Role};
 
+const DISCONNECTED: &str = "disconnected";
+/// The flags of a member that the listing node does not reach.
+const WITHOUT_LINK: [&str; 3] = [DISCONNECTED, "fail", "fail?"];
+
 /// The facts of a node, or the reason why it gave none.
 pub(crate) type Reply = Result<Facts, String>;
 
@@ -51,6 +55,7 @@ fn lines_of_answers(reports: &[NodeReport]) -> Vec<(Line, Option<Reply>)> {
     let describe = |report: &NodeReport| {
         let mut line = Line::at(report.added_host.as_deref().unwrap_or("127.0.0.1"), report.port.into());
         line.id = report.address();
+        line.flags = vec![DISCONNECTED.to_owned()];
         if let Ok(answer) = &report.answer {
             // A replica outside a cluster does not know the id of its primary.
             let followed = answer.primary_id().unwrap_or(primary.map_or("", |primary| &primary.id));
@@ -59,13 +64,16 @@ fn lines_of_answers(reports: &[NodeReport]) -> Vec<(Line, Option<Reply>)> {
             line.slots = answer.slots().to_vec();
         } else if let Some(known) = first_view.iter().find(|known| known.address() == report.address()) {
             // A node without an answer has the role and the slots that another node knows.
-            line = Line { flags: Vec::new(), ..known.clone() };
+            let is_linked = !WITHOUT_LINK.iter().any(|flag| known.has_flag(flag));
+            let may_run = report.process.is_some() || report.added_host.is_some();
+            line =
+                Line { flags: if is_linked && may_run { Vec::new() } else { line.flags }, ..known.clone() };
         }
         (line, Some(report.answer.clone().map(|answer| answer.facts)))
     };
     let mut lines = Vec::from_iter(reports.iter().map(describe));
     for known in first_view {
-        let works = !["disconnected", "fail", "fail?"].iter().any(|flag| known.has_flag(flag));
+        let works = !WITHOUT_LINK.iter().any(|flag| known.has_flag(flag));
         if works && lines.iter().all(|(line, _)| line.id != known.id) {
             lines.push((known.clone(), None));
         }

@@ -204,7 +204,7 @@ fn up_rows(mode: Mode) -> Vec<Option<Arg>> {
         both(directory(), "The directory of the cluster's data", "The directory of the nodes' data"),
         both(flag("detach"),
             "Ends when the cluster runs, and leaves it running",
-            "Ends when the nodes answer, and continues in the background"),
+            "Ends when the nodes have started, and continues in the background"),
         local(flag("fresh"), "Erases the cluster in the directory first"),
         local(path("server-binary", "PATH").conflicts_with("durable"),
             "Runs this program (a redis-server) as the nodes instead of shoal"),

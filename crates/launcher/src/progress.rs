@@ -4,7 +4,9 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
+use shoal_client::Waiting;
 use shoal_system::signals::Signals;
+use shoal_terminal::err;
 
 use crate::error::{Outcome, error, fail};
 
@@ -88,12 +90,19 @@ impl Interrupt {
     }
 
     /// Repeats a check until it succeeds. Returns whether it did in time, or an error after a stop signal.
-    pub(crate) fn wait_until(&mut self, limit: Duration, mut is_done: impl FnMut() -> bool) -> Outcome<bool> {
-        let start = Instant::now();
+    /// `subject` names the wait and its likely cause, as for [`Waiting::notice`].
+    pub(crate) fn wait_until(
+        &mut self,
+        subject: &str,
+        limit: Duration,
+        mut is_done: impl FnMut() -> bool,
+    ) -> Outcome<bool> {
+        let waiting = Waiting::begin();
         while !is_done() {
-            if start.elapsed() > limit {
+            if waiting.elapsed() > limit {
                 return Ok(false);
             }
+            tell(&waiting, || subject.to_owned());
             self.pause(POLL_INTERVAL)?;
         }
         Ok(true)
@@ -113,4 +122,13 @@ impl Interrupt {
 pub(crate) fn say(text: &str) {
     let mut out = io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+}
+
+/// Prints a line about a long wait on the standard error, if one is due. See [`Waiting::notice`].
+pub(crate) fn tell(waiting: &Waiting, subject: impl FnOnce() -> String) {
+    if let Some(line) = waiting.notice(subject) {
+        // On a terminal, the line replaces the changing line of a phase.
+        let erase = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
+        err!("{erase}{line}");
+    }
 }

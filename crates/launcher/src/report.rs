@@ -36,6 +36,7 @@ impl Report {
         let state = match self.verdict.fault() {
             None => "ok",
             Some(_) if self.is_stopped => "stopped",
+            Some(_) if self.verdict.is_starting() => "starting",
             Some(_) => "degraded",
         };
         json!({

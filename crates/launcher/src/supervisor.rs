@@ -45,7 +45,10 @@ impl<'a> Supervisor<'a> {
 
     /// Starts a node in its directory. Its output goes to its log.
     pub(crate) fn start(&mut self, port: u16, mut command: Command) -> io::Result<()> {
-        let log = File::options().create(true).append(true).open(self.directory.log_path(port))?;
+        let path = self.directory.log_path(port);
+        let log = File::options().create(true).append(true).open(&path);
+        let log =
+            log.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
         command.current_dir(self.directory.node_path(port)).stdout(log.try_clone()?).stderr(log);
         // Ctrl-C in the terminal must reach only the launcher, which then stops the nodes in the right way.
         self.children.insert(port, command.process_group(0).spawn()?);

@@ -16,7 +16,8 @@ use crate::moving::MoveOptions;
 use crate::node::ranges;
 use crate::operator::{Unit, log, out};
 use crate::progress::Progress;
-use crate::timeouts::Deadline;
+use crate::timeouts::{Deadline, SLOW_GOSSIP};
+use shoal_client::Waiting;
 use shoal_planner::plans::slots::Transfer;
 use shoal_planner::plans::step;
 use shoal_protocol::value::Value;
@@ -96,7 +97,8 @@ pub(crate) fn carry_out(
     let mut stages: Vec<Stage> = batches.iter().map(|_| Stage::Waiting).collect();
     let all = batches.iter().map(|batch| batch.slots.len() as u64).sum();
     let progress = Progress::new("Moving", Unit::Slots, Some(all), context);
-    let contact = Deadline::of_answer(CONTACT_TIME);
+    let contact = Deadline::of_answer(CONTACT_TIME, &context.operator);
+    let mut standstill = Standstill::new();
     let has_work = |stages: &[Stage]| stages.iter().any(|stage| !matches!(stage, Stage::Done));
     while has_work(&stages) {
         if context.control.is_cancelled() {
@@ -116,7 +118,7 @@ pub(crate) fn carry_out(
                     stages[index] = Stage::Running(job);
                     continue;
                 }
-                Advance::Refused(Some(reason)) if lacks_contact(&reason) && contact.allows_another_look() => {
+                Advance::Refused(Some(reason)) if lacks_contact(&reason) && !contact.has_passed() => {
                     stages[index] = Stage::Waiting;
                     continue;
                 }
@@ -134,10 +136,47 @@ pub(crate) fn carry_out(
         }
         show_reached(&progress, batches, &stages);
         if has_work(&stages) {
+            if let Some(line) = standstill.notice(cluster, batches, &stages) {
+                progress.aside(|| context.operator.warn(&line));
+            }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
     wait_for_agreement(cluster, batches, context)
+}
+
+/// The time for which no move has ended. A bar shows the progress only on a terminal, and never names a cause.
+struct Standstill {
+    done: usize,
+    waiting: Waiting,
+}
+
+impl Standstill {
+    fn new() -> Self {
+        Self { done: 0, waiting: Waiting::begin() }
+    }
+
+    /// A line about the first move that has not ended, if one is due.
+    fn notice(&mut self, cluster: &Cluster, batches: &[Transfer], stages: &[Stage]) -> Option<String> {
+        let done = stages.iter().filter(|stage| matches!(stage, Stage::Done)).count();
+        if done != self.done {
+            *self = Self { done, ..Self::new() };
+        }
+        let (batch, stage) = batches.iter().zip(stages).find(|(_, stage)| !matches!(stage, Stage::Done))?;
+        self.waiting.notice(|| {
+            let cause = match stage {
+                Stage::Running(Job { sign_of_life: (state, _), since, reached, .. }) => format!(
+                    "It is in the state {state}, has sent {} keys, and has last advanced {} s ago. If it stands still, \
+                     the target is probably busy, or cannot be reached from the source.",
+                    reached.keys,
+                    since.elapsed().as_secs()
+                ),
+                _ => "It has not begun, because the source runs other moves or has no contact with the target yet."
+                    .to_owned(),
+            };
+            format!("the move of slots from {} to {}. {cause}", cluster.address(batch.source), cluster.address(batch.target))
+        })
+    }
 }
 
 /// Whether a node knows CLUSTER MIGRATESLOTS.
@@ -299,7 +338,9 @@ fn cancel(cluster: &mut Cluster, batches: &[Transfer], stages: &[Stage]) {
 fn wait_for_agreement(cluster: &mut Cluster, batches: &[Transfer], context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     for index in 0..cluster.members.len() {
-        let has_agreed = deadline.wait(|| {
+        let subject =
+            format!("{} to learn the new owners of the slots. {SLOW_GOSSIP}", cluster.address(index));
+        let has_agreed = deadline.wait(&subject, || {
             let known = cluster.members[index].known_nodes()?;
             Ok(batches.iter().all(|batch| {
                 let target = known.iter().find(|node| node.id == cluster.node(batch.target).id);

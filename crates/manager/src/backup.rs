@@ -67,7 +67,7 @@ pub fn run(
             continue;
         }
         let mut progress = None;
-        snapshot::fetch(&mut member.connection, &path, &context.operator, |piece, all| {
+        snapshot::fetch(member.raw_connection(), &path, &context.operator, |piece, all| {
             progress
                 .get_or_insert_with(|| Progress::new("Saving", Unit::Bytes, all, context))
                 .advance(piece.len() as u64);

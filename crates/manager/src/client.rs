@@ -7,8 +7,8 @@ use crate::hints::{Side, WITHOUT_TLS, hint_on};
 use crate::node::{Node, parse_nodes};
 use crate::operator::{Operator, log};
 use crate::timeouts::{Deadline, shown};
-use shoal_client::{Address, Client, ClientError, SlotMap, Timeouts, io_error_text, uses_tls};
-use shoal_planner::layout::is_login_error;
+use shoal_client::{Address, Client, ClientError, SlotMap, Timeouts, Waiting, io_error_text, uses_tls};
+use shoal_planner::layout::{OTHER_ID, is_login_error};
 use shoal_protocol::info::{database_sizes, info_number};
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_protocol::value::Value;
@@ -17,9 +17,13 @@ use std::time::Duration;
 
 /// The time for a reply of a node that the cluster suspects of a failure.
 const SUSPECT_REPLY_LIMIT: Duration = Duration::from_secs(1);
+/// The longest time of one read from a node.
+const READ_TIME: Duration = Duration::from_secs(1);
 
 /// The end of the error for a server without cluster mode.
 pub(crate) const NOT_A_NODE: &str = "is not configured as a cluster node.";
+/// The beginning of the error for a failed connection, as `redis-cli` prints it.
+const NO_CONNECTION: &str = "Could not connect to Redis at";
 
 /// A node and the connection to it.
 pub(crate) struct LinkedNode {
@@ -52,8 +56,8 @@ pub(crate) struct Cluster {
     pub unreachable: Vec<Node>,
     /// The connections to those of these nodes that answer, although the cluster says that they have failed.
     pub failed_members: Vec<LinkedNode>,
-    /// The errors of those of these nodes that refuse the user or the password, by ID.
-    pub login_errors: BTreeMap<String, String>,
+    /// The reasons why these nodes gave no answer, by ID, where they are known.
+    pub silences: BTreeMap<String, String>,
 }
 
 /// The reason why a call to a member failed.
@@ -90,9 +94,7 @@ impl LinkedNode {
         let address = Address::Tcp { host: node.host.clone(), port: node.port };
         let timeouts = Timeouts { connect: Some(context.access.limits.connect), reply: None };
         let connection = Client::connect_with(&address, timeouts, context.access.encryption.as_ref())
-            .or_else(
-                |error| fail!(Node: "Could not connect to Redis at {address}: {}", io_error_text(&error)),
-            )?;
+            .or_else(|error| fail!(Node: "{NO_CONNECTION} {address}: {}", io_error_text(&error)))?;
         let limits = (context.access.limits.reply, context.access.limits.reply_to_migrate());
         let mut member = Self {
             node,
@@ -113,31 +115,31 @@ impl LinkedNode {
         Ok(member)
     }
 
-    /// Sets the time limit for replies. The socket refuses only a limit of zero.
+    /// Lets each read end after a short time, so that [`Self::await_reply`] can report a long wait.
     fn limit_waiting(&self, limit: Duration) {
-        let _ = self.connection.set_reply_timeout(Some(limit.max(Duration::from_millis(1))));
+        let _ = self.connection.set_reply_timeout(Some(read_time(limit)));
+    }
+
+    /// The connection, for a caller that reads from it directly.
+    pub(crate) fn raw_connection(&mut self) -> &mut Client {
+        let _ = self.connection.set_reply_timeout(Some(self.limits.0.max(read_time(self.limits.0))));
+        &mut self.connection
     }
 
     /// Sends a command. Returns an error reply as an error.
     pub(crate) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, CallError> {
-        let (limit, of_migrate) = self.limits;
-        if words.first().is_some_and(|name| name.as_ref().eq_ignore_ascii_case(b"MIGRATE")) {
-            self.limit_waiting(of_migrate);
-            let outcome = self.call_within(of_migrate, words);
-            self.limit_waiting(limit);
-            outcome
-        } else {
-            self.call_within(limit, words)
-        }
-    }
-
-    fn call_within(&mut self, limit: Duration, words: &[impl AsRef<[u8]>]) -> Result<Value, CallError> {
+        let is_migrate = words.first().is_some_and(|name| name.as_ref().eq_ignore_ascii_case(b"MIGRATE"));
+        let limit = if is_migrate { self.limits.1 } else { self.limits.0 };
         if self.is_late {
             return Err(CallError::Late(limit));
         }
-        let reply = self.connection.run(words);
-        self.has_replied |= matches!(reply, Ok(_) | Err(ClientError::Refused(_)));
-        reply.map_err(|error| self.failure(error, limit))
+        self.connection.queue(words);
+        let reply = self.await_reply(limit)?;
+        self.has_replied = true;
+        match reply {
+            Value::Error(text) => Err(CallError::Refused(String::from_utf8_lossy(&text).into_owned())),
+            reply => Ok(reply),
+        }
     }
 
     /// Returns the reply to the next queued command.
@@ -145,8 +147,25 @@ impl LinkedNode {
         if self.is_late {
             return Err(CallError::Late(self.limits.0));
         }
-        let limit = self.limits.0;
-        self.connection.receive().map_err(|error| self.failure(error, limit))
+        self.await_reply(self.limits.0)
+    }
+
+    fn await_reply(&mut self, limit: Duration) -> Result<Value, CallError> {
+        let waiting = Waiting::begin();
+        let mut silence = Duration::ZERO;
+        loop {
+            let error = match self.connection.receive() {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            silence += read_time(self.limits.0);
+            if !error.is_timeout() || silence >= limit {
+                return Err(self.failure(error, limit));
+            }
+            if let Some(line) = waiting.notice(|| reply_of(&self.node)) {
+                self.operator.warn(&line);
+            }
+        }
     }
 
     fn failure(&mut self, error: ClientError, limit: Duration) -> CallError {
@@ -161,11 +180,12 @@ impl LinkedNode {
     /// Sends a command that must succeed. While the node loads its data, for example after a change of its
     /// primary, the command is retried until the reply timeout.
     pub(crate) fn call_or_complain(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Value> {
-        let deadline = Deadline::of_answer(self.limits.0);
+        let deadline = Deadline::of_answer(self.limits.0, &self.operator);
         loop {
             match self.call(words) {
                 Err(CallError::Refused(text))
-                    if text.starts_with("LOADING ") && deadline.allows_another_look() => {}
+                    if text.starts_with("LOADING ")
+                        && deadline.allows_another_look(|| load_of(&self.node)) => {}
                 outcome => return outcome.map_err(|error| self.complain(&error)),
             }
         }
@@ -347,16 +367,33 @@ impl LinkedNode {
             return false;
         };
         probe.queue(&["PING"]);
-        let deadline = Deadline::of_answer(limit);
+        let deadline = Deadline::of_answer(limit, &context.operator);
         let is_suspected =
             |other: &Node| other.id == node.id && (other.has_flag("fail") || other.has_flag("fail?"));
         while probe.receive().is_err_and(|error| error.is_timeout()) {
             if deadline.has_passed() || self.known_nodes().is_ok_and(|known| known.iter().any(is_suspected)) {
                 return true;
             }
+            deadline.tell(|| reply_of(node));
         }
         false
     }
+}
+
+/// The socket refuses a limit of zero.
+fn read_time(limit: Duration) -> Duration {
+    limit.clamp(Duration::from_millis(1), READ_TIME)
+}
+
+fn reply_of(node: &Node) -> String {
+    format!(
+        "a reply of {}. Its process may be stopped or busy with a long command, or the network may drop the packets.",
+        node.address()
+    )
+}
+
+fn load_of(node: &Node) -> String {
+    format!("{} to load its data. Its INFO persistence shows the progress.", node.address())
 }
 
 impl Cluster {
@@ -431,7 +468,7 @@ impl Cluster {
             unreachable_primaries: 0,
             unreachable: Vec::new(),
             failed_members: Vec::new(),
-            login_errors: BTreeMap::new(),
+            silences: BTreeMap::new(),
         }
     }
 
@@ -455,12 +492,16 @@ impl Cluster {
                     node.address()
                 );
                 self.unreachable_primaries += usize::from(has_slots);
+                self.silences.insert(node.id.clone(), OTHER_ID.to_owned());
             }
             Ok(member) => self.failed_members.extend((member.node.id == node.id).then_some(member)),
             Err(error) => {
                 self.unreachable_primaries += usize::from(has_slots);
                 let reply = error.text.lines().find(|line| is_login_error(line) && !node.has_flag("fail"));
-                self.login_errors.extend(reply.map(|reply| (node.id.clone(), reply.to_owned())));
+                let of_connection =
+                    error.text.strip_prefix(NO_CONNECTION).and_then(|rest| rest.split_once(": "));
+                let reason = reply.or(of_connection.map(|(_, reason)| reason));
+                self.silences.extend(reason.map(|reason| (node.id.clone(), reason.to_owned())));
             }
         }
         self.unreachable.push(node);
@@ -474,10 +515,14 @@ impl Cluster {
     /// Refuses the id of a node that cannot be reached.
     pub(crate) fn refuse_unreachable(&self, id: &str) -> Outcome {
         let Some(node) = self.find_unreachable(id) else { return Ok(()) };
-        fail!(
-            "[ERR] Node {id} at {} cannot be reached. Start it again, or remove it with `--cluster del-node`.",
-            node.address()
-        )
+        let advice = if self.failed_members.iter().any(|member| member.node.id == node.id) {
+            "It runs, but the other nodes cannot reach it. Check its bus port."
+        } else if node.has_flag("fail") || node.has_flag("fail?") || node.has_flag("disconnected") {
+            "Start it again, or remove it with `--cluster del-node` if it is lost permanently."
+        } else {
+            "The other nodes still have a link to it, so check the way from this machine."
+        };
+        fail!("[ERR] Node {id} at {} cannot be reached. {advice}", node.address())
     }
 
     fn count_replicas(&mut self) {

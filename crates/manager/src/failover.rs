@@ -6,7 +6,7 @@ use crate::client::Cluster;
 use crate::context::{Context, Entry};
 use crate::error::{Outcome, fail};
 use crate::node::Node;
-use crate::timeouts::Deadline;
+use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use shoal_client::{Client, Timeouts};
 use shoal_planner::plans::step::{Action, PlannedStep, Risk};
 use shoal_protocol::value::Value;
@@ -39,7 +39,9 @@ pub(crate) fn run(cluster: &mut Cluster, replica: usize, context: &Context) -> O
     let advice = "The replica needs the votes of most primaries, or of most members of a durable shard. Its log names the reason.";
     wait(advice, context, || member.load().map(|_| !member.node.is_replica()))?;
     // The next command needs a consistent cluster. If that takes longer, its check says so.
-    Deadline::of_answer(AGREEMENT_TIMEOUT).wait(|| Ok(check::agree(&check::views(&mut cluster.members))))?;
+    let subject = format!("all nodes to learn about the new primary. {SLOW_GOSSIP}");
+    Deadline::of_answer(AGREEMENT_TIMEOUT, &context.operator)
+        .wait(&subject, || Ok(check::agree(&check::views(&mut cluster.members))))?;
     Ok(0)
 }
 
@@ -74,7 +76,9 @@ pub(crate) fn run_group(
 
 fn wait(advice: &str, context: &Context, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<i32> {
     let control = &context.control;
-    Deadline::of_answer(FAILOVER_TIMEOUT).wait(|| Ok(control.is_cancelled() || is_done()?))?;
+    let subject = format!("the failover. The replica must first catch up with its primary. {advice}");
+    Deadline::of_answer(FAILOVER_TIMEOUT, &context.operator)
+        .wait(&subject, || Ok(control.is_cancelled() || is_done()?))?;
     match (is_done()?, control.is_cancelled()) {
         (true, _) => Ok(0),
         (false, true) => fail!(Cancelled: "The failover has been requested, and can still happen."),

@@ -86,6 +86,7 @@ pub fn run(command: &Goal, context: &Context) -> Outcome<i32> {
         if deadline.has_passed() {
             return Err(deadline.complain("the goal is not reached.", &last));
         }
+        deadline.tell(|| format!("the goal. {last}"));
         std::thread::sleep(POLL_INTERVAL);
     }
 }

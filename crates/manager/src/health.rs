@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use shoal_planner::facts::GoalReport;
 use shoal_planner::findings::{Finding, Level, Problem, Weakness, domains, level_name, unfolded};
 use shoal_planner::layout::fault_of;
-use shoal_planner::verdict::Remark;
+use shoal_planner::verdict::{Remark, Start};
 use shoal_planner::{Durability, Layout, Node, Verdict};
 use shoal_protocol::cluster_nodes;
 use std::collections::BTreeSet;
@@ -18,12 +18,19 @@ use std::collections::BTreeSet;
 pub(crate) struct Health<'a> {
     layout: &'a Layout,
     findings: Vec<Finding<'a>>,
+    start: Start<'a>,
     unreachable: &'a [cluster_nodes::Node],
 }
 
 impl<'a> Health<'a> {
     pub(crate) fn new(layout: &'a Layout, unreachable: &'a [cluster_nodes::Node]) -> Self {
-        Self { layout, findings: shoal_planner::findings(layout), unreachable }
+        let findings = shoal_planner::findings(layout);
+        Self { layout, start: Start::of(layout, &findings), findings, unreachable }
+    }
+
+    /// The findings that no start or restart explains.
+    fn lasting(&self) -> impl Iterator<Item = &Finding<'a>> {
+        self.findings.iter().filter(|finding| !self.start.explains(finding))
     }
 
     /// Whether a primary with slots refuses writes.
@@ -32,7 +39,7 @@ impl<'a> Health<'a> {
     }
 
     pub(crate) fn print(&self, operator: &Operator) {
-        for finding in &self.findings {
+        for finding in self.lasting() {
             let text = match &finding.problem {
                 Problem::LostDomain(domain, _) => Some(format!("{}.", domain.loss())),
                 problem => self.node_fault(problem).map(|(_, text)| text),
@@ -66,16 +73,16 @@ impl<'a> Health<'a> {
             | Problem::MemoryNear(..)
             | Problem::PausedIndex(_)
             | Problem::ClientsNear(..)
+            | Problem::Paused(..)
             | Problem::Behind(..) => true,
             _ => false,
         };
-        let remarks =
-            self.findings.iter().filter(is_due).filter_map(|finding| Remark::of(self.layout, finding));
+        let remarks = self.lasting().filter(is_due).filter_map(|finding| Remark::of(self.layout, finding));
         for Remark { text, advice, .. } in remarks {
             log!(operator, Warning, "[WARNING] {text} {advice}\n");
         }
         let verdict = Verdict::of(self.layout);
-        if are_slots_clean && verdict.state() != Level::Well {
+        if are_slots_clean && !verdict.is_all_well() || verdict.is_starting() {
             let worst = verdict.remarks.first().map_or("", |remark| &remark.text);
             out!(operator, "{} {worst}\n", verdict.headline());
         }
@@ -123,12 +130,30 @@ impl<'a> Health<'a> {
                     "Node {id} has lost its address. Remove it with `--cluster del-node`, and add its successor."
                 )
             }
-            Some(node) if node.has_flag("fail") => {
+            _ if absent.facts().is_some() => {
                 format!(
-                    "Node {address} has failed: other nodes cannot reach it. Start it, or check its bus port."
+                    "Node {address} has failed: other nodes cannot reach it. It runs, so check its bus port."
                 )
             }
-            _ => format!("Node {address} does not answer. Start it, or remove it with `--cluster del-node`."),
+            _ if absent.is_out_of_reach() => {
+                let finding = Finding { level: Level::Warning, problem: Problem::Absent(absent) };
+                let advice =
+                    Remark::of(self.layout, &finding).map(|remark| remark.advice).unwrap_or_default();
+                format!("Node {address} does not answer. Other nodes still have a link to it. {advice}")
+            }
+            Some(node) if node.has_flag("fail") => {
+                let obstacle = self.layout.heir(id).and_then(|heir| {
+                    let reason = heir.facts()?.failover_obstacle.as_ref()?;
+                    Some(format!(" Its replica {} cannot be elected: {reason}", heir.address))
+                });
+                format!(
+                    "Node {address} has failed: other nodes cannot reach it. Start it, or check its bus port.{}",
+                    obstacle.unwrap_or_default()
+                )
+            }
+            _ => format!(
+                "Node {address} does not answer. Start it, or remove it with `--cluster del-node` if it is lost permanently."
+            ),
         }
     }
 
@@ -137,7 +162,7 @@ impl<'a> Health<'a> {
         if !answers.is_empty() {
             log!(operator, Information, ">>> Check machines and zones...\n");
         }
-        for finding in &self.findings {
+        for finding in self.lasting() {
             if let Problem::WeakDomain(domain, harm) = &finding.problem {
                 log!(operator, Warning, "[WARNING] {}. {}\n", domain.risk(*harm), harm.advice());
             }
@@ -164,13 +189,18 @@ impl<'a> Health<'a> {
                 log!(operator, Warning, "[WARNING] {shard}: durability async can lose confirmed writes.\n");
                 continue;
             };
-            match self.promise_level(primary) {
+            let level = self.promise_level(primary);
+            if level != Level::Well && !self.lasting().any(|finding| concerns_promise(finding, primary)) {
+                out!(operator, "{shard}: durability {} waits for members that are starting.\n", report.level);
+                continue;
+            }
+            match level {
                 Level::Critical => log!(operator, Error, "[ERR] {shard}: {}\n", report.verdict()),
                 Level::Well => log!(operator, Success, "[OK] {shard}: {}\n", report.verdict()),
                 _ => log!(operator, Warning, "[WARNING] {shard}: {}\n", report.verdict()),
             }
         }
-        for warning in self.durability_warnings(self.findings.iter().collect()) {
+        for warning in self.durability_warnings(self.lasting().collect()) {
             log!(operator, Warning, "[WARNING] {warning}\n");
         }
         self.explanations().iter().for_each(|text| out!(operator, "{text}\n"));
@@ -200,11 +230,8 @@ impl<'a> Health<'a> {
 
     /// The weight of the primary's own report.
     fn promise_level(&self, primary: &Node) -> Level {
-        let is_report = |finding: &&Finding<'_>| match finding.problem {
-            Problem::Promise(own, Weakness::Reported { .. }) => own.id == primary.id,
-            _ => false,
-        };
-        unfolded(&self.findings).find(is_report).map_or(Level::Well, |finding| finding.level)
+        let report = unfolded(&self.findings).find(|finding| concerns_promise(finding, primary));
+        report.map_or(Level::Well, |finding| finding.level)
     }
 
     fn durability_warnings(&self, findings: Vec<&Finding<'_>>) -> Vec<String> {
@@ -221,7 +248,7 @@ impl<'a> Health<'a> {
                     format!("The nodes differ in durability: {lists}. Set the same level on all nodes."),
                 ))
             }
-            Problem::Absent(node) if node.has_slots() => {
+            Problem::Absent(node) if node.has_slots() && node.facts().is_none() => {
                 Some((1, format!("Master {} does not answer, so its durability is unknown.", node.address)))
             }
             Problem::Promise(primary, weakness) => {
@@ -266,6 +293,15 @@ impl<'a> Health<'a> {
             sizes.insert(3);
         }
         sizes.into_iter().map(Durability::explain_size).collect()
+    }
+}
+
+/// Whether a finding is, or contains, the primary's own report about its promise.
+fn concerns_promise(finding: &Finding<'_>, primary: &Node) -> bool {
+    match &finding.problem {
+        Problem::Promise(own, Weakness::Reported { .. }) => own.id == primary.id,
+        Problem::LostDomain(_, effects) => effects.iter().any(|effect| concerns_promise(effect, primary)),
+        _ => false,
     }
 }
 

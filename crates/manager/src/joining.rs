@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::error::{Outcome, fail};
 use crate::node::{Node, signature};
 use crate::operator::{ManagerStyle, Operator, log, out};
-use crate::timeouts::Deadline;
+use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
@@ -44,9 +44,18 @@ pub(crate) fn meet_words(node: &Node) -> Outcome<Vec<String>> {
 /// # Errors
 /// The time limit has passed. The error names the missing nodes.
 pub(crate) fn wait_for_join(members: &mut [LinkedNode], context: &Context) -> Outcome {
+    wait(members, context, &Deadline::of_wait(context))
+}
+
+/// Like [`wait_for_join`], but prints only errors and the notices about a long wait.
+pub(crate) fn wait_quietly(members: &mut [LinkedNode], context: &Context) -> Outcome {
+    wait(members, &context.silent(), &Deadline::of_wait(context))
+}
+
+fn wait(members: &mut [LinkedNode], context: &Context, deadline: &Deadline) -> Outcome {
+    let addresses: Vec<_> = members.iter().map(|member| member.node.address()).collect();
     let is_trib = context.operator.manner.style == ManagerStyle::Trib;
     out!(context.operator, "Waiting for the cluster to join{}", if is_trib { "" } else { "\n" });
-    let deadline = Deadline::of_wait(context);
     let limit_s = JOIN_COMPLAINT_S + (members.len() as f64 * JOIN_COMPLAINT_PER_NODE_S) as u64;
     let limit = Duration::from_secs(limit_s);
     let (mut last_dot, mut last_complaint) = (Instant::now(), Instant::now());
@@ -59,14 +68,16 @@ pub(crate) fn wait_for_join(members: &mut [LinkedNode], context: &Context) -> Ou
             out!(context.operator, ".");
             last_dot = Instant::now();
         }
-        let is_over = !deadline.allows_another_look();
+        let is_over = !deadline.allows_another_look(|| {
+            format!("the nodes to join: {}. {SLOW_GOSSIP}", laggards(&addresses, &views))
+        });
         if is_over || last_complaint.elapsed() > limit {
-            let addresses: Vec<_> = members.iter().map(|member| member.node.address()).collect();
             complain_of_links(&context.operator, &addresses, &views);
             last_complaint = Instant::now();
             if is_over {
                 out!(context.operator, "\n");
-                return Err(deadline.complain(&missing(&addresses, &views), ADVICE));
+                let missing = format!("the nodes have not joined: {}.", laggards(&addresses, &views));
+                return Err(deadline.complain(&missing, ADVICE));
             }
         }
     }
@@ -74,13 +85,8 @@ pub(crate) fn wait_for_join(members: &mut [LinkedNode], context: &Context) -> Ou
     Ok(())
 }
 
-/// Like [`wait_for_join`], but prints only errors.
-pub(crate) fn wait_quietly(members: &mut [LinkedNode], context: &Context) -> Outcome {
-    wait_for_join(members, &context.silent())
-}
-
 /// Describes the nodes that do not know all other nodes, or that see other slot owners than the first node.
-fn missing(addresses: &[String], views: &[Option<Vec<Node>>]) -> String {
+fn laggards(addresses: &[String], views: &[Option<Vec<Node>>]) -> String {
     let first = views.iter().flatten().next().and_then(|view| signature(view));
     let state = |view: &Option<Vec<Node>>| {
         let Some(nodes) = view else { return Some("does not answer".to_owned()) };
@@ -92,7 +98,7 @@ fn missing(addresses: &[String], views: &[Option<Vec<Node>>]) -> String {
     };
     let lines = addresses.iter().zip(views);
     let lines = lines.filter_map(|(address, view)| Some(format!("node {address} {}", state(view)?)));
-    format!("the nodes have not joined: {}.", lines.collect::<Vec<_>>().join("; "))
+    lines.collect::<Vec<_>>().join("; ")
 }
 
 fn have_joined(views: &[Option<Vec<Node>>]) -> bool {
@@ -155,13 +161,13 @@ mod tests {
         let addresses: Vec<String> = ["a:1", "b:2", "c:3"].map(str::to_owned).to_vec();
         let half = parse_nodes(&(line('a', "master", " 0-9") + &line('b', "master", ""))).unwrap();
         assert_eq!(
-            missing(&addresses[..2], &[Some(whole.clone()), Some(half)]),
-            "the nodes have not joined: node b:2 does not know all slots yet."
+            laggards(&addresses[..2], &[Some(whole.clone()), Some(half)]),
+            "node b:2 does not know all slots yet"
         );
         let handshake = parse_nodes(&(line('a', "master", " 0-9") + &line('b', "handshake", ""))).unwrap();
         assert_eq!(
-            missing(&addresses, &[Some(handshake), None, Some(whole)]),
-            "the nodes have not joined: node a:1 knows 1 of 3 nodes; node b:2 does not answer; node c:3 knows 2 of 3 nodes."
+            laggards(&addresses, &[Some(handshake), None, Some(whole)]),
+            "node a:1 knows 1 of 3 nodes; node b:2 does not answer; node c:3 knows 2 of 3 nodes"
         );
     }
 }

@@ -1,9 +1,10 @@
 //! Collects the nodes of a [`Layout`] for the planner. A node is first [`listed`] by another one, and then [`answered`].
 
 use crate::client::{CallError, Cluster, LinkedNode};
-use crate::node::{Node, parse_nodes};
+use crate::node::Node;
 use crate::timeouts::now_ms;
 use shoal_planner::facts::{Facts, zones_in};
+use shoal_planner::replies::Replies;
 use shoal_planner::{Layout, Observation, Place, Standing};
 use std::collections::BTreeMap;
 
@@ -34,20 +35,29 @@ pub fn examine<E>(mut ask: impl FnMut(&[&str]) -> Result<String, E>) -> Result<(
     let info = ask(&["INFO"])?;
     let answered_ms = now_ms();
     // A node that loads its data may refuse these commands.
-    let [cluster, nodes] = ["INFO", "NODES"].map(|word| ask(&["CLUSTER", word]).unwrap_or_default());
-    let (mut facts, nodes) = (Facts::read(&info, &cluster), parse_nodes(&nodes).unwrap_or_default());
+    let [cluster_info, cluster_nodes] =
+        ["INFO", "NODES"].map(|word| ask(&["CLUSTER", word]).unwrap_or_default());
+    let (mut facts, nodes) = Replies { info, cluster_info, cluster_nodes }.read();
     facts.note_times(asked_ms, answered_ms);
-    facts.add_view(&nodes);
     Ok((facts, nodes))
 }
 
 /// Adds the facts that only a verdict needs to the result of [`collect`].
 pub(crate) fn complete(cluster: &mut Cluster, layout: &mut Layout) {
-    for (member, node) in cluster.members.iter_mut().zip(&mut layout.nodes) {
+    let facts_of = |member: &mut LinkedNode| {
         let ask =
             |words: &[&str]| Ok::<_, CallError>(member.call(words)?.as_text().unwrap_or_default().into());
-        if let Ok((facts, _)) = examine(ask) {
+        examine(ask).ok().map(|(facts, _)| facts)
+    };
+    for (member, node) in cluster.members.iter_mut().zip(&mut layout.nodes) {
+        if let Some(facts) = facts_of(member) {
             node.observed = Observation::of(Ok(facts));
+        }
+    }
+    for member in &mut cluster.failed_members {
+        let node = layout.nodes.iter_mut().find(|node| node.id == member.node.id);
+        if let Some((node, facts)) = node.zip(facts_of(member)) {
+            node.observed = Observation { standing: Standing::Failed, ..Observation::of(Ok(facts)) };
         }
     }
 }
@@ -58,7 +68,7 @@ pub(crate) fn collect(cluster: &mut Cluster) -> Layout {
     let has_zones = nodes.iter().any(|node| !node.place.zone.is_empty());
     let zones = if has_zones && !cluster.unreachable.is_empty() { zones(cluster) } else { BTreeMap::new() };
     for absent in cluster.unreachable.iter().filter(|node| !node.has_flag("handshake")) {
-        let reason = cluster.login_errors.get(&absent.id).map_or("it cannot be reached", String::as_str);
+        let reason = cluster.silences.get(&absent.id).map_or("it cannot be reached", String::as_str);
         nodes.push(convert(listed(absent, &zones), Err(reason.to_owned())));
     }
     Layout { nodes, ..Layout::default() }
@@ -77,6 +87,7 @@ pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
 
 /// The manager judges a node only by its own connection. The check has its own words for the flags of failure.
 pub(crate) fn convert(mut node: shoal_planner::Node, answer: Result<Facts, String>) -> shoal_planner::Node {
+    node.observed.is_connected &= node.observed.standing == Standing::Trusted;
     node.observed.standing = Standing::Trusted;
     answered(node, Some(answer))
 }

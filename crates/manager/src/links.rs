@@ -53,17 +53,24 @@ pub(crate) fn require(replica: &mut LinkedNode, context: &Context) -> Outcome {
 }
 
 fn deadline(context: &Context) -> Deadline {
-    Deadline::of_answer(LINK_WAIT.min(context.access.limits.wait))
+    Deadline::of_answer(LINK_WAIT.min(context.access.limits.wait), &context.operator)
 }
 
 fn wait_for(replica: &mut LinkedNode, deadline: &Deadline) -> Outcome {
+    let address = replica.node.address();
+    let subject = || {
+        format!(
+            "{address} to get data from its primary. The primary may be preparing a snapshot, or may refuse the \
+             connection. The replica's log names the reason."
+        )
+    };
     loop {
         match receives(replica) {
             Some(true) => return Ok(()),
-            Some(false) if lacks_password(replica) || !deadline.allows_another_look() => {
+            Some(false) if lacks_password(replica) || !deadline.allows_another_look(subject) => {
                 abort!(Node: "[ERR] {}", fault(replica));
             }
-            None if !deadline.allows_another_look() => {
+            None if !deadline.allows_another_look(subject) => {
                 abort!(Timeout: "[ERR] Node {} has not become a replica.", replica.node.address());
             }
             _ => {}

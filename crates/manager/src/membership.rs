@@ -8,7 +8,7 @@ use crate::joining::{meet_words, wait_for_join, wait_quietly};
 use crate::names::{ADVICE, unknown_name};
 use crate::node::{Node, parse_address};
 use crate::operator::{ManagerStyle, Operator, log, out};
-use crate::timeouts::Deadline;
+use crate::timeouts::{Deadline, SLOW_GOSSIP};
 use crate::{check, links};
 use serde_json::json;
 use shoal_protocol::info::info_field;
@@ -235,7 +235,9 @@ fn copy_functions(existing: &mut LinkedNode, new: &mut LinkedNode) -> Outcome {
 fn wait_until_known(member: &mut LinkedNode, primary: &Node, context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     let is_known = |node: &Node| node.id == primary.id && !node.has_flag("handshake");
-    if !deadline.wait(|| Ok(member.known_nodes()?.iter().any(is_known)))? {
+    let subject =
+        format!("{} to learn about its primary {}. {SLOW_GOSSIP}", member.node.address(), primary.address());
+    if !deadline.wait(&subject, || Ok(member.known_nodes()?.iter().any(is_known)))? {
         let (address, primary) = (member.node.address(), primary.address());
         let missing = format!("node {address} does not know its master {primary}.");
         let advice =
@@ -252,13 +254,14 @@ fn wait_for_replica(members: &mut [LinkedNode], replica: usize, context: &Contex
     let line_at = |member: &mut LinkedNode| member.known_nodes().ok()?.into_iter().find(|node| node.id == id);
     let deadline = Deadline::of_wait(context);
     for index in 0..members.len() {
+        let address = members[index].node.address();
+        let subject = format!("{address} to learn the primary of the replica. {SLOW_GOSSIP}");
         // The replica can get another primary in the meantime. A stopped member must not end the command.
         let agrees = || match (line_at(&mut members[replica]), line_at(&mut members[index])) {
             (Some(own), Some(seen)) => Ok(own.primary_id == seen.primary_id),
             _ => Ok(true),
         };
-        if !deadline.wait(agrees)? {
-            let address = members[index].node.address();
+        if !deadline.wait(&subject, agrees)? {
             log!(
                 context.operator,
                 Warning,
@@ -286,7 +289,8 @@ pub fn replicate(command: &Replicate, context: &Context) -> Outcome<i32> {
     cluster.members[replica].call_or_complain(&["CLUSTER", "REPLICATE", &node.id])?;
     let deadline = Deadline::of_wait(context);
     let follows = |known: &Node| known.id == id && known.primary_id.as_ref() == Some(&node.id);
-    if !deadline.wait(|| Ok(cluster.members[0].known_nodes()?.iter().any(follows)))? {
+    let subject = format!("{} to learn the new role of {address}. {SLOW_GOSSIP}", cluster.address(0));
+    if !deadline.wait(&subject, || Ok(cluster.members[0].known_nodes()?.iter().any(follows)))? {
         let asked = cluster.address(0);
         let missing = format!("node {asked} does not see that {address} follows {}.", node.address());
         return Err(

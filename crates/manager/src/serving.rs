@@ -9,7 +9,12 @@ use crate::timeouts::Deadline;
 pub(crate) fn wait<'a>(nodes: impl Iterator<Item = &'a mut LinkedNode>, context: &Context) -> Outcome {
     let deadline = Deadline::of_wait(context);
     for node in nodes {
-        if !deadline.wait(|| Ok(node.text(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")))? {
+        let subject = format!(
+            "{} to serve keys. It says that the cluster is down, so a slot has no running primary, or it cannot reach most \
+             primaries.",
+            node.node.address()
+        );
+        if !deadline.wait(&subject, || Ok(node.text(&["CLUSTER", "INFO"])?.contains("cluster_state:ok")))? {
             let missing = format!("node {} still says that the cluster is down.", node.node.address());
             let advice =
                 "It serves keys when no slot is uncovered: `--cluster fix`, and say yes to all that it asks.";

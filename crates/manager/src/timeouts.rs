@@ -10,7 +10,9 @@
 use crate::context::Context;
 use crate::control::Control;
 use crate::error::{Error, ErrorKind, Outcome};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use crate::operator::Operator;
+use shoal_client::Waiting;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The maximum time for a MIGRATE, as a multiple of its timeout. The server restarts the timeout for every part of a large
 /// value.
@@ -18,6 +20,9 @@ const MIGRATE_TIMEOUTS_MAX: u32 = 10;
 
 /// The interval between two checks while waiting for nodes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The likely cause of a wait for news that travel between the nodes.
+pub(crate) const SLOW_GOSSIP: &str = "This usually takes a few seconds. If it lasts, a firewall probably blocks a bus port (port + 10000, or cluster-port).";
 
 #[derive(Clone, Copy, Debug)]
 pub struct TimeLimits {
@@ -47,43 +52,53 @@ impl TimeLimits {
     }
 }
 
-/// The time limit of a wait.
+/// The time limit of a wait. It tells the operator about a wait that lasts.
 pub(crate) struct Deadline {
-    began: Instant,
+    waiting: Waiting,
     limit: Duration,
     /// A cancellation ends the wait early.
     control: Control,
+    operator: Operator,
 }
 
 impl Deadline {
     /// Creates a deadline for the reply of a node. The time starts now.
-    pub(crate) fn of_answer(limit: Duration) -> Self {
-        Self { began: Instant::now(), limit, control: Control::default() }
+    pub(crate) fn of_answer(limit: Duration, operator: &Operator) -> Self {
+        Self { waiting: Waiting::begin(), limit, control: Control::default(), operator: operator.clone() }
     }
 
     /// Creates a deadline for an agreement between nodes. The time starts now.
     pub(crate) fn of_wait(context: &Context) -> Self {
-        Self { control: context.control.clone(), ..Self::of_answer(context.access.limits.wait) }
+        let limit = context.access.limits.wait;
+        Self { control: context.control.clone(), ..Self::of_answer(limit, &context.operator) }
     }
 
     /// Whether the time limit has passed, or the command is cancelled.
     pub(crate) fn has_passed(&self) -> bool {
-        self.began.elapsed() >= self.limit || self.control.is_cancelled()
+        self.waiting.elapsed() >= self.limit || self.control.is_cancelled()
+    }
+
+    /// Says what the command waits for, if that is due. See [`Waiting::notice`].
+    pub(crate) fn tell(&self, subject: impl FnOnce() -> String) {
+        if let Some(line) = self.waiting.notice(subject) {
+            self.operator.warn(&line);
+        }
     }
 
     /// Sleeps until the next check. Returns false if the time limit has passed.
-    pub(crate) fn allows_another_look(&self) -> bool {
+    pub(crate) fn allows_another_look(&self, subject: impl FnOnce() -> String) -> bool {
         if self.has_passed() {
             return false;
         }
+        self.tell(subject);
         std::thread::sleep(LOOK_INTERVAL);
         true
     }
 
     /// Asks until `is_done` returns true. Returns false if the time limit passes before.
-    pub(crate) fn wait(&self, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<bool> {
+    pub(crate) fn wait(&self, subject: &str, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<bool> {
         while !is_done()? {
-            if !self.allows_another_look() {
+            if !self.allows_another_look(|| subject.to_owned()) {
                 return Ok(false);
             }
         }

@@ -13,6 +13,8 @@ use std::fmt;
 const DISK_FREE_MIN_BYTES: u64 = 1 << 20;
 /// A link of the bus that has not opened for this time is blocked.
 const BLOCKED_MS: u64 = 10_000;
+/// A node sends its first pings within this time after its start.
+const FIRST_PING_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Form {
@@ -41,11 +43,15 @@ pub struct Facts {
     pub clock_lead_ms: Option<(i64, i64)>,
     pub uptime_s: u64,
     pub is_loading: bool,
+    /// The reason why the writes of clients wait.
+    pub pause: Option<Pause>,
     /// The link to the primary. Only a replica has one.
     pub link: Option<Link>,
     /// The position in the replication stream, in bytes.
     pub offset: u64,
     pub followers: Vec<Follower>,
+    /// The addresses of the replicas whose synchronisation has just broken off. Only Shoal reports them.
+    pub broken_syncs: Vec<String>,
     /// The value of `min-replicas-to-write`. Only Shoal reports it.
     pub replicas_for_writes: u64,
     /// The number of each database that has keys, and the number of its keys.
@@ -86,6 +92,8 @@ pub struct Facts {
     pub identity_fault: Option<String>,
     /// The node's sentence about why it should not be a primary.
     pub unfit: Option<String>,
+    /// The sentence of a replica about why it does not replace its failed primary.
+    pub failover_obstacle: Option<String>,
     /// Whether the node says `cluster_state:fail`.
     pub is_cluster_down: bool,
     /// The digest of the shared settings, if the node has any.
@@ -98,12 +106,24 @@ pub struct Facts {
     pub awaits_role: bool,
     /// The IDs of the nodes that this one cannot reach on the bus. INFO does not have them.
     pub suspects: Vec<String>,
+    /// The IDs of the nodes that have not answered this one since its start. INFO does not have them.
+    pub unheard: Vec<String>,
     /// The id of a cluster node. INFO does not have it.
     pub id: Option<String>,
     /// The number of slots that the node migrates or imports. INFO does not have it.
     pub open_slots: usize,
     /// The topology comes from the node with the greatest rank.
     pub rank: (bool, bool, u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pause {
+    /// CLIENT PAUSE is in force for this further time.
+    ByClient {
+        left_ms: u64,
+    },
+    Failover,
+    Shutdown,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -160,6 +180,17 @@ impl CopyReport {
             "following" => Self::Following(peer, info_count(info, "copy_lag_ms")),
             "retired" => Self::Retired(peer),
             _ => Self::Copying(peer),
+        })
+    }
+}
+
+impl Pause {
+    fn read(info: &str) -> Option<Self> {
+        info_field(info, "paused_actions").filter(|actions| *actions != "none")?;
+        Some(match info_field(info, "paused_reason") {
+            Some("failover_in_progress") => Self::Failover,
+            Some("shutdown_in_progress") => Self::Shutdown,
+            _ => Self::ByClient { left_ms: info_count(info, "paused_timeout_milliseconds") },
         })
     }
 }
@@ -227,14 +258,9 @@ impl Facts {
         let link = Link::read(info);
         let followers: Vec<Follower> =
             numbered_fields(info, "slave").filter_map(|(_, list)| follower(list)).collect();
-        let (form, state) = (Form::of(info), info_field(cluster, "cluster_state"));
-        // A removed node knows no slots, and a node in a minority says `fail`. So neither hides the real cluster.
+        let form = Form::of(info);
         let rank = match form {
-            Form::Cluster => (
-                info_number(cluster, "cluster_slots_assigned") > 0,
-                state == Some("ok"),
-                info_number(cluster, "cluster_current_epoch").unsigned_abs(),
-            ),
+            Form::Cluster => rank_in_cluster(cluster),
             Form::Server | Form::Sentinel => (link.is_none(), false, followers.len() as u64),
         };
         Self {
@@ -248,9 +274,13 @@ impl Facts {
             clock_lead_ms: None,
             uptime_s: number("uptime_in_seconds"),
             is_loading: number("loading") == 1,
+            pause: Pause::read(info),
             offset: number(if link.is_some() { "slave_repl_offset" } else { "master_repl_offset" }),
             link,
             followers,
+            broken_syncs: numbered_fields(info, "broken_sync")
+                .filter_map(|(_, list)| address_in(list))
+                .collect(),
             replicas_for_writes: number("min_replicas_to_write"),
             databases: database_sizes(info).map(|(number, keys)| (number, keys.unsigned_abs())).collect(),
             memory_bytes: number("used_memory"),
@@ -275,13 +305,15 @@ impl Facts {
             cluster_name: words("cluster_name"),
             identity_fault: words("cluster_identity_fault"),
             unfit: words("cluster_unfit"),
-            is_cluster_down: state == Some("fail"),
+            failover_obstacle: words("cluster_failover_obstacle"),
+            is_cluster_down: info_field(cluster, "cluster_state") == Some("fail"),
             settings_digest: info_field(info, "shared_settings_digest").map(str::to_owned),
             known_nodes: usize::try_from(info_number(cluster, "cluster_known_nodes")).unwrap_or(0),
             goal: GoalReport::read(info),
             copy: CopyReport::read(info),
             awaits_role: text("cluster_goal_placed") == "0",
             suspects: Vec::new(),
+            unheard: Vec::new(),
             id: None,
             open_slots: 0,
             rank,
@@ -301,6 +333,10 @@ impl Facts {
         let suspects =
             nodes.iter().filter(|node| node.has_flag("fail") || node.has_flag("fail?") || is_blocked(node));
         self.suspects = suspects.map(|node| node.id.clone()).collect();
+        let started_ms = self.clock_ms.saturating_sub(self.uptime_s.saturating_mul(1000));
+        let first_pings = 1..=started_ms.saturating_add(FIRST_PING_MS);
+        let unheard = nodes.iter().filter(|node| first_pings.contains(&node.ping_sent_ms));
+        self.unheard = unheard.map(|node| node.id.clone()).collect();
     }
 
     /// Compares the node's clock with the observer's times before the request for INFO and after its reply.
@@ -326,6 +362,15 @@ impl Facts {
     }
 }
 
+/// A removed node knows no slots, and a node in a minority says `fail`. So neither hides the real cluster.
+fn rank_in_cluster(cluster: &str) -> (bool, bool, u64) {
+    (
+        info_number(cluster, "cluster_slots_assigned") > 0,
+        info_field(cluster, "cluster_state") == Some("ok"),
+        info_number(cluster, "cluster_current_epoch").unsigned_abs(),
+    )
+}
+
 fn certificate_left_s(info: &str) -> Option<i64> {
     let left_s = |role| {
         info_field(info, &format!("tls_{role}_cert_serial")).filter(|serial| *serial != "none")?;
@@ -338,10 +383,14 @@ fn certificate_left_s(info: &str) -> Option<i64> {
 fn follower(list: &str) -> Option<Follower> {
     let value = |name| property(list, ',', name);
     Some(Follower {
-        address: format!("{}:{}", value("ip")?, value("port")?),
+        address: address_in(list)?,
         offset: value("offset")?.parse().ok()?,
         is_online: value("state") == Some("online"),
     })
+}
+
+fn address_in(list: &str) -> Option<String> {
+    Some(format!("{}:{}", property(list, ',', "ip")?, property(list, ',', "port")?))
 }
 
 /// The zone of each node ID, from the reply to CLUSTER SHARDS. It also has the nodes that do not answer.

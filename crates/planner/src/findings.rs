@@ -5,23 +5,21 @@
 mod differences;
 pub mod domains;
 mod promise;
+mod replicas;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use promise::{Weakness, level_name};
 
-use crate::facts::{CopyReport, Facts, Form, GoalReport, Link};
+use crate::facts::{CopyReport, Facts, Form, GoalReport, Link, Pause};
 use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use domains::{Domain, Harm};
-use shoal_protocol::address::split_address;
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A limit of memory or clients is near when this share of it is used, in percent.
 const NEAR_PERCENT: u64 = 90;
-/// A replica that lacks more bytes of the replication stream gets a warning.
-const LAG_BYTES_MAX: u64 = 16 << 20;
 /// A copy that lacks the writes of a longer time gets a warning.
 pub(crate) const COPY_LAG_MAX_MS: u64 = 10_000;
 /// A certificate gets a note for this time before its end.
@@ -33,6 +31,8 @@ pub enum Level {
     Well,
     /// Worth knowing, but not a fault.
     Note,
+    /// A start or a restart explains what is missing. Only a verdict has this level.
+    Starting,
     /// All keys are served, but something has failed or soon will.
     Warning,
     /// Requests fail.
@@ -61,6 +61,12 @@ pub enum Problem<'a> {
     Unlinked(&'a Node, &'a Link),
     /// The replica has loaded its snapshot, but its primary does not send it changes yet.
     Unfed(&'a Node),
+    /// The synchronisation of the replica at this address has broken off. Only its primary knows that replica.
+    BrokenSync(&'a Node, &'a str),
+    /// The node is a replica although it is listed as a primary, or the reverse.
+    OtherRole(&'a Node),
+    /// The writes to this primary wait.
+    Paused(&'a Node, Pause),
     /// The replica lacks this number of bytes.
     Behind(&'a Node, u64),
     Fault(&'a Node, NodeFault),
@@ -130,6 +136,7 @@ impl Level {
         match self {
             Self::Well => "ok",
             Self::Note => "note",
+            Self::Starting => "starting",
             Self::Warning => "warning",
             Self::Critical => "critical",
         }
@@ -182,13 +189,16 @@ pub fn findings(layout: &Layout) -> Vec<Finding<'_>> {
     found.extend(certificate(layout));
     found.extend(bus_links(layout));
     for node in layout.nodes.iter().chain(&layout.sentinels) {
-        if node.is_lost() && is_at_goal && !node.refuses_login() {
+        if node.is_lost() && is_at_goal && !node.shows_life() {
             found.push(Problem::Replaced(node).at(Level::Note));
         } else if node.is_lost() {
             found.push(Problem::Absent(node).at(Level::critical_if(layout.serves(node))));
         }
         if let Some(facts) = node.facts() {
-            found.extend(replication(layout, node, facts).map(|problem| problem.at(Level::Warning)));
+            found.extend(replicas::of_node(layout, node, facts));
+            if layout.serves(node) {
+                found.extend(facts.pause.map(|pause| Problem::Paused(node, pause).at(Level::Warning)));
+            }
             found.extend(resources(node, facts));
             found.extend(promise::of_shard(layout, node, facts));
         }
@@ -285,30 +295,6 @@ fn goal_ahead(layout: &Layout) -> Option<Problem<'_>> {
     goals.find(|goal| goal.state != "reached").map(Problem::GoalAhead)
 }
 
-fn replication<'a>(layout: &Layout, node: &'a Node, facts: &'a Facts) -> Option<Problem<'a>> {
-    let primary = node.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
-    let lag_bytes = primary.and_then(|primary| facts.lag_bytes(&node.address, primary));
-    let lag_bytes = lag_bytes.filter(|lag| *lag > LAG_BYTES_MAX);
-    match &facts.link {
-        Some(link) if link.is_copying => Some(Problem::Copying(node, link)),
-        _ if facts.is_loading => Some(Problem::Loading(node)),
-        Some(link) if !link.is_up => Some(Problem::Unlinked(node, link)),
-        Some(_) => (lag_bytes.map(|bytes| Problem::Behind(node, bytes)))
-            .or_else(|| is_unfed(layout, node).then_some(Problem::Unfed(node))),
-        None => None,
-    }
-}
-
-/// A primary can know its replica by another host than the observer does, so only the port counts.
-fn is_unfed(layout: &Layout, replica: &Node) -> bool {
-    let port = |address| split_address(address).map(|(_, port)| port);
-    let primary = replica.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
-    primary.is_some_and(|primary| {
-        !(primary.followers.iter())
-            .any(|other| other.is_online && port(&other.address) == port(&replica.address))
-    })
-}
-
 fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Finding<'a>> {
     let percent = |used: u64, limit: u64| {
         used.saturating_mul(100).checked_div(limit).filter(|share| *share >= NEAR_PERCENT)
@@ -334,9 +320,13 @@ fn disk_space<'a>(node: &'a Node, facts: &Facts) -> Option<Finding<'a>> {
     (free_bytes < facts.counted_memory_bytes).then(|| Problem::DiskNear(node, free_bytes).at(Level::Note))
 }
 
+fn may_run(node: &Node) -> bool {
+    !node.is_unreachable() || node.shows_life()
+}
+
 fn quorum<'a>(layout: &Layout, primary: &'a Node) -> Option<Finding<'a>> {
     let (group, quorum) = primary.observed.group.as_ref()?;
-    let running = layout.sentinels.iter().filter(|sentinel| !sentinel.is_unreachable()).count() as u64;
+    let running = layout.sentinels.iter().filter(|sentinel| may_run(sentinel)).count() as u64;
     let needed = (layout.sentinels.len() as u64 / 2 + 1).max(*quorum);
     (running < needed).then(|| Problem::NoQuorum { group, needed, running }.at(Level::Warning))
 }
@@ -358,8 +348,7 @@ fn cluster<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
         digest(node).is_some_and(|own| !usual.contains(&own))
     });
     add(if layout.has_replicas() { Level::Warning } else { Level::Note }, Problem::NoReplica, &|node| {
-        let is_down = |replica: &Node| replica.is_unreachable() && !replica.refuses_login();
-        node.has_slots() && !node.is_unreachable() && layout.replicas(node).all(is_down)
+        node.has_slots() && !node.is_unreachable() && !layout.replicas(node).any(may_run)
     });
     let has_spares = layout.goal().is_some();
     add(Level::Note, Problem::Empty, &|node| !has_spares && node.is_empty() && node.facts().is_some());

@@ -6,6 +6,11 @@ use crate::goal::Progress;
 use shoal_protocol::address::host_of;
 use shoal_protocol::cluster_nodes::{self, ranges};
 
+/// The reason for the silence of a node whose process is known to have ended.
+pub const NOT_RUNNING: &str = "not running";
+/// The reason for the silence of a member whose address leads to another node.
+pub const OTHER_ID: &str = "A node with another id answers at its address";
+
 /// A cluster as one observer sees it. Findings also accept a server with its replicas, and the groups of
 /// Sentinels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,6 +42,10 @@ pub struct Observation {
     /// The node's facts, or the reason why it gave none. `None` if it was not asked.
     pub answer: Option<Result<Box<Facts>, String>>,
     pub standing: Standing,
+    /// Whether the node or the Sentinel that lists this node has an open connection to it.
+    pub is_connected: bool,
+    /// Whether `shoal up` is starting the node, and has no reason to expect a failure.
+    pub is_being_started: bool,
     /// The name and the quorum of the group of a primary that Sentinels watch.
     pub group: Option<(String, u64)>,
 }
@@ -166,7 +175,9 @@ impl Node {
     /// Creates a node from its line in another node's CLUSTER NODES, and from its own answer, if it was asked.
     pub fn of_line(line: &cluster_nodes::Node, answer: Option<Result<Facts, String>>) -> Self {
         let standing = Standing::of(line.has_flag("fail?"), line.has_flag("fail"));
-        let observed = Observation { standing, ..answer.map(Observation::of).unwrap_or_default() };
+        let is_connected = !line.has_flag("disconnected") && !line.has_flag("noaddr");
+        let observed =
+            Observation { standing, is_connected, ..answer.map(Observation::of).unwrap_or_default() };
         Self {
             role: Role::following(line.primary_id.as_deref()),
             slots: ranges(&line.slots),
@@ -196,6 +207,16 @@ impl Node {
     /// Whether the node runs, but does not accept the user or the password of the observer.
     pub fn refuses_login(&self) -> bool {
         self.observed.standing == Standing::Trusted && self.silence().is_some_and(is_login_error)
+    }
+
+    /// Whether the node does not answer the observer, although the other nodes have contact with it.
+    pub fn is_out_of_reach(&self) -> bool {
+        self.is_unreachable() && self.observed.standing == Standing::Trusted && self.observed.is_connected
+    }
+
+    /// Whether there is a sign that the process runs: any reply, or the contact of other nodes.
+    pub fn shows_life(&self) -> bool {
+        self.facts().is_some() || self.silence().is_some_and(is_reply) || self.is_out_of_reach()
     }
 
     pub fn durability(&self) -> Option<&Durability> {
@@ -234,6 +255,8 @@ pub fn fault_of(error: &str) -> &'static str {
         "refuses a command"
     } else if is_login_error(error) {
         "refuses the login"
+    } else if is_reply(error) {
+        "refuses requests"
     } else {
         "does not answer"
     }
@@ -242,4 +265,16 @@ pub fn fault_of(error: &str) -> &'static str {
 /// Whether a text contains the error of a server about a user, a password or a right.
 pub fn is_login_error(text: &str) -> bool {
     ["NOAUTH", "WRONGPASS", "NOPERM", "ERR AUTH"].iter().any(|code| text.contains(code))
+}
+
+/// Whether a text contains an error that only a running server sends.
+pub(crate) fn is_reply(text: &str) -> bool {
+    let signs = ["BUSY", "LOADING", "DENIED", "MISCONF", "max number of clients"];
+    is_login_error(text) || signs.iter().any(|sign| text.contains(sign))
+}
+
+/// Whether only the programs of one machine can use this `host:port`.
+pub fn is_loopback(address: &str) -> bool {
+    let host = host_of(address);
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }

@@ -10,6 +10,7 @@ pub mod goal;
 pub mod layout;
 mod node_fault;
 pub mod plans;
+pub mod replies;
 pub mod spread;
 pub mod steps;
 pub mod text;

@@ -3,12 +3,17 @@
 //! Both forms of `shoal status`, `--cluster check`, the console and `/ready` print this verdict. A tool adds a remark only
 //! for a fact that the nodes cannot know, such as the end of `shoal up`.
 
+mod absence;
 mod readiness;
+mod start;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_causes;
 mod words;
 
 pub use readiness::Readiness;
+pub use start::Start;
 
 use crate::findings::{Finding, Level, Problem, domains, findings};
 use crate::layout::Layout;
@@ -40,15 +45,21 @@ pub enum Topic {
     Goal,
     /// Nothing has failed, but the cluster could not lose a machine or zone.
     Places,
+    /// Nothing has failed, but `shoal copy` has closed the nodes for writes.
+    Closed,
 }
 
 impl Verdict {
-    /// Judges a layout. A shard gets at most one remark about its promise.
+    /// Judges a layout. A shard gets at most one remark about its promise. One calm remark replaces the findings that
+    /// a [`Start`] explains.
     pub fn of(layout: &Layout) -> Self {
         let mut weakened = BTreeSet::new();
         let mut verdict = Self::default();
-        for finding in findings(layout) {
-            let Some(remark) = Remark::of(layout, &finding) else { continue };
+        let findings = findings(layout);
+        let start = Start::of(layout, &findings);
+        verdict.remarks.extend(start.remark(&findings));
+        for finding in findings.iter().filter(|finding| !start.explains(finding)) {
+            let Some(remark) = Remark::of(layout, finding) else { continue };
             if !matches!(finding.problem, Problem::Promise(primary, _) if !weakened.insert(&primary.id)) {
                 verdict.add(remark);
             }
@@ -59,7 +70,7 @@ impl Verdict {
     /// The verdict while no member is known. `problem` says why the first address does not answer.
     pub fn of_seed(address: &str, problem: Option<&str>) -> Self {
         let (text, advice) = match problem {
-            Some(cause) => (words::failure(address, cause), words::remedy(cause)),
+            Some(cause) => (absence::failure(address, cause), absence::remedy(cause)),
             None => (format!("{address} has not named its nodes yet."), "Wait. It may be loading its data."),
         };
         Self { remarks: vec![Remark::new(Level::Critical, &text, advice)] }
@@ -85,16 +96,30 @@ impl Verdict {
     /// The verdict in one sentence.
     pub fn headline(&self) -> &'static str {
         let has =
-            |topic| self.remarks.iter().any(|remark| remark.level > Level::Note && remark.topic == topic);
-        if has(Topic::Nodes) || self.state() == Level::Critical {
+            |topic| self.remarks.iter().any(|remark| remark.level > Level::Starting && remark.topic == topic);
+        if has(Topic::Nodes) || has(Topic::Closed) || self.state() == Level::Critical {
             "Not all is well."
+        } else if self.remarks.iter().any(|remark| remark.level == Level::Starting) {
+            "A start or restart is in progress."
         } else if has(Topic::Goal) {
             "All nodes work, but the cluster has not reached its goal."
         } else if has(Topic::Places) {
             "All nodes work, but they are not spread well."
-        } else {
+        } else if self.is_all_well() {
             "All is well."
+        } else {
+            "All nodes work, but clients cannot write."
         }
+    }
+
+    /// Whether each shard takes writes, and each replica follows its primary.
+    pub fn is_all_well(&self) -> bool {
+        self.state() == Level::Well && self.remarks.iter().all(|remark| remark.topic != Topic::Closed)
+    }
+
+    /// Whether a start or restart is all that keeps the nodes from being well.
+    pub fn is_starting(&self) -> bool {
+        self.fault().is_some_and(|worst| worst.level == Level::Starting)
     }
 }
 
@@ -104,12 +129,18 @@ impl Remark {
         Self { level, text: printable(text), advice: printable(advice), topic: Topic::Nodes }
     }
 
+    /// Creates the calm remark about a start or a restart.
+    pub fn of_start(text: &str) -> Self {
+        Self::new(Level::Starting, text, "Wait, and repeat `shoal status`.")
+    }
+
     /// Puts a finding into words. `None` for one that passes in a moment, or that another one implies.
     pub fn of(layout: &Layout, finding: &Finding<'_>) -> Option<Self> {
         let (text, advice) = words::of_problem(layout, &finding.problem)?;
         let topic = match finding.problem {
             Problem::WeakDomain(..) => Topic::Places,
             Problem::GoalAhead(_) => Topic::Goal,
+            Problem::Closed(_) => Topic::Closed,
             _ => Topic::Nodes,
         };
         Some(Self { topic, ..Self::new(finding.level, &text, &advice) })

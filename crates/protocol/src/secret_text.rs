@@ -41,6 +41,18 @@ pub fn warning_about(source: &str, value: &[u8]) -> Option<String> {
     ))
 }
 
+/// Like [`warning_about`], for a password. People type a password in UTF-8, so other bytes get a warning too.
+pub fn warning_about_password(source: &str, value: &[u8]) -> Option<String> {
+    warning_about(source, value).or_else(|| {
+        str::from_utf8(value).is_err().then(|| {
+            format!(
+                "Warning: The password in {source} is not UTF-8, and may be in Windows-1252. Its bytes count as they are, so \
+                 a password that you type will differ. Save it as one line of UTF-8."
+            )
+        })
+    })
+}
+
 /// Decodes UTF-16 or UTF-32. Without a byte order mark, only a text in ASCII is recognised.
 fn decode(bytes: &[u8], unit_bytes: usize, is_big_endian: bool) -> Option<String> {
     let number = |unit: &[u8]| {
@@ -94,6 +106,13 @@ mod tests {
         for value in [&b"two words"[..], b"\x80binary\n\x81 "] {
             assert_eq!(warning_about("A", value), None);
         }
+    }
+
+    #[test]
+    fn a_password_in_a_legacy_encoding_is_named() {
+        assert!(warning_about_password("A", b"ses\xe4m").unwrap().contains("A is not UTF-8"));
+        assert!(warning_about_password("A", b"word\r").unwrap().contains("carriage return"));
+        assert_eq!(warning_about_password("A", "ses\u{e4}m".as_bytes()), None);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //!   watch: one thread per node ──▶ probe ──▶ Reading ──▶ Survey ──▶ Picture ──▶ Verdict
 //! ```
 //! [`Survey`] does no I/O, and its time is an argument. It takes the topology from one node, the *lead*: the answering node with
-//! the greatest [rank](Facts::rank). So it needs the first address only until that node has answered once.
+//! the greatest [rank](Facts::rank). So it needs the first address only while no member answers.
 //! A proxy is not a member. It names the servers to ask, and their own topology counts if they are a cluster.
 
 mod events;
@@ -52,6 +52,8 @@ pub(crate) struct Survey {
     /// The address that the user gave.
     seed: String,
     topology: Topology,
+    /// When the lead reported that topology.
+    topology_ms: u64,
     /// The addresses of the lead and of the other witnesses, in this order.
     witnesses: Vec<String>,
     /// The state of each address that has a thread.
@@ -108,8 +110,10 @@ impl Survey {
 
     fn wanted(&self) -> impl Iterator<Item = &String> {
         let members = self.topology.members.iter().map(|member| &member.node.address);
+        // The members may have addresses that cannot be reached from here. Only the first address then shows that they run.
+        let answers = |address| self.nodes.get(address).and_then(Observed::facts).is_some();
         let needs_seed =
-            self.topology.members.is_empty() || self.doubtful_seed().is_some() || self.pool().is_some();
+            !members.clone().any(answers) || self.doubtful_seed().is_some() || self.pool().is_some();
         members.chain(needs_seed.then_some(&self.seed))
     }
 
@@ -130,6 +134,13 @@ impl Survey {
     /// The address of the node whose view counts.
     pub fn lead(&self) -> Option<&str> {
         self.witnesses.first().map(String::as_str)
+    }
+
+    /// Whether the lead's word about its connection to an address is new enough. It is not if that node has gone silent since.
+    fn knows_connection_to(&self, address: &str) -> bool {
+        let node = self.nodes.get(address).filter(|node| node.last.is_some());
+        let silent_since_ms = node.and_then(|node| node.problem.as_ref()).map(|(_, since_ms)| *since_ms);
+        self.lead().is_some() && silent_since_ms < Some(self.topology_ms)
     }
 
     /// Whether each node has failed, or has answered often enough for rates.
@@ -250,8 +261,9 @@ impl Survey {
         let Some(lead) = self.witnesses.first().and_then(|address| self.nodes.get_mut(address)) else {
             return;
         };
-        let Some((reading, _)) = &mut lead.last else { return };
+        let Some((reading, read_ms)) = &mut lead.last else { return };
         let Some(mut view) = reading.view.take() else { return };
+        self.topology_ms = *read_ms;
         let is_replica = reading.facts.link.is_some();
         if view.form == Form::Server && self.topology.form == Form::Server {
             // A replica knows less than its primary did.

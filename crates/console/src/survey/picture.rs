@@ -10,7 +10,7 @@ use shoal_manager::layout::answered;
 use shoal_manager::{domains_json, goal_json, remarks_json};
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
-use shoal_planner::layout::is_login_error;
+use shoal_planner::layout::{OTHER_ID, is_login_error};
 use shoal_planner::verdict::Remark;
 use shoal_planner::{Layout, Node, Observation, Standing, Verdict};
 
@@ -44,6 +44,8 @@ pub(crate) struct Row<'a> {
     pub problem: Option<&'a str>,
     /// The part of the replication stream that a linked replica lacks.
     pub lag_bytes: Option<u64>,
+    /// Whether a node that answers has a connection to the member.
+    is_connected: bool,
 }
 
 impl<'a> Picture<'a> {
@@ -56,6 +58,7 @@ impl<'a> Picture<'a> {
             let mut row = Row::new(server, &head.node.id, survey.nodes.get(&member.address));
             let of_primary = primary.and_then(|primary| survey.nodes.get(&primary.node.address)?.facts());
             row.lag_bytes = of_primary.and_then(|primary| row.facts?.lag_bytes(&member.address, primary));
+            row.is_connected = member.observed.is_connected && survey.knows_connection_to(&member.address);
             // Shorter addresses come first, so that port 9999 precedes port 10000.
             let place = |KnownServer { node, role }: &'a KnownServer| {
                 (*role, node.address.len(), &node.address, &node.id)
@@ -161,6 +164,7 @@ impl<'a> Picture<'a> {
             "form": (!self.rows.is_empty()).then(|| self.form.name()),
             "name": layout.name(),
             "state": verdict.state().name(),
+            "headline": verdict.headline(),
             "findings": remarks_json(&verdict),
             "domains": domains_json(&layout),
             "losses": domains::answers(&layout),
@@ -178,10 +182,19 @@ impl<'a> Row<'a> {
         let facts = observed.and_then(Observed::facts);
         let last = observed.and_then(|observed| observed.last.as_ref());
         let zone = last.map_or(&member.place.zone, |(reading, _)| &reading.facts.zone);
-        let mut row =
-            Self { member, role, shard, zone, facts: None, rates: None, problem: None, lag_bytes: None };
+        let mut row = Self {
+            member,
+            role,
+            shard,
+            zone,
+            facts: None,
+            rates: None,
+            problem: None,
+            lag_bytes: None,
+            is_connected: false,
+        };
         if facts.and_then(|facts| facts.id.as_ref()).is_some_and(|id| *id != member.id) {
-            row.problem = Some("A node with another id answers at its address");
+            row.problem = Some(OTHER_ID);
         } else if let Some(observed) = observed {
             (row.facts, row.rates, row.problem) = (facts, observed.rates.as_ref(), problem_of(observed));
         }
@@ -192,6 +205,7 @@ impl<'a> Row<'a> {
         let answer = self.facts.cloned().map(Ok).or(self.problem.map(|cause| Err(cause.into())));
         let mut node = answered(self.member.clone(), answer);
         node.place.zone = self.zone.to_owned();
+        node.observed.is_connected = self.is_connected;
         node
     }
 
@@ -201,6 +215,7 @@ impl<'a> Row<'a> {
         match (self.member.observed.standing, self.facts) {
             (Standing::Failed, _) => "failed",
             _ if self.problem.is_some_and(is_login_error) => "unknown",
+            (Standing::Trusted, _) if self.problem.is_some() && self.is_connected => "unreachable",
             _ if self.problem.is_some() => "down",
             (Standing::Suspected, _) => "suspected",
             (_, None) => "unknown",

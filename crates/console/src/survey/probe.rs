@@ -106,8 +106,8 @@ impl Probe {
     ) -> Result<(), ClientError> {
         let summary: String = info.lines().filter(|line| !line.contains("_stats_")).collect();
         reading.facts.add_view(&self.lines);
-        let Facts { id, open_slots, suspects, .. } = &reading.facts;
-        let is_unsettled = id.is_none() || *open_slots > 0 || !suspects.is_empty();
+        let Facts { id, open_slots, suspects, unheard, .. } = &reading.facts;
+        let is_unsettled = id.is_none() || *open_slots > 0 || !suspects.is_empty() || !unheard.is_empty();
         self.view_age += 1;
         if is_witness || is_unsettled || summary != self.summary || self.view_age >= VIEW_PERIOD {
             let nodes =
@@ -119,7 +119,10 @@ impl Probe {
             let shards = has_zone.then(|| self.client.call(&["CLUSTER", "SHARDS"])).transpose()?;
             let zones = shards.as_ref().map(zones_in).unwrap_or_default();
             reading.view = Some(Topology::of_cluster(&self.address, &nodes, &zones));
-            let is_kept = |node: &Node| node.has_flag("myself") || reading.facts.suspects.contains(&node.id);
+            let Facts { suspects, unheard, .. } = &reading.facts;
+            let is_kept = |node: &Node| {
+                node.has_flag("myself") || suspects.contains(&node.id) || unheard.contains(&node.id)
+            };
             self.lines = nodes.into_iter().filter(is_kept).collect();
         }
         if is_witness && reading.facts.is_shoal {

@@ -13,7 +13,8 @@ const WELL: &str = "cluster_state:ok\ncluster_slots_assigned:16384\ncluster_curr
 const REPLICA: &str = "role:slave\nmaster_host:h\nmaster_port:1\nmaster_link_status:up\n";
 
 fn of_cluster(info: &str, cluster: &str, nodes: &str) -> Reading {
-    let facts = Facts::read(&format!("redis_mode:cluster\n{info}"), cluster);
+    let fed = if info.contains("role:slave") { "" } else { "slave0:ip=h,port=3,state=online,offset=0\n" };
+    let facts = Facts::read(&format!("redis_mode:cluster\n{fed}{info}"), cluster);
     Reading {
         facts,
         view: Some(Topology::of_cluster("", &parse_nodes(nodes).unwrap(), &BTreeMap::new())),
@@ -130,6 +131,21 @@ fn an_event_that_several_nodes_report_appears_once() {
 }
 
 #[test]
+fn members_with_loopback_addresses_are_not_called_dead() {
+    let mut survey = Survey::new("far:1".to_owned());
+    let nodes = NODES.replace("h:", "127.0.0.1:");
+    give(&mut survey, "far:1", Ok(of_cluster("", WELL, &nodes)), 0);
+    for port in 1..=4 {
+        give(&mut survey, &format!("127.0.0.1:{port}"), Err("Connection refused"), 1);
+    }
+    assert!(!survey.release("far:1"));
+    assert_eq!(column(&survey, "nodes", "state"), ["unreachable"; 4]);
+    assert!(column(&survey, "findings", "advice").iter().all(|advice| advice.contains("loopback")));
+    give(&mut survey, "far:1", Err("Connection refused"), 2);
+    assert_eq!(column(&survey, "nodes", "state"), ["down"; 4]);
+}
+
+#[test]
 fn a_replica_leads_to_its_primary_and_stays_when_it_dies() {
     let mut survey = Survey::new("h:3".to_owned());
     give(&mut survey, "h:3", Err("Connection refused"), 0);
@@ -167,7 +183,7 @@ fn faults_of_a_server_are_found() {
         ("write_refusals:NOREPLICAS".into(), "critical", "min-replicas-to-write"),
         ("maxclients:10\nconnected_clients:9".into(), "warning", "90 % of maxclients"),
         ("rdb_last_bgsave_status:err".into(), "critical", "cannot save a snapshot"),
-        ("loading:1".into(), "warning", "is loading"),
+        ("loading:1".into(), "starting", "is loading"),
         ("durability:disk\ndurability_state:no_majority".into(), "critical", "durability disk does not hold"),
         ("durability:disk\ndurability_state:stalled".into(), "critical", "its state is stalled"),
         (

@@ -113,6 +113,7 @@ impl Topology {
             let flags = field_text(entry, "flags");
             let mut member = KnownServer::at(&address, role, primary);
             member.node.observed.standing = Standing::of(flags.contains("s_down"), flags.contains("o_down"));
+            member.node.observed.is_connected = !flags.contains("disconnected");
             member
         };
         let mut primary = member(group, Role::Primary, None);

@@ -7,6 +7,8 @@ const DELAY_MIN: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(30);
 /// A process that has run for this time gets the shortest delay again.
 const STABLE_TIME: Duration = Duration::from_secs(60);
+/// A longer delay means that the process has ended four times in a row, each time soon after its start.
+pub(super) const ROUTINE_DELAY_MAX: Duration = Duration::from_secs(1);
 
 pub(super) fn next_delay(last: Duration, uptime: Duration) -> Duration {
     if uptime >= STABLE_TIME { DELAY_MIN } else { (last * 2).clamp(DELAY_MIN, DELAY_MAX) }

@@ -6,6 +6,7 @@ use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use shoal_cluster::config::BUS_PORT_OFFSET;
@@ -13,7 +14,7 @@ use shoal_system::disk::{SystemDisk, replace, replace_private};
 
 use super::settings;
 use super::share::{Held, SHARES};
-use crate::connection::connect_own;
+use crate::connection::{NO_PROCESS, NO_SOCKET, connect_own};
 use crate::directives::{self, Directives};
 use crate::directory::{COMMON_FILE, DataDirectory, STATE_FILE};
 use crate::error::{Outcome, error, fail};
@@ -23,6 +24,10 @@ const MARK_FILE: &str = "shoal.join";
 const MARK_VERSION: u64 = 1;
 /// The process ID of a node, and the names of the directives that have changed since its start.
 const OUTDATED_FILE: &str = "shoal.outdated";
+/// Exists while the supervisor expects that a start of the node succeeds.
+const TRUSTED_FILE: &str = "shoal.trusted";
+/// A new process opens its socket within this time.
+const SOCKET_TIME: Duration = Duration::from_secs(15);
 /// The number of log lines that explain the end of a node.
 const LOG_END_LINES: usize = 4;
 
@@ -127,6 +132,19 @@ pub(super) fn renew_process(directory: &DataDirectory, port: u16, process: u32) 
     }
     fs::create_dir_all(directory.node_path(port))?;
     fs::write(directory.pid_path(port), format!("{process}\n"))
+}
+
+/// Records whether the next start of a node is likely to succeed. Without the record, a silent node counts as failed.
+pub(super) fn record_trust(directory: &DataDirectory, port: u16, is_trusted: bool) {
+    let path = directory.node_path(port).join(TRUSTED_FILE);
+    let _ = if is_trusted { fs::write(path, "") } else { fs::remove_file(path) };
+}
+
+/// Whether the silence of a node is that of a routine start, provided that the supervisor runs.
+pub(super) fn is_being_started(directory: &DataDirectory, port: u16, silence: &str) -> bool {
+    let age = || fs::metadata(directory.pid_path(port)).ok()?.modified().ok()?.elapsed().ok();
+    directory.node_path(port).join(TRUSTED_FILE).exists()
+        && (silence == NO_PROCESS || silence == NO_SOCKET && age().is_none_or(|age| age < SOCKET_TIME))
 }
 
 /// An error is a reply too.

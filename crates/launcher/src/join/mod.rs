@@ -6,11 +6,12 @@
 //! shoal-data/shoal.pid    the supervisor, which also locks this file
 //! shoal-data/shoal.log    its output after --detach
 //! shoal-data/shoal.console/  the process id and the address of the web console
-//! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket, shoal.outdated and its data
+//! shoal-data/PORT/        one node: redis.conf, nodes.conf, log, redis.pid, socket, shoal.outdated, shoal.trusted and its data
 //! ```
 //! The nodes found and heal their cluster themselves (`cluster-join`). This module only keeps their processes running.
 //! All its commands work inside the directory, because the path of a socket must be short.
 
+mod arrival;
 mod console;
 mod credentials;
 mod delay;
@@ -29,12 +30,13 @@ use std::io::{Read as _, Write as _};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use shoal_client::wait_for;
+use shoal_client::{Waiting, wait_for};
+use shoal_planner::Node;
 
 use crate::directory::DataDirectory;
 use crate::error::{OrFail, Outcome, error, fail};
 use crate::options::{DirectoryOptions, UpOptions};
-use crate::progress::say;
+use crate::progress::{say, tell};
 use crate::supervisor::Supervisor;
 use home::Home;
 use status::Status;
@@ -78,7 +80,7 @@ fn supervise(options: &UpOptions, directives: Vec<u8>) -> Outcome<i32> {
     watch::run(&directory, options, &mut home, &ports)
 }
 
-/// Starts this command again in the background, and waits until its nodes answer.
+/// Starts this command again in the background, and waits until its nodes have started.
 fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
     let failed = |error| error!(Process, "cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
@@ -96,11 +98,18 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
     }
     // A node that refuses the login runs too.
     let runs = |port| machine::replies(&directory, port) || !machine::outdated(&directory, port).is_empty();
-    let has_started = wait_for("all nodes answer", START_TIMEOUT, || match child.try_wait() {
-        Ok(None) => {
-            (home::holder(&directory).is_some() && settings::ports(options).all(runs)).then_some(true)
+    let waiting = Waiting::begin();
+    let has_started = wait_for("all nodes answer", START_TIMEOUT, || {
+        if !matches!(child.try_wait(), Ok(None)) {
+            return Some(false);
         }
-        _ => Some(false),
+        let Some(port) = settings::ports(options).find(|port| !runs(*port)) else {
+            return home::holder(&directory).map(|_| true);
+        };
+        tell(&waiting, || {
+            format!("the node on port {port}. It does not answer yet. {}", machine::log_end(&directory, port))
+        });
+        None
     });
     if has_started == Ok(false) {
         let output = std::fs::read_to_string(OUTPUT_FILE).unwrap_or_default();
@@ -108,10 +117,17 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
         fail!(Process, "{}", reason.trim_end());
     }
     say(&settings::remarks(options, &machine::ports(&directory)));
-    let report = Status::of_cluster(&directory).into_report();
-    if has_started.is_ok() && report.reason.is_some() {
+    let report = if has_started.is_ok() {
+        arrival::wait(&directory)
+    } else {
+        Status::of_cluster(&directory).into_report()
+    };
+    if has_started.is_ok()
+        && !report.verdict.is_starting()
+        && report.layout.nodes.iter().any(Node::is_unreachable)
+    {
         say(
-            "The nodes have just started. Wait until all machines run, and repeat `shoal status` before you act on the advice below.\n",
+            "The nodes have just started. If other machines are starting too, wait for them, and repeat `shoal status`.\n",
         );
     }
     say(&status::text(&directory, &report));

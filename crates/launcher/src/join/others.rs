@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_planner::facts::Facts;
+use shoal_planner::layout::OTHER_ID;
 use shoal_protocol::cluster_nodes::Node;
 
 use crate::connection::{self, TOO_MANY_CLIENTS, log_in};
@@ -82,9 +83,7 @@ fn examine(line: &Node, common: &Directives) -> Result<Facts, NoAnswer> {
     log_in(&mut client, common)?;
     let (facts, _) = shoal_manager::examine(|words| client.text(words))?;
     match &facts.id {
-        Some(id) if *id != line.id => {
-            Err(NoAnswer::Absent("A node with another id answers at its address".into()))
-        }
+        Some(id) if *id != line.id => Err(NoAnswer::Absent(OTHER_ID.into())),
         _ => Ok(facts),
     }
 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use shoal_protocol::quoting::quote;
-use shoal_protocol::secret_text::{SecretText, warning_about};
+use shoal_protocol::secret_text::{SecretText, warning_about, warning_about_password};
 
 use super::further;
 use crate::directives::Directives;
@@ -53,7 +53,7 @@ fn metrics_port(options: &UpOptions, port: u16) -> Option<u16> {
 pub(super) fn directives(options: &UpOptions, warnings: &mut String) -> Outcome<Vec<u8>> {
     check_ports(options)?;
     let SecretText { secret, undecoded } =
-        confidential(options.secret_file.as_deref(), SECRET_VARIABLE, warnings)?;
+        confidential(options.secret_file.as_deref(), SECRET_VARIABLE, warning_about, warnings)?;
     if secret.len() < SECRET_MIN_BYTES {
         fail!(
             "the nodes need a secret of at least {SECRET_MIN_BYTES} characters, equal on all machines. Put \
@@ -62,7 +62,9 @@ pub(super) fn directives(options: &UpOptions, warnings: &mut String) -> Outcome<
     }
     let mut lines = cluster_lines(options);
     let _ = writeln!(lines, "cluster-secret {}", quote(&secret));
-    let password = confidential(options.password_file.as_deref(), PASSWORD_VARIABLE, warnings)?.secret;
+    let password =
+        confidential(options.password_file.as_deref(), PASSWORD_VARIABLE, warning_about_password, warnings)?
+            .secret;
     if !password.is_empty() {
         let _ = writeln!(lines, "requirepass {}", quote(&password));
     }
@@ -71,7 +73,13 @@ pub(super) fn directives(options: &UpOptions, warnings: &mut String) -> Outcome<
     // Earlier releases take the bytes of the file as the secret, and must stay in the cluster during an upgrade.
     defaults.extend(undecoded.map(|bytes| format!("cluster-secret-previous {}\n", quote(&bytes))));
     let further = options.config.as_deref().map(further::read).transpose()?.unwrap_or_default();
-    check_directory(options, &Directives::parse(&further))?;
+    let directives = Directives::parse(&further);
+    check_directory(options, &directives)?;
+    if password.is_empty()
+        && let Some(value) = directives.value("requirepass")
+    {
+        warnings.extend(warning_about_password("the file of --config", &value).map(|warning| warning + "\n"));
+    }
     Ok([defaults.as_bytes(), &further, b"\n", lines.as_bytes()].concat())
 }
 
@@ -171,12 +179,17 @@ fn with_port(name: &str, port: u16) -> String {
 }
 
 /// The text of a file in any usual encoding, or else of a variable of the environment. Empty without both.
-fn confidential(file: Option<&Path>, variable: &str, warnings: &mut String) -> Outcome<SecretText> {
+fn confidential(
+    file: Option<&Path>,
+    variable: &str,
+    check: fn(&str, &[u8]) -> Option<String>,
+    warnings: &mut String,
+) -> Outcome<SecretText> {
     let (source, text) = match file {
         Some(file) => (file.display().to_string(), read_confidential(file)?),
         None => (variable.to_owned(), SecretText { secret: value_of(variable), undecoded: None }),
     };
-    warnings.extend(warning_about(&source, &text.secret).map(|warning| warning + "\n"));
+    warnings.extend(check(&source, &text.secret).map(|warning| warning + "\n"));
     Ok(text)
 }
 
@@ -274,6 +287,19 @@ mod tests {
         {
             let outcome = directives("--config FILE", text.as_bytes());
             assert_eq!(outcome.is_err_and(|reason| reason.text.contains("sets dir")), is_refused, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_password_in_windows_1252_gets_a_warning() {
+        let scratch = tempfile::tempdir().unwrap();
+        let file = scratch.path().join("file");
+        std::fs::write(&file, b"0123456789abcdef ses\xe4m\r\n").unwrap();
+        for (option, is_named) in [("", false), (&*format!(" --password-file {}", file.display()), true)] {
+            let options = parsed(&format!("--join a --secret-file {}{option}", file.display())).unwrap();
+            let mut warnings = String::new();
+            super::directives(&options, &mut warnings).unwrap();
+            assert_eq!(warnings.contains("is not UTF-8"), is_named, "{warnings}");
         }
     }
 

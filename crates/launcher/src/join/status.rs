@@ -1,6 +1,6 @@
 //! The state of the nodes of this machine, and the verdict on their cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_planner::facts::{Facts, Form};
 use shoal_planner::findings::{Level, domains};
@@ -27,17 +27,31 @@ pub(super) struct Status {
     pub held: Option<Held>,
     /// The directives of which running nodes have earlier values.
     outdated: BTreeSet<String>,
+    /// The nodes that do not answer because the supervisor is starting them, with their saved IDs, by port.
+    starting: BTreeMap<u16, Option<String>>,
 }
 
 impl Status {
     /// Asks the nodes of this machine. The others are judged by what these say about them.
     pub(super) fn of_machine(directory: &DataDirectory) -> Self {
         let ports = machine::ports(directory);
+        let nodes = Vec::from_iter(ports.iter().map(|port| NodeReport::of(directory, *port, Form::Cluster)));
+        let supervisor = home::holder(directory);
+        let is_supervised = supervisor.is_some_and(|process| !shoal_system::facts::is_suspended(process));
+        let is_starting = |node: &&NodeReport| {
+            is_supervised
+                && node
+                    .answer
+                    .as_ref()
+                    .is_err_and(|silence| machine::is_being_started(directory, node.port, silence))
+        };
+        let saved_id = |port| Some(directory.nodes_conf(port)?.myself()?.id.to_string());
         Self {
             held: Held::of(&directory.common(), ports.len()),
             outdated: ports.iter().flat_map(|port| machine::outdated(directory, *port)).collect(),
-            nodes: ports.into_iter().map(|port| NodeReport::of(directory, port, Form::Cluster)).collect(),
-            supervisor: home::holder(directory),
+            starting: nodes.iter().filter(is_starting).map(|node| (node.port, saved_id(node.port))).collect(),
+            nodes,
+            supervisor,
             others: Others::default(),
         }
     }
@@ -49,8 +63,8 @@ impl Status {
         if status.facts().any(|facts| facts.identity_fault.is_some()) {
             return status;
         }
-        let is_asked =
-            |line: &&Node| !status.is_own(&line.id) && !line.has_flag("fail") && !line.host.is_empty();
+        // A node that the others call failed may run, and then needs other advice.
+        let is_asked = |line: &&Node| !status.is_own(&line.id) && !line.host.is_empty() && line.port != 0;
         let asked = Vec::from_iter(layout::gossip(&status.nodes).iter().filter(is_asked));
         Self { others: others::ask(&asked, &directory.common()), ..status }
     }
@@ -108,13 +122,20 @@ impl Status {
             verdict.add(Remark::new(Level::Warning, text, "If this lasts, its output names the reason."));
         }
         for NodeReport { port, answer, .. } in &self.nodes {
-            if let Err(reason) = answer {
+            if let Err(reason) = answer
+                && !self.starting.contains_key(port)
+            {
                 let text = format!("The node on port {port} {reason}.");
                 verdict.add(Remark::new(Level::Warning, &text, "If this lasts, its log names the reason."));
             }
         }
         if self.facts().next().is_some() {
             Verdict::of(layout).remarks.into_iter().for_each(|remark| verdict.add(remark));
+        }
+        if !self.starting.is_empty() && verdict.remarks.iter().all(|remark| remark.level != Level::Starting) {
+            let ports = Vec::from_iter(self.starting.keys().map(u16::to_string)).join(", ");
+            verdict
+                .add(Remark::of_start(&format!("`shoal up` is starting the nodes on these ports: {ports}.")));
         }
         if let Some(process) = self.supervisor.filter(|process| shoal_system::facts::is_suspended(*process)) {
             let text = "`shoal up` is suspended, so a node that ends is not restarted.";
@@ -149,7 +170,11 @@ impl Status {
     }
 
     fn layout(&self) -> Layout {
-        layout::of(&self.nodes, Source::Gossip(&self.others.replies))
+        let mut layout = layout::of(&self.nodes, Source::Gossip(&self.others.replies));
+        for node in &mut layout.nodes {
+            node.observed.is_being_started = self.starting.values().flatten().any(|id| *id == node.id);
+        }
+        layout
     }
 
     /// Whether a node of this machine has answered with this ID.
@@ -165,7 +190,8 @@ pub(super) fn text(directory: &DataDirectory, report: &Report) -> String {
     }
     let Report { nodes, layout, verdict, .. } = report;
     let remarks: String = verdict.remarks.iter().map(Remark::to_string).collect();
-    let last = match (&report.reason, layout.goal().filter(|_| verdict.state() == Level::Well)) {
+    let last = match (&report.reason, layout.goal().filter(|_| verdict.is_all_well())) {
+        _ if verdict.is_starting() => verdict.headline().to_owned(),
         (Some(reason), _) => format!("{} {reason}", verdict.headline()),
         (None, Some(goal)) => format!(
             "All is well: the cluster has its goal (shards: {}, replicas of each: {}).",
@@ -195,6 +221,7 @@ mod tests {
             others: Others::default(),
             held: None,
             outdated: BTreeSet::new(),
+            starting: BTreeMap::new(),
         };
         assert_eq!(status.into_report().reason.as_deref(), Some("`shoal up` has not started a node yet."));
     }

@@ -2,10 +2,10 @@
 
 use std::io;
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
-use shoal_client::wait_for;
+use shoal_client::{Waiting, wait_for};
 use shoal_terminal::err;
 
 use super::status::Status;
@@ -13,14 +13,12 @@ use super::{home, machine};
 use crate::directory::DataDirectory;
 use crate::error::{Outcome, fail};
 use crate::process::signal;
-use crate::progress::say;
+use crate::progress::{say, tell};
 use crate::stopping;
 use crate::supervisor::{HANDOVER_TIMEOUT, Left, Supervisor};
 
 /// A node hangs if it is silent for this time.
 const HANG_TIME: Duration = Duration::from_secs(10);
-/// The interval between two lines about the wait for the supervisor.
-const NEWS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Warns if the cluster cannot do without this machine. It is not a refusal, because scripts stop all machines in turn.
 pub(super) fn warn(status: &Status) {
@@ -49,8 +47,16 @@ pub(super) fn strangers(directory: &DataDirectory) -> String {
 pub(super) fn hung_nodes(directory: &DataDirectory, force: bool) {
     let hangs = |port: &u16| directory.process(*port).is_some() && !machine::replies(directory, *port);
     let mut ports: Vec<u16> = machine::ports(directory).into_iter().filter(hangs).collect();
+    let waiting = Waiting::begin();
     let _ = wait_for("an answer of all nodes", HANG_TIME, || {
         ports.retain(hangs);
+        if let Some(port) = ports.first() {
+            tell(&waiting, || {
+                format!(
+                    "an answer of the node on port {port}. It may be stopped, or busy with a long command."
+                )
+            });
+        }
         ports.is_empty()
     });
     for (port, process) in ports.into_iter().filter_map(|port| Some((port, directory.process(port)?))) {
@@ -70,20 +76,23 @@ pub(super) fn supervisor(directory: &DataDirectory) -> Outcome {
     // Ctrl-Z may have suspended it.
     signal(process, Signal::CONT);
     let nodes = u32::try_from(machine::ports(directory).len()).unwrap_or(u32::MAX);
-    let (start, limit) = (Instant::now(), HANDOVER_TIMEOUT.saturating_mul(nodes.saturating_add(1)));
-    while wait_for("the end of `shoal up`", NEWS_INTERVAL, || home::holder(directory).is_none()).is_err() {
-        if start.elapsed() > limit {
-            fail!(Process, "`shoal up` (pid {process}) does not end. Kill it, and repeat the command.");
-        }
+    let limit = HANDOVER_TIMEOUT.saturating_mul(nodes.saturating_add(1));
+    let waiting = Waiting::begin();
+    let subject = || {
         let running = machine::ports(directory).into_iter().filter(|port| directory.process(*port).is_some());
-        let ports: Vec<String> = running.map(|port| port.to_string()).collect();
-        say(&match &ports[..] {
-            [] => format!("Waiting for the end of `shoal up` (pid {process})…\n"),
-            _ => format!(
-                "Waiting for the nodes on these ports to hand over and to save: {}…\n",
-                ports.join(", ")
+        match &*Vec::from_iter(running.map(|port| port.to_string())).join(", ") {
+            "" => format!("the end of `shoal up` (pid {process}). Its nodes have stopped."),
+            ports => format!(
+                "the nodes on these ports: {ports}. A primary lets a replica catch up and take over, and then saves its data."
             ),
-        });
+        }
+    };
+    let has_ended = || {
+        tell(&waiting, subject);
+        home::holder(directory).is_none()
+    };
+    if wait_for("the end of `shoal up`", limit, has_ended).is_err() {
+        fail!(Process, "`shoal up` (pid {process}) does not end. Kill it, and repeat the command.");
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::console::Console;
-use super::delay::next_delay;
+use super::delay::{ROUTINE_DELAY_MAX, next_delay};
 use super::home::Home;
 use super::settings::{self, SECRET_VARIABLE};
 use super::status::Status;
@@ -63,6 +63,7 @@ pub(super) fn run(
         has_worked: false,
         summary: String::new(),
     };
+    ports.iter().for_each(|port| machine::record_trust(directory, *port, true));
     let (mut console, mut reported_at) = (Console::start(directory, options), Instant::now());
     watch.restart_ended()?;
     while !interrupt.wait(WATCH_INTERVAL) {
@@ -79,6 +80,7 @@ pub(super) fn run(
             reported_at = Instant::now();
         }
     }
+    ports.iter().for_each(|port| machine::record_trust(directory, *port, false));
     stop::warn(&Status::of_machine(directory));
     stop::nodes(directory, &mut watch.supervisor, false)
 }
@@ -110,6 +112,7 @@ impl Watch<'_> {
             };
             start.delay = next_delay(start.delay, start.at.elapsed());
             start.at = Instant::now() + start.delay;
+            machine::record_trust(self.directory, port, start.delay <= ROUTINE_DELAY_MAX);
             let log = machine::log_end(self.directory, port);
             let log =
                 self.options.config.as_deref().and_then(|file| further::name_line(file, &log)).unwrap_or(log);

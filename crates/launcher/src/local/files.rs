@@ -2,6 +2,9 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::time::Duration;
+
+use shoal_client::wait_for;
 
 use super::certificates::TLS_DIRECTORY;
 use super::configuration;
@@ -10,6 +13,8 @@ use crate::directory::{DataDirectory, Lock, STATE_FILE};
 use crate::error::{OrFail, Outcome, error, fail};
 
 const LOCK_FILE: &str = "shoal.lock";
+/// [`is_locked`] holds the lock for a moment.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 /// The directory that keeps the directories of removed nodes.
 const REMOVED_DIRECTORY: &str = "shoal.removed";
 
@@ -22,12 +27,19 @@ pub(super) fn lock(directory: &DataDirectory) -> Outcome<Lock> {
     let file = open().map_err(|error| {
         error!(File, "cannot write to {directory}: {error}. Choose another directory with --dir.")
     })?;
-    match file.try_lock() {
-        Ok(()) | Err(TryLockError::Error(_)) => Ok(Lock(file)),
-        Err(TryLockError::WouldBlock) => fail!(
+    let is_free = || !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    if wait_for("the lock", LOCK_TIMEOUT, is_free).is_err() {
+        fail!(
             "another `shoal up` is at work in {directory}. Wait for it, or choose another directory with --dir."
-        ),
+        );
     }
+    Ok(Lock(file))
+}
+
+/// Whether `shoal up` is starting nodes in the directory, or changing their number.
+pub(super) fn is_locked(directory: &DataDirectory) -> bool {
+    File::open(directory.path(LOCK_FILE))
+        .is_ok_and(|file| matches!(Lock(file).0.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
 /// Returns an error if the directory contains files. Called when it has no state file.

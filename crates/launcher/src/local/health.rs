@@ -4,13 +4,14 @@ use shoal_planner::facts::Form;
 use shoal_planner::findings::{Level, Problem, Weakness, unfolded};
 use shoal_planner::verdict::Remark;
 use shoal_planner::{Layout, Node, NodeFault, Verdict, Versions};
+use shoal_protocol::cluster_nodes::Node as Line;
 use shoal_protocol::slot::SLOT_COUNT;
 
 use super::group;
 use super::plan::Plan;
 use crate::layout::{self, Source};
 use crate::report::Report;
-use crate::survey::{self, NodeReport, Role};
+use crate::survey::{self, Answer, NodeReport, Role};
 
 /// The kinds of problems, in the order in which the launcher names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,30 +28,64 @@ enum Stage {
     OpenSlots,
 }
 
+/// The work of another `shoal up` in the directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Work {
+    Idle,
+    /// It makes a new cluster.
+    Forming,
+    /// It starts the missing nodes of a cluster.
+    Starting,
+}
+
 /// Checks whether a start or a change of size can continue. The error is the first problem.
 pub(super) fn readiness(plan: &Plan, reports: &[NodeReport]) -> Result<(), String> {
-    first_problem(plan, reports)
-        .filter(|(stage, _)| *stage < Stage::Refusal)
-        .map_or(Ok(()), |(_, text)| Err(text))
+    let problem = first_problem(plan, reports).filter(|(stage, _)| *stage < Stage::Refusal);
+    problem.map(|(_, text)| text).or_else(|| outdated_view(reports)).map_or(Ok(()), Err)
+}
+
+/// Names a node that does not know the role of another one yet. `shoal status ADDRESS` could take the roles from it.
+fn outdated_view(reports: &[NodeReport]) -> Option<String> {
+    let lines = Vec::from_iter(survey::answers(reports).filter_map(Answer::myself));
+    reports.iter().find_map(|report| {
+        let answer = report.answer.as_ref().ok()?;
+        let differs =
+            |own: &&&Line| answer.known(&own.id).is_some_and(|known| known.primary_id != own.primary_id);
+        let other = lines.iter().find(differs)?;
+        Some(format!("{} does not know the role of {} yet", report.address(), other.address()))
+    })
 }
 
 /// Judges the nodes. The verdict is that of the planner, and the differences from the plan.
-pub(super) fn report(plan: &Plan, nodes: Vec<NodeReport>) -> Report {
+pub(super) fn report(plan: &Plan, nodes: Vec<NodeReport>, work: Work) -> Report {
     let layout = layout(plan, &nodes);
     let mut judged = layout.clone();
+    for (node, report) in judged.nodes.iter_mut().zip(&nodes) {
+        node.observed.is_being_started = work != Work::Idle && report.added_host.is_none();
+    }
     if !plan.is_cluster() {
         assign_group_roles(plan, &nodes, &mut judged);
     }
-    let mut verdict = Verdict::of(&judged);
-    if let Some((_, text)) = unfinished(plan, &nodes).next().filter(|_| verdict.fault().is_none()) {
-        let text = format!("The nodes differ from those of `shoal up`: {text}.");
-        verdict.add(Remark::new(Level::Warning, &text, "If this lasts, restart the nodes."));
+    let mut verdict = match work {
+        Work::Forming => Verdict { remarks: vec![Remark::of_start("`shoal up` is forming a new cluster.")] },
+        Work::Idle | Work::Starting => Verdict::of(&judged),
+    };
+    if verdict.fault().is_none()
+        && let Some((_, text)) = unfinished(plan, &nodes).next()
+    {
+        verdict.add(if work == Work::Idle {
+            let text = format!("The nodes differ from those of `shoal up`: {text}.");
+            Remark::new(Level::Warning, &text, "If this lasts, restart the nodes.")
+        } else {
+            Remark::of_start(&format!("`shoal up` is still at work: {text}."))
+        });
     }
     let reason = verdict.fault().map(|worst| match first_problem(plan, &nodes) {
-        Some((_, text)) => text,
-        None => worst.text.trim_end_matches('.').to_owned(),
+        Some((_, text)) if !verdict.is_starting() => text,
+        _ => worst.text.trim_end_matches('.').to_owned(),
     });
-    let is_stopped = nodes.iter().all(|node| node.process.is_none() && node.answer.is_err());
+    let is_stopped =
+        work == Work::Idle && nodes.iter().all(|node| node.process.is_none() && node.answer.is_err());
     Report { versions: Versions::of(&layout), nodes, layout, verdict, reason, is_stopped }
 }
 
@@ -111,6 +146,7 @@ fn words(layout: &Layout, problem: &Problem<'_>) -> Option<(Stage, String)> {
         }
         Problem::Loading(node) => of_node(node, 2, " is loading its data"),
         Problem::Unfed(node) => of_node(node, 2, " is not fed by its primary yet"),
+        Problem::OtherRole(node) => of_node(node, 2, " is changing its role"),
         Problem::NoBusLink(node, other) => {
             of_node(node, 3, &format!(" cannot reach {} on the bus", other.address))
         }
@@ -198,6 +234,34 @@ mod tests {
         ] {
             assert_eq!(check(&[first.clone(), second]), Err(expected.into()));
         }
+    }
+
+    #[test]
+    fn a_start_waits_until_all_nodes_know_the_replicas() {
+        let mut reports = shard("ok", 2, 1);
+        let stale = crate::survey::tests::read(
+            "n1 127.0.0.1:1@1 myself,master - 0 0 1 connected 0-16383\nn2 127.0.0.1:2@1 master - 0 0 1 connected",
+            "",
+            "",
+        );
+        reports[0].answer.as_mut().unwrap().view = stale.unwrap().view;
+        assert_eq!(check(&reports).unwrap_err(), "127.0.0.1:1 does not know the role of 127.0.0.1:2 yet");
+    }
+
+    #[test]
+    fn a_stopped_node_is_calm_only_while_shoal_up_starts_it() {
+        let mut reports = shard("ok", 2, 1);
+        reports[1] =
+            NodeReport { port: 2, added_host: None, process: None, answer: Err("not running".into()) };
+        let verdict = |work| super::report(&Plan::default(), reports.clone(), work).verdict;
+        assert_eq!(verdict(Work::Idle).remarks[0].text, "The node 127.0.0.1:2 is not running.");
+        assert_eq!(verdict(Work::Forming).state(), Level::Starting);
+        assert!(
+            verdict(Work::Starting)
+                .remarks
+                .iter()
+                .any(|remark| remark.text.contains("is starting 127.0.0.1:2"))
+        );
     }
 
     /// A primary of all slots with this state and this number of members caught up, and its replicas.

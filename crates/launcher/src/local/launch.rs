@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use shoal_client::Waiting;
+
 use super::nodes::{self, Nodes};
 use super::plan::Plan;
 use super::{added, health, repair, state};
 use crate::directory::DataDirectory;
 use crate::error::Outcome;
-use crate::progress::{Interrupt, Progress};
+use crate::progress::{Interrupt, Progress, tell};
 use crate::survey::{self, Answer, NodeReport, Role};
 
 /// A problem that lasts this long will not pass by itself, unless replicas are copying data.
@@ -31,9 +33,10 @@ impl Launch<'_> {
     /// Waits until the cluster is healthy. Returns the state of its nodes, and the problem that is left if the wait was in vain.
     pub(super) fn wait_until_healthy(&mut self) -> Outcome<(Vec<NodeReport>, Option<String>)> {
         let Self { directory, plan, nodes, progress, interrupt } = self;
-        let start = Instant::now();
+        let start = Waiting::begin();
         let stuck_limit = if plan.is_cluster() { STUCK_LIMIT } else { STUCK_GROUP_LIMIT };
-        let (mut last_reason, mut changed_at) = (String::new(), start);
+        let mut last_reason = String::new();
+        let mut changed_at = Instant::now();
         loop {
             let mut reports = nodes::survey(directory, plan);
             if !plan.is_cluster() {
@@ -50,6 +53,9 @@ impl Launch<'_> {
                 Err(reason) => reason,
             };
             progress.show("Waiting for a healthy cluster", &reason);
+            tell(&start, || {
+                format!("a healthy cluster, because {reason}. The logs are {directory}/PORT/log.")
+            });
             if let Some((port, status)) = nodes.reap().into_iter().next() {
                 let how = nodes::describe(status);
                 let log = directory.log_path(port);

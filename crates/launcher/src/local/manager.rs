@@ -1,8 +1,9 @@
 //! Forms the cluster and moves slots with the cluster manager, and leaves no move half done.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use shoal_client::Waiting;
 use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_manager::fix::{self, Fix};
 use shoal_manager::operator::Manner;
@@ -15,7 +16,7 @@ use super::plan::Plan;
 use crate::connection::{call, connect, needs_password, password};
 use crate::directory::DataDirectory;
 use crate::error::{Outcome, error, fail};
-use crate::progress::{Interrupt, POLL_INTERVAL};
+use crate::progress::{Interrupt, POLL_INTERVAL, tell};
 
 /// The output of the last run of the cluster manager.
 const LOG_FILE: &str = "shoal.manager.log";
@@ -31,20 +32,26 @@ pub(super) fn form(plan: &Plan, interrupt: &mut Interrupt) -> Outcome {
     let roles = plan_in_order(plan.nodes.into(), plan.primaries().into());
     let mut context = context(plan, Operator::default());
     context.access.limits.wait = FORM_ATTEMPT_TIME;
+    let waiting = Waiting::begin();
+    let first = plan.port + BUS_PORT_OFFSET;
+    let last = first + plan.nodes - 1;
     let mut attempts = 1;
     while let Err(error) = create::carry_out(&addresses, &roles, &context) {
         if attempts == FORM_ATTEMPTS_MAX {
-            let first = plan.port + BUS_PORT_OFFSET;
             return Err(match error.kind {
                 shoal_manager::ErrorKind::Timeout => error!(
                     Cluster,
                     "the nodes did not get to know each other: 127.0.0.1 must let through the ports {first} \
-                     to {}. Then run `shoal up --fresh`.",
-                    first + plan.nodes - 1
+                     to {last}. Then run `shoal up --fresh`."
                 ),
                 _ => error!(Cluster, "the nodes do not form a cluster: {error}"),
             });
         }
+        tell(&waiting, || {
+            format!(
+                "the nodes to meet. The machine may be busy, or a firewall may block the ports {first} to {last}."
+            )
+        });
         interrupt.pause(POLL_INTERVAL * attempts * attempts)?;
         attempts += 1;
     }
@@ -87,13 +94,16 @@ pub(super) fn close_slots(directory: &DataDirectory, plan: &Plan) -> Outcome {
 
 /// Cancels atomic migrations and waits for their end. They outlive a launcher that was killed.
 pub(super) fn end_migrations(plan: &Plan) -> Outcome {
-    let start = Instant::now();
+    let waiting = Waiting::begin();
     loop {
         let busy: Vec<u16> = plan.ports().filter(|port| is_migrating(*port)).collect();
         let Some(first) = busy.first() else { return Ok(()) };
-        if start.elapsed() > CANCEL_TIMEOUT {
+        if waiting.elapsed() > CANCEL_TIMEOUT {
             fail!(Cluster, "a slot migration of 127.0.0.1:{first} does not end");
         }
+        tell(&waiting, || {
+            format!("the end of a slot migration of 127.0.0.1:{first}. Its target may be busy or stopped.")
+        });
         for port in busy {
             // Only the source of a migration can cancel it.
             let _ = call(port, &["CLUSTER", "CANCELSLOTMIGRATIONS"]);

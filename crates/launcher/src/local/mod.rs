@@ -44,6 +44,7 @@ use crate::report::Report;
 use crate::stopping;
 use crate::supervisor::{Left, Supervisor};
 use crate::survey::NodeReport;
+use health::Work;
 use launch::Launch;
 use nodes::Nodes;
 use plan::Plan;
@@ -54,7 +55,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Judges these nodes, and those that the user has added.
 fn report(directory: &DataDirectory, plan: &Plan, nodes: Vec<NodeReport>) -> Report {
-    health::report(plan, added::complete(directory, plan, nodes))
+    health::report(plan, added::complete(directory, plan, nodes), Work::Idle)
 }
 
 pub(crate) fn up(options: &UpOptions) -> Outcome<i32> {
@@ -388,8 +389,14 @@ pub(crate) fn status(options: &DirectoryOptions) -> Outcome<i32> {
     certificates::trust(&directory)?;
     let plan = state.plan?;
     nodes::restore_pid_files(&directory, &plan);
-    let report = report(&directory, &plan, nodes::survey(&directory, &plan));
-    if !state.is_formed && report.nodes.iter().all(|node| node.process.is_none()) {
+    let work = match (files::is_locked(&directory), state.is_formed) {
+        (false, _) => Work::Idle,
+        (true, false) => Work::Forming,
+        (true, true) => Work::Starting,
+    };
+    let nodes = added::complete(&directory, &plan, nodes::survey(&directory, &plan));
+    let report = health::report(&plan, nodes, work);
+    if !state.is_formed && work == Work::Idle && report.nodes.iter().all(|node| node.process.is_none()) {
         return Err(half_made(&directory));
     }
     if options.json {

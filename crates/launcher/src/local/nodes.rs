@@ -4,9 +4,9 @@ use std::fs;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use shoal_client::ClientError;
+use shoal_client::{ClientError, Waiting};
 use shoal_cluster::config::BUS_PORT_OFFSET;
 use shoal_protocol::info::info_field;
 
@@ -19,7 +19,7 @@ use crate::error::{Error, Outcome, error, fail};
 use crate::options::UpOptions;
 use crate::ports;
 use crate::process::{self, Program};
-use crate::progress::{Interrupt, Progress};
+use crate::progress::{Interrupt, Progress, tell};
 use crate::supervisor::{Left, Supervisor};
 use crate::survey::NodeReport;
 
@@ -191,7 +191,7 @@ impl<'a> Nodes<'a> {
         interrupt: &mut Interrupt,
     ) -> Outcome<Vec<Error>> {
         let mut failures = Vec::new();
-        let start = Instant::now();
+        let start = Waiting::begin();
         let mut waiting = self.missing.clone();
         let mut retried = Vec::new();
         loop {
@@ -221,6 +221,9 @@ impl<'a> Nodes<'a> {
             waiting.retain(|port| !ended.contains(port));
             if start.elapsed() > START_TIMEOUT {
                 failures.extend(waiting.drain(..).map(|port| self.start_failure(port, "does not answer")));
+            }
+            if let Some(port) = waiting.first() {
+                tell(&start, || describe_silence(self.directory, *port));
             }
             interrupt.pause(POLL_INTERVAL)?;
         }
@@ -252,6 +255,15 @@ fn answers(port: u16) -> bool {
         Err(ClientError::Refused(error)) => !error.starts_with("LOADING"),
         Err(_) => false,
     }
+}
+
+/// The subject of the wait for a node that has been started.
+fn describe_silence(directory: &DataDirectory, port: u16) -> String {
+    let cause = match call(port, &["PING"]) {
+        Err(ClientError::Refused(_)) => "It is loading its data",
+        _ => "It does not answer yet, perhaps because the machine is busy",
+    };
+    format!("127.0.0.1:{port}. {cause}. Its log is {}.", directory.log_path(port).display())
 }
 
 pub(super) fn describe(status: ExitStatus) -> String {

@@ -48,7 +48,9 @@ pub(super) fn repair(
         }
         introduce(stranger, hub);
     }
-    interrupt.wait_until(STEP_TIMEOUT, || self::strangers(&ask_all(plan)).is_empty())?;
+    let subject =
+        "the nodes to meet. A firewall may block their bus ports (port + 10000), or their secrets differ.";
+    interrupt.wait_until(subject, STEP_TIMEOUT, || self::strangers(&ask_all(plan)).is_empty())?;
     if plan.replicas > 0 && !is_changing {
         for bare in strangers.into_iter().filter(|stranger| is_bare(stranger)) {
             done.extend(make_replica(plan, bare.port, interrupt)?);
@@ -184,7 +186,8 @@ fn replace_lost(plan: &Plan, interrupt: &mut Interrupt) -> Outcome<Vec<String>> 
             let Some(sentence) = take_over(lost, &all, interrupt)? else { continue };
             done.push(sentence);
         }
-        interrupt.wait_until(STEP_TIMEOUT, || forget(&ask_all(plan), |node| node.id == lost.id))?;
+        let subject = "all nodes to forget a lost node. One of them may still be its replica.";
+        interrupt.wait_until(subject, STEP_TIMEOUT, || forget(&ask_all(plan), |node| node.id == lost.id))?;
     }
     Ok(done)
 }
@@ -196,7 +199,9 @@ fn take_over(lost: &Node, all: &[Answer], interrupt: &mut Interrupt) -> Outcome<
     let owner = || heirs.iter().map(|heir| heir.port).find(|port| has_slots(*port));
     let mut fail_over = |mode| {
         let _ = call(port, &["CLUSTER", "FAILOVER", mode]);
-        interrupt.wait_until(STEP_TIMEOUT, || owner().is_some())
+        let subject =
+            format!("127.0.0.1:{port} to replace its lost primary. It may lack the votes of other nodes.");
+        interrupt.wait_until(&subject, STEP_TIMEOUT, || owner().is_some())
     };
     // Only an election keeps the promise of a durable shard. But the lost node may have a vote that the election needs.
     let is_durable = heirs.iter().any(|heir| heir.port == port && heir.facts.durability.is_some());
@@ -219,7 +224,8 @@ fn make_replica(plan: &Plan, port: u16, interrupt: &mut Interrupt) -> Outcome<Op
     let primary = steps::primary_for(port, &all);
     let Some(primary) = all.iter().find(|answer| Some(answer.port) == primary) else { return Ok(None) };
     let mut reply = Ok(String::new());
-    interrupt.wait_until(STEP_TIMEOUT, || {
+    let subject = format!("127.0.0.1:{port} to become a replica. It may not know its primary yet.");
+    interrupt.wait_until(&subject, STEP_TIMEOUT, || {
         reply = call(port, &["CLUSTER", "REPLICATE", &primary.id]);
         reply.is_ok()
     })?;

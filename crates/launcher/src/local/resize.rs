@@ -172,14 +172,15 @@ fn save_snapshot(port: u16, interrupt: &mut Interrupt) -> Outcome {
         return Ok(());
     }
     let mut reply = Ok(String::new());
-    // A node writes one snapshot at a time.
-    interrupt.wait_until(SAVE_TIMEOUT, || {
+    let subject = format!("127.0.0.1:{port} to begin a snapshot. It writes only one file at a time.");
+    interrupt.wait_until(&subject, SAVE_TIMEOUT, || {
         reply = call(port, &["BGSAVE"]);
         !matches!(&reply, Err(ClientError::Refused(text)) if text.contains("in progress") || text.contains("is active"))
     })?;
     reply.map_err(|error| refused(port, "BGSAVE", &error))?;
     let mut info = String::new();
-    let has_ended = interrupt.wait_until(SAVE_TIMEOUT, || {
+    let subject = format!("the snapshot of 127.0.0.1:{port}. Much data or a slow disk take time.");
+    let has_ended = interrupt.wait_until(&subject, SAVE_TIMEOUT, || {
         info = call(port, &["INFO", "persistence"]).unwrap_or_default();
         info_field(&info, "rdb_bgsave_in_progress") != Some("1")
     })?;
@@ -226,7 +227,14 @@ fn forget_removed(launch: &mut Launch<'_>) -> Outcome {
 }
 
 fn wait(launch: &mut Launch<'_>, is_done: impl FnMut() -> bool, complaint: &str) -> Outcome {
-    if launch.interrupt.wait_until(STEP_TIMEOUT, is_done)? { Ok(()) } else { fail!(Cluster, "{complaint}") }
+    let subject = format!(
+        "a step of the change. So far, {complaint}. A node may be busy, or may not reach the others."
+    );
+    if launch.interrupt.wait_until(&subject, STEP_TIMEOUT, is_done)? {
+        Ok(())
+    } else {
+        fail!(Cluster, "{complaint}")
+    }
 }
 
 /// Whether each node knows exactly these nodes, with the roles and slots that they report themselves.

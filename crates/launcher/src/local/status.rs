@@ -3,7 +3,6 @@
 use std::fmt::Write;
 
 use shoal_planner::Verdict;
-use shoal_planner::findings::Level;
 use shoal_planner::text::printable;
 use shoal_planner::verdict::{Topic, outlook};
 
@@ -77,11 +76,12 @@ pub(super) fn summary(directory: &DataDirectory, plan: &Plan, report: &Report) -
     }
     let is_apart = |answer: &Answer| plan.is_cluster() && answer.facts.known_nodes < running;
     let last = match &report.reason {
-        None if verdict.state() != Level::Well => verdict.headline().to_owned(),
+        None if !verdict.is_all_well() => verdict.headline().to_owned(),
         None if plan.is_cluster() => {
             "All is well: every slot is served and every replica is connected.".into()
         }
         None => "All is well: every replica is connected, and every Sentinel knows the primary.".into(),
+        Some(_) if verdict.is_starting() => verdict.headline().to_owned(),
         Some(reason) if running < nodes.iter().filter(|node| node.added_host.is_none()).count() => {
             format!(
                 "Not all is well: {reason}. `shoal up --detach{option}` starts the nodes that do not run."

@@ -141,15 +141,22 @@ impl<'a> Delivery<'a> {
     }
 
     fn reload_while_stale(&mut self) -> Outcome {
-        let deadline = Deadline::of_answer(RETRY_TIME);
+        let deadline = Deadline::of_answer(RETRY_TIME, &self.cluster.operator);
         while self.is_stale {
             self.reload();
             if self.is_stale && deadline.has_passed() {
                 fail!(Node: "[ERR] {}", self.trouble);
             }
-            self.is_stale.then(|| std::thread::sleep(RETRY_PAUSE));
+            if self.is_stale {
+                self.pause(&deadline);
+            }
         }
         Ok(())
+    }
+
+    fn pause(&self, deadline: &Deadline) {
+        deadline.tell(|| format!("the cluster to take the keys, perhaps after a failover. {}", self.trouble));
+        std::thread::sleep(RETRY_PAUSE);
     }
 
     /// The primary of a key, if one can be reached.
@@ -212,9 +219,9 @@ impl<'a> Delivery<'a> {
                 return Ok(());
             }
             match &deadline {
-                None => deadline = Some(Deadline::of_answer(RETRY_TIME)),
+                None => deadline = Some(Deadline::of_answer(RETRY_TIME, &self.cluster.operator)),
                 Some(deadline) if deadline.has_passed() => fail!(Node: "[ERR] {}", self.trouble),
-                Some(_) => std::thread::sleep(RETRY_PAUSE),
+                Some(deadline) => self.pause(deadline),
             }
             if self.is_stale {
                 self.reload();

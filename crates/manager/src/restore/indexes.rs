@@ -8,6 +8,7 @@ use crate::definitions::{
     Catalogue, Definitions, KEEP, RECORDS, Title, Words, describe, loss_text, title_of,
 };
 use crate::error::{Outcome, fail};
+use crate::timeouts::Deadline;
 use shoal_client::wait_for;
 use shoal_protocol::info::info_count;
 use shoal_protocol::value::Value;
@@ -69,7 +70,9 @@ pub(super) fn restore(
 pub(super) fn await_scans(cluster: &mut Cluster) -> Outcome {
     for member in cluster.members.iter_mut().filter(|member| has_slots(member)) {
         let address = member.node.address();
+        let deadline = Deadline::of_answer(SCAN_LIMIT, &member.operator);
         let paused = wait_for("the search indexes", SCAN_LIMIT, || {
+            deadline.tell(|| format!("the search indexes of {address}. They read all restored keys, and FT.INFO shows how far they are."));
             // The user may lack the right to ask.
             let info = member.call(&["INFO", "search"]).ok();
             let count =

@@ -58,7 +58,7 @@ impl Kind {
 
 impl Domain<'_> {
     pub fn is_lost(&self) -> bool {
-        self.nodes.iter().all(|node| node.is_lost() && !node.refuses_login())
+        self.nodes.iter().all(|node| node.is_lost() && !node.shows_life())
     }
 
     /// Says that the domain is lost.
@@ -152,9 +152,9 @@ pub fn domains(layout: &Layout) -> Vec<Domain<'_>> {
 }
 
 /// Each zone and machine that still works, with the harm that its loss would do now. Empty before any node
-/// has slots, and while a node refuses the login.
+/// has slots, and while the observer cannot ask a node that runs.
 pub fn losses<'a>(layout: &'a Layout) -> Vec<(Domain<'a>, Option<Harm<'a>>)> {
-    if layout.nodes.iter().any(Node::refuses_login) {
+    if layout.nodes.iter().any(|node| node.refuses_login() || node.is_out_of_reach()) {
         return Vec::new();
     }
     let shards: Vec<Shard<'_>> = layout.owners().map(|primary| Shard::new(layout, primary)).collect();

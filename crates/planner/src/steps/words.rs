@@ -51,8 +51,10 @@ impl fmt::Display for Cause {
 impl fmt::Display for Obstacle<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoMajority => formatter.write_str("No majority of the primaries answers. Start them. If they are lost, send CLUSTER FAILOVER TAKEOVER \
-                 to a replica of each."),
+            Self::NoMajority => formatter.write_str(
+                "No majority of the primaries answers on the bus. Start those that do not run, and check the network to the \
+                 others. Only if they are lost, send CLUSTER FAILOVER TAKEOVER to a replica of each.",
+            ),
             Self::Silent(node) => {
                 write!(formatter, "{} sends no report, or sees the cluster differently. Ask it with CLUSTER GOAL.", node.address)
             }
@@ -89,13 +91,13 @@ impl fmt::Display for Obstacle<'_> {
             Self::TooFewNodes { present, wanted } => {
                 write!(
                     formatter,
-                    "{present} of {wanted} nodes are present. Start empty nodes with the same line."
+                    "{present} of {wanted} nodes are present. Start empty nodes with the same --join or cluster-join."
                 )
             }
             Self::TooFewStay { leaving, staying, wanted } => write!(
                 formatter,
                 "The goal needs {wanted} nodes that stay. Of {} present nodes, it names {leaving} as leaving. \
-                 Start empty nodes with the same line, or change the goal.",
+                 Start empty nodes with the same --join or cluster-join, or change the goal.",
                 staying + leaving
             ),
         }

@@ -1,10 +1,10 @@
 //! Puts findings into words.
 
-use crate::facts::CopyReport;
-use crate::facts::{Facts, Form};
+use super::absence::absence;
+use crate::facts::{CopyReport, Facts, Pause};
 use crate::findings::COPY_LAG_MAX_MS;
-use crate::findings::{Problem, Weakness, other_cluster};
-use crate::layout::{Layout, Node, fault_of};
+use crate::findings::{Problem, Weakness};
+use crate::layout::{Layout, Node};
 use crate::node_fault::NodeFault;
 use crate::plans::step::shown_bytes;
 
@@ -29,10 +29,14 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
             ),
             "They cost far less if the prefix has a {tag}. The application then uses new keys, so empty its queues first.",
         ),
-        Problem::Promise(primary, weakness) => promise(&primary.address, weakness)?,
+        Problem::Promise(primary, weakness) => promise(layout, primary, weakness)?,
         Problem::NoQuorum { group, needed, running } => (
-            format!("A failover of {group} needs {needed} Sentinels, and the console reaches {running}"),
-            "Start the missing Sentinels.",
+            format!("A failover of {group} needs {needed} Sentinels, and only {running} can be reached"),
+            "Start the Sentinels that do not run, and check the network to the others.",
+        ),
+        Problem::Fault(primary, NodeFault::TooFewReplicas) if has_enough_replicas(layout, primary) => (
+            of_node(problem)?.0,
+            "Enough replicas run, but they lag or have no link. Check their logs, the network and min-replicas-max-lag.",
         ),
         Problem::Copying(replica, _) | Problem::Unlinked(replica, _) if may_overflow(layout, replica) => (
             of_node(problem)?.0,
@@ -44,99 +48,58 @@ pub(super) fn of_problem(layout: &Layout, problem: &Problem<'_>) -> Option<(Stri
     Some((format!("{}.", text.trim_end_matches('.')), advice.to_owned()))
 }
 
-/// Says what a node does, followed by its error.
-pub(super) fn failure(node: &str, cause: &str) -> String {
-    let end = if cause.ends_with(['.', '?']) { "" } else { "." };
-    format!("{node} {}. {cause}{end}", fault_of(cause))
-}
-
-/// The advice for the cause of a failed request.
-pub(super) fn remedy(cause: &str) -> &'static str {
-    const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
-    const START: &str = "Start the server. If it has crashed, its log names the reason.";
-    const REMEDIES: [(&str, &str); 12] = [
-        ("max number of clients", "Close idle clients, or raise maxclients and the limit of open files."),
-        ("forwarding port", "Give the ordinary port of a node. Only that one shows the cluster."),
-        ("No route to host", NETWORK),
-        ("is unreachable", NETWORK),
-        ("NOAUTH", "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user."),
-        ("WRONGPASS", "Check the user and the password."),
-        (
-            "AUTH",
-            "The user default takes no password there. Name your user with --user, or leave the password out.",
-        ),
-        ("NOPERM", "Give the user the right to run this command."),
-        (
-            "BUSY",
-            "Wait for the script, or end it with SCRIPT KILL. If it has written, SHUTDOWN NOSAVE ends the node.",
-        ),
-        (
-            "Timeout",
-            "Check whether its process is stopped or runs a slow command, and whether the network is up.",
-        ),
-        ("refused", START),
-        ("not running", START),
-    ];
-    let found = REMEDIES.iter().find(|(sign, _)| cause.contains(sign));
-    found.map_or("Check its address, its log, and whether it needs --tls.", |(_, advice)| advice)
-}
-
-fn absence(layout: &Layout, node: &Node) -> (String, String) {
-    let Node { id, address, .. } = node;
-    let role = match node.primary() {
-        Some(_) => "replica",
-        None if layout.node(id).is_some() => "primary",
-        None => "sentinel",
-    };
-    let (text, advice) = match node.silence() {
-        // A cluster drops the address of a node when one with another id answers there.
-        _ if address.ends_with(":0") => (
-            format!("The {role} {id} has lost its address to a new node."),
-            "Remove it with `shoal cli --cluster del-node`, and add the new node with `add-node`.",
-        ),
-        Some(cause) if node.refuses_login() => {
-            return (failure(&format!("The {role} {address}"), cause), remedy(cause).to_owned());
-        }
-        Some(cause) => (format!("The {role} {address} does not answer. {cause}."), remedy(cause)),
-        None => (
-            format!("Other nodes cannot reach the {role} {address}."),
-            "If it has just returned, wait. Otherwise check the network between the nodes, and their cluster-secret.",
-        ),
-    };
-    let serves = layout.serves(node);
-    let heir = layout.heir(&node.id).map(|replica| &replica.address);
-    let outlook = match (heir, layout.form) {
-        _ if !serves && layout.goal().is_some() => {
-            return (
-                text,
-                "Start it again, or start an empty node. The cluster then repairs itself.".to_owned(),
-            );
-        }
-        (_, Form::Cluster) if !serves => " If it is lost permanently, remove it from the cluster.".to_owned(),
-        _ if !serves => String::new(),
-        (Some(_), Form::Cluster) if layout.nodes.iter().any(|node| other_cluster(node).is_some()) => {
-            " Before any takeover, clear up the calls from another cluster.".to_owned()
-        }
-        (None, _) => " No replica can take over, so its keys are unavailable.".to_owned(),
-        (Some(heir), Form::Server) => format!(" REPLICAOF NO ONE at {heir} makes that replica a primary."),
-        (Some(heir), Form::Cluster) if lacks_majority(layout) => format!(
-            " No majority of the primaries answers. If it is lost and no replica takes over by itself, send CLUSTER \
-             FAILOVER TAKEOVER to {heir}. That loses the writes that this replica lacks."
-        ),
-        (Some(heir), _) => format!(" If no replica takes over by itself, fail over to {heir}."),
-    };
-    (text, format!("{advice}{outlook}"))
-}
-
 fn may_overflow(layout: &Layout, replica: &Node) -> bool {
     let primary = replica.primary().and_then(|id| layout.node(id)).and_then(Node::facts);
     let link = replica.facts().and_then(|facts| facts.link.as_ref());
     primary.is_some_and(|primary| primary.has_dropped_output) && link.is_some_and(|link| !link.protects_data)
 }
 
-fn lacks_majority(layout: &Layout) -> bool {
-    let is_running = |owner: &&Node| !owner.is_lost() || owner.refuses_login();
-    layout.owners().filter(is_running).count() * 2 <= layout.owners().count()
+fn has_enough_replicas(layout: &Layout, primary: &Node) -> bool {
+    let running = layout.replicas(primary).filter(|replica| replica.shows_life()).count() as u64;
+    primary.facts().is_some_and(|facts| (1..=running).contains(&facts.replicas_for_writes))
+}
+
+fn pause(address: &str, pause: Pause) -> (String, &'static str) {
+    match pause {
+        Pause::ByClient { left_ms } => (
+            format!(
+                "Writes to {address} wait for up to {} s, because of CLIENT PAUSE",
+                left_ms.div_ceil(1000)
+            ),
+            "If no tool needs the pause, CLIENT UNPAUSE ends it.",
+        ),
+        Pause::Failover => (
+            format!("Writes to {address} wait, because it hands over to a replica"),
+            "Wait. The pause ends when that replica has caught up.",
+        ),
+        Pause::Shutdown => (
+            format!("Writes to {address} wait, because it shuts down"),
+            "Wait. It lets its replicas catch up first.",
+        ),
+    }
+}
+
+fn of_replication(problem: &Problem<'_>) -> Option<(String, &'static str)> {
+    Some(match problem {
+        Problem::Paused(Node { address, .. }, reason) => pause(address, *reason),
+        Problem::Unfed(Node { address, .. }) => (
+            format!("The replica {address} gets no changes from its primary"),
+            "If this lasts, check the network between them, and the logs of both.",
+        ),
+        Problem::BrokenSync(Node { address, .. }, replica) => (
+            format!("The synchronisation of the replica {replica} with {address} has broken off"),
+            "The logs of both have the reason. If it begins again and again, check client-output-buffer-limit replica \
+             and repl-timeout. If you have stopped that replica, this warning ends within a minute.",
+        ),
+        Problem::OtherRole(node) => (
+            match node.primary() {
+                Some(_) => format!("{} is listed as a replica, but is a primary", node.address),
+                None => format!("{} is listed as a primary, but is a replica", node.address),
+            },
+            "After a change of roles, this passes in seconds. If it lasts, the log of that node names the reason.",
+        ),
+        _ => return of_limit(problem),
+    })
 }
 
 fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
@@ -186,7 +149,7 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
         }
         Problem::Unfit(Node { address, .. }, sentence) => (
             format!("{address} should not be a primary. {sentence}"),
-            "Remove the cause, or replace the node.",
+            "Correct the cause. Until then, the cluster prefers other primaries.",
         ),
         Problem::OtherCluster(Node { address, .. }, caller) => (
             format!("{address} gets calls from {caller}, which belongs to another cluster"),
@@ -205,7 +168,7 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
             "Replace its file. The node loads the new one by itself.",
         ),
         Problem::Fault(Node { address, .. }, fault) => (format!("{address} {fault}"), fault.advice()),
-        _ => return of_limit(problem),
+        _ => return of_replication(problem),
     })
 }
 
@@ -258,19 +221,43 @@ fn difference(problem: &Problem<'_>) -> Option<(String, &'static str)> {
     })
 }
 
-fn promise(primary: &str, weakness: &Weakness<'_>) -> Option<(String, &'static str)> {
+fn promise(layout: &Layout, node: &Node, weakness: &Weakness<'_>) -> Option<(String, &'static str)> {
+    let primary = &node.address;
+    let running = layout.shard(node).filter(|member| member.shows_life()).count();
     Some(match weakness {
-        Weakness::Reported { report, .. } => (
+        // The primary knows only that votes are missing, and would suggest that the members are down.
+        Weakness::Reported { report, .. }
+            if report.state == "no_majority" && 2 * running > report.members =>
+        {
+            (
+                format!(
+                    "At {primary}, durability {} does not hold, because its state is no_majority. Enough members run, but \
+                 only {} of {} are in step",
+                    report.level, report.members_caught_up, report.members
+                ),
+                "Wait until they have caught up. If this lasts, check their logs and the network between them.",
+            )
+        }
+        Weakness::Reported { report, has_replicas } => (
             format!("At {primary}, {}", report.verdict()),
-            "Start the missing members of the shard, or add a replica with the same durability.",
+            if running < report.members {
+                "Start the members of the shard that do not run, and check the network to the others."
+            } else if !has_replicas && report.state == "alone" {
+                "Add a replica with the same durability."
+            } else {
+                "All members of the shard run. If this lasts, check their logs and the network between them."
+            },
         ),
         Weakness::AsyncPrimary(Node { address, .. }) => (
             format!("{address} is durable, but its primary {primary} can lose confirmed writes"),
             "Set the same durability on all nodes.",
         ),
-        Weakness::Uncounted(Node { address, .. }, cause) => (
+        Weakness::Uncounted(replica @ Node { address, .. }, cause) => (
             format!("The replica {address} does not count for {primary}, because {cause}"),
-            "Give it the durability of its primary, and check its log.",
+            match replica.durability() {
+                Some(_) => "If this lasts, check its log, and that it has the durability of its primary.",
+                None => "Give it the durability of its primary.",
+            },
         ),
         Weakness::FewCaughtUp { .. } | Weakness::OtherLevel(_) | Weakness::Lagging { .. } => return None,
     })
@@ -288,7 +275,10 @@ fn of_cluster(layout: &Layout, problem: &Problem<'_>) -> Option<(String, &'stati
             },
         ),
         Problem::GoalAhead(goal) => (
-            format!("The cluster is {}: {}", goal.state, goal.detail),
+            match &*goal.state {
+                "working" => format!("The cluster has not reached its goal yet: {}", goal.detail),
+                state => format!("The cluster is {state}: {}", goal.detail),
+            },
             match &*goal.state {
                 "paused" => "CLUSTER GOAL RESUME continues its steps.",
                 _ => "The nodes continue by themselves when nothing is in their way.",
@@ -321,7 +311,7 @@ fn of_cluster(layout: &Layout, problem: &Problem<'_>) -> Option<(String, &'stati
     })
 }
 
-fn named(nodes: &[&Node]) -> String {
+pub(super) fn named(nodes: &[&Node]) -> String {
     match nodes {
         [one, _, _, ..] => format!("{} and {} other nodes", one.address, nodes.len() - 1),
         _ => nodes.iter().map(|node| &*node.address).collect::<Vec<_>>().join(" and "),

@@ -44,6 +44,27 @@ fn a_cluster_is_shown_with_its_figures() {
     assert_eq!(node(&json, &cluster.nodes[3].address())["problem"], "Connection refused");
 }
 
+#[test]
+fn all_is_not_well_during_a_pause_of_writes() {
+    let server = Setup::shoal().start();
+    assert_eq!(server.call(&["CLIENT", "PAUSE", "600000", "WRITE"]), "OK");
+    let (code, text) = status(&[&server.address()]);
+    assert!(code == 1 && text.contains("because of CLIENT PAUSE"), "{text}");
+    assert_eq!(server.call(&["CLIENT", "UNPAUSE"]), "OK");
+    assert_eq!(status(&[&server.address()]).0, 0);
+}
+
+#[test]
+fn a_replica_that_may_not_take_over_gives_its_reason() {
+    let mut cluster = Cluster::of_six("cluster-replica-no-failover yes");
+    let address = cluster.nodes[0].address();
+    wait_for("all is well", LATER, || status(&[&address]).0 == 0);
+    cluster.nodes[2].kill();
+    let reason =
+        format!("{} cannot be elected: 'cluster-replica-no-failover' is set", cluster.nodes[5].address());
+    wait_for("the reason", LATER, || status(&[&address]).1.contains(&reason));
+}
+
 cases!(a_server_with_a_password_is_shown {
     shoal(Kind::Shoal, "Shoal "),
     #[ignore = "needs Redis"]

@@ -158,10 +158,33 @@ fn status_says_what_the_cluster_waits_for() {
     assert_eq!(place.run("status").status.code(), Some(1));
     wait_for("the reason of the node", LATER, || {
         let detail = field(&place.cli(0, "info cluster"), "cluster_goal_detail").unwrap();
-        text(&place.run("status").stdout).contains(&format!("The cluster is waiting: {detail}\n"))
+        text(&place.run("status").stdout)
+            .contains(&format!("starting: The nodes are founding the cluster: {detail}\n"))
     });
     assert_eq!(place.run(&format!("status 127.0.0.1:{}", place.port)).status.code(), Some(1));
     assert!(refusal(&mut place.command("up")).contains("Repeat the command with --join"));
+}
+
+#[test]
+fn a_detached_start_returns_when_status_agrees() {
+    let place = Place::with_ports("", 2);
+    for _ in 0..2 {
+        let shown = succeed(&mut up(&place, 2, "--durable --detach"));
+        assert!(shown.contains("All is well"), "{shown}");
+        place.succeed(&format!("status 127.0.0.1:{}", place.port + 1));
+        place.succeed("down");
+    }
+}
+
+#[test]
+fn a_single_node_is_found_in_the_directory_that_its_configuration_names() {
+    let place = Place::with_ports("", 1);
+    let data = place.directory.path().join("elsewhere");
+    fs::create_dir(&data).unwrap();
+    fs::write(place.directory.path().join("extra.conf"), format!("dir {}\n", data.display())).unwrap();
+    succeed(&mut up(&place, 1, "--config extra.conf --detach"));
+    assert_eq!(place.status()["nodes"][0]["role"], "waiting");
+    assert!(place.succeed("down").contains("have stopped") && data.join("nodes.conf").exists());
 }
 
 #[test]
@@ -444,7 +467,10 @@ fn a_restarted_node_gets_the_present_secret_and_password() {
 fn down_can_force_a_node_that_hangs() {
     let place = Place::with_ports("", 1);
     let shown = succeed(&mut up(&place, 1, "--detach"));
-    assert!(shown.contains("have just started"), "{shown}");
+    assert!(
+        shown.ends_with("A start or restart is in progress.\n") && !shown.contains("critical"),
+        "{shown}"
+    );
     signal(place.pid(0), "STOP");
     assert!(place.succeed("down --force").contains("does not answer. Killing it."));
     assert_eq!(place.status()["state"], "stopped");

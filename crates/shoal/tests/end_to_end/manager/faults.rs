@@ -41,6 +41,21 @@ fn a_dead_node_is_removed() {
     assert!(code == 1 && saved.contains("The backup lacks the keys of"), "{saved}");
 }
 
+#[test]
+fn a_long_wait_for_a_reply_names_its_node() {
+    let cluster = cluster(1, "");
+    let address = cluster.nodes[0].address();
+    cluster.nodes[0].signal("STOP");
+    let words = ["cli", "--cluster", "check", &address, "--cluster-reply-timeout", "5000"];
+    let output = std::process::Command::new(crate::support::SHOAL).args(words).output().unwrap();
+    cluster.nodes[0].signal("CONT");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        said.contains(&format!("still waiting for a reply of {address}. Its process may be stopped")),
+        "{said}"
+    );
+}
+
 /// The manager would wait ten minutes for a reply, but the cluster knows much earlier that the node hangs.
 #[test]
 fn a_hanging_node_is_removed_while_another_is_dead() {

@@ -1,0 +1,66 @@
+//! Builds a [`Layout`] from the replies of nodes at one instant. With [`crate::Verdict::of`], simulations get the verdict
+//! of `shoal status` without sockets.
+
+use crate::facts::{Facts, Form};
+use crate::layout::{Layout, Node, OTHER_ID, Observation, Role};
+use shoal_protocol::cluster_nodes::{Node as Line, parse_nodes};
+
+/// The replies of one node. Those of CLUSTER are empty outside a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Replies {
+    pub info: String,
+    pub cluster_info: String,
+    pub cluster_nodes: String,
+}
+
+/// Returns the replies of the node at a `host:port`, or the reason why there are none.
+pub type Ask<'a> = &'a mut dyn FnMut(&str) -> Result<Replies, String>;
+
+impl Replies {
+    /// The facts of the node, and the members that it knows.
+    pub fn read(&self) -> (Facts, Vec<Line>) {
+        let mut facts = Facts::read(&self.info, &self.cluster_info);
+        let lines = parse_nodes(&self.cluster_nodes).unwrap_or_default();
+        facts.add_view(&lines);
+        (facts, lines)
+    }
+}
+
+/// The cluster as the best informed of the nodes at these addresses lists it. `None` if none of them lists a member.
+pub fn cluster(addresses: &[String], ask: Ask<'_>) -> Option<Layout> {
+    let answers =
+        Vec::from_iter(addresses.iter().map(|address| (address, ask(address).map(|replies| replies.read()))));
+    let views = answers.iter().filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)));
+    let (lead, (_, lines)) =
+        views.filter(|(_, (_, lines))| !lines.is_empty()).max_by_key(|(_, (facts, _))| facts.rank)?;
+    let member = |line: &Line| {
+        // A node that has met no other does not know its address.
+        let address = if line.has_flag("myself") { (*lead).clone() } else { line.address() };
+        let answer = match answers.iter().find(|(asked, _)| **asked == address) {
+            Some((_, answer)) => answer.as_ref().map(|(facts, _)| facts.clone()).map_err(Clone::clone),
+            None => ask(&address).map(|replies| replies.read().0),
+        };
+        let answer = answer.and_then(|facts| match &facts.id {
+            Some(id) if *id != line.id => Err(OTHER_ID.to_owned()),
+            _ => Ok(facts),
+        });
+        Node { address, ..Node::of_line(line, Some(answer)) }
+    };
+    let nodes = lines.iter().filter(|line| !line.has_flag("handshake")).map(member).collect();
+    Some(Layout { nodes, ..Layout::default() })
+}
+
+/// A primary, with the replicas that it lists and these further ones, such as those that a Sentinel lists.
+pub fn group(form: Form, primary: &str, replicas: &[String], ask: Ask<'_>) -> Layout {
+    let mut observe = |address: &str| {
+        Node::observe(address, address, Observation::of(ask(address).map(|replies| replies.read().0)))
+    };
+    let mut nodes = vec![observe(primary)];
+    let followers = nodes[0].facts().map(|facts| facts.followers.clone()).unwrap_or_default();
+    for address in replicas.iter().chain(followers.iter().map(|follower| &follower.address)) {
+        if nodes.iter().all(|node| node.address != *address) {
+            nodes.push(Node { role: Role::following(Some(primary)), ..observe(address) });
+        }
+    }
+    Layout { nodes, form, sentinels: Vec::new() }
+}

@@ -1,0 +1,174 @@
+//! The words for a node that the observer or the other nodes cannot reach.
+//!
+//! The advice follows from what was seen. A node that shows any sign of life is never to be started, replaced or removed.
+
+use crate::facts::{Facts, Form};
+use crate::findings::other_cluster;
+use crate::layout::{Layout, NOT_RUNNING, Node, Standing, fault_of, is_loopback, is_reply};
+
+const NETWORK: &str = "Check whether its machine runs, and the network and firewalls on the way.";
+const START: &str = "Start the server. If it has crashed, its log names the reason.";
+const TIMEOUT: &str = "Timeout";
+/// A part of the cause of a failed request, and the advice for it. The first match counts.
+const REMEDIES: [(&str, &str); 14] = [
+    ("max number of clients", "Close idle clients, or raise maxclients and the limit of open files."),
+    ("forwarding port", "Give the ordinary port of a node. Only that one shows the cluster."),
+    ("No route to host", NETWORK),
+    ("is unreachable", NETWORK),
+    ("DENIED", "It is in protected mode. Give it a password, or ask it from its own machine."),
+    ("NOAUTH", "Give the password with -a or in REDISCLI_AUTH; with ACLs also --user."),
+    ("WRONGPASS", "Check the user and the password."),
+    (
+        "AUTH",
+        "The user default takes no password there. Name your user with --user, or leave the password out.",
+    ),
+    ("NOPERM", "Give the user the right to run this command."),
+    (
+        "BUSY",
+        "Wait for the script, or end it with SCRIPT KILL. If it has written, SHUTDOWN NOSAVE ends the node.",
+    ),
+    ("LOADING", "Wait until it has loaded its data."),
+    (TIMEOUT, "Check whether its process is stopped or runs a slow command, and whether the network is up."),
+    ("refused", START),
+    (NOT_RUNNING, START),
+];
+
+/// Says what a node does, followed by its error.
+pub(super) fn failure(node: &str, cause: &str) -> String {
+    if cause == NOT_RUNNING {
+        return format!("{node} is not running.");
+    }
+    let end = if cause.ends_with(['.', '?']) { "" } else { "." };
+    format!("{node} {}. {cause}{end}", fault_of(cause))
+}
+
+/// The advice for the cause of a failed request.
+pub(super) fn remedy(cause: &str) -> &'static str {
+    let found = REMEDIES.iter().find(|(sign, _)| cause.contains(sign));
+    found.map_or("Check its address, its log, and whether it needs --tls.", |(_, advice)| advice)
+}
+
+/// The text and the advice.
+pub(super) fn absence(layout: &Layout, node: &Node) -> (String, String) {
+    let role = match node.primary() {
+        Some(_) => "replica",
+        None if layout.node(&node.id).is_none() => "sentinel",
+        // After a failover, the old primary has no slots and belongs to no shard.
+        None if !layout.serves(node) => "node",
+        None => "primary",
+    };
+    let name = format!("The {role} {}", node.address);
+    // A cluster drops the address of a node when one with another id answers there.
+    if node.address.ends_with(":0") {
+        let text = format!("The {role} {} has lost its address to a new node.", node.id);
+        let advice = "Remove it with `shoal cli --cluster del-node`, and add the new node with `add-node`.";
+        return (text, format!("{advice}{}", succession(layout, node)));
+    }
+    match node.silence() {
+        Some(cause) if is_reply(cause) => (failure(&name, cause), remedy(cause).to_owned()),
+        Some(cause) if cause != NOT_RUNNING && has_contact(layout, node) => out_of_reach(&name, node, cause),
+        Some(cause) => (failure(&name, cause), advice_for_loss(layout, node, remedy(cause))),
+        None => {
+            let text = format!("Other nodes cannot reach the {role} {}.", node.address);
+            let advice = if node.shows_life() {
+                "It runs. If it has just returned, wait. Otherwise check the network between the nodes, and their \
+                 cluster-secret."
+                    .to_owned()
+            } else {
+                advice_for_loss(layout, node, NETWORK)
+            };
+            (text, advice)
+        }
+    }
+}
+
+/// Whether another server has a link to the node.
+fn has_contact(layout: &Layout, node: &Node) -> bool {
+    let feeds =
+        |facts: &Facts| facts.followers.iter().any(|other| other.is_online && other.address == node.address);
+    let follows =
+        |facts: &Facts| facts.link.as_ref().is_some_and(|link| link.is_up && link.primary == node.address);
+    let mut others = layout.nodes.iter().filter_map(Node::facts);
+    node.is_out_of_reach()
+        || layout.form == Form::Server && others.any(|facts| feeds(facts) || follows(facts))
+}
+
+fn out_of_reach(name: &str, node: &Node, cause: &str) -> (String, String) {
+    let text = format!("{} Other servers still have a link to it.", failure(name, cause));
+    // A process that has ended closes its links. One that is stopped keeps them, and so does a lost machine.
+    if cause.contains(TIMEOUT) {
+        return (text, format!("{} If it has failed, the other servers notice that soon.", remedy(cause)));
+    }
+    if is_loopback(&node.address) && cause.contains("refused") {
+        let advice = "It runs, but announces a loopback address, which clients on other machines cannot use. Run this \
+                      command on its machine, or let it announce another address with cluster-announce-ip or \
+                      replica-announce-ip.";
+        return (text, advice.to_owned());
+    }
+    let advice = "Check the way from here: firewalls, its directive bind, the address that it announces, and --tls. If it \
+                  has just failed, the other servers notice that soon.";
+    (text, advice.to_owned())
+}
+
+/// The advice for a node without a sign of life.
+fn advice_for_loss(layout: &Layout, node: &Node, first_step: &str) -> String {
+    let may_only_hang = node.observed.standing != Standing::Failed
+        && node.silence().is_some_and(|cause| cause.contains(TIMEOUT));
+    if layout.serves(node) || layout.form != Form::Cluster || may_only_hang {
+        format!("{first_step}{}", succession(layout, node))
+    } else if layout.goal().is_some() {
+        format!(
+            "{first_step} If it is lost permanently, start an empty node. The cluster then repairs itself."
+        )
+    } else {
+        format!("{first_step} If it is lost permanently, remove it from the cluster.")
+    }
+}
+
+/// The sentences about the replica that could replace a primary, after a space. Empty for another node.
+fn succession(layout: &Layout, node: &Node) -> String {
+    if !layout.serves(node) {
+        return String::new();
+    }
+    let Some(heir) = layout.heir(&node.id) else {
+        return if layout.replicas(node).any(Node::shows_life) {
+            String::new()
+        } else {
+            " No replica can take over, so its keys are unavailable.".to_owned()
+        };
+    };
+    let address = &heir.address;
+    match (layout.form, obstacle(heir)) {
+        (Form::Server, _) => format!(" REPLICAOF NO ONE at {address} makes that replica a primary."),
+        (Form::Cluster, _) if layout.nodes.iter().any(|node| other_cluster(node).is_some()) => {
+            " Before any takeover, clear up the calls from another cluster.".to_owned()
+        }
+        (Form::Cluster, _) if lacks_majority(layout) => format!(
+            " No majority of the primaries answers. If it is lost and no replica takes over by itself, send CLUSTER \
+             FAILOVER TAKEOVER to {address}. That loses the writes that this replica lacks."
+        ),
+        (_, Some(reason)) => format!(
+            " Its replica {address} cannot be elected: {reason} A failover by hand loses the writes that this replica lacks."
+        ),
+        (_, None) => format!(" If no replica takes over by itself, fail over to {address}."),
+    }
+}
+
+/// The reason why a replica does not take over by itself.
+fn obstacle(replica: &Node) -> Option<&str> {
+    let facts = replica.facts()?;
+    if let Some(reason) = &facts.failover_obstacle {
+        Some(reason)
+    } else if replica.progress.stays_replica {
+        Some("It has cluster-replica-no-failover, or replica-priority 0.")
+    } else if facts.link.as_ref().is_some_and(|link| !link.may_take_over) {
+        Some("It has replica-priority 0.")
+    } else {
+        None
+    }
+}
+
+fn lacks_majority(layout: &Layout) -> bool {
+    let is_running = |owner: &&Node| !owner.is_lost() || owner.shows_life();
+    layout.owners().filter(is_running).count() * 2 <= layout.owners().count()
+}
