@@ -57,6 +57,16 @@ pub struct Fixture {
     first: Handle,
 }
 
+impl Node {
+    /// The replies to INFO, CLUSTER INFO and CLUSTER NODES, without a client. The last two are empty outside a cluster.
+    pub fn status_replies(&mut self, now: shoal_state_machine::Now, host: &mut TestHost) -> [String; 3] {
+        let caller = shoal_server_core::Session::new(0, Identity::default(), now);
+        let info = crate::commands::info(self, now, host, &caller, &[]);
+        let Some(view) = self.base.view() else { return [info, String::new(), String::new()] };
+        [info, view.info_text(), view.nodes_text(shoal_cluster::ClientNetwork::default())]
+    }
+}
+
 impl Default for Fixture {
     fn default() -> Self {
         Self::new()

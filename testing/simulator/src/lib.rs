@@ -39,6 +39,7 @@ mod sentinel;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod verdicts;
 mod whole_nodes;
 mod world;
 

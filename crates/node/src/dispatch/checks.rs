@@ -116,6 +116,25 @@ impl Node {
         })
     }
 
+    /// The error that SET of this key would get now. It changes nothing, and does not include the reasons for a wait.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn refusal_of_write(&mut self, now: Now, key: &str) -> Option<String> {
+        let mut session = Session::new(0, shoal_server_core::Identity::default(), now);
+        session.is_authenticated = true;
+        let request = shoal_protocol::OwnedRequest::new(["SET", key, ""]);
+        let command = self.base.core().names.find(&request.as_request()).ok()?;
+        let keys = RequestKeys::new(command, request.as_request());
+        let error = match self.check(now, &session, &keys, command.flags, self.eviction.has_failed()).err()? {
+            Refusal::Route(misroute) => misroute.reply(&self.base, &session),
+            Refusal::Gate if self.base.pauses().gate().is_some_and(|gate| gate.refuses) => {
+                crate::base::NO_MAJORITY
+            }
+            Refusal::Gate | Refusal::Stopped => return None,
+            Refusal::Redirect(error) | Refusal::Error(error) => error,
+        };
+        Some(error.to_string())
+    }
+
     fn check(
         &mut self,
         now: Now,

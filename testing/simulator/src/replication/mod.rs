@@ -14,6 +14,7 @@ mod history;
 mod hostile;
 mod load;
 pub(crate) mod member;
+pub(crate) mod verdict;
 mod wire;
 pub(crate) mod world;
 
@@ -44,6 +45,8 @@ const NUMBERS: &[&str] = &[
     "comparisons",
     // Positions of replicas without known data, because several changes happened at once.
     "unknown places",
+    crate::verdicts::GOOD,
+    crate::verdicts::BAD,
 ];
 
 pub(crate) fn run(seed: u64) -> Result<Report, Failure> {
@@ -69,6 +72,8 @@ mod tests {
             total["handovers"],
             total["expired keys"],
             total["served"],
+            total["good verdicts"],
+            total["bad verdicts"],
         ];
         assert!(counts.iter().all(|&count| count > 5), "the faults are too mild: {total}");
         assert!(

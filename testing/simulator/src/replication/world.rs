@@ -3,6 +3,7 @@
 use super::NUMBERS;
 use super::history::{Histories, Point};
 use super::member::{Facts, Member};
+use super::verdict::VERDICT_INTERVAL_MS;
 use super::wire::{Change, Wire};
 use crate::link::Partitions;
 use crate::report::Report;
@@ -114,8 +115,12 @@ impl World {
                 self.fault()?;
             }
             self.step()?;
+            if self.now_ms.is_multiple_of(VERDICT_INTERVAL_MS) {
+                self.check_verdicts()?;
+            }
         }
-        self.heal()
+        self.heal()?;
+        self.check_verdicts()
     }
 
     pub fn record(&mut self, text: &str) {

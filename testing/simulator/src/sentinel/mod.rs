@@ -33,6 +33,8 @@ const NUMBERS: &[&str] = &[
     "lost files",
     // Exchanged addresses, and visits of the stranger.
     "moves",
+    crate::verdicts::GOOD,
+    crate::verdicts::BAD,
 ];
 
 pub(crate) fn run(seed: u64) -> Result<Report, Failure> {
@@ -54,6 +56,8 @@ mod tests {
             total["node crashes"],
             total["sentinel crashes"],
             total["tilts"],
+            total["good verdicts"],
+            total["bad verdicts"],
         ];
         assert!(counts.iter().all(|&count| count > 5), "the faults are too mild: {total}");
     }

@@ -6,10 +6,12 @@ use super::link::{Link, Peer, answer_value};
 use super::process::{GROUP, Process};
 use super::promises::Promises;
 use crate::replication::member::Member;
+use crate::replication::verdict::VERDICT_INTERVAL_MS;
 use crate::replication::world::{Changes, FIRST_PORT, STEP_MS, World as Nodes};
 use crate::report::Report;
 use shoal_node::ClientService;
 use shoal_node::testing::Fixture;
+use shoal_planner::facts::Form;
 use shoal_sentinel::{Address, ConnectionId, Event, Input, Output, RefusalPolicy};
 use shoal_server_core::Identity;
 use shoal_state_machine::Rng;
@@ -132,8 +134,29 @@ impl World {
                 self.write()?;
             }
             self.step()?;
+            if self.nodes.now_ms.is_multiple_of(VERDICT_INTERVAL_MS) {
+                self.check_verdicts()?;
+            }
         }
-        self.heal()
+        self.heal()?;
+        self.check_verdicts()
+    }
+
+    /// Checks the verdict of `shoal status` on the servers that each running Sentinel names.
+    fn check_verdicts(&mut self) -> Result<(), String> {
+        let states = self
+            .processes
+            .iter()
+            .filter_map(|process| process.machine.as_ref()?.state().groups.remove(GROUP));
+        let mut groups =
+            Vec::from_iter(states.map(|group| {
+                (group.master.port, group.replicas.iter().map(|replica| replica.port).collect())
+            }));
+        groups.dedup();
+        for name in self.nodes.check_groups(Form::Sentinel, &groups)? {
+            self.report.add(name, 1);
+        }
+        Ok(())
     }
 
     pub fn record(&mut self, text: &str) {

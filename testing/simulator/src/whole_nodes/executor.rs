@@ -6,8 +6,10 @@ use super::heap::outside;
 use super::network::{Actor, Network, Socket};
 use super::sabotage::Sabotage;
 use super::sockets::{Sockets, Wired, Wiring};
+use crate::verdicts::Sample;
 use shoal_cluster::ClusterConfig;
 use shoal_config::{Config, FileAccess, Mode};
+use shoal_node::testing::TestHost;
 use shoal_node::{
     Action, ClientService, FileRefusal, Handle, Host, Node, NodeLink, NodeSettings, ShutdownRequest,
     SnapshotReport, SnapshotTarget,
@@ -119,6 +121,12 @@ impl Executor {
     /// Whether the node is a primary, or has the data of its primary.
     pub fn is_synchronized(&self) -> bool {
         matches!(self.stage, Stage::Serving) && self.node.is_synchronized()
+    }
+
+    /// The state of the node for a verdict. `None` while it takes no requests yet.
+    pub fn sample(&mut self, now: Now, host: &mut TestHost, keys: &[String]) -> Option<Sample> {
+        let answers = matches!(self.stage, Stage::Loading(_) | Stage::Serving);
+        answers.then(|| Sample::of(&mut self.node, now, host, keys))
     }
 
     /// Handles SIGTERM.

@@ -55,6 +55,8 @@ const NUMBERS: &[&str] = &[
     "longest outage in ms",
     "joined nodes",
     "removed nodes",
+    crate::verdicts::GOOD,
+    crate::verdicts::BAD,
 ];
 
 const NUMBERS_OF_HEALING: &[&str] = &[
