@@ -83,6 +83,7 @@ mod tellers;
 #[cfg(test)]
 mod tests;
 mod users;
+mod verdict;
 mod watcher;
 mod world;
 

@@ -3,6 +3,7 @@
 mod faults;
 mod host;
 mod names;
+mod samples;
 
 use super::bus::{Bus, Outside};
 use super::caller::Caller;
@@ -227,6 +228,7 @@ impl Cluster {
     /// Lets time pass.
     pub fn run_for(&mut self, time_us: u64) -> Result<(), String> {
         self.run_until(self.network.now_us() + time_us, |_| None::<()>);
+        super::verdict::check(self).unwrap_or_else(|text| self.journal.fail(text));
         self.journal.check()
     }
 
