@@ -70,7 +70,8 @@ pub(super) fn report(plan: &Plan, nodes: Vec<NodeReport>, work: Work) -> Report 
         Work::Forming => Verdict { remarks: vec![Remark::of_start("`shoal up` is forming a new cluster.")] },
         Work::Idle | Work::Starting => Verdict::of(&judged),
     };
-    if verdict.fault().is_none()
+    // Without `shoal up`, no start brings a node back that has left the cluster.
+    if (verdict.fault().is_none() || work == Work::Idle && verdict.is_starting())
         && let Some((_, text)) = unfinished(plan, &nodes).next()
     {
         verdict.add(if work == Work::Idle {
