@@ -58,7 +58,7 @@ pub(super) struct Election {
     quick_retries: u32,
     /// The reasons why this replica does not replace its failed primary, and the time of the last log line about each.
     cannot_failover: BTreeMap<&'static str, Monotonic>,
-    /// The reason why this replica does not stand for the election that is due.
+    /// The reason why this replica does not begin the election that is due.
     pub obstacle: Option<&'static str>,
     /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
     never_synced: bool,

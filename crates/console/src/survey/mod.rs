@@ -136,7 +136,7 @@ impl Survey {
         self.witnesses.first().map(String::as_str)
     }
 
-    /// Whether the lead's word about its connection to an address is new enough. It is not if that node has gone silent since.
+    /// Whether the lead's word about its connection to an address is new enough. It is too old if that node has stopped answering since.
     fn knows_connection_to(&self, address: &str) -> bool {
         let node = self.nodes.get(address).filter(|node| node.last.is_some());
         let silent_since_ms = node.and_then(|node| node.problem.as_ref()).map(|(_, since_ms)| *since_ms);

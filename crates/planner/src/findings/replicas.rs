@@ -49,8 +49,7 @@ fn is_unfed(layout: &Layout, replica: &Node) -> bool {
     let linked = layout.replicas(primary).filter(has_link).map(|node| node.address.as_str());
     let fed = facts.followers.iter().filter(|other| other.is_online).map(|other| other.address.as_str());
     let lacks = |is_alike: &dyn Fn(&&str) -> bool| {
-        fed.clone().filter(|address| is_alike(address)).count()
-            < linked.clone().filter(|address| is_alike(address)).count()
+        fed.clone().filter(is_alike).count() < linked.clone().filter(is_alike).count()
     };
     lacks(&|_| true)
         && lacks(&|address| port(address) == port(&replica.address))

@@ -78,7 +78,7 @@ impl<'a> Start<'a> {
         start
     }
 
-    /// Whether a start is the likely cause of a finding, so that nobody should act on it.
+    /// Whether a start is the likely cause of a finding, so that the operator should not act on it.
     pub fn explains(&self, finding: &Finding<'_>) -> bool {
         !self.has_outage && finding.level > Level::Note && self.follows(&finding.problem)
     }

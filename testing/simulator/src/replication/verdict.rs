@@ -5,7 +5,7 @@ use crate::verdicts::{Sample, Samples};
 use shoal_node::testing::Fixture;
 use shoal_planner::facts::Form;
 
-/// The time between two checks. It is no multiple of a second, so that it meets the timers of the nodes in all phases.
+/// The time between two checks. It is not a multiple of a second, so that it meets the timers of the nodes in all phases.
 pub(crate) const VERDICT_INTERVAL_MS: u64 = 1350;
 
 impl World {
