@@ -41,6 +41,7 @@ mod soak;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod verdicts;
 mod whole_nodes;
 mod world;
 
