@@ -66,7 +66,7 @@ mod tests {
         let little = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let big = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
         for bytes in [marked.into(), little, big, marked[3..].into()] {
-            assert_eq!(plain_text(bytes), marked[3..].as_bytes());
+            assert_eq!(plain_text(bytes), &marked.as_bytes()[3..]);
         }
     }
 

@@ -627,10 +627,10 @@ impl Upstream {
         match link.server() {
             // A server that answers INFO and then fails each request must still be ejected.
             Some(server) if expected.task == Task::Inspection => {
-                self.state.server_mut(server).forget_requests(1)
+                self.state.server_mut(server).forget_requests(1);
             }
             Some(server) if health::record_reply(&mut self.state, server, reply.len()) => {
-                self.retries.hurry(now.monotonic)
+                self.retries.hurry(now.monotonic);
             }
             _ => {}
         }
@@ -677,7 +677,7 @@ impl Upstream {
             (Task::Version, Some(server)) => versions::take_answer(state, server, reply),
             (Task::ReplicaCheck, Some(server)) => replicas::take_answer(state, server, reply),
             (Task::Inspection, Some(server)) => {
-                self.inspections.take_answer(state, now.monotonic, server, reply)
+                self.inspections.take_answer(state, now.monotonic, server, reply);
             }
             (Task::Test, Some(server)) => {
                 health::take_test(state, server, reply);

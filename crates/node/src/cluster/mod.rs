@@ -153,7 +153,7 @@ impl ClusterState {
                 self.apply_view(below, persistence, replication, view, orders);
             }
             MachineMessage::PauseWrites { ticket, for_ms } => {
-                self.failover_pause.request(below, ticket, for_ms)
+                self.failover_pause.request(below, ticket, for_ms);
             }
             MachineMessage::Unpause => self.failover_pause.end(below),
             MachineMessage::EpochAgreed { ticket, epoch } => {
