@@ -21,6 +21,8 @@ pub struct LinkDialect {
     pub away_text: Option<&'static str>,
     /// The error while a key has no server.
     pub no_server_text: &'static str,
+    /// The error while no server is known at all, or all are ejected.
+    pub empty_pool_text: &'static str,
     /// The name of the owner in errors.
     pub owner: &'static str,
 }
@@ -46,6 +48,7 @@ impl LinkDialect {
         failure_text: FailureText::Explained,
         away_text: None,
         no_server_text: "the proxy knows no server for this request",
+        empty_pool_text: "Connection refused",
         owner: "the proxy",
     };
 }

@@ -2,13 +2,12 @@
 
 use super::pauses::{Attempt, PauseCause};
 use super::routes::Route;
-use super::sender::{Call, NO_SERVER, Sender};
+use super::sender::{Call, Sender};
 use super::subscriptions::Subscriptions;
 use super::{split, tracking, transactions};
 use crate::clients::Shape;
 use crate::encoded::encoded;
 use crate::expected::Task;
-use crate::replies::error;
 use crate::{link_choice, replicas, tunnels};
 use shoal_protocol::{CommandId, Request};
 
@@ -34,7 +33,7 @@ pub(super) fn run_by_route(
     };
     match home.map(|home| home.unwrap_or_else(|| sender.state.pool_mut().any_home())) {
         Ok(Some(home)) => return run_at(sender, subscriptions, call, home),
-        Ok(None) => sender.reply(client, &error(NO_SERVER)),
+        Ok(None) => sender.reply_for_empty_pool(client),
         Err(refusal) => sender.refuse(client, &refusal),
     }
     Ok(())

@@ -6,6 +6,7 @@ use crate::dialect::RelayDialect;
 use crate::expected::{Expected, Task};
 use crate::link_choice;
 use crate::replicas::needs_primary;
+use crate::replies::error;
 use crate::retries::{Held, Retries, Target};
 use crate::state::State;
 use shoal_protocol::command::Flags;
@@ -15,8 +16,6 @@ use shoal_state_machine::Now;
 
 const OTHER_KEYS: ErrorReply =
     ErrorReply::new("ERR the keys of the patterns of 'sort' can belong to different servers");
-/// The error if all servers are ejected.
-pub(super) const NO_SERVER: &str = "Connection refused";
 
 /// A request that the pool accepts.
 #[derive(Clone, Copy)]
@@ -65,6 +64,11 @@ impl Sender<'_> {
             self.state.counters_mut().record_refusal();
         }
         self.state.enqueue(self.core, client, reply);
+    }
+
+    /// Refuses a request because no server is known, or all are ejected.
+    pub fn reply_for_empty_pool(&mut self, client: Handle) {
+        self.reply(client, &error(self.state.settings().dialect.empty_pool_text));
     }
 
     pub fn refuse(&mut self, client: Handle, refusal: &ErrorReply) {

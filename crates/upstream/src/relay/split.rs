@@ -1,12 +1,12 @@
 //! Requests for several servers: those with keys of several homes, those for all servers, and SCAN.
 
 use super::pauses::{Attempt, PauseCause};
-use super::sender::{Call, NO_SERVER, Sender};
+use super::sender::{Call, Sender};
 use crate::clients::Shape;
 use crate::encoded::encoded_words;
 use crate::expected::Expected;
 use crate::link_choice;
-use crate::replies::{Answer, CURSORS_PER_SERVER, error};
+use crate::replies::{Answer, CURSORS_PER_SERVER};
 use shoal_protocol::join::{Followup, Join, JoinKind, PartErrors};
 use shoal_protocol::{Command, OutputBuffer, OwnedRequest, Reply, Request, errors};
 use shoal_state_machine::Now;
@@ -32,7 +32,7 @@ pub(super) fn send_to_all(sender: &mut Sender<'_>, call: Call<'_>, kind: JoinKin
     let Call { client, request, .. } = call;
     let homes = sender.state.pool().all_homes();
     if homes.is_empty() {
-        sender.reply(client, &error(NO_SERVER));
+        sender.reply_for_empty_pool(client);
         return Ok(());
     }
     let links = links_to(sender, call, homes.iter().copied())?;
@@ -193,7 +193,7 @@ pub(super) fn send_parts(
         parts(sender, &call, kind, (step, end), denied)
     };
     let Some(parts) = parts else {
-        sender.reply(client, &error(NO_SERVER));
+        sender.reply_for_empty_pool(client);
         return Ok(());
     };
     let links = links_to(sender, call, parts.iter().map(|part| part.home))?;

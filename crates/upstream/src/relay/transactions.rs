@@ -11,14 +11,13 @@
 
 use super::pauses::{Attempt, PauseCause};
 use super::routes::Route;
-use super::sender::{Call, NO_SERVER, Sender};
+use super::sender::{Call, Sender};
 use crate::clients::{Binding, Fault, Messages, Shape};
 use crate::encoded::{ACCEPTED, encoded};
 use crate::event::Handover;
 use crate::expected::{Expected, Task};
 use crate::handover::{hand_over, needs_owner};
 use crate::questions::{ask, send_asking};
-use crate::replies::error;
 use crate::{link_choice, scripts};
 use shoal_protocol::command::Flags;
 use shoal_protocol::{CommandId, ErrorReply, OutputBuffer, Request, RequestReader, errors, keys};
@@ -370,7 +369,7 @@ impl Transactions {
             (Some(link), _) => sender.forward(call, link, Task::Bound),
             (None, _) if count == 0 => sender.reply(client, b"*0\r\n"),
             (None, Some(home)) => sender.send_to_primary(&call, home, requests, Task::Usual, count + 1),
-            (None, None) => sender.reply(client, &error(NO_SERVER)),
+            (None, None) => sender.reply_for_empty_pool(client),
         }
         if let Some(link) = binding.link() {
             link_choice::free(sender.state, sender.core, link);

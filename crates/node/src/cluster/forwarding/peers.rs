@@ -16,6 +16,7 @@ use std::sync::Arc;
 /// The number of failures in a row after which a node gets only one PING in [`RETRY_MS`].
 const FAILURE_LIMIT: u32 = 3;
 const RETRY_MS: u64 = 250;
+const NO_NODE: &str = "no node serves the slot of this request";
 
 /// The state of the cluster that the upstream has.
 #[derive(Default)]
@@ -118,7 +119,8 @@ pub(super) fn settings(config: &Config) -> Settings {
         dialect: LinkDialect {
             has_lanes: true,
             keeps_order: true,
-            no_server_text: "no node serves the slot of this request",
+            no_server_text: NO_NODE,
+            empty_pool_text: NO_NODE,
             owner: "the forwarding node",
             ..LinkDialect::SHOAL
         },

@@ -125,6 +125,23 @@ fn a_write_waits_for_the_forwarded_one_when_the_slot_arrives() {
 }
 
 #[test]
+fn a_node_that_knows_no_shard_does_not_blame_a_connection() {
+    let mut fixture = Fixture::with_configuration(&[
+        ("cluster-enabled", "yes"),
+        ("cluster-forwarding", "yes"),
+        ("port", "5379"),
+    ]);
+    let mut view = cluster_view(1, SlotOwners::none());
+    view.published_at = fixture.host.clock.monotonic;
+    let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+    fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
+    fixture.check(
+        "EVAL \"return redis.call('GET', ARGV[1])\" 0 k1",
+        "-ERR no node serves the slot of this request",
+    );
+}
+
+#[test]
 fn a_write_stays_behind_the_own_part_of_a_split_request() {
     let mut peers = Peers::new(&[("cluster-forwarding-split", "yes")]);
     peers.ask("MSET k1 a k2 b");
