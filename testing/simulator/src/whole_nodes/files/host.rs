@@ -30,7 +30,7 @@ impl AppendOnlyFiles for Files {
         let bytes = if error.is_none() { std::mem::take(&mut self.unwritten) } else { Vec::new() };
         let health = AppendOnlyFiles::append(&mut self.host, &bytes, policy);
         let is_synced = policy == AppendFsync::Always;
-        self.owed_us += if is_synced && !bytes.is_empty() { self.sync_us } else { 0 };
+        self.owed_us += if is_synced && self.unsynced_bytes + bytes.len() > 0 { self.sync_us } else { 0 };
         self.unsynced_bytes = if is_synced && !self.is_lying { 0 } else { self.unsynced_bytes + bytes.len() };
         let pending_bytes = if is_synced { 0 } else { self.unsynced_bytes as u64 };
         let queued_bytes = self.unwritten.len() as u64;
