@@ -184,9 +184,27 @@ impl Dice<'_> {
                 _ => matches!(step, Step::Leave(leaving) if *leaving == who),
             })
         };
-        self.sizes.iter().enumerate().all(|(shard, &size)| {
+        let keeps_most_data = self.sizes.iter().enumerate().all(|(shard, &size)| {
             (0..size).filter(|&rank| loses_data(Who { shard, rank })).count() <= ((size - 1) / 2).max(1)
-        })
+        });
+        keeps_most_data && !self.hides_empty_server(steps)
+    }
+
+    /// Whether a server can start without any file while no Sentinel reaches it. It cannot know then that it had a shard, and
+    /// `docs/consistency.md` excludes this case, unless `replica-protect-data yes` makes the server wait.
+    fn hides_empty_server(&self, steps: &Steps) -> bool {
+        let nodes_with = |is_meant: fn(Fault) -> bool| {
+            let victims = move |(_, step): &(u64, Step)| match step {
+                Step::Fault { fault, nodes, .. } if is_meant(*fault) => nodes.clone(),
+                _ => Vec::new(),
+            };
+            steps.iter().flat_map(victims).collect::<Vec<Who>>()
+        };
+        let emptied = nodes_with(|fault| fault == Fault::LoseDisk);
+        let cut_off = nodes_with(|fault| matches!(fault, Fault::CutOff { .. }));
+        self.settings.topology == Topology::Sentinels
+            && !self.settings.directives.contains(&("replica-protect-data", "yes"))
+            && emptied.iter().any(|who| cut_off.contains(who))
     }
 
     pub(super) fn member(&self, rank: usize) -> Who {
