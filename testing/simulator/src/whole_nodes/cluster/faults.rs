@@ -22,12 +22,12 @@ impl Cluster {
     }
 
     /// Handles a node that refuses to start. The operator deletes damaged files, except those of a durable
-    /// member, which must repair itself. A node that has lost its disk is not a member until it has joined again.
+    /// member, which must repair itself. A spare has no other members, and neither has a node that has lost its disk.
     pub(super) fn handle_refusal(&mut self, node: usize, text: &str) {
         self.record(|| format!("n{node} cannot start: {text}"));
         self.end_process(node, RESTART_US);
         let files = &mut self.members[node].files;
-        if files.is_damaged && (self.settings.durability == Durability::Async || !files.has_membership()) {
+        if files.is_damaged && (self.settings.durability == Durability::Async || !files.has_other_members()) {
             files.lose_keys();
         } else if files.check_space().is_ok() {
             self.fail(node, text);

@@ -96,12 +96,11 @@ impl Files {
         if self.fillers == 0 { Ok(()) } else { Err("No space left on device".to_owned()) }
     }
 
-    /// Whether a file names the members of a durable shard.
-    pub fn has_membership(&self) -> bool {
-        self.host
-            .files
-            .values()
-            .any(|bytes| Stored::parse(bytes).is_ok_and(|stored| stored.saved.members.is_some()))
+    /// Whether a file names other members of a durable shard, from which the node could copy its data.
+    pub fn has_other_members(&self) -> bool {
+        let mut shards =
+            self.host.files.values().filter_map(|bytes| Stored::parse(bytes).ok()?.saved.members);
+        shards.any(|members| members.all().count() > 1)
     }
 
     /// Whether the process has decided to end at once.
