@@ -34,6 +34,8 @@ use std::sync::Arc;
 const SYNC_INTERVAL_US: u64 = 1_000_000;
 /// No work of these small nodes needs more turns in a row.
 const BUSY_TURNS_MAX: u32 = 20_000;
+/// The shortest time between two checks of the verdict of `shoal status`. Each check asks all nodes for INFO, which is slow.
+const VERDICT_INTERVAL_US: u64 = 700_000;
 
 pub(super) struct Cluster {
     pub network: Network,
@@ -50,6 +52,7 @@ pub(super) struct Cluster {
     running: (usize, u64),
     /// The files of an executor whose process has ended during its turn.
     discarded_files: Files,
+    next_verdict_us: u64,
 }
 
 #[derive(Default)]
@@ -111,6 +114,7 @@ impl Cluster {
             takeovers: BTreeSet::new(),
             running: (0, 0),
             discarded_files: Files::default(),
+            next_verdict_us: 0,
         }
     }
 
@@ -231,7 +235,10 @@ impl Cluster {
     /// Lets time pass.
     pub fn run_for(&mut self, time_us: u64) -> Result<(), String> {
         self.run_until(self.network.now_us() + time_us, |_| None::<()>);
-        super::verdict::check(self).unwrap_or_else(|text| self.journal.fail(text));
+        if self.network.now_us() >= self.next_verdict_us {
+            self.next_verdict_us = self.network.now_us() + VERDICT_INTERVAL_US;
+            super::verdict::check(self).unwrap_or_else(|text| self.journal.fail(text));
+        }
         self.journal.check()
     }
 
