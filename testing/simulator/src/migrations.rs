@@ -40,6 +40,8 @@ pub(crate) struct SimulatedImport {
     epoch_ticket: u64,
     machine: Import,
     link: Option<u64>,
+    /// A view has shown the claim. A real node ends the import then, so the slots can be lost like all others.
+    is_claimed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -117,7 +119,13 @@ impl Migrations {
 
     /// Whether keys of a slot are arriving at this node or at its primary.
     pub(crate) fn is_importing(&self, slot: u16) -> bool {
-        self.imports.iter().any(|job| has(&job.slots, slot))
+        self.imports.iter().any(|job| !job.is_claimed && has(&job.slots, slot))
+    }
+
+    pub(crate) fn see_claims(&mut self, view: &ClusterView) {
+        for job in self.imports.iter_mut().filter(|job| job.machine.state() == ImportState::FailoverGranted) {
+            job.is_claimed |= job.slots.iter().all(|slot| view.owns(slot));
+        }
     }
 
     fn export_mut(&mut self, name: JobName) -> Option<&mut SimulatedExport> {
@@ -170,6 +178,7 @@ impl Migrations {
                     slots,
                     source: None,
                     epoch_ticket: 0,
+                    is_claimed: false,
                     machine,
                     link: None,
                 });
@@ -380,6 +389,7 @@ impl World {
                 slots,
                 source: Some(source),
                 epoch_ticket: 0,
+                is_claimed: false,
                 machine,
                 link: Some(number),
             };

@@ -94,6 +94,7 @@ impl NodeModel {
                     for order in orders {
                         self.obey(now_us, order);
                     }
+                    self.migrations.see_claims(&view);
                     replies.push(NodeMessage::Applied { version: view.version });
                     if is_promoted {
                         self.drop_keys_of_others(&view);
