@@ -253,7 +253,7 @@ fn other_members(state: &State) -> impl Iterator<Item = (NodeKey, &Node)> {
     })
 }
 
-/// Failed members count only if there are no others, because clusters often list nodes that were replaced long ago.
+/// Failed members count only if all members have failed, because clusters often list nodes that were replaced long ago.
 fn possible_keepers(state: &State) -> Vec<NodeKey> {
     let are_all_failed = other_members(state).all(|(_, node)| node.is_failed());
     other_members(state).filter(|(_, node)| are_all_failed || !node.is_failed()).map(|(key, _)| key).collect()
