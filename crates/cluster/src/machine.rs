@@ -650,7 +650,7 @@ impl ClusterMachine {
             self.election.record_follow(&self.state, primary);
             self.key_moves.record_follow(&self.state, primary);
             self.health.record_follow(&self.state, primary, self.hand_over.offset_for(primary));
-            self.hand_over.end_pause(&mut self.state);
+            self.hand_over.record_follow(&mut self.state);
             let effect = slots::follow(&mut self.state, primary);
             self.carry_out(effect);
         }

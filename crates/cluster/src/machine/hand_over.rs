@@ -150,6 +150,12 @@ impl HandOver {
         self.pause.filter(|pause| pause.offset.is_some()).map(|pause| Effect::Ping(pause.replica))
     }
 
+    /// Ends the handover. A request that stayed would give the slots away again if this node is soon promoted.
+    pub fn record_follow(&mut self, state: &mut State) {
+        self.asked = None;
+        self.end_pause(state);
+    }
+
     pub fn end_pause(&mut self, state: &mut State) {
         if self.pause.take().is_some() {
             state.request(Check::Unpause);
@@ -189,6 +195,16 @@ mod tests {
             hand_over.cron(&mut state);
             assert_eq!(hand_over.pause_ms_for(NodeKey(3)), is_pausing.then_some(9000));
         }
+    }
+
+    #[test]
+    fn a_request_to_take_over_ends_with_the_handover() {
+        let mut state = state(0);
+        let mut hand_over = HandOver::default();
+        hand_over.ask(&state, NodeKey(3));
+        assert!(hand_over.is_asking(&state));
+        hand_over.record_follow(&mut state);
+        assert!(!hand_over.is_asking(&state));
     }
 
     #[test]
