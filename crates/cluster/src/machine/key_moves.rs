@@ -13,7 +13,7 @@ use super::state::State;
 use crate::messages::Header;
 use crate::tables::{EndedMove, Node};
 use crate::view::NodeKey;
-use crate::{KeyMove, LogLevel, MoveSide, NodeId};
+use crate::{KeyMove, LinkId, LogLevel, MoveSide, NodeId};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -82,8 +82,13 @@ impl KeyMoves {
         self.own.iter().filter(|own| [state.me().id, own.other].contains(&primary.id)).copied().collect()
     }
 
-    /// Records a description. Only those on one link of the sender may count, because they keep their order.
-    pub fn record_heard(&mut self, state: &State, sender: NodeKey, moves: &[KeyMove]) {
+    /// Records a description. Only those on one link of the sender count, because they keep their order. The first one of the
+    /// own primary counts on any link, because a planned failover can end before that link is open.
+    pub fn record_heard(&mut self, state: &State, link: LinkId, sender: NodeKey, moves: &[KeyMove]) {
+        let is_first = state.my_primary() == Some(sender) && !self.heard.contains_key(&sender);
+        if !link.is_accepted() && !is_first {
+            return;
+        }
         if state.my_primary().is_some_and(|primary| primary == sender || !moves.is_empty()) {
             self.heard.insert(sender, moves.iter().take(2 * usize::from(SLOT_COUNT)).copied().collect());
         } else {

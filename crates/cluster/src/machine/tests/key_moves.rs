@@ -62,6 +62,17 @@ fn a_promoted_replica_continues_a_move_that_either_side_has_described() {
 }
 
 #[test]
+fn a_replica_learns_the_moves_before_its_primary_has_connected_to_it() {
+    let mut bench = Bench::new(3);
+    let heard = key_move(MoveSide::Migrating, 1);
+    let shard_id = Some(bench.node(0).shard_id);
+    let extensions = Extensions { shard_id, key_moves: vec![heard], ..Extensions::default() };
+    bench.receive_on(bench.link(0), header(0), Body::Pong(extended(extensions)));
+    bench.failover(FailoverKind::Takeover);
+    assert_eq!(moves(&bench), [heard]);
+}
+
+#[test]
 fn a_successor_takes_a_free_slot_only_if_its_predecessor_had_it() {
     for (side, owner) in [(MoveSide::Taken, 4), (MoveSide::Importing, 0)] {
         let mut bench = promoted(4, 1, key_move(side, 0));
