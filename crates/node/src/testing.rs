@@ -63,7 +63,7 @@ impl Node {
         let caller = shoal_server_core::Session::new(0, Identity::default(), now);
         let info = crate::commands::info(self, now, host, &caller, &[]);
         let Some(view) = self.base.view() else { return [info, String::new(), String::new()] };
-        [info, view.info_text(), view.nodes_text(shoal_cluster::ClientNetwork::default())]
+        [info, view.info_text(now.monotonic), view.nodes_text(shoal_cluster::ClientNetwork::default())]
     }
 }
 

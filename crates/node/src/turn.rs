@@ -524,7 +524,7 @@ impl Node {
     /// The full text of INFO, and of CLUSTER INFO in a cluster.
     pub fn measurements(&mut self, now: Now, host: &mut dyn Host) -> String {
         let info = self.describe(now, host);
-        info + &self.base.view().map(|view| view.info_text()).unwrap_or_default()
+        info + &self.base.view().map(|view| view.info_text(now.monotonic)).unwrap_or_default()
     }
 
     /// The list of clients, line by line. The client whose command is running is missing.

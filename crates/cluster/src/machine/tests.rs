@@ -446,7 +446,9 @@ fn views_render_as_redis_prints() {
     assert!(line.starts_with(&start) && line.ends_with(&format!(" 16383 [0->-{other}]")), "{line}");
     let replica = text.lines().nth(3).unwrap();
     assert!(replica.contains(&format!(" slave {id} ")) && replica.contains(" 1 "), "{replica}");
-    let info = view.info_text();
+    let late = view.published_at.plus_ms(view.config.stuck_after_ms() + 1);
+    assert!(view.info_text(late).starts_with("cluster_state:fail"));
+    let info = view.info_text(view.published_at);
     for part in [
         "cluster_state:ok\r\n",
         "cluster_slots_assigned:16384\r\n",

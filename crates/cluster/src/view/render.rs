@@ -4,6 +4,7 @@ use super::{ClusterView, NodeFacts, NodeKey, ViewRole};
 use crate::messages::MESSAGE_TYPE_NAMES;
 use crate::nodes_conf::{SavedNode, open_slots_text};
 use crate::{ClientNetwork, NodeFlags, NodeId, SlotRanges};
+use shoal_state_machine::Monotonic;
 use std::fmt::Write;
 
 /// An entry of CLUSTER SLOTS.
@@ -77,7 +78,7 @@ impl ClusterView {
         saved.line("", epoch) + &open_slots_text(&open(&self.migrating), &open(&self.importing))
     }
 
-    pub fn info_text(&self) -> String {
+    pub fn info_text(&self, now: Monotonic) -> String {
         let mut assigned = 0;
         let (mut slots_ok, mut slots_suspected, mut slots_failed) = (0, 0, 0);
         for (first, last, owner) in self.owners.runs() {
@@ -92,7 +93,7 @@ impl ClusterView {
                 slots_ok += count;
             }
         }
-        let state = if self.is_ok { "ok" } else { "fail" };
+        let state = if self.is_ok && !self.is_stale(now) { "ok" } else { "fail" };
         let epoch_of = match self.role {
             ViewRole::Replica(Some(primary)) => primary,
             _ => self.myself,

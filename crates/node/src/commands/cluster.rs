@@ -289,7 +289,7 @@ pub(super) fn nodes(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome 
 }
 
 pub(super) fn info(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
-    let mut text = fresh_view(context)?.info_text();
+    let mut text = fresh_view(context)?.info_text(context.now.monotonic);
     let BusTraffic { sent, received } = context.host.cluster_bus().traffic();
     let kinds = [
         ("", sent.all, received.all),
