@@ -435,7 +435,12 @@ fn redirect_blocked(below: &mut Below<'_>, view: &ClusterView) {
         Some((handle, refusal_to_wait(view, below.now, session, command, key)?.reply(below, session)))
     });
     for (handle, error) in lost.collect::<Vec<_>>() {
+        let is_clear = below.session(handle).is_some_and(|session| session.output.is_approved());
         end_blocking(below, handle, Some(error));
+        // The error shows no data. If it waited for a majority, a replaced primary would close the connection instead.
+        if let Some(session) = below.session_mut(handle).filter(|_| is_clear) {
+            session.output.approve_new();
+        }
     }
 }
 
