@@ -350,6 +350,8 @@ impl Retries {
         let failing_ms = match (server, state.pool().view_missing_since()) {
             (Some(server), _) => state.server(server).failing_ms(now.monotonic),
             (None, Some(since)) => now.monotonic.ms_since(since),
+            // A planned failover can leave a slot without an owner for a moment.
+            (None, None) if held.expected.task == Task::Waiting => 0,
             (None, None) => return false,
         };
         let limit_ms = if held.expected.limit_ms > 0 { held.expected.limit_ms.into() } else { HOLD_LIMIT_MS };
