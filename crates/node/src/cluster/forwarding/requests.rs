@@ -254,6 +254,9 @@ impl Forwarding {
             }
         };
         below.stats_mut().forwarded_requests += u64::from(status != RequestStatus::Deferred);
+        if status != RequestStatus::Deferred && matches!(command.id, CommandId::Eval | CommandId::EvalRo) {
+            keep_script(below, request.argument(1));
+        }
         if !is_for_transaction && status != RequestStatus::Deferred {
             self.follow_script_command(below, command, &request);
         }
@@ -395,4 +398,12 @@ fn restriction_of(core: &ClientCore, session: &Session) -> Vec<u8> {
         encode_request(&[start, rights].concat(), &mut bytes);
     }
     bytes
+}
+
+/// Keeps the script of a forwarded EVAL. Its client may send only EVALSHA while its connection lasts, also after a failover.
+fn keep_script(base: &mut Base, text: &[u8]) {
+    if !base.is_script_running() {
+        // The primary reports the errors of a text.
+        _ = base.dataset_mut().scripts.add(digest_of(text), text, false);
+    }
 }
