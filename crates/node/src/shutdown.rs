@@ -6,6 +6,8 @@
 //!         └─▶ waiting, writes paused ── up to date, or timeout ─▶        └─ failed ─▶ the server continues to run
 //!                    └── SHUTDOWN ABORT ─▶ the server continues to run
 //! ```
+//!
+//! A forwarding port first ends the commands of its waiting workers. Otherwise they would take jobs while this node saves.
 
 use crate::base::{Base, Below, PauseKind, PauseReason};
 use crate::cluster::ClusterState;
@@ -22,6 +24,8 @@ pub(crate) const FAILED: ErrorReply = ErrorReply::new("ERR Errors trying to SHUT
 
 /// The time limit for a replica to take over, in milliseconds. A shorter `shutdown-timeout` replaces it.
 const HAND_OVER_MS: u64 = 5000;
+/// The time limit for other nodes to end the commands of waiting workers.
+const RECALL_MS: u64 = 1000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
@@ -37,6 +41,7 @@ struct PendingShutdown {
     deadline: Monotonic,
     /// The time limit for the first base of the append-only file.
     aof_deadline: Monotonic,
+    recall_deadline: Monotonic,
     /// The shutdown waits for a replica to take over.
     is_handing_over: bool,
     /// The clients that wait for the reply to SHUTDOWN.
@@ -94,7 +99,8 @@ impl Shutdown {
             && below.is_cluster()
             && cluster.run_command(below, persistence, replication, ClusterCommand::HandOver).is_ok();
         let is_ready = are_replicas_up_to_date(below, replication) && !awaits_aof(persistence, request);
-        if !is_handing_over && (request.now || timeout_ms == 0 || is_ready) {
+        let is_urgent = request.now || timeout_ms == 0;
+        if !is_handing_over && (is_urgent || !recall_workers(below, cluster) && is_ready) {
             return self.finish(below, persistence, replication, request);
         }
         if let Some(pending) = &mut self.pending {
@@ -104,14 +110,28 @@ impl Shutdown {
         let deadline = if is_handing_over {
             below.now.monotonic.plus_ms(timeout_ms.min(HAND_OVER_MS))
         } else {
-            let awaited = if awaits_aof(persistence, request) { "the initial AOF" } else { "replicas" };
+            let awaited = if awaits_aof(persistence, request) {
+                "the initial AOF"
+            } else if is_ready {
+                "the blocking commands of the forwarding port"
+            } else {
+                "replicas"
+            };
             below.notice(&format!("Waiting for {awaited} before shutting down."));
             below.now.monotonic.plus_ms(timeout_ms)
         };
         // The pause has no end of its own. So no client can write between the end of the wait and the last snapshot.
         below.begin_pause(PauseReason::Shutdown, PauseKind::Writes, Monotonic(u64::MAX));
         let (clients, aof_deadline) = (client.into_iter().collect(), below.now.monotonic.plus_ms(timeout_ms));
-        self.pending = Some(PendingShutdown { request, deadline, aof_deadline, is_handing_over, clients });
+        let recall_deadline = below.now.monotonic.plus_ms(RECALL_MS);
+        self.pending = Some(PendingShutdown {
+            request,
+            deadline,
+            aof_deadline,
+            recall_deadline,
+            is_handing_over,
+            clients,
+        });
         below.stream_mut().ask_replicas();
         ShutdownProgress::Waiting
     }
@@ -134,9 +154,14 @@ impl Shutdown {
         below: &mut Below<'_>,
         persistence: &mut Persistence,
         replication: &mut Replication,
+        cluster: &mut ClusterState,
     ) {
         let is_replica = below.is_replica();
-        let Some(pending) = &mut self.pending else { return };
+        let Some(pending) = &mut self.pending else {
+            cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.allow_workers());
+            return;
+        };
+        let awaits_workers = recall_workers(below, cluster) && below.now.monotonic < pending.recall_deadline;
         let request = pending.request;
         let is_over = below.now.monotonic >= pending.deadline;
         if pending.is_handing_over && is_replica && !is_over {
@@ -146,7 +171,7 @@ impl Shutdown {
             below.end_pause(PauseReason::Shutdown);
             return;
         }
-        if below.now.monotonic < pending.aof_deadline && awaits_aof(persistence, request) {
+        if awaits_workers || below.now.monotonic < pending.aof_deadline && awaits_aof(persistence, request) {
             return;
         }
         let is_up_to_date = !pending.is_handing_over && are_replicas_up_to_date(below, replication);
@@ -250,6 +275,11 @@ impl Shutdown {
 /// one after each full synchronisation, which can also follow a handover.
 fn awaits_aof(persistence: &Persistence, request: ShutdownRequest) -> bool {
     (request.hand_over || request.failover) && !request.force && persistence.aof.is_writing_first_base()
+}
+
+/// Returns whether a forwarded command could still take a job.
+fn recall_workers(below: &mut Below<'_>, cluster: &mut ClusterState) -> bool {
+    cluster.forwarding.as_mut().is_some_and(|forwarding| forwarding.recall_workers(below))
 }
 
 fn are_replicas_up_to_date(base: &Base, replication: &Replication) -> bool {

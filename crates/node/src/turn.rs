@@ -632,7 +632,7 @@ impl Node {
             if let Some(request) = shutdown.take_asked() {
                 shutdown.start(below, persistence, replication, cluster, request, None);
             }
-            shutdown.tick(below, persistence, replication);
+            shutdown.tick(below, persistence, replication, cluster);
             if !below.is_loading() {
                 replication.tick(below, persistence);
                 cluster.resume_orders(below, persistence, replication);
@@ -652,7 +652,7 @@ impl Node {
         }
         self.look_after_clients(now, host);
         self.with_parts(now, host, |Parts { below, persistence, replication, cluster, shutdown }| {
-            shutdown.tick(below, persistence, replication);
+            shutdown.tick(below, persistence, replication, cluster);
             cluster.report(below, replication);
         });
     }

@@ -16,6 +16,8 @@ pub struct LinkDialect {
     pub has_lanes: bool,
     /// Whether the requests of a client must stay in their order also on different servers (`stops.rs`).
     pub keeps_order: bool,
+    /// Whether the owner takes blocked writes back before its process ends (`recalls.rs`).
+    pub recalls_at_end: bool,
     pub failure_text: FailureText,
     /// The error while the server of a key is away. `None` names the server.
     pub away_text: Option<&'static str>,
@@ -45,6 +47,7 @@ impl LinkDialect {
         selects_with_password: true,
         has_lanes: false,
         keeps_order: false,
+        recalls_at_end: false,
         failure_text: FailureText::Explained,
         away_text: None,
         no_server_text: "the proxy knows no server for this request",

@@ -57,6 +57,9 @@ pub(crate) fn send_encoded(
     let mut questions = Vec::new();
     expected.is_asking = is_asking;
     let index = match expected.task {
+        Task::Waiting if state.is_stopping() && expected.may_write() => {
+            return state.refuse(core, &expected, recalls::STOPPING);
+        }
         Task::Waiting => {
             let has_views = state.settings().has_views;
             let limit_ms = state.settings().limit_ms;

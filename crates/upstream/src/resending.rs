@@ -29,11 +29,13 @@ pub enum Effect {
     Possible,
 }
 
-/// A rule without which a request can run twice.
+/// A rule without which a request can run twice, or a job can be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// A blocking command that takes an element is a write like any other, although it usually only waits.
     BlockedWrites,
+    /// A process that ends takes its blocked writes back first.
+    RecallAtEnd,
 }
 
 shoal_state_machine::waivable!(Rule);

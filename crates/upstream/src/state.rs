@@ -33,6 +33,8 @@ pub(crate) struct State {
     rounds: Vec<(Expected, Vec<Followup>)>,
     /// The number of connections that were told to continue. See `stops.rs`.
     resumptions: u64,
+    /// The process is about to end, so a job that a blocked write takes could not reach its worker.
+    is_stopping: bool,
 }
 
 /// The tables.
@@ -47,6 +49,7 @@ impl State {
             events: VecDeque::new(),
             rounds: Vec::new(),
             resumptions: 0,
+            is_stopping: false,
             settings,
         }
     }
@@ -57,6 +60,14 @@ impl State {
         self.pool.replace(now, &settings.servers, settings.has_views);
         self.counters.replace_monitors(&settings.monitors);
         self.settings = settings;
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    pub fn set_stopping(&mut self, is_stopping: bool) {
+        self.is_stopping = is_stopping;
     }
 
     pub fn set_limits_unread(&mut self, limits_unread: bool) {

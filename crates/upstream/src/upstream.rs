@@ -10,6 +10,7 @@ use crate::links::{Link, LinkId, LinkKind, Purpose};
 use crate::pool::{LinkEnd, Pool, Role, Server, ServerReport};
 use crate::replicas::ReplicaChecks;
 use crate::replies::{Answer, Redirection, error, only_result};
+use crate::resending::Rule;
 use crate::retries::{self, Exchange, Retries};
 use crate::ring_replicas::{self, Inspections};
 use crate::settings::Settings;
@@ -226,6 +227,16 @@ impl Upstream {
             recalls::send(&mut self.state, core, now, index);
         }
         self.state.links().iter().any(|link| link.replaced_at().is_some())
+    }
+
+    /// Takes the blocked writes back before a shutdown. The owner repeats this while it returns true.
+    pub fn recall_waits(&mut self, core: &mut ClientCore, now: Now) -> bool {
+        Rule::RecallAtEnd.applies() && recalls::send_all(&mut self.state, core, now)
+    }
+
+    /// Accepts blocking writes again, because the shutdown is cancelled.
+    pub fn allow_waits(&mut self) {
+        self.state.set_stopping(false);
     }
 
     /// Returns true once after keys may have got other servers. The relay then adapts its subscriptions.

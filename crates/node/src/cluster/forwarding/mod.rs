@@ -182,6 +182,17 @@ impl Forwarding {
         self.settle(below);
     }
 
+    /// Ends the forwarded commands that wait for a job. Returns whether one of them could still take one.
+    pub fn recall_workers(&mut self, below: &mut Below<'_>) -> bool {
+        let has_workers = self.upstream.recall_waits(below.base.core_mut(), below.now);
+        self.settle(below);
+        has_workers
+    }
+
+    pub fn allow_workers(&mut self) {
+        self.upstream.allow_waits();
+    }
+
     pub fn is_link_busy(&self, link: LinkId) -> bool {
         self.upstream.is_busy(link)
     }

@@ -119,6 +119,7 @@ pub(super) fn settings(config: &Config) -> Settings {
         dialect: LinkDialect {
             has_lanes: true,
             keeps_order: true,
+            recalls_at_end: true,
             no_server_text: NO_NODE,
             empty_pool_text: NO_NODE,
             owner: "the forwarding node",

@@ -1,5 +1,6 @@
 //! A forwarding node whose peers are played by the tests.
 
+use crate::dataset::{digest_of, digest_text};
 use crate::host::{Action, NodeLink};
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::MachineMessage;
@@ -32,9 +33,12 @@ impl Peers {
         peers
     }
 
-    fn give_upper_slots_to(&mut self, node: u32) {
+    fn give_upper_slots_to(&mut self, node: impl Into<Option<u32>>) {
+        let upper_owner = node.into().map(NodeKey);
         let mut owners = SlotOwners::none();
-        (0..SLOT_COUNT).for_each(|slot| owners.set(slot, Some(NodeKey(if slot < 8192 { 0 } else { node }))));
+        for slot in 0..SLOT_COUNT {
+            owners.set(slot, if slot < 8192 { Some(NodeKey(0)) } else { upper_owner });
+        }
         let mut view = cluster_view(2, owners);
         self.version += 1;
         (view.version, view.published_at) = (self.version, self.fixture.host.clock.monotonic);
@@ -139,6 +143,50 @@ fn a_node_that_knows_no_shard_does_not_blame_a_connection() {
         "EVAL \"return redis.call('GET', ARGV[1])\" 0 k1",
         "-ERR no node serves the slot of this request",
     );
+}
+
+#[test]
+fn a_worker_waits_for_the_next_owner_of_its_slot() {
+    let mut peers = Peers::new(&[]);
+    peers.give_upper_slots_to(None);
+    assert_eq!(peers.ask("BLPOP k1 0"), "");
+    peers.give_upper_slots_to(1);
+    peers.fixture.advance_ms(100);
+    peers.open_links();
+    assert_eq!(peers.sent(OTHER), "CLIENT ID BLPOP k1 0");
+}
+
+#[test]
+fn a_shutdown_waits_until_no_worker_can_take_a_job() {
+    let mut peers = Peers::new(&[("shutdown-timeout", "10"), ("save", "")]);
+    peers.ask("BLPOP k1 0");
+    peers.answer(OTHER, ":7\r\n");
+    let worker_link = peers.links[&OTHER];
+    let request = shoal_server_core::ShutdownRequest::default();
+    peers.fixture.node.begin_shutdown(request);
+    peers.fixture.advance_ms(100);
+    assert!(!peers.fixture.actions.contains(&Action::Shutdown(request)));
+    peers.open_links();
+    assert!(peers.sent(OTHER).starts_with("CLIENT UNBLOCK 7 ERROR"));
+
+    peers.links.insert(OTHER, worker_link);
+    assert_eq!(peers.answer(OTHER, "*2\r\n$2\r\nk1\r\n$3\r\njob\r\n"), "[\"k1\", \"job\"]");
+    peers.fixture.advance_ms(100);
+    assert!(peers.fixture.actions.contains(&Action::Shutdown(request)));
+}
+
+#[test]
+fn a_forwarded_script_outlasts_its_primary() {
+    let text = "return(1)";
+    let call = format!("EVALSHA {} 1 k2", digest_text(&digest_of(text.as_bytes())));
+    for lines in [&["EVAL return(1) 1 k1"][..], &["MULTI", "EVAL return(1) 1 k1"]] {
+        let mut peers = Peers::new(&[]);
+        for line in lines {
+            peers.ask(line);
+        }
+        let other_client = peers.fixture.connect();
+        assert_eq!(peers.fixture.run_as(other_client, &call), ":1", "{lines:?}");
+    }
 }
 
 #[test]

@@ -16,6 +16,8 @@ use std::ops::Range;
 
 const PRIMARY: Who = Who { shard: 0, rank: 0 };
 const REPLICA: Who = Who { shard: 0, rank: 1 };
+/// The most seeds that a plan may need to lose a reply.
+const SEEDS_MAX: u64 = 60;
 
 fn with_workers(step: Step, durability: Durability) -> Plan {
     let mut plan = plan_with(step);
@@ -77,11 +79,12 @@ fn no_error_excuses_a_second_delivery() {
 fn a_worker_learns_that_its_reply_is_lost() {
     for durability in [Durability::Async, Durability::Replicated] {
         let plan = losing_replies(durability);
-        let total = passes(&plan, 0..4);
-        assert!(total["jobs lost with an error"] > 0, "no reply was lost: {total}");
-
+        let loses_reply = |&seed: &u64| passes(&plan, seed..seed + 1)["jobs lost with an error"] > 0;
         let fail = |seed| Rule::BlockedWrites.without(|| World::new(seed, plan.clone(), false).run().err());
-        let failure = (0..4).find_map(fail).expect("the check allows a blocked write to run twice");
+        let failure = (0..SEEDS_MAX)
+            .filter(loses_reply)
+            .find_map(fail)
+            .expect("the check allows a blocked write to run twice");
         assert!(failure.text.contains("[lost job]"), "{failure}");
     }
 }
@@ -101,4 +104,14 @@ fn workers_notice_no_planned_change() {
             assert_eq!(total["errors of workers"], 0, "{step:?}, {durability:?}");
         }
     }
+}
+
+#[test]
+fn the_shutdown_of_a_forwarding_node_loses_no_job() {
+    let nodes = (0..3).map(|shard| Who { shard, rank: 1 }).collect();
+    let plan =
+        with_workers(Step::Fault { fault: Fault::Terminate, nodes, for_us: 500_000 }, Durability::Async);
+    let lost_jobs = |seed| passes(&plan, seed..seed + 1)["jobs lost with an error"];
+    let seed = (0..SEEDS_MAX).find(|&seed| Rule::RecallAtEnd.without(|| lost_jobs(seed)) > 0);
+    assert_eq!(lost_jobs(seed.expect("no shutdown meets a job")), 0);
 }

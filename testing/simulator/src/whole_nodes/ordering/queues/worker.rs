@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 const PAUSE_US: u64 = 200_000;
 /// The errors after a takeover has lost a group. The request has taken nothing.
 const LOST_GROUP: [&str; 2] = ["NOGROUP", "UNBLOCKED the stream key no longer exists"];
+const SHUTTING_DOWN: &str = "TRYAGAIN this node is shutting down";
 
 pub(super) struct Worker {
     caller: Caller,
@@ -82,7 +83,9 @@ impl Worker {
             journal.fail(format!("an unexpected reply: {}", text()));
         }
         if self.is_taking {
-            journal.count("errors of workers", u64::from(reply.is_some()));
+            // The end of the worker's own node does not count, whether it closes the connection or says so first.
+            let is_error = reply.as_ref().is_some_and(|reply| !begins(reply, &[SHUTTING_DOWN]));
+            journal.count("errors of workers", u64::from(is_error));
             deliveries.doubted += if is_refusal { 0 } else { shape.jobs_per_request() };
             deliveries.first_failure.get_or_insert_with(text);
         }
