@@ -29,6 +29,10 @@ impl Cluster {
         let files = &mut self.members[node].files;
         if files.is_damaged && (self.settings.durability == Durability::Async || !files.has_other_members()) {
             files.lose_keys();
+        } else if files.has_lost_keys && !files.has_other_members() && text.contains("lost confirmed writes")
+        {
+            // The error gives this advice. The checks of the history find writes that are lost in this way.
+            files.lose_disk();
         } else if files.check_space().is_ok() {
             self.fail(node, text);
         }

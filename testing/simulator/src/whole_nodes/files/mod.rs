@@ -33,6 +33,8 @@ pub(super) struct Files {
     pub fillers: usize,
     /// Files have other bytes than the node has written.
     pub is_damaged: bool,
+    /// The data files were deleted, but not the record of confirmed writes.
+    pub has_lost_keys: bool,
     /// The most memory that the encoder of the running snapshot needs.
     pub encoder_bytes: u64,
     /// The time that a sync of the append-only file takes, and the time of the syncs that has not passed yet.
@@ -185,6 +187,7 @@ impl Files {
     /// Loses the snapshot and the append-only files.
     pub fn lose_keys(&mut self) {
         self.is_damaged = false;
+        self.has_lost_keys = true;
         self.host = TestHost { files: std::mem::take(&mut self.host.files), ..TestHost::default() };
     }
 
@@ -198,6 +201,7 @@ impl Files {
     /// Loses all files except nodes.conf and the configuration file.
     pub fn lose_disk(&mut self) {
         self.lose_keys();
+        self.has_lost_keys = false;
         self.host.files.retain(|path, _| path == CONFIGURATION_FILE);
     }
 }
