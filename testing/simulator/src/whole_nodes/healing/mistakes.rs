@@ -18,6 +18,8 @@ const CUT_US: u64 = 3_000_000;
 const RETURN_US: u64 = 1_500_000;
 /// A fit node is promoted within this time after its return.
 const PROMOTION_US: u64 = 6_000_000;
+/// The links that an earlier fault has broken work again within this time.
+const RECONNECTION_US: u64 = 1_500_000;
 const FLAPS: usize = 4;
 const SLOW_SYNC_US: u64 = 300_000;
 /// A primary with a slow disk must hand over within this time.
@@ -102,6 +104,8 @@ impl Scene<'_> {
 
     /// No original may take a copy for one of its peers. The checks of the keys find the writes that were sent to the copies.
     fn start_copies(&mut self, victims: Victims, has_own_list: bool) -> Result<(), String> {
+        // While an original cannot be reached, its copy looks like the same node at a new address.
+        self.cluster.run_for(RECONNECTION_US)?;
         let originals = self.fleet.choose(self.cluster, victims);
         let copies = self.fleet.copy(self.cluster, &originals, has_own_list);
         self.cluster.journal.count("copied nodes", copies.len() as u64);
