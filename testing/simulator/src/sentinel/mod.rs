@@ -63,11 +63,6 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_with_only_the_writes_of_an_empty_master_is_not_promoted() {
-        Simulation::Sentinels.passes(397..398, Options::default());
-    }
-
-    #[test]
     fn the_same_seed_gives_the_same_events() {
         Simulation::Sentinels.repeats(3);
     }

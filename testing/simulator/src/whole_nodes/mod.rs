@@ -80,6 +80,8 @@ mod plan;
 mod rule_tests;
 mod sabotage;
 mod search;
+#[cfg(test)]
+mod situation_tests;
 mod sockets;
 #[cfg(test)]
 mod span_tests;

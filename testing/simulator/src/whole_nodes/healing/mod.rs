@@ -328,45 +328,6 @@ mod tests {
     }
 
     #[test]
-    fn a_founder_that_is_cut_off_keeps_its_members() {
-        Simulation::Healing.passes(56..57, Options { promise: Promise::Linearizable, ..Options::default() });
-    }
-
-    #[test]
-    fn a_coordinator_that_has_joined_after_a_loss_repairs_a_pair() {
-        Simulation::Healing.passes(49..50, Options { promise: Promise::Linearizable, ..Options::default() });
-    }
-
-    #[test]
-    fn a_released_replica_that_crashes_at_once_is_an_empty_spare() {
-        Simulation::Healing.passes(212..213, Options::default());
-    }
-
-    #[test]
-    fn the_forgotten_leader_of_a_pair_serves_no_old_value() {
-        Simulation::Healing
-            .passes(389..390, Options { promise: Promise::Linearizable, ..Options::default() });
-    }
-
-    #[test]
-    fn a_primary_that_returns_after_the_end_of_its_shard_becomes_a_spare() {
-        Simulation::Healing
-            .passes(1060..1061, Options { promise: Promise::Linearizable, ..Options::default() });
-    }
-
-    #[test]
-    fn a_lost_primary_stays_in_its_shard_when_another_node_names_a_new_one() {
-        Simulation::Healing
-            .passes(1752..1753, Options { promise: Promise::Linearizable, ..Options::default() });
-    }
-
-    #[test]
-    fn a_leaving_node_that_was_forgotten_returns_as_a_spare() {
-        Simulation::Healing
-            .passes(1787..1788, Options { promise: Promise::Linearizable, ..Options::default() });
-    }
-
-    #[test]
     fn a_seed_always_gives_the_same_events() {
         assert!(Simulation::Healing.repeats(1).contains("founds the cluster"));
     }

@@ -1,0 +1,140 @@
+//! Rare orders of events that have once broken a rule. Each test asserts that its situation occurs.
+//!
+//! A plan with few steps survives changes of the product best. The other tests keep seeds from the summary of `cargo xtask soak`.
+
+use super::history::Promise;
+use super::operator::OUTAGE_MAX_US;
+use super::ordering::Pace;
+use super::plan::{Durability, Fault, Plan, Step, Who};
+use super::tests::plan_with;
+use super::world::World;
+use crate::Case;
+use shoal_state_machine::take_situations;
+
+const PRIMARY: Who = Who { shard: 0, rank: 0 };
+const REPLICA: Who = Who { shard: 0, rank: 1 };
+const FORWARDING: (&str, &str) = ("cluster-forwarding", "yes");
+/// The most seeds that a plan may need to reach its situation.
+const SEEDS_MAX: u64 = 40;
+
+/// Runs seeds until the situation has occurred in this number of them. All must pass.
+#[track_caller]
+fn check_plan(situation: &str, count: usize, plan: impl Fn(u64) -> Plan) {
+    let reaches = |&seed: &u64| {
+        take_situations().for_each(drop);
+        World::new(seed, plan(seed), false).run().unwrap_or_else(|failure| panic!("{failure}"));
+        take_situations().any(|name| name == situation)
+    };
+    assert_eq!((0..SEEDS_MAX).filter(reaches).take(count).count(), count, "too few seeds reach: {situation}");
+}
+
+#[track_caller]
+fn check_seed(situation: &str, seed: u64) {
+    let case = Case(seed);
+    let report = case.run().unwrap_or_else(|failure| panic!("{failure}"));
+    assert!(
+        report.situations.contains(situation),
+        "{case} no longer reaches this, so take a new seed from a soak run: {situation}"
+    );
+}
+
+fn durable_plan(replicas: usize, steps: Vec<(u64, Step)>) -> Plan {
+    let mut plan = plan_with(Step::Join);
+    plan.episodes[0].steps = steps;
+    plan.settings.durability = Durability::Replicated;
+    plan.settings.replicas = replicas;
+    plan
+}
+
+fn fault(fault: Fault, nodes: &[Who], for_us: u64) -> Step {
+    Step::Fault { fault, nodes: nodes.to_vec(), for_us }
+}
+
+/// Its successor has moved a slot away meanwhile.
+#[test]
+fn a_replaced_primary_that_forgets_a_member_takes_no_slot_back() {
+    check_plan("a primary forgets a member, and still lacks its majority", 2, |_| {
+        let cut_off = fault(Fault::CutOff { clients: 0 }, &[PRIMARY], 5_000_000);
+        let leave = Step::Leave(Who { shard: 0, rank: 2 });
+        durable_plan(3, vec![(190_000, Step::MoveKeys { to: 1 }), (200_000, cut_off), (210_000, leave)])
+    });
+}
+
+#[test]
+fn a_key_whose_migrate_was_interrupted_is_not_written_at_its_source() {
+    check_plan("a write meets a key whose MIGRATE was interrupted", 2, |seed| {
+        let kill = fault(Fault::Kill, &[Who { shard: 1, rank: 0 }], 2_000_000);
+        let mut plan =
+            durable_plan(2, vec![(200_000, Step::MoveKeys { to: 1 }), (225_000 + seed * 3000, kill)]);
+        plan.settings.contents.has_modules = true;
+        plan
+    });
+}
+
+#[test]
+fn messages_keep_their_order_through_a_planned_failover() {
+    check_plan("a failover waits for the messages of a span", 2, |_| {
+        let mut plan = plan_with(Step::Command(REPLICA, "CLUSTER FAILOVER"));
+        plan.settings.directives.push(FORWARDING);
+        plan.settings.visitors = Some(Pace::Pipelined);
+        plan.settings.has_slow_replicas = true;
+        plan
+    });
+}
+
+#[test]
+fn a_coordinator_that_hears_nothing_keeps_no_slots_locked() {
+    check_plan("a coordinator does not hear a participant", 3, |_| {
+        let mut plan = plan_with(fault(Fault::Silence, &[PRIMARY, REPLICA], OUTAGE_MAX_US));
+        plan.episodes[0].steps.push((1_500_000, Step::ExpectService));
+        plan.promise = Promise::Asynchronous;
+        plan.settings.directives.push(FORWARDING);
+        plan.settings.has_banks = true;
+        plan
+    });
+}
+
+#[test]
+fn a_founder_that_is_cut_off_keeps_its_members() {
+    check_seed("replicas miss a founder before they know of the founding", 4_001_839);
+}
+
+#[test]
+fn the_leader_of_a_pair_serves_no_old_value() {
+    check_seed("the leader of a pair that heals has only its own lease", 4_000_047);
+}
+
+#[test]
+fn a_lost_primary_stays_in_its_shard_when_a_member_leaves() {
+    check_seed("a member leaves the shard of a failed node", 4_002_046);
+}
+
+#[test]
+fn no_transaction_writes_to_the_copy_of_a_key_that_has_moved() {
+    check_seed("a queued command names a key that has moved", 4_001_837);
+}
+
+#[test]
+fn a_primary_with_an_unconfirmed_slot_lets_provisional_primaries_be_ratified() {
+    check_seed("an unconfirmed claim lets a provisional primary go first", 4_001_965);
+}
+
+#[test]
+fn a_moving_slot_takes_no_half_of_an_unconfirmed_span_with_it() {
+    check_seed("a grant waits for unconfirmed changes", 4_001_839);
+}
+
+#[test]
+fn a_read_waits_for_the_election_of_a_primary_that_inherits_a_migrating_slot() {
+    check_seed("a command on a migrating slot waits for the members", 4_001_837);
+}
+
+#[test]
+fn a_target_that_returns_with_an_old_directory_loses_no_write() {
+    check_seed("a primary returns with a nodes.conf from before its claim", 4_000_935);
+}
+
+#[test]
+fn a_span_on_all_keys_misses_no_key_of_a_moving_slot() {
+    check_seed("the owners change during a span on all keys", 5_000_076);
+}
