@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The old primary learns of its replacement seconds later, and Sentinels then close its connections without a reply. The worker
-//! would get an error, because only a reply proves that its command has taken nothing. The node of a cluster replies by itself.
+//! would lose its connection, because only a reply proves that its command has taken nothing. The node of a cluster replies by itself.
 //!
 //! Before a shutdown, a blocked write would take a job whose reply the ending process no longer passes on.
 

@@ -289,6 +289,15 @@ impl State {
         self.answer(core, expected, Answer::Error(error));
     }
 
+    /// Closes the connection of a worker whose command has an unknown outcome, as the end of a single server would. Celery and RQ
+    /// then connect again, but they exit after an error reply.
+    pub fn hang_up(&mut self, core: &mut ClientCore, expected: &Expected) {
+        if let Some(to) = expected.recipient(core) {
+            self.counters.record_refusal();
+            core.close(to.client, Close::Now);
+        }
+    }
+
     /// Disconnects a client, and writes the reason to the log.
     pub fn expel(&mut self, core: &mut ClientCore, client: Handle, reason: &str) {
         if let Some(session) = core.clients.session(client).filter(|session| session.close != Close::Now) {

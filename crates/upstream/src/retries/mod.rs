@@ -240,6 +240,10 @@ impl Retries {
             let is_lost = is_lost || was_ready && could_skip(state, &expected);
             if is_lost && expected.may_write() {
                 self.lose_overtaker(state, core, &expected, &request);
+                if expected.task == Task::Waiting {
+                    state.hang_up(core, &expected);
+                    continue;
+                }
             }
             let target = if is_lost { None } else { next_target(state, core, server, &expected, &request) };
             let is_saved = target.is_some_and(|target| {

@@ -147,6 +147,10 @@ impl Network {
         self.backlogs.insert(actor, Flow::default());
     }
 
+    pub fn is_listening(&self, actor: Actor) -> bool {
+        self.backlogs.contains_key(&actor)
+    }
+
     /// Begins to connect. Bytes can be sent at once.
     pub fn connect(&mut self, from: Actor, to: Actor) -> Socket {
         let _charging = Account::OUTSIDE.charge();

@@ -89,10 +89,11 @@ fn a_blocked_write_without_a_reply_is_not_sent_again() {
             fixture.ask(client, request);
             assert_eq!(fixture.received(7002), [request]);
             fixture.hang_up(7002);
-            assert!(
-                fixture.output(client).ends_with("has closed the connection before its reply\r\n"),
-                "{request}"
-            );
+            if BLOCKED_WRITES.contains(&request) {
+                assert_eq!(fixture.server.core.close_of(client), Close::Now, "{request}");
+            } else {
+                assert!(fixture.output(client).ends_with("has closed the connection before its reply\r\n"));
+            }
             fixture.wait_ms(50);
             fixture.answer(7001, &slots(primary));
             fixture.wait_ms(500);
@@ -119,14 +120,14 @@ fn a_blocked_write_follows_the_refusal_of_its_server() {
 }
 
 #[test]
-fn a_blocked_write_leaves_a_frozen_primary_with_an_error() {
+fn a_worker_of_a_frozen_primary_is_disconnected() {
     for request in BLOCKED_WRITES {
         let (mut fixture, client) = cluster("");
         fixture.ask(client, request);
         fixture.wait_ms(1000);
         fixture.answer(7001, &slots(7003));
         fixture.wait_ms(1000);
-        assert_eq!(fixture.output(client), "-ERR 127.0.0.1:7002: is no longer a primary\r\n");
+        assert_eq!(fixture.server.core.close_of(client), Close::Now, "{request}");
         fixture.wait_ms(500);
         assert!(!fixture.links.contains_key(&7003), "{request}");
     }

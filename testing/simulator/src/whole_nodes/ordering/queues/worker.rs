@@ -4,7 +4,7 @@ use super::deliveries::Deliveries;
 use super::kinds::{JOB, Shape};
 use crate::whole_nodes::caller::{Broken, Caller};
 use crate::whole_nodes::journal::Journal;
-use crate::whole_nodes::network::Network;
+use crate::whole_nodes::network::{Actor, Network};
 use crate::whole_nodes::ordering::ACTOR;
 use crate::whole_nodes::ordering::line::{begins, is_failure};
 use crate::whole_nodes::ordering::scene::Scene;
@@ -84,7 +84,10 @@ impl Worker {
         }
         if self.is_taking {
             // The end of the worker's own node does not count, whether it closes the connection or says so first.
-            let is_error = reply.as_ref().is_some_and(|reply| !begins(reply, &[SHUTTING_DOWN]));
+            let is_error = match &reply {
+                Some(reply) => !begins(reply, &[SHUTTING_DOWN]),
+                None => network.is_listening(Actor::Executor(node)),
+            };
             journal.count("errors of workers", u64::from(is_error));
             deliveries.doubted += if is_refusal { 0 } else { shape.jobs_per_request() };
             deliveries.first_failure.get_or_insert_with(text);
