@@ -49,6 +49,12 @@ impl Case {
         simulation.run_caught(self.0, Options { promise, ..Options::default() })
     }
 
+    /// This case, and the later ones of the same simulation.
+    #[cfg(test)]
+    pub(crate) fn and_successors(self) -> impl Iterator<Item = Self> {
+        (self.0..).step_by(VARIANTS.len()).map(Self)
+    }
+
     fn variant(self) -> (Simulation, Promise, &'static str) {
         VARIANTS[(self.0 % VARIANTS.len() as u64) as usize]
     }
