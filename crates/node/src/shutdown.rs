@@ -158,7 +158,7 @@ impl Shutdown {
     ) {
         let is_replica = below.is_replica();
         let Some(pending) = &mut self.pending else {
-            cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.allow_workers());
+            cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.allow_workers(below.core_mut()));
             return;
         };
         let awaits_workers = recall_workers(below, cluster) && below.now.monotonic < pending.recall_deadline;

@@ -58,7 +58,7 @@ pub(crate) fn send_encoded(
     expected.is_asking = is_asking;
     let index = match expected.task {
         Task::Waiting if state.is_stopping() && expected.may_write() => {
-            return state.refuse(core, &expected, recalls::STOPPING);
+            return state.park(client, expected);
         }
         Task::Waiting => {
             let has_views = state.settings().has_views;

@@ -17,7 +17,6 @@ use crate::state::State;
 use shoal_server_core::ClientCore;
 use shoal_state_machine::Now;
 
-pub(crate) const STOPPING: &[u8] = b"-TRYAGAIN this node is shutting down, so wait at another one\r\n";
 const RECALLED: &[u8] = b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
 /// The reply of a primary that becomes a replica. It closes the connection afterwards.
 const DEMOTED: &[u8] =
@@ -71,9 +70,9 @@ pub(crate) fn send(state: &mut State, core: &mut ClientCore, now: Now, index: us
     }
 }
 
-/// Recalls all blocked writes, and refuses new ones. Returns whether one of them still lacks its reply.
+/// Recalls all blocked writes, and sends no new ones. Returns whether one of them still lacks its reply.
 pub(crate) fn send_all(state: &mut State, core: &mut ClientCore, now: Now) -> bool {
-    state.set_stopping(true);
+    state.begin_stop();
     for index in state.links().indexes() {
         send(state, core, now, index);
     }

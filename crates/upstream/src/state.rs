@@ -14,7 +14,7 @@ use shoal_protocol::join::Followup;
 use shoal_protocol::{Command, CommandId, OutputBuffer};
 use shoal_server_core::{ClientCore, Close, Handle};
 use shoal_state_machine::{Monotonic, Now, Rng};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The unread replies at which a client is disconnected.
 const UNREAD_MAX_BYTES: usize = 1024 * 1024 * 1024;
@@ -35,6 +35,8 @@ pub(crate) struct State {
     resumptions: u64,
     /// The process is about to end, so a job that a blocked write takes could not reach its worker.
     is_stopping: bool,
+    /// The blocked writes that were not sent for this reason. A client has at most one.
+    parked: BTreeMap<Handle, Expected>,
 }
 
 /// The tables.
@@ -50,6 +52,7 @@ impl State {
             rounds: Vec::new(),
             resumptions: 0,
             is_stopping: false,
+            parked: BTreeMap::new(),
             settings,
         }
     }
@@ -66,8 +69,21 @@ impl State {
         self.is_stopping
     }
 
-    pub fn set_stopping(&mut self, is_stopping: bool) {
-        self.is_stopping = is_stopping;
+    pub fn begin_stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    /// Leaves a blocked write without a reply. The end of the process closes the connection of its worker.
+    pub fn park(&mut self, client: Handle, expected: Expected) {
+        self.parked.insert(client, expected);
+    }
+
+    /// Disconnects the parked workers, so that they send their commands again.
+    pub fn cancel_stop(&mut self, core: &mut ClientCore) {
+        self.is_stopping = false;
+        for expected in std::mem::take(&mut self.parked).values() {
+            self.hang_up(core, expected);
+        }
     }
 
     pub fn set_limits_unread(&mut self, limits_unread: bool) {

@@ -235,8 +235,8 @@ impl Upstream {
     }
 
     /// Accepts blocking writes again, because the shutdown is cancelled.
-    pub fn allow_waits(&mut self) {
-        self.state.set_stopping(false);
+    pub fn allow_waits(&mut self, core: &mut ClientCore) {
+        self.state.cancel_stop(core);
     }
 
     /// Returns true once after keys may have got other servers. The relay then adapts its subscriptions.

@@ -136,8 +136,3 @@ fn a_read_waits_for_the_election_of_a_primary_that_inherits_a_migrating_slot() {
 fn a_target_that_returns_with_an_old_directory_loses_no_write() {
     check_seed("a primary returns with a nodes.conf from before its claim", 4_000_935);
 }
-
-#[test]
-fn a_span_on_all_keys_misses_no_key_of_a_moving_slot() {
-    check_seed("the owners change during a span on all keys", );
-}

@@ -189,8 +189,8 @@ impl Forwarding {
         has_workers
     }
 
-    pub fn allow_workers(&mut self) {
-        self.upstream.allow_waits();
+    pub fn allow_workers(&mut self, core: &mut ClientCore) {
+        self.upstream.allow_waits(core);
     }
 
     pub fn is_link_busy(&self, link: LinkId) -> bool {

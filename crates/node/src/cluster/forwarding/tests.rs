@@ -176,6 +176,22 @@ fn a_shutdown_waits_until_no_worker_can_take_a_job() {
 }
 
 #[test]
+fn a_worker_gets_no_error_from_a_shutdown() {
+    let mut peers = Peers::new(&[("shutdown-timeout", "10"), ("save", "")]);
+    peers.ask("BLPOP k1 0");
+    peers.answer(OTHER, ":7\r\n");
+    let worker_link = peers.links[&OTHER];
+    peers.fixture.node.begin_shutdown(shoal_server_core::ShutdownRequest::default());
+    peers.fixture.advance_ms(100);
+    peers.open_links();
+    peers.links.insert(OTHER, worker_link);
+    assert_eq!(peers.answer(OTHER, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"), "");
+    peers.fixture.advance_ms(50);
+    assert!(peers.fixture.received(peers.fixture.first()).is_empty());
+    assert!(!peers.fixture.actions.iter().any(|action| matches!(action, Action::ConnectPeer { .. })));
+}
+
+#[test]
 fn a_forwarded_script_outlasts_its_primary() {
     let text = "return(1)";
     let call = format!("EVALSHA {} 1 k2", digest_text(&digest_of(text.as_bytes())));

@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 const PAUSE_US: u64 = 200_000;
 /// The errors after a takeover has lost a group. The request has taken nothing.
 const LOST_GROUP: [&str; 2] = ["NOGROUP", "UNBLOCKED the stream key no longer exists"];
-const SHUTTING_DOWN: &str = "TRYAGAIN this node is shutting down";
 
 pub(super) struct Worker {
     caller: Caller,
@@ -83,11 +82,8 @@ impl Worker {
             journal.fail(format!("an unexpected reply: {}", text()));
         }
         if self.is_taking {
-            // The end of the worker's own node does not count, whether it closes the connection or says so first.
-            let is_error = match &reply {
-                Some(reply) => !begins(reply, &[SHUTTING_DOWN]),
-                None => network.is_listening(Actor::Executor(node)),
-            };
+            // The end of the worker's own node does not count.
+            let is_error = reply.is_some() || network.is_listening(Actor::Executor(node));
             journal.count("errors of workers", u64::from(is_error));
             deliveries.doubted += if is_refusal { 0 } else { shape.jobs_per_request() };
             deliveries.first_failure.get_or_insert_with(text);
