@@ -438,7 +438,7 @@ fn redirect_blocked(below: &mut Below<'_>, view: &ClusterView) {
         let is_clear = below.session(handle).is_some_and(|session| session.output.is_approved());
         end_blocking(below, handle, Some(error));
         // The error shows no data. If it waited for a majority, a replaced primary would close the connection instead.
-        if let Some(session) = below.session_mut(handle).filter(|_| is_clear) {
+        if is_clear && let Some(session) = below.session_mut(handle) {
             session.output.approve_new();
         }
     }

@@ -252,7 +252,8 @@ fn each_side_has_its_own_login_and_encryption() {
 
 #[test]
 fn the_password_of_the_environment_does_not_reach_a_side_without_one() {
-    let (open, locked) = (Server::shoal(""), Server::shoal("requirepass word"));
+    let open = Server::shoal("");
+    let locked = Server::shoal("requirepass word");
     for sides in [[&open, &locked], [&locked, &open]] {
         let mut command = Command::new(SHOAL);
         command.arg("compare").args(sides.map(Server::address)).env("REDISCLI_AUTH", "word");

@@ -41,7 +41,8 @@ pub(super) struct Audit {
 impl Audit {
     /// Writes all documents, and creates the indexes. The hashes need a first scan.
     pub fn begin(operator: &mut Operator, cluster: &mut Cluster, layout: &Layout) -> Result<Self, String> {
-        let (keys, database) = (DocumentKey::all(cluster.settings.shards), cluster.settings.databases() - 1);
+        let keys = DocumentKey::all(cluster.settings.shards);
+        let database = cluster.settings.databases() - 1;
         let mut model = Model { keys: keys.clone(), ..Model::default() };
         let audit = Self { keys, database, ..Self::default() };
         operator.database = database;
