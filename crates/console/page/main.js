@@ -127,11 +127,7 @@ function page() {
       h('nav', { 'aria-label': 'Views' }, VIEWS.map(link)),
       h(
         'div.tools',
-        h(
-          'span',
-          { role: 'status' },
-          state && h('a.badge', { class: state, href: '#overview' }, badge),
-        ),
+        h('span', { role: 'status' }, state && h('a.badge', { class: state, href: '#overview' }, badge)),
         select('Theme', themes, theme, chooseTheme),
       ),
     ),
