@@ -18,6 +18,7 @@ mod raw;
 mod report;
 mod requests;
 mod rights;
+mod scripts;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ use crate::config::{Address, Listen, PoolConfig};
 use discovery::Discovery;
 use limits::{Load, Memory};
 use raw::RawTransaction;
+use scripts::{ClientScripts, KnownScripts};
 use shoal_config::{Config, FileDirectives};
 use shoal_protocol::Request;
 use shoal_protocol::command::COMMANDS;
@@ -71,6 +73,7 @@ struct Client {
     load: Load,
     /// The place of its rights in the configuration of predixy. `None` means those of new clients.
     rights: Option<usize>,
+    scripts: ClientScripts,
 }
 
 /// See the module's comment.
@@ -84,6 +87,7 @@ pub struct ProxyServer {
     discovery: Option<Discovery>,
     /// By the handles of the clients.
     clients: Vec<Client>,
+    scripts: KnownScripts,
     /// The clients that wait for INFO.
     questions: Vec<info::Question>,
     actions: Vec<Action>,
@@ -109,6 +113,7 @@ impl ProxyServer {
             upstream: Upstream::new(now, settings(&config, discovery.is_some()), seed),
             discovery,
             clients: Vec::new(),
+            scripts: KnownScripts::default(),
             questions: Vec::new(),
             actions: Vec::new(),
             report: PoolReport::default(),

@@ -51,9 +51,12 @@ impl ProxyServer {
             return status;
         }
         let is_for_transaction = self.relay().is_for_transaction(&call);
+        if let (Some(command), Rules::Full(_)) = (command, &self.rules) {
+            self.scripts.observe(&mut self.clients[index].scripts, command.id, &request);
+        }
         match route {
             _ if is_for_transaction && self.config.dialect.has_raw_transactions => self.begin_raw(call),
-            _ if is_for_transaction => self.relay().run_in_transaction(call),
+            _ if is_for_transaction => self.run_in_transaction(call),
             Route::Here => self.run_here(call),
             Route::Split(kind) => {
                 let denied = self.denied_words(&call, access);
@@ -61,6 +64,17 @@ impl ProxyServer {
             }
             _ => self.relay().run_by_route(call),
         }
+    }
+
+    fn run_in_transaction(&mut self, call: Call<'_>) -> RequestStatus {
+        let client = &mut self.clients[call.client.0 as usize].scripts;
+        if call.id() == Some(CommandId::Evalsha)
+            && let Some(eval) = self.scripts.with_text(client, &call.request)
+        {
+            let call = Call { command: Some(CommandId::Eval.row()), request: eval.as_request(), ..call };
+            return self.relay().run_in_transaction(call);
+        }
+        self.relay().run_in_transaction(call)
     }
 
     /// The way of a request.

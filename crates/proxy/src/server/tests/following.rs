@@ -39,6 +39,22 @@ fn a_transaction_runs_completely_and_once() {
 }
 
 #[test]
+fn a_transaction_brings_its_script_to_a_server_that_has_not_seen_it() {
+    let (mut fixture, client) = cluster("");
+    let evalsha = format!("EVALSHA {} 1 k1", sha1_smol::Sha1::from("return(1)").digest());
+    fixture.ask(client, "EVAL return(1) 1 k2");
+    fixture.answer(7001, ":1\r\n");
+    let other = fixture.connect();
+    for (client, first) in
+        [(client, "EVAL return(1) 1 k1"), (client, "EVAL return(1) 1 k1"), (other, &evalsha)]
+    {
+        fixture.ask_all(client, &format!("MULTI,{evalsha},{evalsha},EXEC"));
+        assert_eq!(fixture.received(7002), ["MULTI", first, &evalsha, "EXEC"]);
+        fixture.answer(7002, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n:1\r\n");
+    }
+}
+
+#[test]
 fn exec_fails_if_watched_keys_move() {
     let (mut fixture, client) = cluster("");
     fixture.ask(client, "WATCH k1");
