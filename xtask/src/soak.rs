@@ -9,6 +9,10 @@ use std::process::Command;
 /// The tests use seeds below this range.
 const FIRST_SEEDS: Range<u64> = 1_000_000..1_000_000_000_000;
 
+/// The options of cargo that select the program for all other simulations.
+const SIMULATOR: [&str; 7] =
+    ["--quiet", "--profile", "soak", "--package", "shoal-simulator", "--example", "soak"];
+
 /// The simulations that are tests of their crates, because they need private parts.
 const CRATE_SIMULATIONS: [CrateSimulation; 3] = [
     CrateSimulation { test: "io_threads::simulation", variable: "SHOAL_SEEDS", seeds_per_minute: 10 },
@@ -40,14 +44,16 @@ struct CrateSimulation {
 pub fn run(options: Options) -> Outcome<()> {
     let first_seed = options.first_seed.unwrap_or_else(|| fastrand::u64(FIRST_SEEDS));
     println!("The first seed is {first_seed}.");
+    // A failed build must not count as a failed seed.
+    process::run(cargo_at_low_priority().args(["test", "--quiet", "--lib", "--no-run"]))?;
+    process::run(cargo_at_low_priority().arg("build").args(SIMULATOR))?;
     let mut has_failed = false;
     for simulation in CRATE_SIMULATIONS {
         has_failed |=
             !simulation.passes(first_seed..first_seed + options.minutes * simulation.seeds_per_minute)?;
     }
     let mut cargo = cargo_at_low_priority();
-    cargo.args(["run", "--quiet", "--profile", "soak"]);
-    cargo.args(["--package", "shoal-simulator", "--example", "soak", "--"]);
+    cargo.arg("run").args(SIMULATOR).arg("--");
     cargo.args(
         [first_seed, options.seeds.unwrap_or(u64::MAX), options.minutes * 60]
             .map(|number| number.to_string()),
