@@ -83,6 +83,8 @@ struct Manual {
     pause_ms: Option<u64>,
     /// The last offset of the primary, once it is known.
     primary_offset: Option<u64>,
+    /// The process of the primary that has paused at this offset. See [`Header::process`].
+    paused_process: u64,
     /// The election may begin, although the primary is up.
     can_start: bool,
 }
@@ -338,8 +340,14 @@ impl Election {
 
     /// Starts a manual failover. With `force`, the replica does not wait for the primary.
     pub fn begin_manual(&mut self, state: &mut State, force: bool) {
-        let manual = Manual { began_at: state.now(), pause_ms: None, primary_offset: None, can_start: force };
-        (self.phase, self.manual) = (Phase::Idle, Some(manual));
+        self.phase = Phase::Idle;
+        self.manual = Some(Manual {
+            began_at: state.now(),
+            pause_ms: None,
+            primary_offset: None,
+            paused_process: 0,
+            can_start: force,
+        });
         state.request(Check::Election);
     }
 
@@ -384,14 +392,22 @@ impl Election {
         Some(Effect::Send(sender, Body::ManualFailoverStart))
     }
 
-    /// Records the offset that this replica must reach, from a message of its paused primary.
+    /// Records the offset that this replica must reach, from a message of its paused primary. The pause ends with the process
+    /// of the primary. The next process takes writes again, which a late victory would lose.
     pub fn record_paused_primary(&mut self, state: &mut State, sender: NodeKey, header: &Header) {
-        let Some(Manual { primary_offset: primary_offset @ None, pause_ms, .. }) = &mut self.manual else {
+        let Some(manual) = &mut self.manual else { return };
+        if state.my_primary() != Some(sender) {
             return;
-        };
-        if header.paused && state.my_primary() == Some(sender) {
-            pause_ms.get_or_insert(hand_over::USUAL_TIMEOUT_MS);
-            let reach = *primary_offset.insert(header.replication_offset);
+        }
+        if manual.primary_offset.is_some() && manual.paused_process != header.process {
+            state.log(LogLevel::Warning, "Manual failover aborted, because the master has restarted.");
+            self.manual = None;
+            self.phase = Phase::Idle;
+        } else if manual.primary_offset.is_none() && header.paused {
+            let reach = header.replication_offset;
+            manual.pause_ms.get_or_insert(hand_over::USUAL_TIMEOUT_MS);
+            manual.primary_offset = Some(reach);
+            manual.paused_process = header.process;
             let text = format!("Received replication offset for paused master manual failover: {reach}");
             state.log(LogLevel::Warning, text);
             state.tell_executor(MachineMessage::ReportOffset { reach });
@@ -697,6 +713,17 @@ mod tests {
                 election.cron(&mut state);
                 assert_eq!(election.is_manual(), is_manual, "{named_ms:?}");
             }
+        }
+    }
+
+    #[test]
+    fn a_manual_failover_ends_with_the_process_that_has_paused() {
+        let mut state = state(4);
+        let mut election = Election::new(&mut state, None);
+        election.begin_manual(&mut state, false);
+        for (paused, process, is_manual) in [(true, 7, true), (false, 7, true), (false, 8, false)] {
+            election.record_paused_primary(&mut state, NodeKey(1), &Header { paused, process, ..header(1) });
+            assert_eq!(election.is_manual(), is_manual, "{paused} {process}");
         }
     }
 
