@@ -183,7 +183,7 @@ pub(super) fn on_request(
     request: &RatificationRequest,
     status: &NodeStatus,
     is_leader: bool,
-) -> Option<Effect> {
+) -> Vec<Effect> {
     let may_answer = match state.me().is_primary() {
         true => is_leader,
         false => state.is_of_my_shard(claimant) || status.safe_slots.is_none_or(|safe| safe.is_empty),
@@ -195,23 +195,24 @@ pub(super) fn on_request(
         || state.node(claimant).is_some_and(Node::is_voted_against)
         || is_contested(state, claimant, &header.slots.union(&request.leftovers))
     {
-        return None;
+        return Vec::new();
     }
-    let shard = state.node(claimant)?.shard_id;
+    let Some(shard) = state.node(claimant).map(|node| node.shard_id) else { return Vec::new() };
     let has_taken = |slot: u16| {
         let owner = state.slots().owner(slot)?;
         let is_given_up = owner != state.myself() && state.slots().unclaimed().contains(slot);
         (state.node(owner)?.shard_id != shard && !is_given_up).then_some(owner)
     };
+    // A node that has joined after the death of the predecessor never learns its shard. It describes such an owner before it
+    // votes, so the claimant can check that itself.
+    let may_be_predecessor =
+        |&key: &NodeKey| state.node(key).is_some_and(|node| !node.has_named_shard && !node.is_up());
+    let (doubtful, takers): (BTreeSet<NodeKey>, _) =
+        request.leftovers.iter().filter_map(has_taken).partition(may_be_predecessor);
+    let update = |about| Effect::Update { receiver: claimant, about, granted: Vec::new() };
     let claimed = state.slots().check_claimed(state.nodes(), &header.slots, header.config_epoch, claimant);
-    if let Some(about) =
-        claimed.err().map(|(owner, _)| owner).or_else(|| request.leftovers.iter().find_map(has_taken))
-    {
-        return (about != claimant).then_some(Effect::Update {
-            receiver: claimant,
-            about,
-            granted: Vec::new(),
-        });
+    if let Some(about) = claimed.err().map(|(owner, _)| owner).or_else(|| takers.first().copied()) {
+        return Vec::from_iter((about != claimant).then(|| update(about)));
     }
     state.record_ratification(request.epoch);
     // The claimant asks again.
@@ -219,7 +220,7 @@ pub(super) fn on_request(
         state.record_vote(request.epoch);
         state.when_safe(Action::Vote { replica: claimant, epoch: request.epoch });
     }
-    None
+    doubtful.into_iter().map(update).collect()
 }
 
 /// Must precede the demotion of another node. A predecessor that returns with old files does not know its last slots, and
@@ -278,4 +279,32 @@ fn is_complete(state: &State, leftovers: &SlotSet, answers: impl Fn(NodeKey, &No
         let has_leader_answered = tally.leader_epoch.is_some() && tally.leader_epoch >= tally.owner_epoch;
         has_leader_answered || tally.is_exempt || is_empty
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::fixture::*;
+
+    /// Node 1 asks node 3 for the slots of node 2.
+    #[test]
+    fn only_an_owner_of_a_known_other_shard_keeps_the_leftovers() {
+        for case @ (has_named_shard, has_failed, votes) in
+            [(true, true, false), (false, false, false), (false, true, true)]
+        {
+            let mut state = state(3);
+            state.node_mut(NodeKey(2)).unwrap().has_named_shard = has_named_shard;
+            if has_failed {
+                fail(&mut state, 2);
+            }
+            let request = RatificationRequest { epoch: 9, leftovers: Arc::new(slots_of(2)) };
+            let effects =
+                on_request(&mut state, NodeKey(1), &header(1), &request, &NodeStatus::default(), false);
+            assert_eq!(
+                effects,
+                [Effect::Update { receiver: NodeKey(1), about: NodeKey(2), granted: Vec::new() }]
+            );
+            assert_eq!(state.last_vote_epoch() == 9, votes, "{case:?}");
+        }
+    }
 }

@@ -33,8 +33,8 @@ impl ClusterMachine {
         state.record_ratification(extensions.last_ratification);
         if let Some(request) = &extensions.ratification {
             let is_leader = self.election.is_leader(state, status) && self.announcements.is_current();
-            let update = ratification::on_request(state, sender, header, request, status, is_leader);
-            self.carry_out(update);
+            let updates = ratification::on_request(state, sender, header, request, status, is_leader);
+            self.carry_out(updates);
         }
         if extensions.is_provisional
             && self.state.is_of_my_shard(sender)
