@@ -457,9 +457,10 @@ impl ClusterMachine {
                 self.learn_about_sender(link, sender, message);
                 self.learn_gossip(sender, &gossip.entries);
                 self.learn_extensions(sender, header, &gossip.extensions);
+                let Extensions { shard_id, key_moves, .. } = &gossip.extensions;
                 // A node that has just started sends neither its shard nor its moves.
-                if gossip.extensions.shard_id.is_some() && header.shoal_version > 0 {
-                    self.key_moves.record_heard(&self.state, link, sender, &gossip.extensions.key_moves);
+                if shard_id.is_some() && header.shoal_version > 0 {
+                    self.key_moves.record_heard(&self.state, link, sender, header, key_moves);
                 }
             }
         } else if let Some(sender) = sender.filter(|&sender| sender != self.state.myself()) {

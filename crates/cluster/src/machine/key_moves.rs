@@ -13,7 +13,7 @@ use super::state::State;
 use crate::messages::Header;
 use crate::tables::{EndedMove, Node};
 use crate::view::NodeKey;
-use crate::{KeyMove, LinkId, LogLevel, MoveSide, NodeId};
+use crate::{KeyMove, LinkId, LogLevel, MoveSide, NodeId, SlotSet};
 use shoal_protocol::slot::SLOT_COUNT;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,30 @@ pub(super) struct KeyMoves {
     /// The number of changes of the state at the last review.
     reviewed: Option<u64>,
     /// The last description of each primary that has one. That of the own primary can be empty.
-    heard: BTreeMap<NodeKey, Vec<KeyMove>>,
+    heard: BTreeMap<NodeKey, Description>,
+}
+
+/// The moves of a primary, and the slots that it has claimed in the same message.
+#[derive(Debug)]
+struct Description {
+    moves: Vec<KeyMove>,
+    slots: Arc<SlotSet>,
+}
+
+impl Description {
+    /// Leaves out the ended moves whose slot has gone on to a third shard. A successor of `replaced` would import it for ever.
+    fn into_current(mut self, state: &State, sender: NodeKey, replaced: NodeKey) -> Vec<KeyMove> {
+        self.moves.retain(|&KeyMove { slot, side, other }| {
+            let has_ended =
+                side == MoveSide::Taken || side == MoveSide::Migrating && !self.slots.contains(slot);
+            let sides = [Some(sender), state.nodes().find(&other)].map(|key| shard_of(state, key?));
+            let is_later_claim = |(owner, epoch)| {
+                !sides.contains(&shard_of(state, owner)) && epoch > state.nodes().config_epoch(replaced)
+            };
+            !(has_ended && state.slots().claim(state.nodes(), slot).is_some_and(is_later_claim))
+        });
+        self.moves
+    }
 }
 
 impl KeyMoves {
@@ -84,13 +107,21 @@ impl KeyMoves {
 
     /// Records a description. Only those on one link of the sender count, because they keep their order. The first one of the
     /// own primary counts on any link, because a planned failover can end before that link is open.
-    pub fn record_heard(&mut self, state: &State, link: LinkId, sender: NodeKey, moves: &[KeyMove]) {
+    pub fn record_heard(
+        &mut self,
+        state: &State,
+        link: LinkId,
+        sender: NodeKey,
+        header: &Header,
+        moves: &[KeyMove],
+    ) {
         let is_first = state.my_primary() == Some(sender) && !self.heard.contains_key(&sender);
         if !link.is_accepted() && !is_first {
             return;
         }
         if state.my_primary().is_some_and(|primary| primary == sender || !moves.is_empty()) {
-            self.heard.insert(sender, moves.iter().take(2 * usize::from(SLOT_COUNT)).copied().collect());
+            let moves = moves.iter().take(2 * usize::from(SLOT_COUNT)).copied().collect();
+            self.heard.insert(sender, Description { moves, slots: header.slots.clone() });
         } else {
             self.heard.remove(&sender);
         }
@@ -101,10 +132,10 @@ impl KeyMoves {
     pub fn record_follow(&mut self, state: &State, primary: NodeKey) {
         let known = match state.my_primary() {
             Some(earlier) => self.heard.remove(&earlier),
-            None => Some(self.own.to_vec()),
+            None => Some(Description { moves: self.own.to_vec(), slots: state.me().slots().clone() }),
         };
         if state.is_of_my_shard(primary) {
-            self.heard.extend(known.map(|moves| (primary, moves)));
+            self.heard.extend(known.map(|description| (primary, description)));
         } else {
             self.heard.clear();
         }
@@ -116,8 +147,9 @@ impl KeyMoves {
         if state.config().is_durable {
             return;
         }
-        let described = heard.remove(&replaced);
-        for (sender, moves) in heard {
+        let described = heard.remove(&replaced).map(|own| own.into_current(state, replaced, replaced));
+        for (sender, description) in heard {
+            let moves = description.into_current(state, sender, replaced);
             let Some(other) = state.node(sender).map(|node| node.id) else { continue };
             let mirror = |of_other: KeyMove| {
                 let side = match of_other.side {

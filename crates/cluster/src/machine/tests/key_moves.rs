@@ -62,6 +62,21 @@ fn a_promoted_replica_continues_a_move_that_either_side_has_described() {
 }
 
 #[test]
+fn a_promoted_replica_does_not_import_a_slot_that_has_gone_on_to_a_third_shard() {
+    for (slots_of_source, imports) in [(without(0, 0), false), (slots_of(0), true)] {
+        let mut bench = Bench::new(4);
+        let link = bench.accept(1, "10.0.0.0", "10.0.0.4");
+        let shard_id = Some(bench.node(0).shard_id);
+        let key_moves = vec![key_move(MoveSide::Migrating, 1)];
+        let ping = Body::Ping(extended(Extensions { shard_id, key_moves, ..Extensions::default() }));
+        bench.receive_on(link, Header { slots: slots_of_source.into(), ..header(0) }, ping);
+        bench.pong(Header { config_epoch: 9, slots: with(2, 0).into(), ..in_epoch(2, 9) });
+        bench.failover(FailoverKind::Takeover);
+        assert_eq!(bench.outputs.view().importing.contains_key(&0), imports);
+    }
+}
+
+#[test]
 fn a_replica_learns_the_moves_before_its_primary_has_connected_to_it() {
     let mut bench = Bench::new(3);
     let heard = key_move(MoveSide::Migrating, 1);
