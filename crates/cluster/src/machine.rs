@@ -324,10 +324,8 @@ impl ClusterMachine {
         }
         self.links.search_by_names(&mut self.state);
         self.compare_with_replicas();
-        // The answers of the replicas show what they know, and this node then informs them.
-        let (orders, unaware) = self.state.change_slots(|slots, nodes| slots.review_keys(nodes));
-        self.state.order(orders);
-        self.carry_out(unaware.into_iter().map(Effect::Ping));
+        let questions = slots::review_retained_keys(&mut self.state);
+        self.carry_out(questions);
         let pings = self.key_moves.cron(&self.state);
         self.carry_out(pings);
         let ping = self.hand_over.cron(&mut self.state);
@@ -557,7 +555,10 @@ impl ClusterMachine {
         let (state, header) = (&mut self.state, &message.header);
         match (&message.body, link.is_accepted()) {
             (Body::Ping(_) | Body::Pong(_), true) => self.links.update_address(state, link, sender, header),
-            (Body::Pong(_), false) => failure::on_pong(state, sender),
+            (Body::Pong(_), false) => {
+                failure::on_pong(state, sender);
+                state.slots_mut().record_pong(sender, link);
+            }
             _ => {}
         }
         let effects = slots::learn(state, sender, header);

@@ -19,6 +19,7 @@ use crate::tables::{Capability, Claim, Node};
 use crate::view::NodeKey;
 use crate::{LogLevel, NodeFlags, NodeId, SlotSet};
 use shoal_state_machine::record_situation;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The log text for a node whose shard has lost its last slot.
@@ -147,6 +148,21 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
         state.log(LogLevel::Warning, text);
         state.health_changed();
     }
+}
+
+/// Deletes the keys of moved slots that no replica can win any more. Returns the messages that end the wait for the others.
+pub(super) fn review_retained_keys(state: &mut State) -> Vec<Effect> {
+    let (orders, inquiry) = state.change_slots(|slots, nodes| slots.review_keys(nodes));
+    state.order(orders);
+    let mut effects: Vec<Effect> = inquiry.replicas.into_iter().map(Effect::Ping).collect();
+    let owners: BTreeSet<NodeKey> =
+        inquiry.slots.iter().filter_map(|slot| state.slots().owner(slot)).collect();
+    for receiver in inquiry.voters {
+        let others = owners.iter().filter(|&&owner| owner != receiver);
+        effects.extend(others.map(|&about| Effect::Update { receiver, about, granted: Vec::new() }));
+        effects.push(Effect::Ping(receiver));
+    }
+    effects
 }
 
 /// Makes a node a primary in the table. Does nothing if it is one already.

@@ -5,13 +5,15 @@
 //! example because it was disconnected during its claim. In this case the replica needs the keys. Therefore this node hides
 //! the keys, but keeps them until the messages of its replicas show that they know the new owner. Before that, it deletes
 //! them neither on this node nor, through the replication stream, on the replicas. It asks the replicas ten times a
-//! second, and does not wait for a failed one. When such a replica returns, this node answers its first message with the new
-//! owner.
+//! second.
+//!
+//! A failed replica may never answer, but it can still receive the deletion. So this node tells the voters the new owner
+//! instead. Once a majority knows it, that replica cannot win an election with the slot.
 
-use super::NodeTable;
+use super::{Node, NodeTable};
 use crate::view::NodeKey;
-use crate::{NodeOrder, SlotSet};
-use std::collections::BTreeMap;
+use crate::{LinkId, NodeOrder, SlotSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// See the module's comment.
@@ -20,6 +22,20 @@ pub(super) struct RetainedKeys {
     slots: SlotSet,
     /// The last report of each replica about the slots of this node: the config epoch and the slots.
     shown: BTreeMap<NodeKey, (u64, Arc<SlotSet>)>,
+    /// The voters that have been sent the new owners and then a ping, with the link of both.
+    told_voters: BTreeMap<NodeKey, LinkId>,
+    /// The voters that have answered this ping.
+    aware_voters: BTreeSet<NodeKey>,
+}
+
+/// The messages that end the wait for the deletion.
+#[derive(Debug, Default)]
+pub struct Inquiry {
+    /// The answers of these replicas show what they know.
+    pub replicas: Vec<NodeKey>,
+    /// Each of these voters needs an UPDATE about each owner of the slots, and then a ping.
+    pub voters: Vec<NodeKey>,
+    pub slots: SlotSet,
 }
 
 impl RetainedKeys {
@@ -31,6 +47,13 @@ impl RetainedKeys {
         self.shown.insert(replica, (epoch, slots));
     }
 
+    /// Records the answer to a ping of this node.
+    pub fn record_pong(&mut self, sender: NodeKey, link: LinkId) {
+        if self.told_voters.remove(&sender) == Some(link) {
+            self.aware_voters.insert(sender);
+        }
+    }
+
     /// Adds the `lost` slots, and keeps only those that `stays` selects. Returns the orders to hide the keys of the new slots,
     /// and to delete the keys that no replica can need any more.
     pub fn update(
@@ -39,6 +62,10 @@ impl RetainedKeys {
         lost: &SlotSet,
         stays: impl Fn(&u16) -> bool,
     ) -> Vec<NodeOrder> {
+        if !lost.is_empty() {
+            self.told_voters.clear();
+            self.aware_voters.clear();
+        }
         self.slots = self.slots.union(lost).iter().filter(stays).collect();
         let due =
             self.unaware_replicas(nodes).fold(self.slots.clone(), |due, (_, unaware)| due.minus(&unaware));
@@ -53,9 +80,36 @@ impl RetainedKeys {
         hide.into_iter().chain(drop).collect()
     }
 
-    /// Returns the replicas that may still consider moved slots to be slots of this node, with these slots.
-    pub fn unaware_replicas(&self, nodes: &NodeTable) -> impl Iterator<Item = (NodeKey, SlotSet)> {
-        let waited_for = nodes.replicas_of(nodes.myself()).filter(|(_, node)| !node.is_failed());
+    /// The messages that the caller must send now.
+    pub fn inquire(&mut self, nodes: &NodeTable) -> Inquiry {
+        let is_failed = |key: &NodeKey| nodes.get(*key).is_some_and(Node::is_failed);
+        let (failed, replicas): (Vec<NodeKey>, _) =
+            self.unaware_replicas(nodes).map(|(replica, _)| replica).partition(is_failed);
+        let mut inquiry = Inquiry { replicas, ..Inquiry::default() };
+        if failed.is_empty() {
+            return inquiry;
+        }
+        inquiry.slots = self.slots.clone();
+        for (key, voter) in nodes.voters().filter(|(key, _)| !self.aware_voters.contains(key)) {
+            // The answer to an earlier ping would prove nothing.
+            if let Some(link) = voter.link
+                && voter.is_link_open
+                && voter.ping_sent.is_none()
+            {
+                self.told_voters.insert(key, link);
+                inquiry.voters.push(key);
+            }
+        }
+        inquiry
+    }
+
+    /// Returns the replicas that may still win the moved slots, with these slots.
+    fn unaware_replicas(&self, nodes: &NodeTable) -> impl Iterator<Item = (NodeKey, SlotSet)> {
+        let is_aware =
+            |(key, _): &(NodeKey, &Node)| *key == nodes.myself() || self.aware_voters.contains(key);
+        let has_majority = nodes.voters().filter(is_aware).count() >= nodes.quorum();
+        let waited_for =
+            nodes.replicas_of(nodes.myself()).filter(move |(_, node)| !(node.is_failed() && has_majority));
         waited_for.filter_map(move |(replica, _)| {
             let left = match self.shown.get(&replica) {
                 Some((epoch, shown)) if *epoch == nodes.me().config_epoch => {

@@ -8,12 +8,12 @@
 //! 3. A granted slot is not announced, and stays own until a claim or a command takes it.
 //! 4. The keys of an own slot are never marked as stale, hidden or deleted.
 
-use super::retained_keys::RetainedKeys;
+use super::retained_keys::{Inquiry, RetainedKeys};
 use super::{Node, NodeTable};
 use crate::messages::Header;
 use crate::nodes_conf::NodesConf;
 use crate::view::{NodeKey, SlotOwners};
-use crate::{NodeOrder, SlotSet};
+use crate::{LinkId, NodeOrder, SlotSet};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -398,13 +398,18 @@ impl SlotTable {
         self.release_keys(nodes, &SlotSet::empty())
     }
 
-    /// Returns the order for keys that need not stay, and the replicas that do not know the new owner of the others.
-    pub fn review_keys(&mut self, nodes: &NodeTable) -> (Vec<NodeOrder>, Vec<NodeKey>) {
+    /// Records the answer to a ping of this node.
+    pub fn record_pong(&mut self, sender: NodeKey, link: LinkId) {
+        self.retained_keys.record_pong(sender, link);
+    }
+
+    /// Returns the order for keys that need not stay, and the messages that end the wait for the others.
+    pub fn review_keys(&mut self, nodes: &NodeTable) -> (Vec<NodeOrder>, Inquiry) {
         if self.retained_keys.is_empty() {
             return Default::default();
         }
         let orders = self.release_keys(nodes, &SlotSet::empty());
-        (orders, self.retained_keys.unaware_replicas(nodes).map(|(replica, _)| replica).collect())
+        (orders, self.retained_keys.inquire(nodes))
     }
 
     /// Whether a node gets a slot that it claims with `epoch`. An importing slot can only pass to another node in

@@ -91,13 +91,19 @@ fn keys_are_not_deleted_before_all_replicas_know_the_new_owner() {
     assert!(!bench.after(100).sent().contains(&("ping", 4)), "it is all done");
 }
 
+/// A failed replica can still receive the deletion. Only the voters can keep it from winning the slot back.
 #[test]
-fn keys_are_not_kept_for_replicas_that_have_failed() {
+fn keys_are_kept_for_a_failed_replica_until_a_majority_knows_the_new_owner() {
     let mut bench = giver();
     assert!(!drops(&bench.after(100)));
     bench.receive(header(2), Body::Fail { node: id(4) });
-    bench.after(100);
-    assert!(drops(&bench.outputs));
+    // The first answer may belong to a ping from before the news.
+    bench.pong(header(0));
+    let outputs = bench.after(100);
+    assert_eq!(outputs.updates(1), [(id(2), 5, true)]);
+    assert!(!drops(&outputs) && !drops(&bench.after(100)));
+    bench.pong(header(0));
+    assert!(drops(&bench.after(100)));
 }
 
 /// The executor deletes the old keys at once if a slot comes back or becomes importing. Keys that exist later are new.
