@@ -168,7 +168,7 @@ impl ClusterMachine {
             hand_over: HandOver::default(),
             slot_claims: SlotClaims::new(&state),
             key_moves: KeyMoves::new(&mut state),
-            health: Health::new(&state, saved.is_some_and(|saved| saved.had_keys)),
+            health: Health::new(&state, saved),
             announcements,
             identity,
             state,
@@ -215,9 +215,8 @@ impl ClusterMachine {
         if self.state.take(Check::Unpause) {
             self.state.tell_executor(MachineMessage::Unpause);
         }
-        let contents = |state: &State| NodesConf {
-            had_keys: self.health.had_keys(),
-            ..self.identity.add_to(self.election.add_to(state, saved::nodes_conf(state)))
+        let contents = |state: &State| {
+            self.health.add_to(self.identity.add_to(self.election.add_to(state, saved::nodes_conf(state))))
         };
         for action in self.announcements.settle(&mut self.state, contents) {
             self.act(action);
@@ -373,7 +372,11 @@ impl ClusterMachine {
         let state = &mut self.state;
         match message {
             NodeMessage::Status(status) => {
-                self.election.record_status(state, &status, self.announcements.is_in_force());
+                let is_in_force = self.announcements.is_in_force();
+                self.election.record_status(state, &status, is_in_force);
+                if is_in_force {
+                    self.health.record_offset(state, status.replication_offset);
+                }
                 self.health.record_status(state, status);
             }
             NodeMessage::Loaded { slots_with_keys } => {

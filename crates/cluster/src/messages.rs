@@ -205,12 +205,14 @@ pub enum ReplicaCopy {
     Linked = 3,
     /// Like `Live`, and the link to this primary was up a short time ago. Older nodes read it as `Live`.
     Recent = 0x1_0002,
+    /// Like `Live`, but the replica has never caught up with this primary. Older nodes read it as `Live`.
+    OfPredecessor = 0x2_0002,
 }
 
 impl ReplicaCopy {
     /// Whether the replica has keys that it keeps apart from its primary.
     pub fn has_keys(self) -> bool {
-        matches!(self, Self::Stored | Self::Live | Self::Recent)
+        matches!(self, Self::Stored | Self::Live | Self::Recent | Self::OfPredecessor)
     }
 }
 

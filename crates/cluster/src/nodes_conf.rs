@@ -30,6 +30,8 @@ const VOTED_AGAINST: &str = "votedAgainst";
 const NEVER_CAUGHT_UP: &str = "neverInStep";
 /// The variable for [`NodesConf::had_keys`].
 const HAD_KEYS: &str = "hadKeys";
+/// The variable for [`NodesConf::promoted_at`].
+const PROMOTED_AT: &str = "promotedAt";
 /// The variable for [`NodesConf::is_provisional`].
 const PROVISIONAL: &str = "provisional";
 /// The variable for [`NodesConf::last_ratification`].
@@ -69,6 +71,8 @@ pub struct NodesConf {
     pub never_synced: bool,
     /// Whether this node has had keys in its shard. After a start without them, it waits for its replicas.
     pub had_keys: bool,
+    /// An offset that this primary had soon after its promotion. Its predecessor has nothing of its stream beyond this offset.
+    pub promoted_at: Option<u64>,
     /// Only the members of its shard have elected this primary.
     pub is_provisional: bool,
     /// See [`crate::messages::Extensions::last_ratification`].
@@ -197,6 +201,7 @@ impl NodesConf {
                     value if is("currentEpoch") => self.current_epoch = value,
                     value if is(NEVER_CAUGHT_UP) => self.never_synced = value != 0,
                     value if is(HAD_KEYS) => self.had_keys = value != 0,
+                    value if is(PROMOTED_AT) => self.promoted_at = Some(value),
                     value if is(CLUSTER_ID) => self.cluster_id = Some(value),
                     value if is(JOIN_DIGEST) => self.join_digest = Some(value),
                     value if is(FORK_ID) => self.fork_id = Some(value),
@@ -328,9 +333,12 @@ impl NodesConf {
             let before = if index == 0 { format!(" {ZONES} ") } else { ",".to_owned() };
             write!(formatter, "{before}{id}={zone}")?;
         }
-        for (name, value) in
-            [(CLUSTER_ID, self.cluster_id), (JOIN_DIGEST, self.join_digest), (FORK_ID, self.fork_id)]
-        {
+        for (name, value) in [
+            (CLUSTER_ID, self.cluster_id),
+            (JOIN_DIGEST, self.join_digest),
+            (FORK_ID, self.fork_id),
+            (PROMOTED_AT, self.promoted_at),
+        ] {
             value.into_iter().try_for_each(|value| write!(formatter, " {name} {value}"))?;
         }
         self.name.iter().try_for_each(|name| write!(formatter, " {NAME} {name}"))?;

@@ -5,6 +5,7 @@ use super::migration::ReplicaMigration;
 use super::restart::{RestartAction, RestartCheck};
 use super::state::State;
 use crate::messages::{Header, ReplicaCopy};
+use crate::nodes_conf::NodesConf;
 use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
 use crate::{LogLevel, MachineMessage, NodeStatus};
@@ -35,9 +36,8 @@ pub(super) struct Health {
 }
 
 impl Health {
-    /// `had_keys` comes from nodes.conf.
-    pub fn new(state: &State, had_keys: bool) -> Self {
-        Self { restart_check: RestartCheck::new(state, had_keys), ..Self::default() }
+    pub fn new(state: &State, saved: Option<&NodesConf>) -> Self {
+        Self { restart_check: RestartCheck::new(state, saved), ..Self::default() }
     }
 
     pub fn is_ok(&self) -> bool {
@@ -50,6 +50,11 @@ impl Health {
 
     pub fn status(&self) -> &NodeStatus {
         &self.status
+    }
+
+    /// Takes the offset of an executor that knows the present role of this node.
+    pub fn record_offset(&mut self, state: &mut State, offset: u64) {
+        self.restart_check.record_offset(state, offset);
     }
 
     pub fn record_status(&mut self, state: &mut State, status: NodeStatus) {
@@ -125,8 +130,9 @@ impl Health {
         self.restart_check.offset_of_copy(&self.status)
     }
 
-    pub fn had_keys(&self) -> bool {
-        self.restart_check.had_keys()
+    /// Adds the facts that a restart must not lose.
+    pub fn add_to(&self, contents: NodesConf) -> NodesConf {
+        self.restart_check.add_to(contents)
     }
 
     pub fn record_loaded(&mut self) {

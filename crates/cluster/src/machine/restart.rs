@@ -6,10 +6,14 @@
 //!
 //! A primary that has lost all keys waits for a silent replica without a time limit, because that replica may
 //! hold the last copy. The primary that it has replaced counts too, even if that node has not announced its new role.
+//!
+//! Offsets can be compared only within one stream. A replaced primary may have continued its own stream after the election,
+//! so its offset counts only against files from before that election.
 
 use super::health::WRITABLE_DELAY_MS;
 use super::state::State;
 use crate::messages::ReplicaCopy;
+use crate::nodes_conf::NodesConf;
 use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
 use crate::{LogLevel, NodeFlags, NodeStatus, PrimaryLink};
@@ -38,8 +42,12 @@ pub(super) struct RestartCheck {
     started_at: Monotonic,
     is_loaded: bool,
     has_had_keys: bool,
-    /// See [`crate::nodes_conf::NodesConf::had_keys`].
+    /// See [`NodesConf::had_keys`].
     had_keys: bool,
+    /// See [`NodesConf::promoted_at`].
+    promoted_at: Option<u64>,
+    /// This node has been promoted, and the executor has not reported an offset as a primary yet.
+    awaits_first_offset: bool,
     /// The members of the shard that may hold the last copy of the keys that this node had before its start.
     keepers: Vec<NodeKey>,
     has_logged_wait: bool,
@@ -56,14 +64,26 @@ pub(super) struct RestartCheck {
 }
 
 impl RestartCheck {
-    pub fn new(state: &State, had_keys: bool) -> Self {
+    pub fn new(state: &State, saved: Option<&NodesConf>) -> Self {
+        let had_keys = saved.is_some_and(|saved| saved.had_keys);
+        let promoted_at = saved.and_then(|saved| saved.promoted_at);
         let stage = if state.me().votes() { RestartStage::Comparing } else { RestartStage::Settled };
         let keepers = if had_keys { possible_keepers(state) } else { Vec::new() };
-        Self { stage, started_at: state.now(), had_keys, keepers, ..Self::default() }
+        Self { stage, started_at: state.now(), had_keys, promoted_at, keepers, ..Self::default() }
     }
 
-    pub fn had_keys(&self) -> bool {
-        self.had_keys
+    /// Adds the facts that a restart must not lose.
+    pub fn add_to(&self, contents: NodesConf) -> NodesConf {
+        NodesConf { had_keys: self.had_keys, promoted_at: self.promoted_at, ..contents }
+    }
+
+    /// Takes the offset of an executor that knows the present role of this node.
+    pub fn record_offset(&mut self, state: &mut State, offset: u64) {
+        // Members compare their data in their own election.
+        if std::mem::take(&mut self.awaits_first_offset) && !state.config().is_durable {
+            self.promoted_at = Some(offset);
+            state.request_save();
+        }
     }
 
     /// Updates the fact for nodes.conf. It outlasts the deletion of all keys, so that it rarely changes.
@@ -86,6 +106,7 @@ impl RestartCheck {
 
     /// Records that this node has replaced its primary. If it has only copied an empty one, a late replica may still have the keys.
     pub fn record_promotion(&mut self) {
+        self.awaits_first_offset = true;
         if !self.has_had_keys {
             self.stage = RestartStage::Empty;
             self.copies.clear();
@@ -105,6 +126,8 @@ impl RestartCheck {
         };
         self.was_caught_up = is_current && state.is_of_my_shard(primary);
         self.keepers.clear();
+        self.promoted_at = None;
+        self.awaits_first_offset = false;
         self.handed_over_at = handed_over_at;
     }
 
@@ -136,7 +159,8 @@ impl RestartCheck {
             _ if matches!(status.primary_link, PrimaryLink::Up { .. }) => ReplicaCopy::Linked,
             (false, _) => ReplicaCopy::Missing,
             (true, false) => ReplicaCopy::Stored,
-            (true, true) if is_recent && status.has_caught_up => ReplicaCopy::Recent,
+            (true, true) if !status.has_caught_up => ReplicaCopy::OfPredecessor,
+            (true, true) if is_recent => ReplicaCopy::Recent,
             (true, true) => ReplicaCopy::Live,
         })
     }
@@ -174,7 +198,9 @@ impl RestartCheck {
             || state.nodes().replicas_of(state.myself()).filter(|(_, node)| counts(state, node, is_empty));
         // An empty primary waits for a replica that is known to hold the keys, even if it is down now.
         let best = replicas()
-            .filter(|(key, node)| self.copies.get(key).is_some_and(|&copy| holds_more(node, copy, status)))
+            .filter(|(key, node)| {
+                self.copies.get(key).is_some_and(|&copy| self.holds_more(node, copy, status))
+            })
             .filter(|(_, node)| is_empty || node.is_up())
             .max_by_key(|(_, node)| {
                 (
@@ -219,6 +245,23 @@ impl RestartCheck {
             None => RestartStage::Settled,
         };
         step
+    }
+
+    /// Whether a replica has data that this primary has lost.
+    ///
+    /// Files of a replica do not count against keys of the primary, because an operator may have stopped all nodes to restore a
+    /// backup. Keys without an offset are older than a recent copy, but can be newer than another one.
+    fn holds_more(&self, replica: &Node, copy: ReplicaCopy, own: &NodeStatus) -> bool {
+        let of_primary = History::at_offset(own.replication_offset, own.has_keys_of_shard);
+        let has_offset = own.replication_offset > 0;
+        let has_own_stream = self.promoted_at.is_some_and(|offset| own.replication_offset >= offset);
+        match (History::at_offset(replica.replication_offset, true).compare(&of_primary), copy) {
+            (Comparison::Lost, _) => copy.has_keys(),
+            (Comparison::Shorter, ReplicaCopy::Recent) => true,
+            (Comparison::Shorter, ReplicaCopy::Live) => has_offset,
+            (Comparison::Shorter, ReplicaCopy::OfPredecessor) => has_offset && !has_own_stream,
+            _ => false,
+        }
     }
 
     fn silent_keepers(&mut self, state: &mut State) -> Vec<NodeKey> {
@@ -274,19 +317,4 @@ fn counts(state: &State, replica: &Node, is_empty: bool) -> bool {
 /// Other clusters behave as those of Redis in these cases.
 fn is_guarded(state: &State) -> bool {
     state.config().joins() && state.config().protects_data
-}
-
-/// Whether a replica has data that this primary has lost.
-///
-/// Files of a replica do not count against keys of the primary, because an operator may have stopped all nodes to restore a
-/// backup. Keys without an offset are older than a recent copy, but can be newer than another one.
-fn holds_more(replica: &Node, copy: ReplicaCopy, own: &NodeStatus) -> bool {
-    let of_primary = History::at_offset(own.replication_offset, own.has_keys_of_shard);
-    match History::at_offset(replica.replication_offset, true).compare(&of_primary) {
-        Comparison::Lost => copy.has_keys(),
-        Comparison::Shorter => {
-            copy == ReplicaCopy::Recent || copy == ReplicaCopy::Live && own.replication_offset > 0
-        }
-        _ => false,
-    }
 }

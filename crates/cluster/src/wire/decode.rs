@@ -227,8 +227,11 @@ fn extension_data(
         EXTENSION_COPY => {
             extensions.copy = Some(match data.u16()? {
                 1 => ReplicaCopy::Stored,
-                2 if data.u16()? == 1 => ReplicaCopy::Recent,
-                2 => ReplicaCopy::Live,
+                2 => match data.u16()? {
+                    1 => ReplicaCopy::Recent,
+                    2 => ReplicaCopy::OfPredecessor,
+                    _ => ReplicaCopy::Live,
+                },
                 3 => ReplicaCopy::Linked,
                 _ => ReplicaCopy::Missing,
             });

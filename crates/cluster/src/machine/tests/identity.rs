@@ -89,7 +89,7 @@ fn a_node_that_has_moved_is_admitted_when_its_old_address_refuses() {
 #[test]
 fn a_primary_that_its_replica_doubts_does_not_serve_its_old_data() {
     let mut bench = Bench::start(ClusterConfig::default(), Some(&saved(0)));
-    bench.machine.health = Health::new(&bench.machine.state, true);
+    bench.machine.health = Health::new(&bench.machine.state, Some(&NodesConf { had_keys: true, ..saved(0) }));
     bench.tell(NodeMessage::Status(NodeStatus { has_keys_of_shard: true, ..just_cut_off(50) }));
     bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new(slots_of(0)) });
     for _ in 0..20 {

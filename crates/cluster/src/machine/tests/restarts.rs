@@ -7,7 +7,7 @@ use crate::messages::ReplicaCopy;
 /// A primary that has loaded its files.
 fn restarted(has_keys_of_shard: bool, replication_offset: u64) -> Bench {
     let mut bench = Bench::new(0);
-    bench.machine.health = Health::new(&bench.machine.state, false);
+    bench.machine.health = Health::new(&bench.machine.state, None);
     let status = NodeStatus { replication_offset, has_keys_of_shard, ..NodeStatus::default() };
     bench.tell(NodeMessage::Status(status));
     bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
@@ -50,6 +50,26 @@ fn a_primary_that_has_lost_data_hands_over() {
     }
 }
 
+/// The replica has offset 100. Beyond the promotion at offset 50, its stream is another one.
+#[test]
+fn the_offset_of_a_predecessor_counts_only_against_files_from_before_the_promotion() {
+    let cases = [
+        (49, ReplicaCopy::OfPredecessor, true),
+        (50, ReplicaCopy::OfPredecessor, false),
+        (99, ReplicaCopy::OfPredecessor, false),
+        (99, ReplicaCopy::Live, true),
+    ];
+    for case @ (replication_offset, copy, hands_over) in cases {
+        let mut bench = Bench::new(0);
+        let saved = NodesConf { promoted_at: Some(50), ..saved(0) };
+        bench.machine.health = Health::new(&bench.machine.state, Some(&saved));
+        let status = NodeStatus { replication_offset, has_keys_of_shard: true, ..NodeStatus::default() };
+        bench.tell(NodeMessage::Status(status));
+        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        assert_eq!(is_asked_after(&mut bench, copy), hands_over, "{case:?}");
+    }
+}
+
 #[test]
 fn a_late_replica_replaces_a_primary_that_is_still_empty() {
     // The last status may be older than the first writes, which the replica has received.
@@ -77,7 +97,7 @@ fn a_primary_asks_all_members_of_its_shard() {
         } else {
             bench.pong(Header { primary: None, slots: SlotSet::empty().into(), ..header(3) });
         }
-        bench.machine.health = Health::new(&bench.machine.state, false);
+        bench.machine.health = Health::new(&bench.machine.state, None);
         let status = NodeStatus { replication_offset: 99, has_keys_of_shard: true, ..NodeStatus::default() };
         bench.tell(NodeMessage::Status(status));
         bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
@@ -99,7 +119,7 @@ fn a_replaced_primary_has_a_live_copy() {
         bench.pong(Header { primary: None, config_epoch: 7, ..in_epoch(3, 7) });
         let status = NodeStatus { replication_offset, has_keys_of_shard: true, ..NodeStatus::default() };
         bench.tell(NodeMessage::Status(status));
-        assert_eq!(bench.machine.health.own_copy(), Some(ReplicaCopy::Live));
+        assert_eq!(bench.machine.health.own_copy(), Some(ReplicaCopy::OfPredecessor));
         assert_eq!(bench.machine.health.offset_of_copy(), reported);
     }
 }
@@ -112,9 +132,9 @@ fn a_primary_that_has_lost_all_keys_waits_for_its_replica_or_the_operator() {
     ];
     for decide in decisions {
         let saved = restarted(true, 100).outputs.saved().to_string();
-        let had_keys = NodesConf::parse(&saved).unwrap().unwrap().had_keys;
+        let saved = NodesConf::parse(&saved).unwrap();
         let mut bench = Bench::new(0);
-        bench.machine.health = Health::new(&bench.machine.state, had_keys);
+        bench.machine.health = Health::new(&bench.machine.state, saved.as_ref());
         bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
         bench.after(TIMEOUT_MS * 20);
         assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
@@ -128,7 +148,7 @@ fn a_primary_that_has_lost_all_keys_waits_for_its_replica_or_the_operator() {
 fn a_primary_that_has_lost_all_keys_waits_for_the_primary_that_it_has_replaced() {
     let mut bench = Bench::new(0);
     bench.pong(Header { primary: None, slots: SlotSet::empty().into(), ..header(3) });
-    bench.machine.health = Health::new(&bench.machine.state, true);
+    bench.machine.health = Health::new(&bench.machine.state, Some(&NodesConf { had_keys: true, ..saved(0) }));
     bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
     bench.after(TIMEOUT_MS * 20);
     assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
