@@ -3,6 +3,7 @@
 use crate::error::fail;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Client, ClientError};
+use shoal_formats::rdb::RdbChecksum;
 use shoal_manager::snapshot::{Answer, Receiver};
 use shoal_replication::{Handshake, ReplicationId, Resume};
 use std::fs::File;
@@ -16,6 +17,8 @@ pub const LOOK_TIME: Duration = Duration::from_millis(50);
 const ACKNOWLEDGE_TIME: Duration = Duration::from_millis(500);
 const BROKEN_SNAPSHOT: &str = "the connection has ended during the snapshot. The server's log has the reason. On a slow line, \
     the writes meanwhile can exceed `client-output-buffer-limit replica`";
+const DAMAGED_SNAPSHOT: &str = "the snapshot does not match its own checksum, so it is not used. It was changed on its way, or \
+    on the server's disk";
 
 pub struct Greeting<'a> {
     /// The name in CLIENT LIST.
@@ -122,12 +125,17 @@ impl Download<'_> {
     /// Writes the snapshot, and returns its size. `see` gets each piece first.
     ///
     /// # Errors
-    /// The connection, the file or `see` has failed.
+    /// The connection, the file or `see` has failed. Or the snapshot is damaged, so that it must replace no older data.
     pub fn save(self, file: &mut File, mut see: impl FnMut(&[u8]) -> Outcome) -> Outcome<u64> {
         let mut snapshot = self.0.snapshot()?;
+        let mut checksum = RdbChecksum::default();
         while let Some(piece) = snapshot.next_piece().map_err(|_| ErrorKind::Server.error(BROKEN_SNAPSHOT))? {
             see(piece)?;
+            checksum.feed(piece);
             file.write_all(piece).map_err(Error::of_spool)?;
+        }
+        if !checksum.is_intact() {
+            return Err(ErrorKind::Server.error(DAMAGED_SNAPSHOT));
         }
         Ok(snapshot.received_bytes())
     }

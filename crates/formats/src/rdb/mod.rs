@@ -17,6 +17,7 @@
 //! Source of the format: files of versions 10 to 14, written by Redis 7.0 to 8.8, and of version 80, written by Valkey 9.
 
 mod array;
+mod checksum;
 mod copier;
 mod cursor;
 mod element;
@@ -33,6 +34,7 @@ mod value_reader;
 mod writer;
 
 pub use array::ArrayValue;
+pub use checksum::RdbChecksum;
 pub use copier::{RdbCopier, common_version};
 pub use element::{Element, RdbElement, StreamHistory, StreamMeta};
 pub use fuzz::fuzz_rdb;
