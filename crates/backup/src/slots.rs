@@ -39,6 +39,16 @@ pub fn minus(slots: &SlotRanges, other: &SlotRanges) -> SlotRanges {
     }
 }
 
+/// The warning about the slots that have no owner in the view of `source`. `None` if there are none.
+pub fn unserved_warning(source: &str, unserved: &SlotRanges) -> Option<String> {
+    (!unserved.is_empty()).then(|| {
+        format!(
+            "{source} knows no owner for the slots {}, so their keys are left out. `shoal status` checks the cluster.",
+            unserved.with_commas()
+        )
+    })
+}
+
 /// Stores slots as a text such as `5,7-9`.
 pub mod text {
     use serde::de::Error as _;

@@ -3,7 +3,7 @@
 use crate::links::{Link, Links};
 use crate::topology::Topology;
 use shoal_backup::servers::Surveyor;
-use shoal_backup::{Error, ErrorKind, Fingerprint, Outcome};
+use shoal_backup::{Error, ErrorKind, Fingerprint, Outcome, slots};
 use shoal_client::{Address, is_passing, redirection_in};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
@@ -47,6 +47,8 @@ pub(crate) struct Side {
     /// The other servers that Sentinels or the cluster know.
     reserves: Vec<Shard>,
     fingerprints: Vec<Fingerprint>,
+    /// The slots without an owner, at the last survey.
+    unserved: SlotRanges,
     links: Links,
     /// The number of failures after which [`Side::persist`] has tried again.
     retries: u64,
@@ -93,6 +95,7 @@ impl Side {
             shards,
             reserves,
             fingerprints,
+            unserved: SlotRanges::default(),
             links,
             retries: 0,
             stays_at_replica: false,
@@ -127,6 +130,11 @@ impl Side {
         &self.fingerprints
     }
 
+    /// The warning for a cluster with slots that have no owner.
+    pub fn unserved_warning(&self) -> Option<String> {
+        slots::unserved_warning(&self.topology.name, &self.unserved)
+    }
+
     /// The run IDs of the serving primaries.
     pub fn processes(&mut self) -> Outcome<BTreeSet<String>> {
         self.serving().iter().map(|shard| self.at(shard, |link| Ok(link.run_id.clone()))).collect()
@@ -136,6 +144,7 @@ impl Side {
     pub fn survey(&mut self) -> Outcome {
         let (mut shards, mut reserves, mut fingerprints, mut failed) =
             (Vec::new(), Vec::new(), Vec::new(), None);
+        let mut unserved = SlotRanges::default();
         for (part, (surveyor, servers)) in self.surveyors.iter_mut().zip(&self.topology.parts).enumerate() {
             let view = surveyor.first_survey(RETRY_TIME)?;
             if view.is_proxy {
@@ -157,7 +166,9 @@ impl Side {
                 node_id: None,
             }));
             fingerprints.push(view.fingerprint);
+            unserved.add(&view.unserved);
         }
+        self.unserved = unserved;
         shards.sort_by_key(|shard| (shard.part, shard.slots.as_ref().map(SlotRanges::first)));
         (self.shards, self.reserves, self.fingerprints) = (shards, reserves, fingerprints);
         failed.map_or(Ok(()), |address| {

@@ -254,6 +254,13 @@ impl Content {
                 stage::at(operator, target, &catalog, choice.time_ms, selection, content.scratch.path())
                     .map_err(|error| explain_removal(target, choice.time_ms, error))?;
             content.time_ms = Some(labels::clock_ms(&catalog, choice.time_ms));
+            let unserved = catalog.unserved_at(choice.time_ms);
+            if !unserved.is_empty() {
+                operator.warn(&format!(
+                    "The slots {} had no owner at this time, so the backup has none of their keys.",
+                    unserved.with_commas()
+                ));
+            }
             content.missing = stage::missing_slots(&staged, &catalog, choice.time_ms);
             content.settings = catalog.settings_at(choice.time_ms).cloned();
             content.files = staged.into_iter().map(|shard| shard.path).collect();

@@ -33,7 +33,7 @@ use crate::archive::{Archive, SNAPSHOTS};
 use crate::catalog::{Catalog, TimelineId};
 use crate::error::fail;
 use crate::servers::{SourceView, Surveyor};
-use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, source, time};
+use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, slots, source, time};
 use history::History;
 use journal::{Journal, Rules};
 use notices::Notices;
@@ -130,6 +130,9 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         fail!(Refused: "{} is a proxy, which has no data. Name a server behind it. `shoal status` with this address lists them.", options.servers.address);
     }
     refuse_lone_replica(options, &survey)?;
+    if let Some(text) = slots::unserved_warning(&options.servers.address.to_string(), &survey.unserved) {
+        options.operator.warn(&text);
+    }
     let target = Arc::new(target);
     let tenure = Tenure::win(&target, &status.must_stop, &options.operator)?;
     let mut archive = Archive::open(&target)?;

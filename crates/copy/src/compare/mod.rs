@@ -121,6 +121,7 @@ pub fn run(
     refuse_same_data(&mut sides)?;
     for side in &mut sides {
         hidden_expiry(side)?.iter().for_each(|text| operator.warn(text));
+        side.unserved_warning().iter().for_each(|text| operator.warn(text));
     }
     let mut summary = everything(&mut sides, options, operator, report)?;
     let (mut rounds, mut differing) = (Rounds::new(options.wait), Vec::new());

@@ -80,6 +80,9 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
             operator.print(&format!("  {}  {}, {keys}, {memory}", shard.address, software(info)));
         }
     }
+    if let Some(text) = source.unserved_warning() {
+        operator.warn(&text);
+    }
     if !choice.patterns.is_empty() {
         operator.print(&format!("Only the keys that match {} are copied.", choice.patterns.join(" or ")));
     }

@@ -7,6 +7,23 @@ use crate::support::{Certificates, Cluster, Kind, LATER, Server, Setup, Watched,
 use shoal_protocol::slot::key_slot;
 
 #[test]
+fn slots_without_an_owner_are_named() {
+    let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]);
+    let [restored, copied] = [(); 2].map(|()| Server::shoal(""));
+    let target = Target::directory();
+    call(&cluster.nodes[0], &format!("CLUSTER FORGET {}", call(&cluster.nodes[1], "CLUSTER MYID")));
+    let source = cluster.nodes[0].address();
+    for line in [
+        format!("backup {source} TARGET"),
+        format!("restore TARGET {}", restored.address()),
+        format!("copy {source} {} --dry-run", copied.address()),
+    ] {
+        let text = target.run(&line);
+        assert!(text.contains("slots 8192-16383") && text.contains("no owner"), "{line}: {text}");
+    }
+}
+
+#[test]
 fn a_backup_follows_the_failover_of_a_sentinel_group() {
     let (mut group, target) = (Watched::start(Kind::Shoal, &[Kind::Shoal; 3]), Target::directory());
     let follower = target.follow(&group.sentinels[0].address());
