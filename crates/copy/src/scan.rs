@@ -1,5 +1,6 @@
 //! Lists all keys of a side with SCAN. A cursor belongs to one process, and slots can move to a shard that is done.
 
+use crate::choice::Choice;
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use shoal_backup::{ErrorKind, Outcome};
@@ -16,12 +17,16 @@ const PASSES_MAX: usize = 3;
 /// Some keys of one database, with the number that clients use for it.
 pub(crate) struct Page {
     pub database: u64,
+    /// The chosen keys.
     pub keys: Vec<Vec<u8>>,
+    /// The number of all listed keys.
+    pub listed: usize,
 }
 
 pub(crate) struct Scan {
-    /// The chosen databases, or none for all.
-    wanted: Vec<u64>,
+    choice: Choice,
+    /// The number of listed keys that clients of a pool would seek at another server.
+    misplaced: u64,
     /// The slots of each part whose keys were listed.
     done: Vec<SlotRanges>,
     /// The shards that this pass has begun.
@@ -39,9 +44,13 @@ struct Place {
 }
 
 impl Scan {
-    pub fn new(side: &Side, wanted: &[u64]) -> Self {
+    pub fn new(side: &Side, choice: &Choice) -> Self {
         let done = vec![SlotRanges::default(); side.topology.parts.len()];
-        Self { wanted: wanted.to_vec(), done, begun: Vec::new(), passes: 1, place: None }
+        Self { choice: choice.clone(), misplaced: 0, done, begun: Vec::new(), passes: 1, place: None }
+    }
+
+    pub fn misplaced(&self) -> u64 {
+        self.misplaced
     }
 
     /// A key that exists all the time is in at least one page.
@@ -57,10 +66,14 @@ impl Scan {
                     self.finish(side, place.shard)?;
                     continue;
                 };
-                let keys = side.at(&place.shard.clone(), |link| place.read(link, database))?;
+                let mut keys = side.at(&place.shard.clone(), |link| place.read(link, database))?;
+                let listed = keys.len();
+                keys.retain(|key| self.choice.has_key(key));
+                let misplaced = keys.iter().filter(|key| side.topology.part_of(key) != place.shard.part);
+                self.misplaced += misplaced.count() as u64;
                 self.place = Some(place);
                 let database = side.topology.databases.at_clients(database).unwrap_or(database);
-                return Ok(Some(Page { database, keys }));
+                return Ok(Some(Page { database, keys, listed }));
             }
         })
     }
@@ -85,11 +98,8 @@ impl Scan {
 
     fn begin(&self, side: &mut Side, shard: Shard) -> Outcome<Place> {
         let visible = side.topology.databases;
-        let is_wanted = |number: &u64| {
-            visible
-                .at_clients(*number)
-                .is_some_and(|number| self.wanted.is_empty() || self.wanted.contains(&number))
-        };
+        let is_wanted =
+            |number: &u64| visible.at_clients(*number).is_some_and(|number| self.choice.has_database(number));
         let (run_id, info) =
             side.at(&shard, |link| Ok((link.run_id.clone(), link.client.text(&["INFO", "keyspace"])?)))?;
         let databases = database_sizes(&info).map(|(number, _)| number).filter(is_wanted).collect();

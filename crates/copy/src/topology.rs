@@ -2,7 +2,7 @@
 
 use crate::pool::PoolFile;
 use shoal_backup::servers::{Servers, Surveyor};
-use shoal_backup::{Error, ErrorKind};
+use shoal_backup::{Error, ErrorKind, count_text};
 use shoal_client::Timeouts;
 use shoal_formats::crc64::crc64;
 use shoal_manager::{Access, Login};
@@ -91,6 +91,17 @@ impl Topology {
             samples.map(|part| part as u8).chain(tag.into_iter().flat_map(|tag| [tag.open, tag.close])),
         );
         crc64(&text)
+    }
+
+    /// The warning about keys that are in another part than [`Self::part_of`] names. `None` if there are none.
+    pub(crate) fn misplaced_warning(&self, count: u64) -> Option<String> {
+        (count > 0).then(|| {
+            format!(
+                "Left out {} on the wrong server, where no client of the pool in {} looks. To include such keys, name each server by itself.",
+                count_text(count, "key"),
+                self.name
+            )
+        })
     }
 
     /// The index of the part in which clients find a key.

@@ -5,7 +5,7 @@
 //!  SCAN of the destination ─▶ existence in the source ─┴───────▶ suspects ── read again in rounds ──▶ findings
 //! ```
 //!
-//! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to another one, does not count.
+//! Each key is read where clients would find it. So a key that a server of a pool has, but that belongs to another one, only causes a warning.
 
 mod definitions;
 mod libraries;
@@ -146,18 +146,20 @@ pub(crate) fn everything(
     let (suspects, suspect_bytes, named, summary) = Default::default();
     let mut comparison = Comparison { sides, options, suspects, suspect_bytes, named, summary, report };
     let progress = Progress::alone("Comparing", Unit::Keys, None, operator);
+    let mut warnings = Vec::new();
     for (side, check) in [Comparison::check_versions, Comparison::check_existence].into_iter().enumerate() {
-        let mut scan = Scan::new(&comparison.sides[side], &options.choice.databases);
-        while let Some(Page { database, keys }) = scan.next(&mut comparison.sides[side])? {
-            let chosen = keys.iter().map(Vec::as_slice).filter(|key| options.choice.has_key(key));
-            check(&mut comparison, database, &Vec::from_iter(chosen))?;
-            progress.advance(keys.len() as u64);
+        let mut scan = Scan::new(&comparison.sides[side], &options.choice);
+        while let Some(Page { database, keys, listed }) = scan.next(&mut comparison.sides[side])? {
+            check(&mut comparison, database, &Vec::from_iter(keys.iter().map(Vec::as_slice)))?;
+            progress.advance(listed as u64);
             if comparison.suspects.len() >= SUSPECTS_MAX || comparison.suspect_bytes >= SUSPECT_BYTES_MAX {
                 comparison.judge_suspects()?;
             }
         }
+        warnings.extend(comparison.sides[side].topology.misplaced_warning(scan.misplaced()));
     }
     drop(progress);
+    warnings.iter().for_each(|text| operator.warn(text));
     comparison.judge_suspects()?;
     if options.choice.is_everything() {
         comparison.check_libraries()?;

@@ -5,7 +5,7 @@ use super::batch::{Filter, Flow, Step};
 use super::definitions;
 use super::feed::{Feed, Snapshots};
 use super::libraries;
-use super::notices::{seconds_text, tell};
+use super::notices::{seconds_text, tell, warn};
 use super::plan::key_count;
 use super::position::{Look, Position, Size, loss};
 use super::writer::Writer;
@@ -131,6 +131,7 @@ fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copi
     let first = first.ok_or_else(|| ErrorKind::Server.error("The destination has no working primary."))?;
     let context = Context::new(Access::clone(&servers.access), Operator::default());
     let (keys, shown_ms) = (&Cell::new(0), &Cell::new(uptime_ms()));
+    let misplaced = &Cell::new(0);
     let total: u64 = snapshots.files.iter().map(|file| file.size.keys).sum();
     let functions = Vec::from_iter(snapshots.files.iter().map(|file| {
         let route = move |database, key: &[u8]| {
@@ -143,16 +144,31 @@ fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copi
             let is_own = !file.place.is_of_cluster || file.place.held.contains(key_slot(key));
             filter.database(database).filter(|_| is_own && filter.has_key(file.place.part, key))
         };
-        (file.path.as_path(), || file.is_arriving(LOOK_TIME), route)
+        let left_out = move |database, key: &[u8]| {
+            let is_chosen = filter.database(database).is_some() && filter.choice.has_key(key);
+            if is_chosen && filter.topology.part_of(key) != file.place.part {
+                misplaced.set(misplaced.get() + 1);
+            }
+        };
+        (file.path.as_path(), || file.is_arriving(LOOK_TIME), route, left_out)
     }));
-    let files = Vec::from_iter(functions.iter().map(|(path, grows, route)| Arriving { path, grows, route }));
+    let files = Vec::from_iter(functions.iter().map(|(path, grows, route, left_out)| Arriving {
+        path,
+        grows,
+        route,
+        left_out,
+    }));
     let opened = Destination::open(&first.address, &context, Existing::Replace, true);
     let mut destination = opened.map_err(|error| ErrorKind::Server.error(error.to_string()))?;
     if first.slots.is_none() {
         let mut surveyor = Surveyor::without_settings(servers.clone());
         destination.follow_primary(move || Some(surveyor.survey().ok()?.primaries.pop()?.address));
     }
-    destination.copy(&files, &writer.destination.greeting()).map_err(|error| match error.to_string() {
+    let copied = destination.copy(&files, &writer.destination.greeting());
+    if let Some(text) = filter.topology.misplaced_warning(misplaced.get()) {
+        warn(&writer.operator, &text);
+    }
+    copied.map_err(|error| match error.to_string() {
         // Further snapshots would only burden the source.
         text if text.contains(": OOM ") => {
             ErrorKind::Refused.error(format!("{text}\nRaise maxmemory, and start the copy again."))

@@ -400,6 +400,6 @@ impl Run<'_> {
         first::close(writer, source, filter, state, &checked.sizes)?;
         self.lost = None;
         let topologies = [&source.topology, &writer.destination.side.topology];
-        Ok(Box::new(Scanning::new(topologies, &filter.choice, checked.began)))
+        Ok(Box::new(Scanning::new(topologies, &filter.choice, &writer.operator, checked.began)))
     }
 }

@@ -5,6 +5,7 @@
 use super::batch::{Batch, Flow, Halt, Step, Supply};
 use super::definitions;
 use super::libraries;
+use super::notices::warn;
 use super::plan::look;
 use super::position::{Look, Position, loss, restart};
 use crate::choice::{Choice, Key};
@@ -17,6 +18,7 @@ use crate::topology::Topology;
 use shoal_backup::time::uptime_ms;
 use shoal_backup::{Error, ErrorKind, Outcome, spawn};
 use shoal_client::{Client, ClientError, Timeouts};
+use shoal_manager::Operator;
 use shoal_manager::definitions::is_change;
 use shoal_protocol::Command;
 use shoal_protocol::CommandId;
@@ -48,6 +50,9 @@ pub(super) struct Scanning {
     /// The source and the destination.
     sides: [Side; 2],
     choice: Choice,
+    operator: Operator,
+    /// The number of keys that the last pass has found on the wrong server of a pool.
+    misplaced: u64,
     /// The primaries that have a listener.
     shards: Vec<Shard>,
     events: Arc<Mutex<Events>>,
@@ -234,12 +239,14 @@ impl Answers {
 }
 
 impl Scanning {
-    pub fn new(topologies: [&Topology; 2], choice: &Choice, looked_at: Instant) -> Self {
+    pub fn new(topologies: [&Topology; 2], choice: &Choice, operator: &Operator, looked_at: Instant) -> Self {
         let (sides, now) = (topologies.map(|topology| Side::of_primaries(topology.clone())), Instant::now());
         let (shards, events, taken, pass, retries, is_deaf, pass_began_ms, flushes) = Default::default();
         Self {
             sides,
             choice: choice.clone(),
+            operator: operator.clone(),
+            misplaced: 0,
             shards,
             events,
             taken,
@@ -292,7 +299,7 @@ impl Scanning {
                 spawn("listener", move || listen(client, &events))?;
             }
             (self.is_deaf, self.pass_began_ms) = (source.persist(lacks_events)?, uptime_ms());
-            self.pass = Some((0, Scan::new(source, &self.choice.databases)));
+            self.pass = Some((0, Scan::new(source, &self.choice)));
             self.library_changes = None;
         }
         if std::mem::replace(&mut self.library_changes, library_changes) != library_changes {
@@ -310,12 +317,18 @@ impl Scanning {
         let Some((index, scan)) = &mut self.pass else { return Ok(Vec::new()) };
         let listed =
             scan.next(&mut self.sides[*index]).map_err(|error| ErrorKind::Busy.error(error.to_string()))?;
-        let Some(Page { database, mut keys }) = listed else {
+        let Some(Page { database, mut keys, .. }) = listed else {
+            // Passes can repeat without a pause, so only a new count is reported.
+            if *index == 0
+                && std::mem::replace(&mut self.misplaced, scan.misplaced()) != scan.misplaced()
+                && let Some(text) = self.sides[0].topology.misplaced_warning(self.misplaced)
+            {
+                warn(&self.operator, &text);
+            }
             self.sides[1].survey()?;
-            self.pass = (*index == 0).then(|| (1, Scan::new(&self.sides[1], &self.choice.databases)));
+            self.pass = (*index == 0).then(|| (1, Scan::new(&self.sides[1], &self.choice)));
             return Ok(Vec::new());
         };
-        keys.retain(|key| self.choice.has_key(key));
         if *index == 1 {
             let names = Vec::from_iter(keys.iter().map(Vec::as_slice));
             let mut exists = self.sides[0].ask(&mut Existence, database, &names)?.into_iter();

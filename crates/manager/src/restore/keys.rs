@@ -5,7 +5,7 @@ use super::files::read_growing;
 use super::parts::{LargeKey, Sent, name_beside};
 use super::room::Evictions;
 use super::series::SplitRules;
-use super::{Existing, Restored, Route, require_database};
+use super::{Existing, LeftOut, Restored, Route, require_database};
 use crate::client::{CallError, LinkedNode};
 use crate::definitions::Definitions;
 use crate::error::{Outcome, fail};
@@ -64,6 +64,7 @@ pub(super) struct Restoration<'a, 'b> {
     pub evictions: Option<&'a mut Evictions>,
     /// Only a copy has it. Its expired keys are sent too, because their source can still renew them.
     pub route: Option<Route<'a>>,
+    pub left_out: Option<LeftOut<'a>>,
     /// The keys for the address of each primary, if nothing is restored.
     pub seen: BTreeMap<Rc<str>, Arrival>,
     /// The types of values that each primary has tried.
@@ -91,6 +92,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
             are_all_new: false,
             evictions: None,
             route: None,
+            left_out: None,
             seen,
             tried,
             database: 0,
@@ -197,7 +199,12 @@ impl<'a, 'b> Restoration<'a, 'b> {
 
     /// `end_ms` is the time at which the last element of the value expires.
     fn send(&mut self, key: &[u8], notes: EntryNotes, end_ms: u64, payload: Vec<u8>) -> Outcome {
-        let Some(database) = self.database_of(key) else { return Ok(()) };
+        let Some(database) = self.database_of(key) else {
+            if let Some(left_out) = self.left_out {
+                left_out(self.database, key);
+            }
+            return Ok(());
+        };
         let end_ms = notes.expiry_ms.map_or(end_ms, |expiry_ms| expiry_ms.min(end_ms));
         let link = self.delivery.link_of(key);
         let clock_ms = link.and_then(|link| link.clock_ms).unwrap_or(0).max(self.now_ms);

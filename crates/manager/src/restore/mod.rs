@@ -78,12 +78,16 @@ pub struct Look {
 /// Takes the database and the name of a key in a snapshot. Returns the database that gets the key, or `None` to leave it out.
 pub type Route<'a> = &'a dyn Fn(u64, &[u8]) -> Option<u64>;
 
+/// Gets each key that a [`Route`] leaves out, once. The route itself can be asked several times for a key.
+pub type LeftOut<'a> = &'a dyn Fn(u64, &[u8]);
+
 /// A snapshot for [`Destination::copy`], which may still be written.
 pub struct Arriving<'a> {
     pub path: &'a Path,
     /// Waits a moment for further bytes. Returns false if the file is complete.
     pub grows: &'a dyn Fn() -> bool,
     pub route: Route<'a>,
+    pub left_out: LeftOut<'a>,
 }
 
 /// The result of [`Destination::copy`].
@@ -203,8 +207,9 @@ impl Destination {
         let delivery =
             &mut Delivery::with_greeting(&mut self.cluster, &self.context, self.locate.as_mut(), greeting)?;
         let mut restoration = Restoration::new(delivery, Pass::Restore(Existing::Replace), false);
-        for &Arriving { path, grows, route } in snapshots {
+        for &Arriving { path, grows, route, left_out } in snapshots {
             restoration.route = Some(route);
+            restoration.left_out = Some(left_out);
             restoration.read_arriving(path, grows)?;
         }
         Ok(Copied {

@@ -30,6 +30,25 @@ fn a_pool_that_places_its_keys_differently_ends_the_copy() {
 }
 
 #[test]
+fn keys_on_the_wrong_server_of_a_pool_are_counted() {
+    let members = [(); 2].map(|()| Server::shoal(SOURCE_LINES));
+    let scratch = directory().unwrap();
+    let file = scratch.path().join("pool.yml");
+    let servers = members.each_ref().map(|member| format!("   - {}:1\n", member.address())).concat();
+    std::fs::write(&file, format!("pool:\n  listen: 127.0.0.1:1\n  redis: true\n  servers:\n{servers}"))
+        .unwrap();
+    for member in &members {
+        call(member, "DEBUG POPULATE 100");
+    }
+    for option in ["", " --scan"] {
+        let destination = Server::shoal("");
+        let text = try_run(&format!("{} {}{option}", file.display(), destination.address())).unwrap();
+        assert!(text.contains("Left out 100 keys"), "{text}");
+        assert_eq!(call(&destination, "DBSIZE"), "100");
+    }
+}
+
+#[test]
 fn the_named_node_of_the_source_can_fail() {
     let (mut source, destination) = (Forwarded::start(1, 2, SOURCE_LINES), Server::shoal(""));
     let named = source.cluster.nodes[2].address();
