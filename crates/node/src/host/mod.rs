@@ -285,6 +285,12 @@ pub trait SnapshotFile {
     /// A description of the failure.
     fn keep_old(&mut self) -> Result<String, String>;
 
+    /// The size in bytes of a file that was kept earlier. `None` if it does not exist.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn kept_size(&mut self, name: &str) -> Result<Option<u64>, String>;
+
     /// Reads from the last completed file at an offset. Returns the number of bytes, or 0 at the end.
     ///
     /// # Errors

@@ -31,6 +31,11 @@ impl SnapshotFile for TestReceivedSnapshot {
         Ok("dump.rdb.before-sync".to_owned())
     }
 
+    /// The tests store no kept files.
+    fn kept_size(&mut self, _: &str) -> Result<Option<u64>, String> {
+        Ok(None)
+    }
+
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
         let rest = usize::try_from(offset).ok().and_then(|offset| self.complete.get(offset..));
         let rest = rest.unwrap_or_default();

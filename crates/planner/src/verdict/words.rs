@@ -134,7 +134,7 @@ fn of_node(problem: &Problem<'_>) -> Option<(String, &'static str)> {
         }
         Problem::KeptFile(Node { address, .. }, name) => (
             format!("{address} had data that its primary may lack, and has saved them as {name}"),
-            "If keys are missing, `shoal restore` takes that file. Delete it otherwise.",
+            "If keys are missing, `shoal restore` takes that file, or an earlier one with `.older` in its name. Delete them otherwise.",
         ),
         Problem::DiskFull(Node { address, .. }) => (format!("The disk of {address} is full"), FREE_SPACE),
         Problem::DiskNear(Node { address, .. }, bytes) => (

@@ -1,6 +1,7 @@
 //! Replaces the dataset with the one received from the primary.
 
 use super::guard::{Guard, Standing};
+use super::kept_files;
 use super::snapshot_receive::Loaded;
 use crate::base::{Below, Event};
 use crate::persistence::Persistence;
@@ -28,14 +29,10 @@ pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
     }
 }
 
-/// Returns the name of the file. A member also keeps the last such file.
+/// Returns the name of the file.
 fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Result<String, String> {
     persistence.save_now(below)?;
-    if below.is_durable() {
-        let last = format!("{}.before-sync", below.config().dbfilename);
-        // Usually the file does not exist.
-        let _ = below.host.configuration().rename(&last, &format!("{last}.older"));
-    }
+    kept_files::make_room(below)?;
     below.host.received_snapshot().keep_old().inspect(|name| persistence.record_kept_file(name))
 }
 

@@ -8,6 +8,7 @@ mod discarded;
 mod dual_channel;
 mod guard;
 mod install;
+mod kept_files;
 mod retries;
 mod snapshot_check;
 mod snapshot_receive;

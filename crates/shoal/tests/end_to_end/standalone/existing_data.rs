@@ -7,7 +7,7 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::SystemTime;
 
-use crate::support::{SOON, Server, Setup, wait_for};
+use crate::support::{LATER, SOON, Server, Setup, wait_for};
 
 /// Adds lines to the configuration file for the next start.
 fn configure(server: &Server, lines: &str) {
@@ -245,6 +245,29 @@ fn a_replica_keeps_the_data_that_its_primary_has_lost() {
     let restored = Setup::shoal().arguments(&[&kept[..], &[&directory]].concat()).start();
     assert_eq!(restored.call(&["DBSIZE"]), "500");
     assert!(Path::new(&directory).join("dump.rdb").exists());
+}
+
+#[test]
+fn repeated_losses_of_a_primary_do_not_displace_the_largest_kept_file() {
+    let mut primary = Server::shoal("repl-diskless-sync-delay 0");
+    let replica = Setup::shoal().conf(&format!("replicaof 127.0.0.1 {}", primary.port())).start();
+    for keys in ["500", "100", "1", "2"] {
+        assert_eq!(primary.call(&["DEBUG", "POPULATE", keys]), "OK");
+        // DEBUG POPULATE reaches the replica only in a snapshot.
+        assert_eq!(primary.call(&["DEBUG", "CHANGE-REPL-ID"]), "OK");
+        primary.call(&["CLIENT", "KILL", "TYPE", "replica"]);
+        wait_for("the copy", LATER, || replica.call(&["DBSIZE"]) == keys);
+        primary.kill();
+        primary.start();
+        wait_for("the new copy", LATER, || replica.call(&["DBSIZE"]) == "0");
+    }
+    assert!(replica.log().contains("gives up the smallest earlier one"), "{}", replica.log());
+    let directory = replica.directory().display().to_string();
+    for (suffix, keys) in [("", "2"), (".older", "500"), (".older-2", "100")] {
+        let name = format!("dump.rdb.before-sync{suffix}");
+        let restored = Setup::shoal().arguments(&["--dbfilename", &name, "--dir", &directory]).start();
+        assert_eq!(restored.call(&["DBSIZE"]), keys, "{name}");
+    }
 }
 
 #[test]

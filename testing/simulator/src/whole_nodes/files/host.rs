@@ -141,6 +141,10 @@ impl SnapshotFile for Files {
         self.host.received_snapshot.keep_old()
     }
 
+    fn kept_size(&mut self, name: &str) -> Result<Option<u64>, String> {
+        self.host.received_snapshot.kept_size(name)
+    }
+
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {
         self.host.received_snapshot.read(offset, buffer)
     }
