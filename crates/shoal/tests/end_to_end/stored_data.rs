@@ -113,6 +113,17 @@ fn a_field_with_the_name_of_an_option_opens() {
 }
 
 #[test]
+fn a_primary_remembers_the_offset_of_its_promotion() {
+    let mut server = server(&source("stored/format-24/promoted"), "cluster-enabled yes");
+    server.start();
+    wait_for("the key", LATER, || server.call(&["GET", "a"]) == "1");
+    server.stop();
+    let saved = fs::read_to_string(server.path("nodes.conf")).unwrap();
+    assert!(saved.contains(" promotedAt 50 "), "{saved}");
+    assert!(saved.contains(&format!(":{}@", server.port())), "the file was not written again: {saved}");
+}
+
+#[test]
 fn a_forgotten_catalogue_stays_forgotten() {
     let mut server = server(&source("stored/format-22/forgotten"), "appendonly yes");
     server.start();
