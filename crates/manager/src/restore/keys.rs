@@ -197,14 +197,18 @@ impl<'a, 'b> Restoration<'a, 'b> {
         self.route.map_or(Some(self.database), |route| route(self.database, key))
     }
 
+    /// As [`Self::database_of`], and reports a key that is left out.
+    fn route_or_report(&self, key: &[u8]) -> Option<u64> {
+        let database = self.database_of(key);
+        if let (None, Some(left_out)) = (database, self.left_out) {
+            left_out(self.database, key);
+        }
+        database
+    }
+
     /// `end_ms` is the time at which the last element of the value expires.
     fn send(&mut self, key: &[u8], notes: EntryNotes, end_ms: u64, payload: Vec<u8>) -> Outcome {
-        let Some(database) = self.database_of(key) else {
-            if let Some(left_out) = self.left_out {
-                left_out(self.database, key);
-            }
-            return Ok(());
-        };
+        let Some(database) = self.route_or_report(key) else { return Ok(()) };
         let end_ms = notes.expiry_ms.map_or(end_ms, |expiry_ms| expiry_ms.min(end_ms));
         let link = self.delivery.link_of(key);
         let clock_ms = link.and_then(|link| link.clock_ms).unwrap_or(0).max(self.now_ms);
