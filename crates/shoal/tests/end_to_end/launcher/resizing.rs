@@ -148,7 +148,11 @@ fn a_change_survives_a_signal_in_each_phase(name: &str) {
             let words = format!("--nodes {nodes} --yes --no-console");
             let child = place.up(&words).stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
             let mut lines = BufReader::new(output).lines().map(Result::unwrap);
-            let is_step = |line: &String| !line.starts_with("Starting") && !line.starts_with("Waiting");
+            let is_step = |line: &String| {
+                !line.starts_with("Starting")
+                    && !line.starts_with("Waiting")
+                    && !line.contains("still waiting")
+            };
             let line =
                 lines.find(|line| is_step(line) && (!line.ends_with('…') || seen.insert(line.clone())));
             signal(child.id(), name);
