@@ -23,7 +23,9 @@ fn compare(line: &str) -> (i32, String) {
 #[track_caller]
 fn findings(source: &str, destination: &str, options: &str) -> Vec<String> {
     let (code, text) = compare(format!("{source} {destination} --json --wait 50ms {options}").trim_end());
-    let report: Json = serde_json::from_str(&text).expect(&text);
+    // The warnings of the standard error follow the report.
+    let report: Json =
+        serde_json::Deserializer::from_str(&text).into_iter().next().expect(&text).expect(&text);
     let describe = |finding: &Json| {
         let name = finding["key"].as_str().or(finding["library"].as_str()).unwrap();
         format!("{name} {}", finding["difference"].as_str().unwrap())
@@ -222,6 +224,8 @@ fn a_pool_has_only_the_keys_that_its_proxy_would_find() {
         (1..100).contains(&found.len()) && found.iter().all(|line| line.ends_with(" value")),
         "{found:?}"
     );
+    let (_, text) = compare(&format!("{} {} --wait 50ms", file.display(), other.address()));
+    assert!(text.contains("Left out 100 keys"), "{text}");
     for key in found.iter().map(|line| line.trim_end_matches(" value")) {
         run(&other, &format!("SET {key} 1"));
     }

@@ -9,6 +9,7 @@ use shoal_protocol::slot::key_slot;
 #[test]
 fn slots_without_an_owner_are_named() {
     let cluster = Cluster::start(vec![Cluster::setup(Kind::Shoal); 2]);
+    cluster.join(2);
     let [restored, copied] = [(); 2].map(|()| Server::shoal(""));
     let target = Target::directory();
     call(&cluster.nodes[0], &format!("CLUSTER FORGET {}", call(&cluster.nodes[1], "CLUSTER MYID")));
