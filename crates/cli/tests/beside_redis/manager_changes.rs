@@ -89,7 +89,9 @@ impl Nodes {
             text = text.replace(&format!("-{}-", self.servers[index].port), &format!("-PORT{index}-"));
         }
         // A server lists the others in random order after joining.
-        text.lines().filter(|line| !line.bytes().all(|byte| byte == b'.')).collect::<Vec<_>>().join("\n")
+        let lines = text.lines().filter(|line| !line.bytes().all(|byte| byte == b'.'));
+        // Only Shoal says for what it waits, and only on a slow machine.
+        lines.filter(|line| !line.contains(" s, still waiting for ")).collect::<Vec<_>>().join("\n")
     }
 
     /// How many slots each of the nodes owns, as the first one sees it.
