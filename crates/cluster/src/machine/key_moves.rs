@@ -37,7 +37,7 @@ struct Description {
 }
 
 impl Description {
-    /// Leaves out the ended moves whose slot has gone on to a third shard. A successor of `replaced` would import it for ever.
+    /// Leaves out the ended moves whose slot now belongs to a third shard. A successor of `replaced` would import it for ever.
     fn into_current(mut self, state: &State, sender: NodeKey, replaced: NodeKey) -> Vec<KeyMove> {
         self.moves.retain(|&KeyMove { slot, side, other }| {
             let has_ended =

@@ -118,7 +118,7 @@ impl Campaign {
         let verdict =
             own.with_disk(below, |voter, disk| self.candidate.count(voter, &name, facts, others, disk));
         let fetch = if let Verdict::Fetch(id, position) = verdict { Some((id, position)) } else { None };
-        // Keys that come from a member are no sign of a new shard, even if that member then disconnects.
+        // Keys that come from a member do not show that the shard is new, even if that member then disconnects.
         if fetch.is_some() && self.founding == Founding::IfNew {
             self.founding = Founding::Never;
         }
