@@ -215,10 +215,11 @@ impl Group {
             return server.is_reachable(common)
                 && (is_outdated || may_refuse && self.is_followed_by(common, &own.report));
         }
-        // An empty replica copies any stranger, while the master with the only copy is away.
-        let was_empty =
-            master.standing == Standing::Foreign && own.standing == Standing::Lacking && !own.was_own;
-        !server.is_reachable(common) || is_outdated || has_other_keys || was_empty
+        // An empty replica copies any stranger, while the master with the only copy is away. After a restart, it is foreign itself.
+        let has_no_data_of_group = matches!(own.standing, Standing::Lacking | Standing::Foreign);
+        let may_have_been_empty =
+            master.standing == Standing::Foreign && has_no_data_of_group && !own.was_own;
+        !server.is_reachable(common) || is_outdated || has_other_keys || may_have_been_empty
     }
 
     /// Forgets which data belong to the group.
