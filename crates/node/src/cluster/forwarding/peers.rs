@@ -25,6 +25,9 @@ pub(super) struct Peers {
     owners: Option<Arc<SlotOwners>>,
     /// Those of the nodes with slots.
     addresses: BTreeMap<NodeKey, (String, u16)>,
+    /// The first and the last slot of ranges whose owner has become a replica, with its new primary. The news of a failover can
+    /// come from the old primary first, and the slots have no owner until the new one is heard.
+    inherited: Vec<(u16, u16, NodeKey)>,
     /// Redirections may have changed the slots of the upstream.
     is_in_doubt: bool,
 }
@@ -50,17 +53,23 @@ impl Peers {
     fn compare(&mut self, view: &ClusterView, config: &Config) -> Option<View> {
         let owners = view.nodes.iter().filter(|node| !node.slots.is_empty());
         let addresses = owners.map(|node| (node.key, address_of(view, config, node))).collect();
-        let has_same_owners =
-            self.owners.replace(Arc::clone(&view.owners)).is_some_and(|old| Arc::ptr_eq(&old, &view.owners));
+        let old = self.owners.replace(Arc::clone(&view.owners));
+        let has_same_owners = old.as_ref().is_some_and(|old| Arc::ptr_eq(old, &view.owners));
         if !std::mem::take(&mut self.is_in_doubt) && has_same_owners && self.addresses == addresses {
             return None;
         }
         self.addresses = addresses;
-        let rows = view.owners.runs().filter_map(|(first, last, key)| {
-            let (host, port) = self.addresses.get(&key)?.clone();
-            let primary = Address::Tcp { host, port };
-            Some((first, last, NamedShard { name: key.0.to_string(), primary, replicas: Vec::new() }))
-        });
+        let old_runs = old.iter().flat_map(|old| old.runs());
+        self.inherited
+            .extend(old_runs.filter_map(|(first, last, key)| Some((first, last, view.node(key)?.primary?))));
+        self.inherited.retain(|&(first, last, _)| (first..=last).all(|slot| view.owners.get(slot).is_none()));
+        let rows =
+            view.owners.runs().chain(self.inherited.iter().copied()).filter_map(|(first, last, key)| {
+                let known = self.addresses.get(&key).cloned();
+                let (host, port) = known.or_else(|| Some(address_of(view, config, view.node(key)?)))?;
+                let primary = Address::Tcp { host, port };
+                Some((first, last, NamedShard { name: key.0.to_string(), primary, replicas: Vec::new() }))
+            });
         Some(View::Slots(rows.collect()))
     }
 }

@@ -3,8 +3,8 @@
 use crate::dataset::{digest_of, digest_text};
 use crate::host::{Action, NodeLink};
 use crate::testing::{Fixture, cluster_view};
-use shoal_cluster::MachineMessage;
 use shoal_cluster::view::{NodeKey, SlotOwners};
+use shoal_cluster::{ClusterView, MachineMessage};
 use shoal_protocol::OwnedRequest;
 use shoal_protocol::slot::SLOT_COUNT;
 use shoal_server_core::{ClientService, Handle, Identity};
@@ -39,7 +39,10 @@ impl Peers {
         for slot in 0..SLOT_COUNT {
             owners.set(slot, if slot < 8192 { Some(NodeKey(0)) } else { upper_owner });
         }
-        let mut view = cluster_view(2, owners);
+        self.publish(cluster_view(2, owners));
+    }
+
+    fn publish(&mut self, mut view: ClusterView) {
         self.version += 1;
         (view.version, view.published_at) = (self.version, self.fixture.host.clock.monotonic);
         let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
@@ -126,6 +129,20 @@ fn a_write_waits_for_the_forwarded_one_when_the_slot_arrives() {
     assert_eq!(peers.sent(OWN), "SET k1 first");
     assert_eq!(peers.answer(OWN, "+OK\r\n"), "+OK ; +OK");
     assert_eq!(peers.ask("GET k1"), "\"second\"");
+}
+
+#[test]
+fn the_slots_of_a_demoted_primary_go_to_its_successor_before_that_is_heard() {
+    let mut peers = Peers::new(&[]);
+    peers.ask("GET k1");
+    peers.answer(OTHER, ":1\r\n");
+    let mut owners = SlotOwners::none();
+    (0..8192).for_each(|slot| owners.set(slot, Some(NodeKey(0))));
+    let mut view = cluster_view(3, owners);
+    view.nodes[1].primary = Some(NodeKey(2));
+    peers.publish(view);
+    assert_eq!(peers.ask("GET k1"), "");
+    assert_eq!(peers.sent(OTHER + 1), "GET k1");
 }
 
 #[test]
