@@ -54,6 +54,8 @@ pub(super) fn learn(state: &mut State, sender: NodeKey, header: &Header) -> Vec<
 ///
 /// A message from before the promotion can also arrive late, on another link. The replaced primary may then still own
 /// slots that it has given to another shard. If the message counted, that primary would find no successor to follow.
+///
+/// In a cluster that heals itself, the former primary can be a spare by now. No step lets an owner of slots follow a spare.
 pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
     let Some(primary) = header.primary.filter(|_| header.shoal_version > 0) else { return false };
     let nodes = state.nodes();
@@ -68,8 +70,11 @@ pub(super) fn denies_own_promotion(state: &State, header: &Header) -> bool {
     record_situation("a primary returns as the replica of a forgotten node", || {
         named.is_none() && header.config_epoch <= owner.config_epoch
     });
-    header.config_epoch <= owner.config_epoch
-        && named.is_none_or(|node| node.primary == Some(sender) || is_being_replaced(node))
+    let is_spare = |node: &Node| node.is_primary() && !node.has_slots() && node.shard_id != owner.shard_id;
+    let follows_spare = state.config().joins() && named.is_some_and(is_spare);
+    follows_spare
+        || header.config_epoch <= owner.config_epoch
+            && named.is_none_or(|node| node.primary == Some(sender) || is_being_replaced(node))
 }
 
 /// Whether a replica knows a later claim of this node, which has started with a nodes.conf from before it.

@@ -257,6 +257,17 @@ fn a_primary_with_a_file_from_before_its_promotion_is_not_believed() {
 }
 
 #[test]
+fn a_primary_that_returns_as_the_replica_of_a_spare_is_not_believed() {
+    let mut bench = Bench::new(0);
+    bench.configure(ClusterConfig { join_digest: crate::join_digest("list"), ..config() });
+    let spare = Header { primary: None, config_epoch: 9, slots: Arc::default(), ..header(5) };
+    let extensions = Extensions { shard_id: Some(id(STRANGER)), ..Extensions::default() };
+    bench.receive(spare, Body::Pong(extended(extensions)));
+    bench.pong(Header { primary: Some(id(5)), config_epoch: 9, ..header(1) });
+    assert_eq!(bench.owner(1), Some(1));
+}
+
+#[test]
 fn a_primary_with_a_file_from_before_its_last_claim_hands_over() {
     for (config_epoch, is_asked) in [(1, false), (7, true)] {
         let mut bench = Bench::new(0);
