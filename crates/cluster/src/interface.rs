@@ -178,6 +178,11 @@ pub enum NodeMessage {
         to: Vec<NodeId>,
         bytes: Arc<[u8]>,
     },
+    /// Send the lineage of slots to their new owner. It can get lost.
+    Handover {
+        to: NodeId,
+        bytes: Arc<[u8]>,
+    },
     /// Like CLUSTER MEET, without a reply. [`MachineMessage::Met`] reports a success.
     Meet(Contact),
     /// The addresses behind `cluster-join`. Only a node that is kept out of its cluster sends them.
@@ -325,6 +330,8 @@ pub enum MachineMessage {
     Sealed { from: NodeId, bytes: Arc<[u8]> },
     /// A message of [`crate::coordination`].
     Coordination { from: NodeId, bytes: Arc<[u8]> },
+    /// The lineage of slots, from their former owner.
+    Handover(Arc<[u8]>),
     /// This node has answered a handshake at this address.
     Met { contact: Contact, node: NodeId },
     /// An unknown node with a cluster ID has called this node, which has none.

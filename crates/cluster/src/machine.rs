@@ -396,9 +396,10 @@ impl ClusterMachine {
             }
             NodeMessage::Sealed { to, bytes } => self.send_sealed(&to, bytes),
             NodeMessage::Coordination { to, bytes } => {
-                let links: Vec<_> =
-                    to.iter().filter_map(|id| state.link_to(state.nodes().find(id)?)).collect();
-                self.send(links, self.header(), Body::Coordination(bytes));
+                self.send(self.state.links_to(&to), self.header(), Body::Coordination(bytes));
+            }
+            NodeMessage::Handover { to, bytes } => {
+                self.send(self.state.links_to(&[to]), self.header(), Body::Handover(bytes));
             }
             NodeMessage::Meet(contact) => self.begin_meeting(contact, true),
             NodeMessage::Seeds(seeds) => self.identity.record_seeds(state, &seeds),
@@ -486,14 +487,8 @@ impl ClusterMachine {
                 let (publication, sharded) = (publication.clone(), matches!(body, Body::PublishShard(_)));
                 state.tell_executor(MachineMessage::DeliverPublish { publication, sharded });
             }
-            Body::Sealed(bytes) => {
-                state.tell_executor(MachineMessage::Sealed { from: header.sender, bytes: bytes.clone() });
-            }
-            Body::Coordination(bytes) => {
-                state.tell_executor(MachineMessage::Coordination {
-                    from: header.sender,
-                    bytes: bytes.clone(),
-                });
+            Body::Sealed(_) | Body::Coordination(_) | Body::Handover(_) => {
+                state.pass_to_executor(header.sender, body);
             }
             Body::AuthRequest => {
                 let effects = self.election.on_vote_request(state, sender, header);

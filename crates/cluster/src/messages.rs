@@ -102,6 +102,8 @@ pub enum Body {
     Sealed(Arc<[u8]>),
     /// A message of [`crate::coordination`], in the same form.
     Coordination(Arc<[u8]>),
+    /// The lineage of slots that the receiver has got from the sender, in the same form.
+    Handover(Arc<[u8]>),
 }
 
 /// The data of PING, PONG and MEET.
@@ -254,7 +256,7 @@ impl Body {
             Self::AuthAck => 6,
             Self::Update { .. } => 7,
             Self::ManualFailoverStart => 8,
-            Self::Module | Self::Sealed(_) | Self::Coordination(_) => 9,
+            Self::Module | Self::Sealed(_) | Self::Coordination(_) | Self::Handover(_) => 9,
             Self::PublishShard(_) => 10,
         }
     }

@@ -137,6 +137,7 @@ pub const FIELDS: &[(&str, &str, Kind)] = &[
     ("search_total_num_docs_in_indexes", "search_total_num_docs_in_indexes", Kind::Gauge),
     ("search_used_memory_indexes", "search_used_memory_indexes_bytes", Kind::Gauge),
     ("second_repl_offset", "second_repl_offset", Kind::Gauge),
+    ("set_aside_files", "set_aside_files", Kind::Gauge),
     ("slave_expires_tracked_keys", "slave_expires_tracked_keys", Kind::Gauge),
     ("slave_priority", "slave_priority", Kind::Gauge),
     ("slowed_writes", "slowed_writes_total", Kind::Counter),

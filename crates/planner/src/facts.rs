@@ -74,8 +74,11 @@ pub struct Facts {
     pub disk_free_bytes: Option<u64>,
     /// A search index is incomplete, because its scan lacks memory.
     pub has_paused_index: bool,
-    /// The file with data that the node has given up for those of its primary.
+    /// The newest file in which the node has set data aside.
     pub kept_file: Option<String>,
+    /// The reason for that file, and the number of all such files. Older releases show neither.
+    pub kept_reason: Option<String>,
+    pub kept_files: u64,
     pub has_forwarding: bool,
     /// The prefix of keys for which a `{tag}` would pay.
     pub untagged_prefix: Option<String>,
@@ -252,9 +255,6 @@ impl Facts {
         let text = |name| info_field(info, name).unwrap_or_default();
         let number = |name| info_count(info, name);
         let words = |name| info_field(info, name).filter(|text| !text.is_empty()).map(printable);
-        let programs = [("Shoal", "shoal_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
-        let software =
-            programs.iter().find_map(|(name, field)| Some(format!("{name} {}", info_field(info, field)?)));
         let link = Link::read(info);
         let followers: Vec<Follower> =
             numbered_fields(info, "slave").filter_map(|(_, list)| follower(list)).collect();
@@ -265,7 +265,7 @@ impl Facts {
         };
         Self {
             form,
-            software: software.unwrap_or_default(),
+            software: software(info).unwrap_or_default(),
             commit: info_field(info, "shoal_commit").filter(|commit| *commit != "unknown").map(str::to_owned),
             is_shoal: !text("shoal_version").is_empty(),
             zone: printable(text("availability_zone")),
@@ -296,6 +296,8 @@ impl Facts {
             disk_free_bytes: info_field(info, "disk_free_bytes").and_then(|text| text.parse().ok()),
             has_paused_index: number("search_indexes_without_memory") > 0,
             kept_file: words("rdb_kept_file"),
+            kept_reason: property(text("set_aside0"), ',', "reason").map(printable),
+            kept_files: number("set_aside_files"),
             has_forwarding: info_field(info, "forwarded_requests").is_some(),
             untagged_prefix: words("span_prefix"),
             faults: NodeFault::find_all(info),
@@ -363,6 +365,11 @@ impl Facts {
 }
 
 /// A removed node knows no slots, and a node in a minority says `fail`. So neither hides the real cluster.
+fn software(info: &str) -> Option<String> {
+    let programs = [("Shoal", "shoal_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
+    programs.iter().find_map(|(name, field)| Some(format!("{name} {}", info_field(info, field)?)))
+}
+
 fn rank_in_cluster(cluster: &str) -> (bool, bool, u64) {
     (
         info_number(cluster, "cluster_slots_assigned") > 0,

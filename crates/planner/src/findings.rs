@@ -81,7 +81,7 @@ pub enum Problem<'a> {
     /// The node should not be a primary, for this reason.
     Unfit(&'a Node, &'a str),
     /// The node has given up data for those of its primary, and keeps them in this file.
-    KeptFile(&'a Node, &'a str),
+    KeptFile(&'a Node, &'a str, &'a Facts),
     /// Many scripts or transactions across shards write to the same keys with this prefix.
     Untagged(&'a str),
     /// The nodes refuse the writes of clients, because of `shoal copy`.
@@ -306,7 +306,7 @@ fn resources<'a>(node: &'a Node, facts: &'a Facts) -> impl Iterator<Item = Findi
     let clients = percent(facts.clients, facts.clients_max);
     let clients = clients.map(|share| Problem::ClientsNear(node, share).at(Level::Warning));
     let unfit = facts.unfit.as_deref().map(|reason| Problem::Unfit(node, reason).at(Level::Warning));
-    let kept = facts.kept_file.as_deref().map(|name| Problem::KeptFile(node, name).at(Level::Note));
+    let kept = facts.kept_file.as_deref().map(|name| Problem::KeptFile(node, name, facts).at(Level::Note));
     let index = facts.has_paused_index.then(|| Problem::PausedIndex(node).at(Level::Warning));
     faults.chain(disk_space(node, facts)).chain(kept).chain(memory).chain(index).chain(clients).chain(unfit)
 }

@@ -68,6 +68,31 @@ impl SlotRanges {
         other.0.iter().for_each(|&(first, last)| self.insert_range(first, last));
     }
 
+    /// The slots that `other` lacks.
+    #[must_use]
+    pub fn minus(&self, other: &Self) -> Self {
+        let mut rest = Self::default();
+        for &(first, last) in &self.0 {
+            let mut next = first;
+            let touched = &other.0[other.0.partition_point(|range| range.1 < first)..];
+            for &(start, end) in touched.iter().take_while(|range| range.0 <= last) {
+                if next < start {
+                    rest.0.push((next, start - 1));
+                }
+                next = end + 1;
+            }
+            if next <= last {
+                rest.0.push((next, last));
+            }
+        }
+        rest
+    }
+
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        self.minus(&self.minus(other))
+    }
+
     /// The first and the last slot of each range.
     pub fn as_slice(&self) -> &[(u16, u16)] {
         &self.0

@@ -10,6 +10,7 @@ mod history;
 mod id;
 mod introduction;
 mod line;
+mod lineage;
 pub mod quorum;
 mod stream;
 mod sync_buffer;
@@ -21,6 +22,9 @@ pub use handshake::{Failure, Handshake, HandshakeSettings, LINE_MAX_BYTES, Note,
 pub use history::{Comparison, History};
 pub use id::ReplicationId;
 pub use introduction::{Consent, Expectation, INTRODUCTION_CAPABILITY, Introduction, Objection};
+pub use lineage::{
+    DataPoint, LINEAGE_PREFIX, Lineage, LineageRecord, Proof, ProofRule, Successor, Verdict, compare,
+};
 pub use stream::Stream;
 pub use sync_buffer::announced_sync_buffer;
 pub use transfer::{Framing, MARK_BYTES, Received, Transfer};

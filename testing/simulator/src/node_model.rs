@@ -112,6 +112,7 @@ impl NodeModel {
                 MachineMessage::DeliverPublish { .. }
                 | MachineMessage::Sealed { .. }
                 | MachineMessage::Coordination { .. }
+                | MachineMessage::Handover(_)
                 | MachineMessage::Met { .. }
                 | MachineMessage::Visited { .. } => {}
             }

@@ -1,10 +1,13 @@
 //! The facts that all parts share: time, configuration, epochs, nodes, slots and outputs. This module makes no decisions.
 
 use super::effects::{Action, Check, Timer};
+use crate::messages::Body;
 use crate::nodes_conf::NodesConf;
 use crate::tables::{Node, NodeTable, SlotTable};
 use crate::view::NodeKey;
-use crate::{ClusterConfig, LinkId, LogLevel, MachineMessage, NodeOrder, Output, SafeSlotsStatus, SlotSet};
+use crate::{
+    ClusterConfig, LinkId, LogLevel, MachineMessage, NodeId, NodeOrder, Output, SafeSlotsStatus, SlotSet,
+};
 use shoal_state_machine::{Monotonic, Now, Rng, Timers};
 use std::sync::Arc;
 
@@ -248,6 +251,22 @@ impl State {
     /// Returns the link that this node has opened to a node, if it is open.
     pub fn open_link(&self, key: NodeKey) -> Option<LinkId> {
         self.node(key).filter(|node| node.is_link_open)?.link
+    }
+
+    /// The links to those of these nodes that have one.
+    pub fn links_to(&self, ids: &[NodeId]) -> Vec<LinkId> {
+        ids.iter().filter_map(|id| self.link_to(self.nodes().find(id)?)).collect()
+    }
+
+    /// Passes on a message whose bytes only the executor reads.
+    pub fn pass_to_executor(&mut self, from: NodeId, body: &Body) {
+        let message = match body {
+            Body::Sealed(bytes) => MachineMessage::Sealed { from, bytes: bytes.clone() },
+            Body::Coordination(bytes) => MachineMessage::Coordination { from, bytes: bytes.clone() },
+            Body::Handover(bytes) => MachineMessage::Handover(bytes.clone()),
+            _ => return,
+        };
+        self.tell_executor(message);
     }
 
     /// As [`State::open_link`]. Without that link, a node of Shoal gets messages over its own. A firewall may allow only one direction.

@@ -8,8 +8,8 @@ use super::{
     EXTENSION_LAST_RATIFICATION, EXTENSION_ORIGINAL, EXTENSION_PAUSE, EXTENSION_PRIORITY,
     EXTENSION_PROVISIONAL, EXTENSION_RATIFICATION, EXTENSION_REPLACEMENT, EXTENSION_SHARD_ID,
     EXTENSION_SIGHTING, EXTENSION_SIGHTING_QUESTION, EXTENSION_TAKE_OVER, EXTENSION_ZONE, FLAG_EXTENSIONS,
-    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE, SIGNATURE,
-    WireError,
+    FLAG_FORCE_ACK, FLAG_PAUSED, GOSSIP_LENGTH, HANDOVER_MODULE, HEADER_LENGTH, HOST_LENGTH, SEALED_MODULE,
+    SIGNATURE, WireError,
 };
 use crate::messages::{
     Body, ClaimRequest, Extensions, Gossip, GossipEntry, Header, Message, PrimarySighting, Publication,
@@ -288,6 +288,7 @@ fn module(reader: &mut Reader<'_>) -> Result<Body, WireError> {
     Ok(match module {
         SEALED_MODULE => Body::Sealed(data.into()),
         COORDINATION_MODULE => Body::Coordination(data.into()),
+        HANDOVER_MODULE => Body::Handover(data.into()),
         _ => Body::Module,
     })
 }

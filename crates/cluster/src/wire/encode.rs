@@ -67,6 +67,7 @@ fn body(bytes: &mut Vec<u8>, message: &Message) -> (usize, u16) {
         Body::Module => bytes.extend_from_slice(&[0; 13]),
         Body::Sealed(data) => module(bytes, super::SEALED_MODULE, data),
         Body::Coordination(data) => module(bytes, super::COORDINATION_MODULE, data),
+        Body::Handover(data) => module(bytes, super::HANDOVER_MODULE, data),
         Body::AuthRequest | Body::AuthAck | Body::ManualFailoverStart => {}
     }
     (bytes.len() - begins, extensions_count)
@@ -78,7 +79,7 @@ fn body_capacity(body: &Body) -> usize {
         Body::Publish(publication) | Body::PublishShard(publication) => {
             8 + publication.channel.len() + publication.message.len()
         }
-        Body::Sealed(data) | Body::Coordination(data) => 13 + data.len(),
+        Body::Sealed(data) | Body::Coordination(data) | Body::Handover(data) => 13 + data.len(),
         Body::Update { .. } => 2096,
         _ => 40,
     }

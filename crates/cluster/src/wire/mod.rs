@@ -52,6 +52,8 @@ pub const PROVISIONAL_PRIMARY_VERSION: u8 = 7;
 const SEALED_MODULE: [u8; 8] = *b"shoalset";
 /// The module id of the messages about the goal.
 const COORDINATION_MODULE: [u8; 8] = *b"shoalgol";
+/// The module id of the handovers of slots.
+const HANDOVER_MODULE: [u8; 8] = *b"shoallin";
 pub const LIGHT_HEADER_LENGTH: usize = 48;
 /// The type number of a light message is this value combined with the type of the message.
 const LIGHT_KIND: u16 = 0x5300;

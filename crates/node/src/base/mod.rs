@@ -44,7 +44,7 @@ use shoal_formats::rdb::VERSION;
 use shoal_protocol::Features;
 use shoal_protocol::request::SharedBytes;
 use shoal_protocol::{Command, Request, keys};
-use shoal_replication::ReplicationId;
+use shoal_replication::{LineageRecord, ReplicationId};
 use shoal_server_core::{ClientCore, Close, Handle, Session, own_bytes};
 use shoal_state_machine::{Now, Rng};
 use shoal_store::snapshot::{AccessNotes, Loaded, SnapshotOptions};
@@ -465,6 +465,11 @@ impl Below<'_> {
         options.imports = self.dataset.imports().to_vec();
         options.spans = self.dataset.spans.ledger().encode();
         options.copy_record = self.dataset.destination.record().map(ToString::to_string);
+        let lineage = &self.changes.stream.lineage;
+        options.lineage = Some(lineage.to_string());
+        if !lineage.is_blank() {
+            options.lineage_record = Some(LineageRecord::Whole(lineage.clone()).to_string());
+        }
         options.access = match self.core.config.maxmemory_policy {
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru => AccessNotes::Idle,
             _ if self.dataset.options().lrm => AccessNotes::Idle,

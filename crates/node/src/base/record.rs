@@ -224,6 +224,9 @@ impl Base {
             .as_ref()
             .is_some_and(|(_, session)| matches!(cause, Cause::Command(..)) && self.makes_own_keys(session))
         {
+            if self.effects.dirty > 0 {
+                self.changes.stream.lineage.set_own_writes(true);
+            }
             for place in &self.effects.changed_keys {
                 if self.dataset.expiry_ms(place.0, &place.1).is_some() {
                     self.dataset.own_keys().add(place);

@@ -16,16 +16,22 @@
 //! | a replica loads its data | from the file | none |
 //! | a primary loads its data | new | from the file, up to its offset |
 //! | no replicas for `repl-backlog-ttl` seconds | new | none |
+//! | promotion of a replica with writes of its own clients | new | none |
+//!
+//! The [`Lineage`] keeps each recorded stream that has ended, until other data replace the dataset.
 
 use super::encoded;
 use super::marks::Marks;
 use shoal_formats::ReplicationPlace;
-use shoal_replication::{ReplicationId, Resume, Stream};
+use shoal_replication::{Lineage, ReplicationId, Resume, Stream};
 use shoal_state_machine::Rng;
+use shoal_store::snapshot::{LINEAGE_AUX, Loaded};
 
 #[derive(Debug)]
 pub(crate) struct StreamLog {
     pub marks: Marks,
+    /// The history of the data before the present stream.
+    pub lineage: Lineage,
     /// A command of a module was added since the replicas were last marked as having output.
     pub has_new_module_command: bool,
     bytes: Stream,
@@ -48,6 +54,8 @@ pub(crate) struct StreamLog {
     has_known_offset: bool,
     /// The offset after the last change of data that this node has written. PING and messages do not count.
     changed_until: u64,
+    /// The same for the changes that this node has got from a primary or a file. It can be later than the last change.
+    received_until: u64,
     /// This replica was a primary, and the stream still ends with its own writes.
     has_own_tail: bool,
     /// The ID and the last change of the stream when this primary lost its last slot.
@@ -58,6 +66,7 @@ impl StreamLog {
     pub(super) fn new(id: ReplicationId, is_following: bool) -> Self {
         Self {
             marks: Marks::default(),
+            lineage: Lineage::of_empty_server(),
             has_new_module_command: false,
             bytes: Stream::new(1),
             id,
@@ -70,6 +79,7 @@ impl StreamLog {
             asked_at: 0,
             has_known_offset: false,
             changed_until: 0,
+            received_until: 0,
             has_own_tail: false,
             served_until: None,
         }
@@ -112,6 +122,28 @@ impl StreamLog {
     #[inline]
     pub fn changed_until(&self) -> u64 {
         self.changed_until
+    }
+
+    /// An offset after which the stream has no change of data.
+    pub fn last_change(&self) -> u64 {
+        self.changed_until.max(self.received_until).min(self.offset())
+    }
+
+    /// The lineage with the present stream, if that is recorded.
+    pub fn recorded_lineage(&self) -> Lineage {
+        if self.has_backlog { self.lineage.with_stream(self.id, self.offset()) } else { self.lineage.clone() }
+    }
+
+    /// Takes the lineage of a snapshot whose keys replace the dataset. A file of another program has none.
+    pub fn take_lineage(&mut self, loaded: &Loaded) {
+        self.lineage = loaded.aux_value(LINEAGE_AUX).and_then(Lineage::parse).unwrap_or_default();
+    }
+
+    /// Adds a stream that loaded files have named, and that this node does not continue.
+    pub fn add_ancestor(&mut self, place: ReplicationPlace) {
+        if let Some(id) = ReplicationId::parse(&place.id) {
+            self.lineage.end_stream(id, place.offset);
+        }
     }
 
     /// Notes that clients add no further change. The node may soon follow another shard, and lose this stream.
@@ -206,8 +238,11 @@ impl StreamLog {
     }
 
     /// Appends applied bytes of the primary's stream. `database` is selected after them.
-    pub fn append_followed(&mut self, bytes: &[u8], database: usize) {
+    pub fn append_followed(&mut self, bytes: &[u8], database: usize, has_changes: bool) {
         self.bytes.append(bytes);
+        if has_changes {
+            self.received_until = self.offset();
+        }
         self.followed_database = database;
     }
 
@@ -237,12 +272,19 @@ impl StreamLog {
 
     /// Stops recording, and discards the bytes.
     pub fn free_backlog(&mut self, rng: &mut Rng) {
+        self.end_lineage_stream();
         self.set_id(ReplicationId::random(rng).descending_from(self.id));
         self.bytes.clear();
         (self.asked_at, self.has_backlog) = (0, false);
     }
 
-    pub fn set_id(&mut self, id: ReplicationId) {
+    /// Gives the same data an ID under which no replica can continue.
+    pub fn change_id(&mut self, id: ReplicationId) {
+        self.end_lineage_stream();
+        self.set_id(id);
+    }
+
+    fn set_id(&mut self, id: ReplicationId) {
         (self.id, self.second_id) = (id, None);
     }
 
@@ -264,6 +306,8 @@ impl StreamLog {
         self.set_id(id);
         self.bytes.restart(offset.saturating_add(1));
         (self.has_backlog, self.has_known_offset, self.followed_database) = (true, true, database);
+        self.changed_until = self.changed_until.min(offset);
+        self.received_until = offset;
     }
 
     /// Restores the position from a file at the start. A replica continues from there. The replicas of a primary can continue
@@ -274,7 +318,7 @@ impl StreamLog {
         if self.is_following {
             self.can_resume = true;
         } else {
-            self.rename(own);
+            self.begin_own_stream(own);
         }
     }
 
@@ -295,10 +339,26 @@ impl StreamLog {
     pub fn promote(&mut self, rng: &mut Rng) {
         (self.is_following, self.can_resume, self.selected_database) = (false, false, None);
         self.marks.repeat_slots();
-        self.rename(ReplicationId::random(rng).descending_from(self.id));
+        self.begin_own_stream(ReplicationId::random(rng).descending_from(self.id));
+    }
+
+    fn begin_own_stream(&mut self, id: ReplicationId) {
+        self.rename(id);
+        // No stream has the writes that clients have made at a writable replica, so all readers need a new snapshot.
+        if self.lineage.has_own_writes() {
+            self.lineage.set_own_writes(false);
+            self.second_id = None;
+        }
+    }
+
+    fn end_lineage_stream(&mut self) {
+        if self.has_backlog {
+            self.lineage.end_stream(self.id, self.offset());
+        }
     }
 
     fn rename(&mut self, id: ReplicationId) {
+        self.end_lineage_stream();
         (self.id, self.second_id) = (id, Some((self.id, self.end())));
     }
 }

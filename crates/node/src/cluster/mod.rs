@@ -6,6 +6,7 @@ mod events;
 mod failover_pause;
 mod fences;
 mod forwarding;
+mod handovers;
 mod healing;
 mod leftovers;
 mod routing;
@@ -36,6 +37,7 @@ use claims::Claims;
 use events::ClusterEvents;
 use failover_pause::FailoverPause;
 use fences::Fences;
+use handovers::Handovers;
 use leftovers::Leftovers;
 use routing::{Router, refusal_to_wait};
 use shoal_cluster::interface::STATUS_INTERVAL_MS;
@@ -46,6 +48,7 @@ use shoal_cluster::{
 };
 use shoal_config::Config;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use shoal_replication::Lineage;
 use shoal_server_core::{Channel, ClientCore};
 use shoal_state_machine::Monotonic;
 use slot_migration::Migrations;
@@ -65,6 +68,7 @@ pub(crate) struct ClusterState {
     pub failover_pause: FailoverPause,
     claims: Claims,
     leftovers: Leftovers,
+    handovers: Handovers,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
     /// `None` without `cluster-join`.
@@ -176,6 +180,7 @@ impl ClusterState {
                     healing.coordination.receive(below.now.monotonic, from, &bytes);
                 }
             }
+            MachineMessage::Handover(bytes) => self.handovers.receive(below, &self.migrations, &bytes),
             MachineMessage::Visited { from, has_other_list } => {
                 if let Some(healing) = &mut self.healing {
                     healing.coordination.record_visit(below.now.monotonic, &from, has_other_list);
@@ -350,6 +355,7 @@ impl ClusterState {
         self.router.see_view(&view);
         if let Some(old) = below.set_view(Arc::clone(&view)) {
             self.events.record(below.now, &old, &view);
+            self.handovers.see_view(below, &self.migrations, &old, &view);
             self.leftovers.see_view(below, &mut self.migrations, &old, &view);
             if let Some(stats) = self.slot_stats.as_mut().filter(|_| !Arc::ptr_eq(&old.owners, &view.owners))
             {
@@ -412,6 +418,7 @@ impl ClusterState {
                         below.change_history(StreamLog::begin_history);
                         below.stream_mut().lose_offset();
                     }
+                    below.stream_mut().lineage = Lineage::of_empty_server();
                     // The files must not bring the keys back at the next start.
                     below.changes_mut().add_own(0, ["FLUSHALL"]);
                     persistence.save_emptiness(below);

@@ -276,7 +276,7 @@ fn error(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome
 fn change_replication_id(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     context.notice("Changing replication IDs after receiving DEBUG change-repl-id");
     let base = &mut context.node.base;
-    base.change_history(|stream, rng| stream.set_id(ReplicationId::random(rng)));
+    base.change_history(|stream, rng| stream.change_id(ReplicationId::random(rng)));
     context.reply_ok()
 }
 

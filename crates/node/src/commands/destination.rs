@@ -3,9 +3,11 @@
 use crate::base::{Base, ROLE_CHANGED, end_blocking};
 use crate::context::NodeContext;
 use crate::node::Parts;
+use shoal_formats::crc64::crc64;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
 use shoal_server_core::ClientKind;
+use shoal_server_core::info::one_line;
 
 /// The silence after which another process may become the writer.
 const WRITER_SILENCE_MS: u64 = 10_000;
@@ -15,6 +17,7 @@ const NOTE_MAX_BYTES: usize = 64 << 10;
 
 const HAS_WRITER: ErrorReply = ErrorReply::new("TAKEN Another process writes the copy");
 const IS_PAUSED: ErrorReply = ErrorReply::new("TRYAGAIN A failover or a shutdown waits for a replica");
+const NOT_CLOSED: ErrorReply = ErrorReply::new("ERR This server is open for clients");
 const INVALID_RECORD: ErrorReply = ErrorReply::new("ERR Invalid record of a copy");
 
 pub(super) fn command(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcome {
@@ -29,6 +32,7 @@ pub(super) fn command(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
         (b"REQUEST", 1) => note(context, 0, arguments.take()?),
         (b"ANSWER", 1) => note(context, 1, arguments.take()?),
         (b"ORIGIN", 1) => origin(context, arguments),
+        (b"KEEP", 1) => keep(context, arguments.take()?),
         _ => Err(errors::SYNTAX),
     }
 }
@@ -138,6 +142,30 @@ fn origin(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
     reply.array(2);
     reply.bulk(id.as_bytes());
     reply.integer(offset.cast_signed());
+    Ok(())
+}
+
+/// Sets the data aside, because the copy has no proof that its source contains them. Replies with the name of the file. The name
+/// is empty if the server has no keys, or if `set-aside-files` is 0.
+fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
+    let base = &context.node.base;
+    base.dataset().destination.check_writer(context.session)?;
+    let record = base.dataset().destination.record().filter(|record| record.is_closed()).ok_or(NOT_CLOSED)?;
+    let tag = crc64(record.to_string().as_bytes());
+    if base.keys().is_empty() || base.config().set_aside_files_max == 0 {
+        context.reply().bulk(b"");
+        return Ok(());
+    }
+    let Parts { below, persistence, .. } = &mut context.parts();
+    if below.snapshots().is_saving() {
+        below.cancel_snapshot();
+    }
+    let reason = String::from_utf8_lossy(reason);
+    let name = persistence
+        .set_aside(below, Some(tag), &reason)
+        .map_err(|error| ErrorReply::from(format!("ERR Cannot set the data aside: {}", one_line(&error))))?;
+    below.warn(&format!("A copy replaces the data. They are kept in the file {name}. {}", one_line(&reason)));
+    context.reply().bulk(name.as_bytes());
     Ok(())
 }
 

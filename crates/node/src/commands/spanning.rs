@@ -14,6 +14,7 @@ use shoal_formats::mark::StreamTimestamp;
 use shoal_protocol::command::Properties;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, SlotRanges, errors};
+use shoal_replication::LineageRecord;
 use shoal_server_core::ClientKind;
 use shoal_spanning::{Answer, Commit, Message, Need, Record, Refusal, SlotCommand, SpanId, Verb, Wanted};
 use shoal_state_machine::{Monotonic, Now};
@@ -82,6 +83,11 @@ pub(super) fn echo(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) 
     }
     if let Some(record) = is_of_stream.then(|| CopyRecord::parse(text)).flatten() {
         base.dataset_mut().destination.set_record(Some(record), 0);
+        base.effects_mut().dirty += 1;
+        return Ok(());
+    }
+    if let Some(record) = is_of_stream.then(|| LineageRecord::parse(text)).flatten() {
+        base.stream_mut().lineage.apply(&record);
         base.effects_mut().dirty += 1;
         return Ok(());
     }

@@ -48,6 +48,8 @@ pub(crate) struct Dataset {
     own_keys: OwnKeys,
     /// The number of changes since the last snapshot.
     unsaved_changes: u64,
+    /// The number of earlier changes.
+    saved_changes: u64,
     /// The files are being loaded at the start.
     is_loading: bool,
     /// The data came from a snapshot of Redis 7.4 or later. New snapshots stay readable for it.
@@ -78,6 +80,7 @@ impl Dataset {
             options: shoal_commands::store_options(),
             own_keys: OwnKeys::default(),
             unsaved_changes: 0,
+            saved_changes: 0,
             is_loading: false,
             is_from_redis: false,
             imports: Vec::new(),
@@ -131,6 +134,11 @@ impl Dataset {
         &mut self.own_keys
     }
 
+    /// The number of changes since the start.
+    pub fn change_count(&self) -> u64 {
+        self.saved_changes + self.unsaved_changes
+    }
+
     pub fn unsaved_changes(&self) -> u64 {
         self.unsaved_changes
     }
@@ -142,7 +150,9 @@ impl Dataset {
 
     /// Records that a file holds this number of changes. `u64::MAX` means all.
     pub fn count_saved(&mut self, count: u64) {
-        self.unsaved_changes = self.unsaved_changes.saturating_sub(count);
+        let count = count.min(self.unsaved_changes);
+        self.unsaved_changes -= count;
+        self.saved_changes += count;
     }
 
     #[inline]

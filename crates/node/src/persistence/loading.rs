@@ -116,10 +116,14 @@ impl StartupLoad {
                 let loaded = loader.loaded();
                 saves.record_loaded((loaded.keys, loaded.expired));
                 below.keep_beside_keys(loaded, false);
+                below.stream_mut().take_lineage(loaded);
                 log_summary(below, loaded);
                 // Replicas still have the expired keys that were not loaded. If the names of these keys are unknown, the replicas
                 // need a full synchronisation.
                 let place = loaded.replication().filter(|_| loaded.has_all_expired_names());
+                if let Some(ended) = loaded.replication().filter(|_| place.is_none()) {
+                    below.stream_mut().add_ancestor(ended);
+                }
                 ("disk", place.map(|place| (place, loaded.expired_names.clone())))
             }
         };

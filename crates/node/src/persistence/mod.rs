@@ -5,6 +5,7 @@ mod config_file;
 mod loading;
 mod refusal;
 mod saves;
+mod set_aside;
 
 pub(crate) use aof::{Aof, AofLoad, RewriteAnswer};
 pub(crate) use loading::{LoadProgress, Restored, StartupLoad, load_again};
@@ -13,8 +14,10 @@ pub use refusal::FileRefusal;
 use crate::base::{Base, Below};
 use config_file::ConfigFile;
 use saves::Saves;
+use set_aside::SetAside;
 use shoal_config::Config;
 use shoal_protocol::{ErrorReply, errors};
+use shoal_replication::Lineage;
 use shoal_server_core::info::Lines;
 use shoal_state_machine::Now;
 use shoal_store::snapshot::Loaded;
@@ -25,8 +28,7 @@ pub(crate) struct Persistence {
     pub config_file: ConfigFile,
     /// The files that are being loaded at the start.
     pub startup_load: Option<StartupLoad>,
-    /// The file with the dataset that a doubtful synchronisation has replaced.
-    kept_file: Option<String>,
+    set_aside: SetAside,
 }
 
 impl Persistence {
@@ -36,7 +38,7 @@ impl Persistence {
             aof: Aof::default(),
             config_file: ConfigFile::new(base.core()),
             startup_load: None,
-            kept_file: None,
+            set_aside: SetAside::default(),
         }
     }
 
@@ -56,8 +58,22 @@ impl Persistence {
         }
     }
 
-    pub fn record_kept_file(&mut self, name: &str) {
-        self.kept_file = Some(name.to_owned());
+    /// Saves the data in a file that no later snapshot replaces, and returns its name. The whole server waits. If the newest
+    /// such file has this `tag`, it has these data already.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    pub fn set_aside(
+        &mut self,
+        below: &mut Below<'_>,
+        tag: Option<u64>,
+        reason: &str,
+    ) -> Result<String, String> {
+        if let Some(name) = tag.and_then(|tag| self.set_aside.find(below, tag)) {
+            return Ok(name);
+        }
+        self.save_now(below)?;
+        self.set_aside.keep(below, tag.unwrap_or(0), reason)
     }
 
     /// Writes a snapshot to the file. The whole server waits.
@@ -102,20 +118,17 @@ impl Persistence {
         let empty = below.keys().empty_like();
         drop(below.dataset_mut().replace_keys(empty));
         below.keep_beside_keys(&Loaded::default(), false);
+        below.stream_mut().lineage = Lineage::of_empty_server();
         below.dataset_mut().count_saved(u64::MAX);
         below.dataset_mut().set_loading(false);
         Ok(())
     }
 
     /// Writes the fields of INFO about the snapshot and the append-only file.
-    pub fn info(&self, below: &mut Below<'_>, lines: &mut Lines) {
+    pub fn info(&mut self, below: &mut Below<'_>, lines: &mut Lines) {
         self.saves.info(below, lines);
         self.aof.info(below, lines);
-        let exists =
-            |name: &&String| below.host.configuration().names().is_ok_and(|names| names.contains(name));
-        if let Some(name) = self.kept_file.as_ref().filter(exists) {
-            lines.field("rdb_kept_file", name);
-        }
+        self.set_aside.info(below, lines);
     }
 }
 

@@ -342,7 +342,7 @@ impl Replication {
 
     /// Takes over the results of loading the files at the start.
     pub fn restore(&mut self, below: &mut Below<'_>, restored: Restored) {
-        self.guard.record_start(!below.keys().is_empty(), restored.as_ref().map(|(place, _)| place.offset));
+        self.guard.record_start(!below.keys().is_empty());
         let Some((place, expired)) = restored else { return };
         // Without its selected database, the stream cannot be continued.
         let database =

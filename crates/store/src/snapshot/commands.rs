@@ -49,8 +49,9 @@ impl Snapshot<'_> {
             }
         }
         let records = elements(&self.options.spans).filter(|_| self.options.only_slots.is_none());
-        let of_copy = self.options.copy_record.as_deref().filter(|_| self.options.only_slots.is_none());
-        for record in records.into_iter().flatten().filter_map(bulk).chain(of_copy.map(str::as_bytes)) {
+        let texts = self.options.copy_record.iter().chain(&self.options.lineage_record);
+        let texts = texts.filter(|_| self.options.only_slots.is_none()).map(String::as_bytes);
+        for record in records.into_iter().flatten().filter_map(bulk).chain(texts) {
             out.command(2).word(b"ECHO").word(record);
         }
         self.write_keys(&mut out)?;

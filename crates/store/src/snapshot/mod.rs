@@ -80,6 +80,10 @@ pub struct SnapshotOptions {
     pub spans: Vec<u8>,
     /// The record of a destination of `shoal copy`.
     pub copy_record: Option<String>,
+    /// The text of the lineage, without the stream in `replication`.
+    pub lineage: Option<String>,
+    /// The same as a record, for a base of commands. `None` if the lineage has no streams.
+    pub lineage_record: Option<String>,
     /// The code of the function libraries.
     pub functions: Vec<Vec<u8>>,
     /// The kind of access clock.
@@ -105,6 +109,8 @@ impl SnapshotOptions {
             imports: Vec::new(),
             spans: Vec::new(),
             copy_record: None,
+            lineage: None,
+            lineage_record: None,
             functions: Vec::new(),
             access: AccessNotes::None,
             memory: Account::default(),
@@ -281,9 +287,15 @@ impl<'a> Snapshot<'a> {
         if let Some(record) = &options.copy_record {
             writer.aux(shoal_formats::destination::AUX, RdbString::Bytes(record.as_bytes()));
         }
+        if let Some(lineage) = options.lineage.as_ref().filter(|_| options.only_slots.is_none()) {
+            writer.aux(LINEAGE_AUX, RdbString::Bytes(lineage.as_bytes()));
+        }
         writer.aux("aof-base", RdbString::Integer(i64::from(options.aof_base)));
     }
 }
+
+/// The auxiliary field with the lineage of the data.
+pub const LINEAGE_AUX: &str = "shoal-lineage";
 
 /// The auxiliary field of a snapshot that was saved without an append-only file. Its value is the time in microseconds.
 const WITHOUT_AOF_AUX: &str = "shoal-without-aof";

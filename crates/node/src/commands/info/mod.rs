@@ -40,6 +40,7 @@ const SECTIONS: &[Section] = &[
     },
     Section { name: "stats", title: "Stats", is_default: true, write: statistics::stats },
     Section { name: "replication", title: "Replication", is_default: true, write: replication },
+    Section { name: "lineage", title: "Lineage", is_default: false, write: lineage },
     Section { name: "cpu", title: "CPU", is_default: true, write: server::cpu },
     Section { name: "hotkeys", title: "Hotkeys", is_default: true, write: server::hot_keys },
     Section { name: "module_list", title: "Modules", is_default: true, write: server::modules },
@@ -109,7 +110,10 @@ pub(crate) fn info(
     let mut lines = Lines(String::with_capacity(USUAL_BYTES));
     for section in SECTIONS {
         // Without TLS, its section is missing, as in Redis 7.2.
-        let is_missing = section.name == "tls" && facts.host.process().certificates().is_empty();
+        let lacks_tls = section.name == "tls" && facts.host.process().certificates().is_empty();
+        // The lineage can be long, so `INFO everything` leaves it out.
+        let is_named = wanted.iter().any(|name| name.eq_ignore_ascii_case(section.name.as_bytes()));
+        let is_missing = lacks_tls || section.name == "lineage" && !is_named;
         let has_other_name =
             matches!(section.name, "module_list" | "search") && is_wanted(wanted, "modules", false);
         if (is_wanted(wanted, section.name, section.is_default) || has_other_name) && !is_missing {
@@ -118,6 +122,12 @@ pub(crate) fn info(
         }
     }
     lines.0
+}
+
+/// The present stream counts even without a backlog, because only this process has its ID.
+fn lineage(facts: &mut Facts<'_>, lines: &mut Lines) {
+    let stream = facts.node.base.stream();
+    lines.field("lineage", stream.lineage.with_stream(stream.id(), stream.offset()).to_string().as_str());
 }
 
 fn replication(facts: &mut Facts<'_>, lines: &mut Lines) {

@@ -10,6 +10,7 @@ use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{CommandReader, Flaw, MalformedCommand, Manifest, ShortBlock};
 use shoal_formats::rdb::is_snapshot;
 use shoal_protocol::OwnedRequest;
+use shoal_replication::Lineage;
 use shoal_server_core::{ClientKind, Identity, Session};
 use shoal_state_machine::Monotonic;
 use shoal_store::snapshot::{LoadOptions, Loader};
@@ -45,6 +46,8 @@ pub(crate) struct AofLoad {
     /// The position in the replication stream after the loaded commands. `None` if the files do not state it, or if their end was
     /// lost.
     place: Option<ReplicationPlace>,
+    /// The last position that the files have stated. Its stream joins the lineage when another one follows.
+    last_place: Option<ReplicationPlace>,
     /// An offset that the stream has certainly reached with the loaded commands. `None` if the files state no position.
     reached_offset: Option<u64>,
     /// The size of the words of the running command or transaction. They have at least this size in the stream.
@@ -85,6 +88,7 @@ impl AofLoad {
             loaded_bytes: 0,
             base_bytes: 0,
             place: None,
+            last_place: None,
             reached_offset: None,
             running_bytes: 0,
             has_failures: false,
@@ -97,6 +101,10 @@ impl AofLoad {
             if load.base.as_ref() == Some(name) {
                 load.base_bytes = size;
             }
+        }
+        if load.total_bytes > 0 {
+            // Only a base can tell the history before the files.
+            below.stream_mut().lineage = Lineage::default();
         }
         Ok((load.total_bytes > 0).then_some(load))
     }
@@ -161,10 +169,10 @@ impl AofLoad {
                     let bytes = up_to_next_place(&self.piece[self.fed_bytes..], self.fed_bytes == 0);
                     reader.feed(bytes);
                     self.fed_bytes += bytes.len();
-                    self.record_progress();
+                    self.record_progress(below);
                 }
                 end => {
-                    self.record_progress();
+                    self.record_progress(below);
                     return end
                         .or_else(|error| self.cut_damaged_end(below, &self.name(), &error).map(|()| None));
                 }
@@ -181,7 +189,7 @@ impl AofLoad {
         failure: Option<FailedEffect>,
     ) -> Result<(), FileRefusal> {
         self.session.output.clear();
-        self.record_progress();
+        self.record_progress(below);
         let Some(failure) = failure else { return Ok(()) };
         let text = format!("{failure} reading the append only file {}.", self.name());
         if failure.lacks_database() {
@@ -206,6 +214,9 @@ impl AofLoad {
             base.changes_mut().aof.append_again(&block.bytes);
         }
         base.changes_mut().aof.set_old_place(self.reached_offset.is_some());
+        if let Some(ended) = self.last_place.filter(|_| self.place.is_none()) {
+            base.stream_mut().add_ancestor(ended);
+        }
         // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas with more data.
         if let (None, Some(offset)) = (self.place, self.reached_offset) {
             let stream = base.stream_mut();
@@ -222,9 +233,14 @@ impl AofLoad {
     }
 
     /// Records the end of the commands that have run, unless a transaction is open.
-    fn record_progress(&mut self) {
+    fn record_progress(&mut self, base: &mut Base) {
         let (Part::Commands(reader), None) = (&self.part, &self.session.transaction) else { return };
         (self.valid_bytes, self.place) = (reader.offset(), reader.place());
+        if let Some(place) = self.place
+            && let Some(ended) = self.last_place.replace(place).filter(|last| last.id != place.id)
+        {
+            base.stream_mut().add_ancestor(ended);
+        }
         let bytes = std::mem::take(&mut self.running_bytes);
         let estimate = self.reached_offset.map(|offset| offset.saturating_add(bytes));
         self.reached_offset = self.place.map(|place| place.offset).or(estimate);
@@ -291,7 +307,9 @@ impl AofLoad {
                     let loaded = loader.loaded();
                     (self.base_keys, self.place) =
                         (Some((loaded.keys, loaded.expired)), loaded.replication());
+                    self.last_place = self.place;
                     below.keep_beside_keys(loaded, false);
+                    below.stream_mut().take_lineage(loaded);
                     below
                         .notice(&format!("Done loading RDB, keys loaded: {}, keys expired: 0.", loaded.keys));
                     self.part = self.commands(below);

@@ -478,7 +478,8 @@ impl PrimaryConnection {
             let (main, has_kept) = (dual.main(), !kept.is_empty());
             loaded.stream_database =
                 usize::try_from(end.database).unwrap_or(0).min(loaded.keyspace.database_count() - 1);
-            keep_old_dataset(below, keeper, loaded.keyspace.len() as u64).map_err(Fault::Snapshot)?;
+            keep_old_dataset(below, keeper, &loaded.facts(Some((end.id, end.offset))))
+                .map_err(Fault::Snapshot)?;
             install_dataset(below, loaded, Some((end.id, end.offset)), kind == LoadKind::Hidden);
             self.finish_synchronisation(below, keeper, Incoming::new(main, false, kept));
             self.hold(below, main, has_kept);
@@ -491,7 +492,7 @@ impl PrimaryConnection {
     fn begin_file_load(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<(), String> {
         cancel_snapshot_for_load(below);
         let Some(receiver) = self.link.snapshot_receiver_mut() else { return Ok(()) };
-        keep_old_dataset(below, keeper, receiver.check_file()?)?;
+        keep_old_dataset(below, keeper, &receiver.check_file()?)?;
         receiver.begin_file(below)?;
         below.notice("MASTER <-> REPLICA sync: Flushing old data");
         let empty = below.keys().empty_like();
@@ -506,8 +507,9 @@ impl PrimaryConnection {
     /// Replaces the old dataset with the loaded snapshot.
     fn finish_transfer(&mut self, below: &mut Below<'_>, keeper: &mut Keeper<'_>) -> Result<(), Fault> {
         let mut finish = |below: &mut Below<'_>, receiver: SnapshotReceiver| {
+            let origin = receiver.origin;
             let loaded = receiver.finish()?;
-            keep_old_dataset(below, keeper, loaded.keyspace.len() as u64).map(|()| loaded)
+            keep_old_dataset(below, keeper, &loaded.facts(origin)).map(|()| loaded)
         };
         match std::mem::replace(&mut self.link, Link::Waiting) {
             // The connection has ended. The next one can continue the stream behind the snapshot.

@@ -21,18 +21,26 @@ struct Script {
     is_in_transaction: bool,
 }
 
-/// `from` is the first offset that the new primary lacks.
-pub(super) fn save(below: &mut Below<'_>, from: u64) {
+/// `from` is the first offset that the new primary lacks. Returns whether the file has all writes from there on.
+pub(super) fn save(below: &mut Below<'_>, from: u64) -> bool {
     let stream = below.stream();
     let missing_bytes = stream.bytes().kept_from().saturating_sub(from);
     let Script { mut bytes, saved, skipped, .. } =
         read(stream.bytes(), from, stream.last_selected_database());
+    let mut is_whole = skipped == 0 && missing_bytes == 0;
     if saved > 0 {
         let older = below.host.configuration().read(FILE_NAME).ok().flatten().unwrap_or_default();
         if older.len() + bytes.len() <= FILE_MAX_BYTES {
             bytes.splice(..0, older);
+        } else if !older.is_empty() {
+            below.warn(&format!(
+                "The file {FILE_NAME} is full, so it loses {} bytes of earlier writes.",
+                older.len()
+            ));
         }
-        let place = match below.host.configuration().write(FILE_NAME, &bytes) {
+        let written = below.host.configuration().write(FILE_NAME, &bytes);
+        is_whole &= written.is_ok();
+        let place = match written {
             Ok(()) => format!("They are in the file {FILE_NAME}, which 'shoal cli --pipe' can read"),
             Err(reason) => format!("They cannot be saved: {reason}"),
         };
@@ -44,6 +52,7 @@ pub(super) fn save(below: &mut Below<'_>, from: u64) {
              cannot be saved."
         ));
     }
+    is_whole
 }
 
 /// Collects the writes from this offset on. `last_database` is selected at the end of the stream.

@@ -55,10 +55,6 @@ pub(crate) struct Guard {
     process: u64,
     /// The files had keys when the process started. Sentinels tell from it whether a primary has lost its data.
     has_started_with_keys: bool,
-    /// The offset of data that may be the last copy: those from the files, or from an earlier process of the same primary.
-    unshared_offset: Option<u64>,
-    /// The link to this node of the cluster has been up.
-    has_followed_node: bool,
     /// The name of the primary in the cluster.
     node: Option<NodeId>,
     consent: Consent,
@@ -66,10 +62,12 @@ pub(crate) struct Guard {
     was_primary: bool,
     sentinel_seen_at: Option<Monotonic>,
     objection: Option<Objection>,
-    /// The primary does not know the history of this replica, and no operator has chosen it.
-    is_unrelated: bool,
     /// The first offset that differs between this replica and the server of the present attempt.
     common_end: Option<u64>,
+    /// The writes from that offset on are saved in a file.
+    has_saved_tail: bool,
+    /// A Sentinel has given the consent, so no user has given up the data.
+    is_sent_by_sentinel: bool,
     /// The offset up to which a durable shard may have confirmed the data of this node.
     vouched_until: Option<u64>,
 }
@@ -87,9 +85,8 @@ impl Guard {
         self.has_started_with_keys
     }
 
-    pub fn record_start(&mut self, has_keys: bool, offset: Option<u64>) {
+    pub fn record_start(&mut self, has_keys: bool) {
         self.has_started_with_keys = has_keys;
-        self.unshared_offset = offset;
     }
 
     /// The facts by which a replica recognises this server. `standing` is `None` on a primary.
@@ -132,15 +129,18 @@ impl Guard {
         self.objection
     }
 
-    /// Whether a full synchronisation deletes data that the primary may never have had.
-    pub fn is_unrelated(&self) -> bool {
-        self.is_unrelated
+    /// Whether a user has chosen the server of the present attempt with REPLICAOF, and has thus given up the old data.
+    pub fn has_consent_of_user(&self) -> bool {
+        matches!(self.consent, Consent::Next | Consent::Process(_)) && !self.is_sent_by_sentinel
     }
 
-    /// Whether the server of the present attempt lacks writes that may exist only here, and no operator has chosen it.
-    pub fn has_newer_data(&self) -> bool {
-        let is_newer = self.common_end.zip(self.unshared_offset).is_some_and(|(from, offset)| from <= offset);
-        is_newer && !matches!(self.consent, Consent::Process(_))
+    /// Records that a file has the writes from [`Guard::common_end`] on.
+    pub fn record_saved_tail(&mut self) {
+        self.has_saved_tail = true;
+    }
+
+    pub fn has_saved_tail(&self) -> bool {
+        self.has_saved_tail
     }
 
     pub fn common_end(&self) -> Option<u64> {
@@ -170,6 +170,7 @@ impl Guard {
     /// Limits the consent if a Sentinel has given it. Its client name ends with the replication ID that it means.
     pub fn record_caller(&mut self, now: Monotonic, client_name: &[u8]) {
         let name = std::str::from_utf8(client_name).unwrap_or_default();
+        self.is_sent_by_sentinel = name.starts_with("sentinel-");
         let id = name.strip_prefix("sentinel-").and_then(|rest| rest.split_once("-for-"));
         if let Some(id) = id.and_then(|(_, id)| ReplicationId::parse(id.as_bytes())) {
             (self.consent, self.sentinel_seen_at) = (Consent::History(id), Some(now));
@@ -217,16 +218,12 @@ impl Guard {
     pub fn record_introduction(&mut self, own: &Introduction, other: &Introduction) {
         if self.consent.covers(other) {
             self.consent = Consent::Process(other.process);
+        } else if matches!(self.consent, Consent::Process(_)) {
+            self.consent = Consent::None;
         }
-        (self.objection, self.was_primary, self.common_end) = (None, false, own.common_end(other));
-        if self.has_followed_node {
-            self.unshared_offset = own.end.checked_sub(1);
-        }
-        // A history that continues this one through several failovers is ahead.
-        self.is_unrelated = own.has_keys
-            && !self.consent.covers(other)
-            && other.end <= own.end
-            && matches!(own.loss_by_copying(other), Some(Objection::Empty | Objection::OtherHistory));
+        let common_end = own.common_end(other);
+        self.has_saved_tail &= common_end == self.common_end;
+        (self.objection, self.was_primary, self.common_end) = (None, false, common_end);
     }
 
     /// Returns whether the objection is new.
@@ -247,8 +244,6 @@ impl Guard {
             node: self.node,
             sentinel_seen_at: self.sentinel_seen_at,
             vouched_until: None,
-            unshared_offset: None,
-            has_followed_node: self.node.is_some(),
             ..self.reset()
         };
     }
@@ -258,7 +253,6 @@ impl Guard {
         Self {
             has_started_with_keys: self.has_started_with_keys,
             vouched_until: self.vouched_until,
-            unshared_offset: self.unshared_offset,
             ..Self::new(self.process)
         }
     }

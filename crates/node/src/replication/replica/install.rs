@@ -1,15 +1,16 @@
 //! Replaces the dataset with the one received from the primary.
 
 use super::guard::{Guard, Standing};
-use super::kept_files;
-use super::snapshot_receive::Loaded;
+use super::snapshot_receive::{Loaded, NewData};
 use crate::base::{Below, Event};
 use crate::persistence::Persistence;
 use crate::replication::waits::NEVER_CONFIRMED;
-use shoal_replication::ReplicationId;
+use shoal_protocol::SlotRanges;
+use shoal_replication::{DataPoint, ReplicationId, Successor, Verdict, compare};
 use shoal_store::Keyspace;
 
-/// A dataset is kept if it has more than this many times the keys of the new one.
+/// A dataset with more than this many times the keys of the new one is set aside, even with a proof or the user's consent.
+/// A mistaken FLUSHALL or REPLICAOF can be the cause.
 const LOSS_FACTOR: u64 = 10;
 
 /// The parts that protect the old dataset while a new one replaces it, and that record the change.
@@ -29,53 +30,75 @@ pub(super) fn cancel_snapshot_for_load(below: &mut Below<'_>) {
     }
 }
 
-/// Returns the name of the file.
-fn save_before_sync(below: &mut Below<'_>, persistence: &mut Persistence) -> Result<String, String> {
-    persistence.save_now(below)?;
-    kept_files::make_room(below)?;
-    below.host.received_snapshot().keep_old().inspect(|name| persistence.record_kept_file(name))
-}
-
-/// Keeps the dataset in a file if the new one has almost no keys, another history, or older files. A primary that has lost its data,
-/// for example after a start without its files, would otherwise delete the last copy. A member also keeps data with confirmed
-/// writes that the primary may lack, as after a forced promotion.
+/// Sets the dataset aside, unless the new one provably contains it, or the user has given it up. A primary that has lost its data,
+/// for example after a start without its files, would otherwise delete the last copy.
 ///
 /// # Errors
-/// Confirmed writes cannot be saved, so the dataset must stay.
+/// The dataset cannot be saved, so it must stay.
 pub(super) fn keep_old_dataset(
     below: &mut Below<'_>,
     keeper: &mut Keeper<'_>,
-    new_keys: u64,
+    new: &NewData,
 ) -> Result<(), String> {
     let Keeper { persistence, guard } = keeper;
     let keys = below.keys().len() as u64;
+    // A forced promotion can have left confirmed writes only here.
     let is_vital = guard.risks_confirmed_writes() && guard.has_keys_of_shard(below, Some(Standing::Down));
-    // A member has loaded writes that were never confirmed.
-    let is_newer = guard.has_newer_data() && !below.is_durable();
-    let is_doubtful =
-        is_vital || is_newer || guard.is_unrelated() || keys > new_keys.saturating_mul(LOSS_FACTOR);
-    if keys == 0 || !is_doubtful {
+    if keys == 0 || below.config().set_aside_files_max == 0 && !is_vital {
+        return Ok(());
+    }
+    // The other writes of a member were never confirmed.
+    let is_given_up = guard.has_consent_of_user() || below.is_durable() && guard.common_end().is_some();
+    let doubt = match judge(below, guard, new) {
+        _ if is_vital => Some("This member has no proof that its primary has all confirmed writes."),
+        Verdict::Contains(_) => None,
+        _ if is_given_up => None,
+        Verdict::Lacks(_) => Some("This replica had writes that its primary lacks."),
+        Verdict::Unknown(_) => Some("Nothing shows that the primary has all writes of this replica."),
+    };
+    if doubt.is_none() && keys <= new.keys.saturating_mul(LOSS_FACTOR) {
         return Ok(());
     }
     cancel_snapshot_for_load(below);
-    let doubt = if is_vital {
-        "This member has no proof that its primary has all confirmed writes. "
-    } else if is_newer {
-        "This replica had writes that its primary lacks. "
-    } else {
-        ""
-    };
-    let sizes = format!("{doubt}The primary has {new_keys} keys, and this replica had {keys}.");
-    match save_before_sync(below, persistence) {
+    let sizes = format!("The primary has {} keys, and this replica had {keys}.", new.keys);
+    let reason = doubt.map_or_else(|| sizes.clone(), |doubt| format!("{doubt} {sizes}"));
+    match persistence.set_aside(below, None, &reason) {
         Ok(name) => below.warn(&format!(
-            "{sizes} They are kept in the file {name}. To use them, start a server with --dbfilename {name}."
+            "{reason} They are kept in the file {name}. To use them, start a server with --dbfilename {name}."
         )),
-        Err(reason) if is_vital => {
-            return Err(format!("{sizes} They stay until they can be saved: {reason}"));
+        Err(error) if doubt.is_none() => below.warn(&format!("{reason} They cannot be saved: {error}")),
+        Err(error) => {
+            let remedy = if is_vital { "" } else { ". 'set-aside-files 0' gives them up" };
+            return Err(format!("{reason} They stay until they can be saved: {error}{remedy}"));
         }
-        Err(reason) => below.warn(&format!("{sizes} They are lost: {reason}")),
     }
     Ok(())
+}
+
+/// Compares the dataset with the new one. In a cluster, the slots that other shards own do not count.
+fn judge(below: &Below<'_>, guard: &Guard, new: &NewData) -> Verdict {
+    let stream = below.stream();
+    let slots = below.view().map_or_else(SlotRanges::all, |view| {
+        let own = view.shard_slots();
+        let counts = |slot: &u16| own.contains(*slot) || view.owners.get(*slot).is_none();
+        SlotRanges::all().iter().filter(|slot| counts(slot) && below.keys().slot_len(*slot) > 0).collect()
+    });
+    let mut point = DataPoint::at(stream.has_backlog().then(|| stream.id()), stream.offset(), slots.clone());
+    point.changed = stream.last_change();
+    if let Some(from) = guard.common_end().filter(|_| guard.has_saved_tail()) {
+        // The saved writes can have begun under the previous ID.
+        let earlier = stream.second_id().filter(|(_, end)| from <= *end);
+        point.id = earlier.map(|(id, _)| id).or(point.id);
+        point.changed = point.changed.min(from.saturating_sub(1));
+    } else if let Some((id, end)) = stream.second_id().filter(|(_, end)| point.changed < *end) {
+        // Nothing has changed since the last promotion or restart, and more servers know the previous ID.
+        let earlier = DataPoint { id: Some(id), offset: end - 1, ..point.clone() };
+        let verdict = compare(&[earlier], &[Successor { slots: &slots, lineage: &new.lineage }]);
+        if verdict.is_proof() {
+            return verdict;
+        }
+    }
+    compare(&[point], &[Successor { slots: &slots, lineage: &new.lineage }])
 }
 
 /// Installs a loaded dataset. The stream continues after the offset in `origin`.
@@ -95,6 +118,7 @@ pub(super) fn install_dataset(
     }
     replace_keyspace(below, loaded.keyspace);
     below.keep_beside_keys(&loaded.file, false);
+    below.stream_mut().take_lineage(&loaded.file);
     let (id, offset) = origin.unwrap_or_else(|| (ReplicationId::random(below.rng()), 0));
     below.stream_mut().adopt(id, offset, loaded.stream_database);
     below.stream_mut().set_resumable(origin.is_some());

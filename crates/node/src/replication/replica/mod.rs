@@ -8,7 +8,6 @@ mod discarded;
 mod dual_channel;
 mod guard;
 mod install;
-mod kept_files;
 mod retries;
 mod snapshot_check;
 mod snapshot_receive;
@@ -300,8 +299,10 @@ impl ReplicaLink {
         if matches!(output, Output::DualChannel | Output::Snapshot { .. })
             && (below.stream_mut().take_own_tail() || below.is_durable())
             && (!self.permit.is_trusted() || guard.risks_confirmed_writes())
+            && let Some(from) = guard.common_end()
+            && discarded::save(below, from)
         {
-            guard.common_end().into_iter().for_each(|from| discarded::save(below, from));
+            guard.record_saved_tail();
         }
         match output {
             Output::Introduced(other) => {

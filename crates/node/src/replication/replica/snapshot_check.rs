@@ -2,6 +2,7 @@
 //! snapshot.
 
 use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_store::snapshot::LINEAGE_AUX;
 
 /// The state of the check.
 #[derive(Debug)]
@@ -9,12 +10,19 @@ pub(super) struct SnapshotCheck {
     reader: RdbReader,
     databases: u64,
     keys: u64,
+    lineage: Option<Vec<u8>>,
     is_complete: bool,
 }
 
 impl SnapshotCheck {
     pub(super) fn new(databases: usize) -> Self {
-        Self { reader: RdbReader::new(true), databases: databases as u64, keys: 0, is_complete: false }
+        Self {
+            reader: RdbReader::new(true),
+            databases: databases as u64,
+            keys: 0,
+            lineage: None,
+            is_complete: false,
+        }
     }
 
     /// Checks the next bytes.
@@ -26,6 +34,9 @@ impl SnapshotCheck {
         loop {
             match self.reader.next() {
                 Ok(Some(RdbEvent::Entry(_) | RdbEvent::Open(_))) => self.keys += 1,
+                Ok(Some(RdbEvent::Aux { name, value })) if name == LINEAGE_AUX.as_bytes() => {
+                    self.lineage = Some(value.to_vec());
+                }
                 Ok(Some(RdbEvent::End { .. })) => self.is_complete = true,
                 Ok(Some(RdbEvent::SelectDatabase(index))) if index >= self.databases => {
                     return Err(format!(
@@ -41,6 +52,11 @@ impl SnapshotCheck {
                 }
             }
         }
+    }
+
+    /// The text of the snapshot's lineage.
+    pub(super) fn lineage(&self) -> Option<&[u8]> {
+        self.lineage.as_deref()
     }
 
     /// Returns the number of keys.

@@ -25,9 +25,9 @@ use super::snapshot_check::SnapshotCheck;
 use crate::base::{Base, Below, Event};
 use crate::host::Host;
 use shoal_config::DisklessLoad;
-use shoal_replication::{Framing, Received, ReplicationId, Transfer};
+use shoal_replication::{Framing, Lineage, Received, ReplicationId, Transfer};
 use shoal_state_machine::Now;
-use shoal_store::snapshot::{LoadOptions, Loader};
+use shoal_store::snapshot::{LINEAGE_AUX, LoadOptions, Loader};
 use shoal_store::{Keyspace, snapshot};
 use std::fmt::Write as _;
 
@@ -104,6 +104,7 @@ fn kind_of(base: &Base, origin: Option<(ReplicationId, u64)>) -> Option<LoadKind
 fn leave_history(base: &mut Base) {
     base.stream_mut().leave_history();
     base.stream_mut().lose_offset();
+    base.stream_mut().lineage = Lineage::of_empty_server();
     base.raise(Event::HistoryChanged);
 }
 
@@ -245,12 +246,13 @@ impl SnapshotReceiver {
         loading.feed(&[]).map_err(failed_from_socket)
     }
 
-    /// Whether the file holds a complete snapshot. Returns its number of keys.
+    /// Whether the file holds a complete snapshot.
     ///
     /// # Errors
     /// Returns a text for the log if the snapshot cannot be loaded.
-    pub(super) fn check_file(&self) -> Result<u64, String> {
-        if let Sink::File(check) = &self.sink { check.finish() } else { Ok(0) }
+    pub(super) fn check_file(&self) -> Result<NewData, String> {
+        let Sink::File(check) = &self.sink else { return Ok(NewData::of(0, None, None)) };
+        Ok(NewData::of(check.finish()?, check.lineage(), self.origin))
     }
 
     /// Begins to load the complete file into an empty keyspace. The file replaces the snapshot file of this node.
@@ -353,6 +355,29 @@ pub(super) struct Loaded {
     pub stream_database: usize,
     /// The information in the file besides the keys.
     pub file: snapshot::Loaded,
+}
+
+/// The facts about a complete snapshot that decide whether it may replace the dataset.
+pub(super) struct NewData {
+    pub keys: u64,
+    /// It includes the stream of the snapshot.
+    pub lineage: Lineage,
+}
+
+impl NewData {
+    fn of(keys: u64, lineage: Option<&[u8]>, origin: Option<(ReplicationId, u64)>) -> Self {
+        let mut lineage = lineage.and_then(Lineage::parse).unwrap_or_default();
+        if let Some((id, offset)) = origin {
+            lineage.end_stream(id, offset);
+        }
+        Self { keys, lineage }
+    }
+}
+
+impl Loaded {
+    pub fn facts(&self, origin: Option<(ReplicationId, u64)>) -> NewData {
+        NewData::of(self.keyspace.len() as u64, self.file.aux_value(LINEAGE_AUX), origin)
+    }
 }
 
 impl Loading {

@@ -34,6 +34,8 @@ pub(super) struct Incoming {
     is_pre_psync: bool,
     /// The beginning of the stream, which arrived while the snapshot was loading.
     kept: VecDeque<Vec<u8>>,
+    /// The count of the dataset's changes after the last applied bytes.
+    change_count: Option<u64>,
 }
 
 impl Incoming {
@@ -49,6 +51,7 @@ impl Incoming {
             is_catching_up: false,
             is_pre_psync,
             kept,
+            change_count: None,
         }
     }
 
@@ -101,7 +104,10 @@ impl Incoming {
             return;
         };
         let rest = self.unapplied.split_off(self.unapplied.len().saturating_sub(incomplete));
-        base.stream_mut().append_followed(&std::mem::replace(&mut self.unapplied, rest), database);
+        let applied = std::mem::replace(&mut self.unapplied, rest);
+        let change_count = base.dataset().change_count();
+        let has_changes = self.change_count.replace(change_count) != Some(change_count);
+        base.stream_mut().append_followed(&applied, database, has_changes);
     }
 
     /// Sends the current offset to the primary.

@@ -1,0 +1,149 @@
+//! Lets the lineage of a slot follow its keys to another shard.
+//!
+//! ```text
+//!  former owner:  the slot leaves after a migration ── its lineage, on the bus ──┐
+//!  new owner:     the slot arrives after an import ─▶ record "imported" ─▶ record "inherited"
+//!                 the slot arrives in another way ──▶ record "assigned"
+//! ```
+//!
+//! The message can get lost. The earlier history of the slot is then unknown, so backups and copies set their data aside.
+
+use super::slot_migration::Migrations;
+use crate::base::Below;
+use shoal_cluster::{ClusterView, NodeId, NodeMessage, SlotRanges};
+use shoal_replication::{Lineage, LineageRecord};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// The maximum number of handovers that wait for their slots. The oldest one is dropped.
+const EARLY_MAX: usize = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct Handovers {
+    /// The slots whose import key by key this primary has seen from its beginning. A restart can have lost keys of the others.
+    whole_imports: SlotRanges,
+    /// The imported slots whose lineage has not arrived.
+    awaited: SlotRanges,
+    /// The former owner can give up a slot before the new one claims it.
+    early: VecDeque<Lineage>,
+}
+
+impl Handovers {
+    /// Must run before the migrations see the new view, because they end their jobs then.
+    pub fn see_view(
+        &mut self,
+        below: &mut Below<'_>,
+        migrations: &Migrations,
+        old: &ClusterView,
+        view: &ClusterView,
+    ) {
+        if below.is_replica() || below.is_loading() {
+            *self = Self::default();
+            return;
+        }
+        if !Arc::ptr_eq(&old.owners, &view.owners) {
+            hand_over(below, migrations, old, view);
+            self.take_over(below, migrations, old, view);
+        }
+        let is_whole = |slot: &u16| {
+            self.whole_imports.contains(*slot)
+                || !old.importing.contains_key(slot) && below.keys().slot_len(*slot) == 0
+        };
+        self.whole_imports = view.importing.keys().copied().filter(is_whole).collect();
+        let is_arriving = |slot| self.whole_imports.contains(slot) || migrations.imports.contains(slot);
+        self.early.retain(|handover| handover.slots().iter().any(is_arriving));
+    }
+
+    /// Takes the message of a former owner.
+    pub fn receive(&mut self, below: &mut Below<'_>, migrations: &Migrations, bytes: &[u8]) {
+        let Some(LineageRecord::Inherited(handover)) = LineageRecord::parse(bytes) else { return };
+        self.inherit(below, &handover);
+        let is_arriving =
+            |slot: &u16| self.whole_imports.contains(*slot) || migrations.imports.contains(*slot);
+        let arriving: SlotRanges = handover.slots().iter().filter(is_arriving).collect();
+        if !arriving.is_empty() {
+            if self.early.len() == EARLY_MAX {
+                self.early.pop_front();
+            }
+            self.early.push_back(handover.of_slots(&arriving));
+        }
+    }
+
+    fn take_over(
+        &mut self,
+        below: &mut Below<'_>,
+        migrations: &Migrations,
+        old: &ClusterView,
+        view: &ClusterView,
+    ) {
+        let own = own_slots(view);
+        self.awaited = self.awaited.intersection(&own);
+        // The slots of the same shard come with a failover, and the data have them already.
+        let gained = old
+            .rivals()
+            .fold(own.minus(&old.shard_slots()), |gained, rival| gained.minus(&rival.slots.ranges()));
+        let is_imported = |slot: &u16| old.importing.contains_key(slot) || migrations.imports.may_get(*slot);
+        let imported: SlotRanges = gained.iter().filter(is_imported).collect();
+        let assigned = gained.minus(&imported);
+        let is_whole = |slot: &u16| self.whole_imports.contains(*slot) || migrations.imports.contains(*slot);
+        self.awaited.extend(imported.iter().filter(is_whole));
+
+        let offset = below.stream().offset();
+        // A new cluster has no history that its first slots could end.
+        let has_history = below.stream().has_backlog() || !below.stream().lineage.is_blank();
+        if has_history && !assigned.is_empty() {
+            record(below, &LineageRecord::Assigned { offset, slots: assigned });
+        }
+        if !imported.is_empty() {
+            record(below, &LineageRecord::Imported { offset, slots: imported });
+            for handover in self.early.clone() {
+                self.inherit(below, &handover);
+            }
+        }
+    }
+
+    fn inherit(&mut self, below: &mut Below<'_>, handover: &Lineage) {
+        let slots = handover.slots().intersection(&self.awaited);
+        if !slots.is_empty() && !below.is_replica() {
+            self.awaited = self.awaited.minus(&slots);
+            record(below, &LineageRecord::Inherited(handover.of_slots(&slots)));
+        }
+    }
+}
+
+/// Sends the lineage of the slots that have left after a migration. Slots that were only taken away have no handover.
+fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
+    let mut slots_by_owner = BTreeMap::<NodeId, SlotRanges>::new();
+    let own_shard = old.my_facts().map(|myself| myself.shard_id);
+    // A failover during a migration gives the slots to a replica, which has this lineage itself.
+    let was_in_own_shard = |key| old.node(key).is_some_and(|node| Some(node.shard_id) == own_shard);
+    for slot in own_slots(old).minus(&own_slots(view)).iter() {
+        let is_emptied = old.migrating.contains_key(&slot) && below.keys().slot_len(slot) == 0;
+        if (is_emptied || migrations.exports.contains(slot))
+            && let Some(owner) = view.owners.get(slot).and_then(|key| view.node(key))
+            && !was_in_own_shard(owner.key)
+        {
+            slots_by_owner.entry(owner.id).or_default().insert(slot);
+        }
+    }
+    for (to, slots) in slots_by_owner {
+        let handover = LineageRecord::Inherited(below.stream().recorded_lineage().of_slots(&slots));
+        below.notify(NodeMessage::Handover { to, bytes: handover.to_string().as_bytes().into() });
+        let offset = below.stream().offset();
+        below.stream_mut().lineage.forget_slots(&slots, offset);
+    }
+}
+
+fn own_slots(view: &ClusterView) -> SlotRanges {
+    view.my_facts().map(|myself| myself.slots.ranges()).unwrap_or_default()
+}
+
+/// Changes the lineage of this primary, of its replicas and of its files.
+fn record(below: &mut Below<'_>, record: &LineageRecord) {
+    below.stream_mut().lineage.apply(record);
+    below.dataset_mut().count_changes(1);
+    // A planned failover needs a stream that has ended.
+    if !below.pauses().awaits_replica() {
+        below.changes_mut().add_own(0, ["ECHO", &record.to_string()]);
+    }
+}
