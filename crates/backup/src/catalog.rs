@@ -7,11 +7,14 @@
 //! the times of the clocks.
 
 use crate::error::fail;
-use crate::slots::{Holding, minus, text};
+use crate::save::retention;
+use crate::slots::{Holding, text};
 use crate::source::{Fingerprint, SourceId};
 use crate::{ErrorKind, Outcome, object, periods};
 use serde::{Deserialize, Serialize};
+use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
+use shoal_replication::{DataPoint, Lineage, LineageRecord, ReplicationId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -49,6 +52,21 @@ pub(crate) struct Catalog {
     /// The source of new timelines.
     #[serde(default)]
     pub source: SourceId,
+    /// The states that stay although they are older than `--keep`, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<SetAside>,
+}
+
+/// The last state with data that no later one provably contains.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SetAside {
+    pub time_ms: u64,
+    /// The first primary with such data.
+    pub address: String,
+    /// The number of keys of all shards.
+    pub keys: u64,
+    /// The later data certainly lack writes, or most keys. Otherwise that is unknown.
+    pub is_certain: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,8 +135,26 @@ pub(crate) struct Timeline {
     /// The batches that the timeline does not use, in their order. It had no reader then, or it has read their changes again.
     #[serde(default)]
     pub skipped: Vec<Range<u64>>,
+    /// The history of the data before the present stream, as far as earlier timelines need it. Earlier releases have stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "lineage_text")]
+    pub lineage: Option<Lineage>,
+    /// The snapshot has the right checksum, but a form that this release cannot parse. So it justifies no removal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unread_snapshot: bool,
+    /// The offset of the last change of data. Earlier releases have stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<u64>,
+    /// The ID and the offset of the stream at the snapshot, or when the timeline got slots for the last time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_gain: Option<(String, u64)>,
+    /// The number of its keys before it got slots for the last time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_before_gain: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub gains: Vec<Gain>,
+    pub departures: Vec<Departure>,
+    /// A later timeline has provably contained this one, and may be removed by now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_settled: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unknown: Option<UnknownCommand>,
     /// The snapshot is lost, and [`crate::bridges`] replaces it.
@@ -134,14 +170,16 @@ pub(crate) struct UnknownCommand {
     pub name: String,
 }
 
-/// A timeline has got slots that it was not importing key by key.
+/// Slots have left a timeline. A handover includes the whole stream before it, so any one between these offsets has their data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Gain {
-    pub time_ms: u64,
+pub(crate) struct Departure {
+    /// The stream and the offset of [`Timeline::last_gain`] at that time.
+    pub replication_id: String,
+    pub gained: u64,
+    /// The offset at which the last of these slots has left.
+    pub offset: u64,
     #[serde(with = "text")]
     pub slots: SlotRanges,
-    /// The number of its keys before.
-    pub keys: u64,
 }
 
 /// The commands of a stream have removed most keys in a short time.
@@ -225,6 +263,12 @@ pub(crate) struct Point {
     /// [`Timeline::lead_ms`], if it has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead_ms: Option<i64>,
+    /// The offset of the last change of data since the previous point.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<u64>,
+    /// The records of the lineage since the previous point.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lineage: Vec<String>,
 }
 
 impl Catalog {
@@ -270,6 +314,12 @@ impl Catalog {
             self.timelines.insert(*id, timeline.clone());
         }
         true
+    }
+
+    /// The last known number of keys of the timelines that restore this time.
+    pub fn keys_at(&self, time_ms: u64) -> u64 {
+        let timelines = periods::timelines_at(self, time_ms).into_iter();
+        timelines.filter_map(|(_, timeline)| timeline.keys_at(time_ms)).fold(0, u64::saturating_add)
     }
 
     pub fn unserved_at(&self, time_ms: u64) -> SlotRanges {
@@ -328,6 +378,40 @@ impl Timeline {
             .filter(|(first, last)| first <= last)
     }
 
+    /// The last time that it can restore. A timeline that is too short for its margins has the time of its last point.
+    pub fn last_ms(&self) -> u64 {
+        self.usable_ms().or(self.times_ms).map_or(0, |(_, last_ms)| last_ms)
+    }
+
+    /// The last time at which it has had one of these slots.
+    pub fn last_ms_with(&self, slots: &SlotRanges) -> u64 {
+        let last = self.owned.iter().rposition(|dated| dated.slots.intersects(slots));
+        let next = last.and_then(|index| self.owned.get(index + 1));
+        next.map_or(u64::MAX, |dated| dated.time_ms.saturating_sub(STEP_MS)).min(self.last_ms())
+    }
+
+    /// Its last known number of keys, but without those of slots that it has got after this time.
+    pub fn keys_at(&self, time_ms: u64) -> Option<u64> {
+        let has_changed = self.owned.last().is_some_and(|dated| dated.time_ms > time_ms);
+        self.keys_before_gain.filter(|_| has_changed).or(self.keys.map(|(_, keys)| keys))
+    }
+
+    pub fn last_slots(&self) -> Option<&SlotRanges> {
+        self.owned.last().map(|dated| &dated.slots)
+    }
+
+    pub fn stream_id(&self) -> Option<ReplicationId> {
+        ReplicationId::parse(self.replication_id.as_bytes())
+    }
+
+    /// The place of its last data. `None` if it has never had a key.
+    pub fn end_point(&self) -> Option<DataPoint> {
+        let is_empty = self.keys == Some((0, 0)) && self.changed == Some(self.origin);
+        let slots = self.last_slots().filter(|_| !is_empty)?.clone();
+        let changed = self.changed.unwrap_or(self.end);
+        Some(DataPoint { changed, ..DataPoint::at(self.stream_id(), self.end, slots) })
+    }
+
     pub fn is_usable_at(&self, time_ms: u64) -> bool {
         self.usable_ms().is_some_and(|(first, last)| (first..=last).contains(&time_ms))
             && !self.undated_ms.iter().any(|&(after, before)| after < time_ms && time_ms < before)
@@ -352,6 +436,12 @@ impl Timeline {
     /// Adds a chunk of the batch with this number.
     pub fn add(&mut self, batch: u64, chunk: &Chunk) {
         self.last_batch = batch;
+        if chunk.replication_id != self.replication_id
+            && let Some(id) = self.stream_id()
+            && let Some(lineage) = &mut self.lineage
+        {
+            lineage.end_stream(id, self.end);
+        }
         self.replication_id.clone_from(&chunk.replication_id);
         chunk.points.iter().for_each(|point| self.apply(point));
         chunk.keys.into_iter().for_each(|keys| self.see_keys(keys));
@@ -365,10 +455,32 @@ impl Timeline {
         self.replication_id.clone_from(&chunk.replication_id);
         self.skipped.retain(|skipped| skipped.start < batch);
         self.owned.retain(|dated| dated.time_ms <= last_ms);
-        self.gains.retain(|gain| gain.time_ms <= last_ms);
+        self.changed = self.changed.map(|changed| changed.min(point.offset));
         self.undated_ms.retain(|(after_ms, _)| *after_ms < last_ms);
         self.flushes.retain(|flush| flush.time_ms < last_ms);
         self.unknown.take_if(|unknown| unknown.time_ms >= last_ms);
+    }
+
+    /// Records the slots that leave at this offset, and whether any arrive.
+    fn see_slots(&mut self, own: &SlotRanges, offset: u64) {
+        let Some(earlier) = self.last_slots() else { return };
+        let left = earlier.minus(own);
+        let has_gained = !own.minus(earlier).is_empty();
+        if !left.is_empty() {
+            let (replication_id, gained) =
+                self.last_gain.get_or_insert_with(|| (self.replication_id.clone(), self.origin)).clone();
+            match self.departures.last_mut().filter(|last| last.gained == gained) {
+                Some(last) => {
+                    last.offset = offset;
+                    last.slots.add(&left);
+                }
+                None => self.departures.push(Departure { replication_id, gained, offset, slots: left }),
+            }
+        }
+        if has_gained {
+            self.last_gain = Some((self.replication_id.clone(), offset));
+            self.keys_before_gain = self.keys.map(|(_, keys)| keys);
+        }
     }
 
     fn apply(&mut self, point: &Point) {
@@ -377,11 +489,15 @@ impl Timeline {
         let time_ms = point.time_ms.max(previous_ms.unwrap_or(0));
         self.times_ms = Some((self.times_ms.map_or(time_ms, |(first, _)| first), time_ms));
         self.end = point.offset;
+        if self.changed.is_some() {
+            self.changed = point.changed.or(self.changed);
+        }
+        if let Some(lineage) = &mut self.lineage {
+            let records = point.lineage.iter().filter_map(|text| LineageRecord::parse(text.as_bytes()));
+            records.for_each(|record| lineage.apply(&record));
+        }
         if let Some(holding) = &point.holding {
-            if let Some((earlier, (_, keys))) = self.owned.last().zip(self.keys) {
-                let slots = minus(&minus(&holding.own, &earlier.slots), &self.holding.importing);
-                self.gains.extend((!slots.is_empty()).then_some(Gain { time_ms, slots, keys }));
-            }
+            self.see_slots(&holding.own, point.offset);
             if self.owned.last().is_none_or(|dated| dated.slots != holding.own) {
                 self.owned.push(Dated { time_ms, slots: holding.own.clone() });
             }
@@ -396,6 +512,22 @@ impl Timeline {
         self.flushes
             .extend(point.flushes.iter().map(|name| Flush { time_ms: previous_ms, command: name.clone() }));
         self.flushes.drain(..self.flushes.len().saturating_sub(FLUSHES_MAX));
+    }
+}
+
+impl Departure {
+    pub fn point(&self) -> DataPoint {
+        let id = ReplicationId::parse(self.replication_id.as_bytes());
+        DataPoint { changed: self.gained, ..DataPoint::at(id, self.offset, self.slots.clone()) }
+    }
+}
+
+impl SetAside {
+    pub fn reason(&self) -> String {
+        match self.is_certain {
+            true => format!("the later data of {} lack writes or most keys", self.address),
+            false => format!("nothing shows that the later data of {} have all its writes", self.address),
+        }
     }
 }
 
@@ -472,6 +604,23 @@ pub(crate) fn fuzz(bytes: &[u8]) {
     }
     drop((crate::labels::spans(&catalog, &periods::of(&catalog)), crate::flushes::of(&catalog)));
     drop(catalog.needed_batches());
-    let obsolete = crate::save::retention::obsolete(&catalog, 0, |_| false);
-    crate::save::retention::remove(&mut catalog, &obsolete);
+    let plan = retention::plan(&catalog, retention::Keep { time_ms: 0, states_max: 1 }, |_| false);
+    catalog.set_aside = plan.set_aside;
+    retention::remove(&mut catalog, &plan.obsolete);
+}
+
+/// Stores a lineage as its text. A text that cannot be parsed proves nothing.
+mod lineage_text {
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
+    use shoal_replication::Lineage;
+
+    #[expect(clippy::ref_option, reason = "serde passes the field")]
+    pub fn serialize<S: Serializer>(lineage: &Option<Lineage>, serializer: S) -> Result<S::Ok, S::Error> {
+        lineage.as_ref().map(ToString::to_string).serialize(serializer)
+    }
+
+    pub fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<Option<Lineage>, D::Error> {
+        let text = Option::<String>::deserialize(deserializer)?;
+        Ok(text.map(|text| Lineage::parse(text.as_bytes()).unwrap_or_default()))
+    }
 }

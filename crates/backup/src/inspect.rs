@@ -1,11 +1,11 @@
 //! `shoal backup list` and `shoal backup verify`.
 
 use crate::archive::{self, Archive, BATCHES};
-use crate::catalog::{Catalog, Chunk, Snapshot, TimelineId, UnknownCommand};
+use crate::catalog::{Catalog, Chunk, SetAside, Snapshot, TimelineId, UnknownCommand};
 use crate::error::fail;
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
-use crate::restore::directory_of_manager;
+use crate::restore::{directory_of_manager, replay_check};
 use crate::{
     Error, ErrorKind, Outcome, Target, batches, bridges, count_text, flushes, losses, size_text, time,
 };
@@ -23,6 +23,7 @@ use std::time::Duration;
 const FAULTS_MAX: usize = 100;
 /// The number of times that a check is repeated if a follower has removed parts meanwhile.
 const CHECKS_MAX: usize = 3;
+const LOSS: &str = "LOSS";
 
 /// A flush, or another loss of keys.
 struct Mistake {
@@ -30,8 +31,8 @@ struct Mistake {
     time_ms: u64,
     command: String,
     primaries: Vec<String>,
-    /// The numbers of keys before and after a loss.
-    keys: Option<(Option<u64>, u64)>,
+    /// See [`losses::Loss::keys`].
+    keys: Option<(u64, u64)>,
 }
 
 /// Shows the times that can be restored.
@@ -50,6 +51,7 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
     } else {
         show_times(operator, &catalog, &spans);
         show_mistakes(operator, &catalog, &mistakes);
+        show_set_aside(operator, &catalog);
         unknown_commands(&catalog).for_each(|text| operator.print(&text));
         let bytes = snapshots(&catalog).map(|snapshot| snapshot.bytes).sum();
         operator.print(&format!(
@@ -91,6 +93,7 @@ pub fn verify(operator: &Operator, target: &Target) -> Outcome {
     if periods::newest_ms(&catalog).is_none() {
         fail!(Missing: "{target} can restore no time. No backup into it has finished.");
     }
+    let compared = replay_check::run(operator, target, &catalog)?;
     let count = count_text(snapshots(&catalog).count() as u64, "snapshot");
     let bytes = size_text(snapshots(&catalog).map(|snapshot| snapshot.bytes).sum());
     let batches: u64 = catalog.needed_batches().iter().map(|numbers| numbers.end - numbers.start).sum();
@@ -98,6 +101,12 @@ pub fn verify(operator: &Operator, target: &Target) -> Outcome {
         "All parts are whole: {count} with {bytes}, and {} of changes.",
         count_text(batches, "part")
     ));
+    if compared > 0 {
+        let count = count_text(compared, "snapshot");
+        operator.print(&format!(
+            "The replayed changes lead to the same keys in each slot as {count} that follow them."
+        ));
+    }
     Ok(())
 }
 
@@ -133,9 +142,9 @@ fn mistakes(catalog: &Catalog, periods: &[Period]) -> Vec<Mistake> {
     });
     let losses = losses::of(catalog, periods).into_iter().map(|loss| Mistake {
         time_ms: loss.times_ms.0,
-        command: "LOSS".to_owned(),
+        command: LOSS.to_owned(),
         primaries: vec![loss.address.to_owned()],
-        keys: Some(loss.keys),
+        keys: loss.keys,
     });
     let mut all: Vec<Mistake> = flushes.chain(losses).collect();
     all.sort_by_key(|mistake| mistake.time_ms);
@@ -153,6 +162,10 @@ fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Er
         }
         fields
     };
+    let set_aside = |state: &SetAside| {
+        let at_ms = labels::clock_ms(catalog, state.time_ms);
+        json!({"at": time::show(at_ms), "at_ms": at_ms, "keys": state.keys, "reason": state.reason()})
+    };
     let gaps = spans
         .windows(2)
         .map(|pair| (pair[0].clock_ms.1, pair[1].clock_ms.0))
@@ -161,6 +174,7 @@ fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Er
         "periods": spans.iter().map(|part| span(part.clock_ms)).collect::<Vec<_>>(),
         "gaps": gaps.map(span).collect::<Vec<_>>(),
         "flushes": mistakes.iter().map(mistake).collect::<Vec<_>>(),
+        "set_aside": catalog.set_aside.iter().map(set_aside).collect::<Vec<_>>(),
         "snapshots": snapshots(catalog).map(|snapshot| json!({"name": snapshot.name, "bytes": snapshot.bytes})).collect::<Vec<_>>(),
         "unknown_commands": unknown_commands(catalog).collect::<Vec<_>>(),
         "faults": faults.iter().map(Error::to_string).collect::<Vec<_>>(),
@@ -227,7 +241,7 @@ fn show_times(operator: &Operator, catalog: &Catalog, spans: &[Span]) {
 }
 
 fn show_mistakes(operator: &Operator, catalog: &Catalog, mistakes: &[Mistake]) {
-    if mistakes.iter().any(|mistake| mistake.keys.is_some()) {
+    if mistakes.iter().any(|mistake| mistake.command == LOSS) {
         operator.print("Flushes and losses, each with the last time that has its keys:");
     } else if !mistakes.is_empty() {
         operator.print("Flushes, each with the last time that has its keys:");
@@ -237,8 +251,18 @@ fn show_mistakes(operator: &Operator, catalog: &Catalog, mistakes: &[Mistake]) {
             [primary] => primary.clone(),
             _ => format!("{} shards", primaries.len()),
         };
-        let keys = keys.map_or_else(String::new, |keys| format!(", {}", losses::keys_text(keys)));
+        let keys = if command == LOSS { format!(", {}", losses::keys_text(*keys)) } else { String::new() };
         operator.print(&format!("  {}  {command} on {place}{keys}", labels::show(catalog, *time_ms)));
+    }
+}
+
+fn show_set_aside(operator: &Operator, catalog: &Catalog) {
+    if !catalog.set_aside.is_empty() {
+        operator.print("Set aside, although older than --keep. `shoal restore --at TIME` brings one back:");
+    }
+    for state in &catalog.set_aside {
+        let time = labels::show(catalog, state.time_ms);
+        operator.print(&format!("  {time}  {}, because {}", count_text(state.keys, "key"), state.reason()));
     }
 }
 

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
 //! | `periods`, `labels`, `flushes`, `losses` | the times that a catalog can restore, their names by the clocks, and mistakes in them |
+//! | `succession`, `rehearsal` | whether later timelines provably contain an earlier one; these decisions for the simulator |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `tap` | a connection that reads a primary |
 //! | `catalog`, `object`, `slots` | the stored format |
@@ -30,12 +31,15 @@ mod labels;
 mod losses;
 mod object;
 mod periods;
+#[cfg(feature = "testing")]
+pub mod rehearsal;
 pub mod restore;
 pub mod save;
 pub mod scratch;
 pub mod servers;
 pub mod slots;
 mod source;
+mod succession;
 pub mod tap;
 mod target;
 pub mod time;

@@ -21,6 +21,12 @@ pub(crate) fn of_any_shard(catalog: &Catalog) -> Vec<Period> {
     join(pieces(catalog).filter(|(first, _)| !slots_at_time(catalog, *first).is_empty()))
 }
 
+/// The last time in these periods that is not later than `time_ms`.
+pub(crate) fn last_up_to(periods: &[Period], time_ms: u64) -> Option<u64> {
+    let period = periods.iter().rfind(|period| period.0 <= time_ms)?;
+    Some(period.1.min(time_ms / STEP_MS * STEP_MS))
+}
+
 /// The slots that the timelines of this time have.
 pub(crate) fn slots_at_time(catalog: &Catalog, time_ms: u64) -> SlotRanges {
     let mut all = SlotRanges::default();

@@ -2,7 +2,6 @@
 
 use crate::catalog::Settings;
 use crate::error::fail;
-use crate::slots::minus;
 use crate::source::Fingerprint;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, ClientError, Timeouts};
@@ -261,7 +260,7 @@ impl Surveyor {
                 .filter(|node| has_address(node) && node.slots.is_empty())
                 .map(address_of)
                 .collect(),
-            unserved: minus(&SlotRanges::all(), &served),
+            unserved: SlotRanges::all().minus(&served),
             failed: primaries()
                 .filter(|node| !is_alive(node) && !node.slots.is_empty())
                 .map(Node::address)

@@ -28,17 +28,6 @@ impl Holding {
     }
 }
 
-/// The slots that `other` lacks.
-pub fn minus(slots: &SlotRanges, other: &SlotRanges) -> SlotRanges {
-    if !slots.intersects(other) {
-        slots.clone()
-    } else if slots == other || *other == SlotRanges::all() {
-        SlotRanges::default()
-    } else {
-        slots.iter().filter(|&slot| !other.contains(slot)).collect()
-    }
-}
-
 /// The warning about the slots that have no owner in the view of `source`. `None` if there are none.
 pub fn unserved_warning(source: &str, unserved: &SlotRanges) -> Option<String> {
     (!unserved.is_empty()).then(|| {

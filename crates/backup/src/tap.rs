@@ -3,9 +3,10 @@
 use crate::error::fail;
 use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Client, ClientError};
-use shoal_formats::rdb::RdbChecksum;
+use shoal_formats::rdb::{RdbChecksum, RdbEvent, RdbReader};
 use shoal_manager::snapshot::{Answer, Receiver};
-use shoal_replication::{Handshake, ReplicationId, Resume};
+use shoal_replication::{Handshake, Lineage, ReplicationId, Resume};
+use shoal_store::snapshot::LINEAGE_AUX;
 use std::fs::File;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -32,6 +33,7 @@ pub struct Greeting<'a> {
 pub struct Tap {
     client: Client,
     is_marked: bool,
+    lineage: Lineage,
     /// The times of the last bytes and of the last acknowledgement, once the stream has begun.
     times: Option<(Instant, Instant)>,
 }
@@ -45,20 +47,50 @@ pub enum Beginning<'a> {
 }
 
 /// A snapshot that the primary has promised.
-pub struct Download<'a>(Box<Receiver<'a>>);
+pub struct Download<'a> {
+    receiver: Box<Receiver<'a>>,
+    /// The lineage that the primary has shown in INFO.
+    shown: Lineage,
+}
+
+/// A snapshot that has arrived with the right checksum.
+#[derive(Clone, Debug)]
+pub struct Received {
+    pub bytes: u64,
+    /// `None` unless the whole snapshot was parsed.
+    pub contents: Option<Contents>,
+}
+
+/// The facts that only a whole, valid snapshot gives.
+#[derive(Clone, Debug, Default)]
+pub struct Contents {
+    pub keys: u64,
+    /// It lacks the stream of the snapshot itself.
+    pub lineage: Lineage,
+}
+
+/// Parses a snapshot while it arrives.
+pub struct SnapshotParser {
+    /// `None` after the end, and after an error.
+    reader: Option<RdbReader>,
+    contents: Contents,
+    is_complete: bool,
+}
 
 impl Tap {
     /// # Errors
     /// The connection has failed, or the server does not know REPLCONF.
     pub fn greet(mut client: Client, Greeting { name, lease_s, is_urgent }: Greeting<'_>) -> Outcome<Self> {
         client.call(&["CLIENT", "SETNAME", name])?;
+        // Redis forgets its previous ID when the first reader arrives, and its snapshots have no lineage.
+        let lineage = Lineage::of_info(&client.text(&["INFO", "replication"])?);
         let words = Handshake::capabilities();
         let chosen = words[1..].as_chunks().0.iter().filter(|[_, name]| !is_urgent || name != b"eof");
         client.run(&Vec::from_iter(words[..1].iter().chain(chosen.flatten())))?;
         // Older servers refuse what they do not know.
         client.call(&Handshake::VERSION)?;
         let is_marked = client.call(&["REPLCONF", "backup", &lease_s.to_string()])?.as_error().is_none();
-        Ok(Self { client, is_marked, times: None })
+        Ok(Self { client, is_marked, lineage, times: None })
     }
 
     /// Whether the server puts marks into its stream.
@@ -81,7 +113,7 @@ impl Tap {
             Answer::Snapshot(id, origin) => Ok(Beginning::Snapshot {
                 replication_id: id.to_string(),
                 origin,
-                download: Download(Box::new(receiver)),
+                download: Download { receiver: Box::new(receiver), shown: self.lineage.clone() },
             }),
             Answer::Refused(reply) => {
                 Err(Error::of_reply(reply.trim_start_matches('-'))
@@ -122,21 +154,62 @@ impl Tap {
 }
 
 impl Download<'_> {
-    /// Writes the snapshot, and returns its size. `see` gets each piece first.
+    /// Writes the snapshot. `see` gets each piece first. Only a snapshot that `is_parsed` can justify a deletion.
     ///
     /// # Errors
     /// The connection, the file or `see` has failed. Or the snapshot is damaged, so that it must replace no older data.
-    pub fn save(self, file: &mut File, mut see: impl FnMut(&[u8]) -> Outcome) -> Outcome<u64> {
-        let mut snapshot = self.0.snapshot()?;
+    pub fn save(
+        self,
+        file: &mut File,
+        is_parsed: bool,
+        mut see: impl FnMut(&[u8]) -> Outcome,
+    ) -> Outcome<Received> {
+        let mut snapshot = self.receiver.snapshot()?;
         let mut checksum = RdbChecksum::default();
+        let mut parser = is_parsed.then(|| SnapshotParser::new(self.shown));
         while let Some(piece) = snapshot.next_piece().map_err(|_| ErrorKind::Server.error(BROKEN_SNAPSHOT))? {
             see(piece)?;
             checksum.feed(piece);
+            parser.iter_mut().for_each(|parser| parser.feed(piece));
             file.write_all(piece).map_err(Error::of_spool)?;
         }
         if !checksum.is_intact() {
             return Err(ErrorKind::Server.error(DAMAGED_SNAPSHOT));
         }
-        Ok(snapshot.received_bytes())
+        Ok(Received { bytes: snapshot.received_bytes(), contents: parser.and_then(SnapshotParser::finish) })
+    }
+}
+
+impl SnapshotParser {
+    /// `lineage` counts unless the snapshot has its own.
+    pub fn new(lineage: Lineage) -> Self {
+        let reader = Some(RdbReader::new(true).with_foreign_modules());
+        Self { reader, contents: Contents { keys: 0, lineage }, is_complete: false }
+    }
+
+    pub fn feed(&mut self, bytes: &[u8]) {
+        let Some(reader) = &mut self.reader else { return };
+        reader.feed(bytes);
+        loop {
+            match reader.next() {
+                Ok(None) => return,
+                Ok(Some(RdbEvent::Entry(_) | RdbEvent::Open(_))) => self.contents.keys += 1,
+                Ok(Some(RdbEvent::Aux { name, value })) if name == LINEAGE_AUX.as_bytes() => {
+                    self.contents.lineage = Lineage::parse(value).unwrap_or_default();
+                }
+                Ok(Some(RdbEvent::End { .. })) => {
+                    self.is_complete = true;
+                    break;
+                }
+                Ok(Some(_)) => {}
+                Err(_) => break,
+            }
+        }
+        self.reader = None;
+    }
+
+    /// Returns `None` if the bytes were not a whole snapshot that this release can read.
+    pub fn finish(self) -> Option<Contents> {
+        self.is_complete.then_some(self.contents)
     }
 }

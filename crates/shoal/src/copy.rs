@@ -67,6 +67,10 @@ fn command() -> Command {
             directory("save-to")
                 .help("Saves the data of a former source there, before it becomes the destination"),
         )
+        .arg(
+            flag("continue-after-loss")
+                .help("Sets the destination's data aside if the source has lost them, instead of ending"),
+        )
         .arg(directory("spool").help("The directory for snapshots, and for changes that wait"))
         .arg(flag("dry-run").help("Shows the plan, and changes nothing"))
         .subcommands([switch, open, order("reset", "Lets the next copy replace the data of a destination")])
@@ -89,6 +93,7 @@ fn carry_out(
                 choice: choice(matches),
                 follows: matches.get_flag("follow"),
                 scans: matches.get_flag("scan"),
+                continues_after_loss: matches.get_flag("continue-after-loss"),
                 is_dry_run: matches.get_flag("dry-run"),
                 spool: matches.get_one("spool").cloned(),
                 save_to: matches.get_one("save-to").cloned(),

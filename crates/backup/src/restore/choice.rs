@@ -89,7 +89,9 @@ fn warn_of_mistakes(catalog: &Catalog, periods: &[Period], time_ms: u64, wish: W
     );
     for loss in losses::of(catalog, periods).iter().filter(|loss| loss.times_ms.0 < time_ms) {
         let age_ms = time_ms.saturating_sub(loss.times_ms.1);
-        let text = format!("This time is after a loss of keys: {}. {}", loss.text(), advice(loss.times_ms.0));
+        let lost = if loss.keys.is_some() { "keys" } else { "writes" };
+        let text =
+            format!("This time is after a loss of {lost}: {}. {}", loss.text(), advice(loss.times_ms.0));
         if loss.is_open && age_ms <= LOSS_MS && wish.time_ms.is_none() {
             fail!(Refused: "{text}\nTo get the newest state anyway, use {}.", options_for(catalog, periods, time_ms));
         }

@@ -6,7 +6,7 @@
 use crate::Outcome;
 use crate::catalog::Point;
 use crate::error::fail;
-use crate::slots::{Holding, minus};
+use crate::slots::Holding;
 use shoal_protocol::SlotRanges;
 use shoal_spanning::{Record, SpanId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +96,7 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRan
         owned.len(),
         "no slot comes from two timelines"
     );
-    let missing = minus(&minus(&SlotRanges::all(), &owned), unserved);
+    let missing = SlotRanges::all().minus(&owned).minus(unserved);
     if !missing.is_empty() {
         fail!(Refused: "The backup lacks the slots {} at this time. Choose another time.", missing.with_commas());
     }
@@ -148,9 +148,9 @@ fn needs(timelines: &[History<'_>]) -> Vec<(Place, Place)> {
 /// got. The new owner has all that the old one did, so the old one must reach that place.
 fn next_handover(timelines: &[History<'_>], offsets: &[u64]) -> Option<Place> {
     let own = owners(timelines, offsets);
-    let missing = minus(&SlotRanges::all(), &union(&own));
+    let missing = SlotRanges::all().minus(&union(&own));
     let ends = timelines.iter().enumerate().filter_map(|(index, timeline)| {
-        let given = minus(&timeline.holding_at(offsets[index]).own, &own[index]);
+        let given = timeline.holding_at(offsets[index]).own.minus(&own[index]);
         let is_end = |holding: &Holding| {
             holding.own.intersects(&missing) || given.iter().any(|slot| !holding.own.contains(slot))
         };

@@ -75,6 +75,24 @@ pub(super) fn timelines(
     Ok(local)
 }
 
+/// Gets the snapshot of a timeline, and its stream up to the snapshot of `next`. Also returns the file of that snapshot.
+pub(super) fn up_to_next(
+    target: &Target,
+    (id, timeline): (TimelineId, &Timeline),
+    next: &Timeline,
+    scratch: &Path,
+) -> Outcome<(LocalTimeline, PathBuf)> {
+    let progress = Progress::alone("Reading", Unit::Bytes, None, &Operator::default());
+    let stream = scratch.join("stream");
+    File::create(&stream).map_err(Error::of_spool)?;
+    let snapshot = fetch_snapshot(target, timeline, scratch.join("earlier"), &progress)?;
+    let points = vec![Point { offset: next.origin, ..Point::default() }];
+    let mut local =
+        LocalTimeline { snapshot, stream, origin: timeline.origin, points, ..LocalTimeline::default() };
+    local.fetch_predecessor(target, (id, timeline), next.origin)?;
+    Ok((local, fetch_snapshot(target, next, scratch.join("later"), &progress)?))
+}
+
 /// Returns the file, which in a directory is the stored one.
 fn fetch_snapshot(
     target: &Target,

@@ -4,6 +4,7 @@
 //!  choice ─▶ download ─▶ first pass ─▶ cut ─▶ replay ─▶ stage: one RDB file for each shard ─▶ the plan ─▶ RESTORE, by the manager
 //! ```
 
+mod census;
 pub(crate) mod choice;
 mod commands;
 mod copy;
@@ -11,6 +12,7 @@ mod cut;
 mod download;
 mod first_pass;
 mod replay;
+pub(crate) mod replay_check;
 mod settings;
 pub(crate) mod stage;
 
@@ -101,6 +103,17 @@ pub fn run(operator: &Operator, options: &RestoreOptions, target: &Target) -> Ou
         count_text(keys, "key"),
         if libraries > 0 { " and the function libraries" } else { "" }
     ));
+    let missing = destination.count_missing(&content.files).map_err(|error| {
+        Error::from(error)
+            .reworded(|text| format!("The keys were sent, but their arrival cannot be checked: {text}"))
+    })?;
+    if missing > evicted {
+        operator.warn(&format!(
+            "The destination lacks {} of the backup now. Clients may have deleted them, or a server has lost them. \
+             To get them, repeat the command with --keep-existing.",
+            count_text(missing, "key")
+        ));
+    }
     if evicted > 0 {
         operator.warn(&format!(
             "The destination is full, and has evicted {} meanwhile. To get all keys, raise maxmemory and repeat the command with --keep-existing.",

@@ -7,7 +7,7 @@ use super::first_pass::{self, UsedKeys};
 use super::replay::Replay;
 use crate::catalog::Catalog;
 use crate::error::fail;
-use crate::slots::{Holding, minus};
+use crate::slots::Holding;
 use crate::{Error, Outcome, Target, labels, periods};
 use shoal_config::RenamedCommand;
 use shoal_formats::rdb::common_version;
@@ -108,7 +108,7 @@ pub(crate) fn at(
 pub(super) fn missing_slots(staged: &[Staged], catalog: &Catalog, time_ms: u64) -> SlotRanges {
     let mut present = catalog.unserved_at(time_ms);
     staged.iter().for_each(|shard| present.add(&shard.slots));
-    minus(&SlotRanges::all(), &present)
+    SlotRanges::all().minus(&present)
 }
 
 /// Moves the keys of all files into the database `into`. The new files are in `scratch`.

@@ -7,15 +7,18 @@ use super::scanner::Scanner;
 use crate::Outcome;
 use crate::catalog::Point;
 use crate::error::fail;
-use crate::slots::{Holding, minus};
+use crate::slots::Holding;
 use shoal_formats::mark::{STEP_MS, StreamTimestamp};
 use shoal_protocol::{Command, SlotRanges};
+use shoal_replication::LINEAGE_PREFIX;
 use std::collections::VecDeque;
 
 /// The maximum number of points that wait for their confirmation. Further ones end the connection.
 const UNCONFIRMED_MAX: usize = 10_000;
 /// The maximum number of flushes that one point lists.
 const FLUSHES_MAX: usize = 4;
+/// The maximum number of records of the lineage between two points. A move of all slots, one by one, has about half as many.
+const LINEAGE_RECORDS_MAX: usize = 65_536;
 /// The time between two points of a stream without marks and without changes.
 const IDLE_MS: u64 = 500;
 
@@ -41,6 +44,9 @@ pub(super) struct Dating {
     /// The same since [`Dating::take_activity`].
     is_active: bool,
     flushes: Vec<String>,
+    /// See [`Point::changed`] and [`Point::lineage`].
+    changed: Option<u64>,
+    lineage: Vec<String>,
     /// See [`Point::unknown`].
     unknown: Option<String>,
     /// Without marks, the time of the last point and the slots at that time.
@@ -77,6 +83,8 @@ impl Dating {
             has_changes: false,
             is_active: false,
             flushes: Vec::new(),
+            changed: None,
+            lineage: Vec::new(),
             unknown: None,
             last: None,
             unconfirmed: VecDeque::new(),
@@ -113,13 +121,23 @@ impl Dating {
         let end = self.offset.saturating_add(bytes.len() as u64);
         while let Some(found) = self.scanner.next(&mut bytes)? {
             let mark = found.mark.and_then(StreamTimestamp::parse).filter(|_| self.lag.is_none());
+            if let Some(record) = found.mark.filter(|text| text.starts_with(LINEAGE_PREFIX.as_bytes())) {
+                if self.lineage.len() >= LINEAGE_RECORDS_MAX {
+                    fail!(Server: "its stream has too many records of moving slots");
+                }
+                self.lineage.push(String::from_utf8_lossy(record).into_owned());
+            }
             match found.name {
                 b"MULTI" => self.is_in_transaction = true,
-                b"EXEC" => self.is_in_transaction = false,
+                b"EXEC" => {
+                    self.is_in_transaction = false;
+                    self.changed = Some(end - bytes.len() as u64);
+                }
                 b"PING" | b"REPLCONF" | b"SELECT" | b"PUBLISH" | b"SPUBLISH" => {}
                 _ if mark.is_some() => {}
                 name => {
                     (self.has_changes, self.is_active) = (true, true);
+                    self.changed = Some(end - bytes.len() as u64);
                     let is_listed =
                         matches!(name, b"FLUSHALL" | b"FLUSHDB") && self.flushes.len() < FLUSHES_MAX;
                     self.flushes.extend(is_listed.then(|| String::from_utf8_lossy(name).into_owned()));
@@ -187,7 +205,7 @@ impl Dating {
             // The slots can be older than the stream, so any key may have arrived or left.
             self.holding = Some(Holding {
                 own: own.clone(),
-                importing: minus(&SlotRanges::all(), own),
+                importing: SlotRanges::all().minus(own),
                 migrating: own.clone(),
             });
         }
@@ -212,6 +230,8 @@ impl Dating {
             flushes: std::mem::take(&mut self.flushes),
             unknown: self.unknown.take_if(|_| self.has_begun),
             lead_ms: None,
+            changed: self.changed.take_if(|_| self.has_begun).map(|changed| changed.min(self.boundary)),
+            lineage: if self.has_begun { std::mem::take(&mut self.lineage) } else { Vec::new() },
         };
         self.has_begun.then_some(point)
     }
@@ -278,7 +298,10 @@ mod tests {
         assert!(feed(dating, &["MULTI"])[0].ends_undated);
         feed(dating, &["DEL", "b"]);
         dating.see_arrival(399, None);
-        assert_eq!(feed(dating, &["EXEC"]), [Point { offset, time_ms: 300, ..Point::default() }]);
+        assert_eq!(
+            feed(dating, &["EXEC"]),
+            [Point { offset, time_ms: 300, changed: Some(offset), ..Point::default() }]
+        );
     }
 
     #[test]

@@ -3,14 +3,16 @@
 //! The journal is pure. It gets the steady time from [`Journal::tick`], and gives its work to the caller as [`Job`]s.
 
 use super::counts::Counts;
-use super::retention;
+use super::retention::{self, Keep, Plan};
 use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
 use crate::audit::{Audit, Findings, Returned};
 use crate::catalog::{
-    Batch, Catalog, Chunk, Dated, Harmed, Point, Settings, Snapshot, Timeline, TimelineId, union,
+    Batch, Catalog, Chunk, Dated, Harmed, Point, SetAside, Settings, Snapshot, Timeline, TimelineId, union,
 };
 use crate::source::{self, Fingerprint};
+use crate::succession;
+use crate::tap::Contents;
 use crate::{Error, Outcome, labels, object, periods};
 use shoal_protocol::SlotRanges;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -43,7 +45,7 @@ const SKIPS_MAX: usize = 1000;
 pub(super) struct Rules {
     pub follows: bool,
     pub batch_ms: u64,
-    pub keep_ms: Option<u64>,
+    pub keep: Option<Keep>,
     pub writer: u64,
 }
 
@@ -52,6 +54,13 @@ pub(super) enum Job {
     Store(String, Vec<u8>),
     /// Its result goes to [`Journal::see_upkept`].
     Upkeep(Upkeep),
+}
+
+/// What has become of an old state without a proven successor.
+#[derive(Debug)]
+pub(super) enum StateNews {
+    SetAside(SetAside),
+    GivenUp(SetAside),
 }
 
 /// The effects of a batch or a catalog that is not stored yet.
@@ -99,6 +108,7 @@ pub(super) struct Journal {
     sealed_ms: u64,
     changed_ms: u64,
     jobs: Vec<Job>,
+    news: Vec<StateNews>,
     unstored: VecDeque<Unstored>,
     stored: Stored,
     auditing: Option<Auditing>,
@@ -116,9 +126,8 @@ pub(super) struct Journal {
 
 impl Journal {
     /// The audit that a start needs. It reads the newest state if the start deletes older ones.
-    pub fn first_audit(catalog: &Catalog, keep_ms: Option<u64>) -> Audit {
-        let deletes =
-            keep_ms.is_some_and(|keep_ms| !retention::obsolete(catalog, keep_ms, |_| false).is_empty());
+    pub fn first_audit(catalog: &Catalog, keep: Option<Keep>) -> Audit {
+        let deletes = keep.is_some_and(|keep| !retention::plan(catalog, keep, |_| false).obsolete.is_empty());
         let timelines_to_read = if deletes { retention::vital(catalog) } else { BTreeSet::new() };
         Audit { timelines_to_read, ..Audit::of(catalog) }
     }
@@ -169,6 +178,7 @@ impl Journal {
             sealed_ms: now_ms,
             changed_ms: now_ms,
             jobs: Vec::new(),
+            news: Vec::new(),
             unstored: VecDeque::new(),
             auditing: None,
             audit_due_ms: now_ms + AUDIT_MS.0,
@@ -179,7 +189,7 @@ impl Journal {
         // A full target needs the room first.
         if findings.harms.is_empty() {
             journal.forget_old_harms();
-            journal.drop_timelines(&journal.obsolete());
+            journal.carry_out(journal.plan());
         }
         (journal, faults)
     }
@@ -212,6 +222,10 @@ impl Journal {
 
     pub fn take_jobs(&mut self) -> Vec<Job> {
         std::mem::take(&mut self.jobs)
+    }
+
+    pub fn take_news(&mut self) -> Vec<StateNews> {
+        std::mem::take(&mut self.news)
     }
 
     /// The catalog must name a timeline before a batch does.
@@ -276,6 +290,11 @@ impl Journal {
         self.is_changed = true;
     }
 
+    /// The snapshot of a timeline has arrived, before any of its stream. `contents` is `None` if it cannot be parsed.
+    pub fn see_contents(&mut self, id: TimelineId, contents: Option<Contents>) {
+        succession::record_contents(&mut self.catalog, id, contents);
+    }
+
     pub fn set_snapshot(&mut self, id: TimelineId, snapshot: Snapshot, margin_ms: u64) {
         if let Some(timeline) = self.catalog.timelines.get_mut(&id) {
             (timeline.snapshot, timeline.margin_ms) = (Some(snapshot), margin_ms);
@@ -332,12 +351,7 @@ impl Journal {
     /// The primary of a timeline had this many keys at this time.
     pub fn see_keys(&mut self, id: TimelineId, time_ms: u64, keys: u64) {
         if let Some((timeline, counts)) = self.catalog.timelines.get_mut(&id).zip(self.live.get_mut(&id)) {
-            // A timeline that catches up needs its old number, to tell whether keys have come with new slots.
-            let is_behind =
-                timeline.times_ms.is_some_and(|(_, last_ms)| last_ms + periods::HANDOVER_MS < time_ms);
-            if !is_behind || timeline.keys.is_none() {
-                timeline.see_keys(keys);
-            }
+            timeline.see_keys(keys);
             self.is_changed |= counts.add(time_ms, keys, &mut timeline.falls);
         }
     }
@@ -458,7 +472,7 @@ impl Journal {
             self.write_catalog()?;
         }
         if self.catalog.is_followed && now_ms >= self.audit_due_ms {
-            self.begin_audit(self.obsolete());
+            self.begin_audit(self.plan().obsolete.into_keys().collect());
         }
         if let Some(numbers) = self.due_pack() {
             self.merge_due_ms = None;
@@ -470,30 +484,42 @@ impl Journal {
     /// Queues all that remains. [`Journal::tick`] must follow until all jobs are done.
     pub fn close(&mut self) -> Outcome {
         (self.catalog.is_followed, self.is_changed) = (false, true);
+        let mut plan = self.plan();
+        let obsolete: BTreeSet<TimelineId> = std::mem::take(&mut plan.obsolete).into_keys().collect();
+        self.carry_out(plan);
         self.tick(self.now_ms)?;
-        let obsolete = self.obsolete();
         if !obsolete.is_empty() {
             self.begin_audit(obsolete);
         }
         Ok(())
     }
 
-    fn obsolete(&self) -> BTreeSet<TimelineId> {
-        let obsolete =
-            |keep_ms| retention::obsolete(&self.catalog, keep_ms, |id| self.live.contains_key(&id));
-        self.rules.keep_ms.map(obsolete).unwrap_or_default()
+    fn plan(&self) -> Plan {
+        let plan = |keep| retention::plan(&self.catalog, keep, |id| self.live.contains_key(&id));
+        self.rules.keep.map(plan).unwrap_or_default()
     }
 
     fn forget_old_harms(&mut self) {
-        if self.rules.keep_ms.is_some_and(|keep_ms| retention::forget_old_harms(&mut self.catalog, keep_ms)) {
+        if self.rules.keep.is_some_and(|keep| retention::forget_old_harms(&mut self.catalog, keep.time_ms)) {
             (self.is_changed, self.must_clean) = (true, true);
         }
     }
 
-    fn drop_timelines(&mut self, ids: &BTreeSet<TimelineId>) {
-        if !ids.is_empty() {
-            assert!(ids.iter().all(|id| !self.live.contains_key(id)), "a timeline with a reader stays");
-            retention::remove(&mut self.catalog, ids);
+    /// Removes the obsolete timelines, and records the states that are set aside instead.
+    fn carry_out(&mut self, Plan { obsolete, set_aside, given_up }: Plan) {
+        if self.rules.keep.is_none() {
+            return;
+        }
+        let is_known =
+            |state: &SetAside| self.catalog.set_aside.iter().any(|old| old.time_ms == state.time_ms);
+        self.news.extend(set_aside.iter().filter(|state| !is_known(state)).cloned().map(StateNews::SetAside));
+        let removed = given_up.into_iter().filter(|(id, _)| obsolete.contains_key(id));
+        self.news.extend(removed.map(|(_, state)| StateNews::GivenUp(state)));
+        self.is_changed |= self.catalog.set_aside != set_aside;
+        self.catalog.set_aside = set_aside;
+        if !obsolete.is_empty() {
+            assert!(obsolete.keys().all(|id| !self.live.contains_key(id)), "a timeline with a reader stays");
+            retention::remove(&mut self.catalog, &obsolete);
             (self.is_changed, self.must_clean) = (true, true);
         }
     }
@@ -514,12 +540,12 @@ impl Journal {
         let read_timelines = audit.timelines_to_read.clone();
         self.auditing = Some(Auditing { obsolete, next_catalog: self.stored.next_catalog, read_timelines });
         self.audit_due_ms = self.now_ms
-            + self.rules.keep_ms.map_or(u64::MAX, |keep_ms| keep_ms / 4).clamp(AUDIT_MS.0, AUDIT_MS.1);
+            + self.rules.keep.map_or(u64::MAX, |keep| keep.time_ms / 4).clamp(AUDIT_MS.0, AUDIT_MS.1);
         self.jobs.push(Job::Upkeep(Upkeep::Audit(audit)));
     }
 
     fn timelines_to_read(&mut self, deletes: bool) -> BTreeSet<TimelineId> {
-        let valid_ms = self.rules.keep_ms.map_or(0, |keep_ms| keep_ms / 4).min(READ_VALID_MS);
+        let valid_ms = self.rules.keep.map_or(0, |keep| keep.time_ms / 4).min(READ_VALID_MS);
         self.read_ms.retain(|_, read_ms| self.now_ms < *read_ms + valid_ms);
         let vital = if deletes { retention::vital(&self.catalog) } else { BTreeSet::new() };
         let continued = self.live.keys().copied().filter(|id| self.inherited.contains(id));
@@ -555,7 +581,9 @@ impl Journal {
         self.read_ms.extend(auditing.read_timelines.iter().map(|id| (*id, self.now_ms)));
         if harmed.is_empty() {
             self.forget_old_harms();
-            self.drop_timelines(&(&self.obsolete() & &auditing.obsolete));
+            let mut plan = self.plan();
+            plan.obsolete.retain(|id, _| auditing.obsolete.contains(id));
+            self.carry_out(plan);
         } else {
             self.stored.newest_ms = self.stored.newest_ms.min(self.newest_ms());
             self.unstored.iter_mut().for_each(|unstored| unstored.newest_ms = None);
@@ -636,7 +664,7 @@ mod tests {
     use super::*;
 
     fn empty_journal() -> Journal {
-        let rules = Rules { follows: true, batch_ms: 1000, keep_ms: None, writer: 1 };
+        let rules = Rules { follows: true, batch_ms: 1000, keep: None, writer: 1 };
         Journal::new(Archive::default(), &Findings::default(), rules, 0).0
     }
 
@@ -651,8 +679,9 @@ mod tests {
     #[should_panic(expected = "a timeline with a reader stays")]
     fn a_timeline_with_a_reader_cannot_be_dropped() {
         let mut journal = empty_journal();
+        journal.rules.keep = Some(Keep { time_ms: 0, states_max: 0 });
         let id = journal.add_timeline(Timeline::default()).unwrap();
-        journal.drop_timelines(&[id].into());
+        journal.carry_out(Plan { obsolete: [(id, retention::Release::GivenUp)].into(), ..Plan::default() });
     }
 
     #[test]

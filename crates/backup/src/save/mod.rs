@@ -35,9 +35,10 @@ use crate::error::fail;
 use crate::servers::{SourceView, Surveyor};
 use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, slots, source, time};
 use history::History;
-use journal::{Journal, Rules};
+use journal::{Journal, Rules, StateNews};
 use notices::Notices;
 use prober::{Reading, SteadyClock};
+use retention::Keep;
 use shoal_client::Timeouts;
 use shoal_manager::Operator;
 use std::sync::Arc;
@@ -63,6 +64,8 @@ const CLOCK_LIMIT: Duration = Duration::from_secs(2);
 const CLOCKS_MAX: usize = 8;
 /// The time that a stopped follower waits for the target.
 const LAST_UPLOADS_LIMIT: Duration = Duration::from_secs(20);
+/// The default of [`SaveOptions::set_aside_max`].
+const SET_ASIDE_MAX: usize = 3;
 /// A follower of format 1 has no lease. It counts as running while its last point is younger.
 const RUNNING_MS: u64 = 30_000;
 
@@ -79,6 +82,8 @@ pub struct SaveOptions {
     pub snapshot_age: Duration,
     /// The time into the past that must stay restorable. `None` removes nothing.
     pub keep: Option<Duration>,
+    /// The number of older states that stay after certain losses, and the number of those whose successor is unknown.
+    pub set_aside_max: usize,
 }
 
 impl SaveOptions {
@@ -92,7 +97,12 @@ impl SaveOptions {
             batch_time: Duration::from_secs(1),
             snapshot_age: Duration::from_secs(6 * 3600),
             keep: None,
+            set_aside_max: SET_ASIDE_MAX,
         }
+    }
+
+    fn retention(&self) -> Option<Keep> {
+        self.keep.map(|keep| Keep { time_ms: time::duration_ms(keep), states_max: self.set_aside_max })
     }
 }
 
@@ -106,6 +116,8 @@ pub struct Status {
     pub streams: AtomicU64,
     pub waiting_batches: AtomicU64,
     pub faults: AtomicU64,
+    /// The number of states that stay although they are older than `--keep`.
+    pub set_aside: AtomicU64,
     /// The newest time, by the uptime of the process.
     newest_uptime_ms: AtomicI64,
 }
@@ -139,14 +151,13 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
     tenure.set_predecessor(archive.catalog.writer);
     refuse_unsuitable(options, &target, &archive)?;
     choose_source(options, &target, &mut archive.catalog, &survey);
-    let findings =
-        Journal::first_audit(&archive.catalog, options.keep.map(time::duration_ms)).run(&target)?;
+    let findings = Journal::first_audit(&archive.catalog, options.retention()).run(&target)?;
     let (clock, first_timeline) =
         (begin_clock(options, &survey, &mut archive.catalog), archive.catalog.next_timeline);
     let rules = Rules {
         follows: options.follows,
         batch_ms: time::duration_ms(options.batch_time),
-        keep_ms: options.keep.map(time::duration_ms),
+        keep: options.retention(),
         writer: tenure.writer,
     };
     let history = History { writer: tenure.writer, first_catalog: archive.next_catalog };
@@ -317,6 +328,7 @@ impl Recorder<'_> {
     /// Returns the newest time, by the clocks.
     fn close(mut self) -> Outcome<u64> {
         self.streams.end_all(&mut self.journal);
+        self.check_new_timelines();
         self.journal.close()?;
         if self.notices.has("target") {
             self.options
@@ -366,12 +378,16 @@ impl Recorder<'_> {
         );
         status.streams.store(self.streams.count() as u64, Ordering::Relaxed);
         status.waiting_batches.store(self.uploads.waiting() as u64, Ordering::Relaxed);
+        status.set_aside.store(self.journal.catalog().set_aside.len() as u64, Ordering::Relaxed);
         status.faults.store(self.notices.count() as u64, Ordering::Relaxed);
         Ok(())
     }
 
     fn tick(&mut self) -> Outcome {
         self.journal.tick(self.clock.now_ms())?;
+        for news in self.journal.take_news() {
+            self.report_state(&news);
+        }
         self.journal.take_jobs().into_iter().try_for_each(|job| self.uploads.add(job))
     }
 
@@ -453,6 +469,26 @@ impl Recorder<'_> {
         Ok(has_stored)
     }
 
+    fn report_state(&self, news: &StateNews) {
+        let (StateNews::SetAside(state) | StateNews::GivenUp(state)) = news;
+        let time = labels::show(self.journal.catalog(), state.time_ms);
+        let subject = format!("The state of {time}, with {},", crate::count_text(state.keys, "key"));
+        let text = match news {
+            StateNews::SetAside(_) => {
+                format!(
+                    "{subject} is set aside, because {}. `shoal restore --at {time}` brings it back.",
+                    state.reason()
+                )
+            }
+            StateNews::GivenUp(_) => format!(
+                "{subject} is deleted, although {}. --set-aside keeps only the {} largest of such states.",
+                state.reason(),
+                self.options.set_aside_max
+            ),
+        };
+        self.options.operator.warn(&format!("{} {text}", time::show(time::now_ms())));
+    }
+
     /// Spells out the unit, because `m` can be mistaken for months.
     fn report_removal(&mut self) {
         let catalog = self.journal.catalog();
@@ -500,8 +536,14 @@ impl Recorder<'_> {
     /// Tells when a new timeline lacks the keys of the one before it.
     fn check_new_timelines(&mut self) {
         let catalog = self.journal.catalog();
+        if self.unchecked_timelines.is_empty() {
+            return;
+        }
+        // A break shows only when a time with the new timeline can be restored.
+        let newest_ms = self.journal.newest_ms();
         let is_ready = |id: &mut TimelineId| {
-            catalog.timelines.get(id).is_none_or(|timeline| timeline.usable_ms().is_some())
+            let is_restorable = |(first_ms, _)| Some(first_ms) <= newest_ms;
+            catalog.timelines.get(id).is_none_or(|timeline| timeline.usable_ms().is_some_and(is_restorable))
         };
         for id in self.unchecked_timelines.extract_if(.., is_ready) {
             for loss in losses::of(catalog, &periods::of(catalog))
@@ -510,7 +552,8 @@ impl Recorder<'_> {
             {
                 let (now, before) = (time::show(time::now_ms()), labels::show(catalog, loss.times_ms.0));
                 self.options.operator.warn(&format!(
-                    "{now} Keys are lost: {}. The last time that has them is {before}.",
+                    "{now} {} are lost: {}. The last time that has them is {before}.",
+                    if loss.keys.is_some() { "Keys" } else { "Writes" },
                     loss.text()
                 ));
             }

@@ -170,7 +170,11 @@ fn follow(undated: Option<Point>, point: Point) -> Point {
     let Some(earlier) = undated else { return point };
     let flushes = earlier.flushes.into_iter().chain(point.flushes).take(FLUSHES_MAX).collect();
     let unknown = earlier.unknown.or(point.unknown);
-    Point { holding: point.holding.or(earlier.holding), flushes, unknown, ends_undated: true, ..point }
+    let mut lineage = earlier.lineage;
+    lineage.extend(point.lineage);
+    let holding = point.holding.or(earlier.holding);
+    let changed = point.changed.or(earlier.changed);
+    Point { holding, flushes, unknown, ends_undated: true, changed, lineage, ..point }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use super::prober::{Reading, SteadyClock};
 use crate::catalog::{Point, TimelineId};
 use crate::error::fail;
 use crate::servers::replication_ids;
-use crate::tap::{self, Download, Greeting, LOOK_TIME, Tap};
+use crate::tap::{self, Download, Greeting, LOOK_TIME, Received, Tap};
 use crate::{Error, ErrorKind, Outcome, Target};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
@@ -52,7 +52,7 @@ pub(super) enum Report {
     },
     Snapshot {
         file: File,
-        bytes: u64,
+        received: Received,
         checksum: u64,
     },
     Stream {
@@ -191,12 +191,12 @@ impl Reader {
 
     fn take_snapshot(&self, mut file: File, download: Download<'_>) -> Outcome {
         let mut checksum = Xxh3::new();
-        let bytes = download.save(&mut file, |piece| {
+        let received = download.save(&mut file, true, |piece| {
             checksum.update(piece);
             // This ends a reader that is no longer needed.
             self.slots().map(drop)
         })?;
-        self.report(Report::Snapshot { file, bytes, checksum: checksum.digest() })
+        self.report(Report::Snapshot { file, received, checksum: checksum.digest() })
     }
 
     fn follow(

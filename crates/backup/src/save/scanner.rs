@@ -2,6 +2,7 @@
 
 use crate::{ErrorKind, Outcome};
 use shoal_formats::mark::PREFIX;
+use shoal_replication::LINEAGE_PREFIX;
 
 /// The maximum length of a line with a count or a length.
 const LINE_MAX_BYTES: usize = 24;
@@ -27,7 +28,7 @@ pub(super) struct Scanner {
 pub(super) struct Found<'a> {
     /// In capitals. Empty if it is long.
     pub name: &'a [u8],
-    /// The argument of an ECHO, if it begins like a mark.
+    /// The argument of an ECHO, if it begins like a mark or like a record of the lineage.
     pub mark: Option<&'a [u8]>,
 }
 
@@ -50,7 +51,7 @@ impl Scanner {
             }
             if self.missing == 0 && self.words.1 == 0 {
                 self.name.make_ascii_uppercase();
-                let mark = self.mark.strip_suffix(b"\r\n").filter(|mark| mark.starts_with(PREFIX.as_bytes()));
+                let mark = self.mark.strip_suffix(b"\r\n").filter(|text| is_record(text));
                 return Ok(Some(Found { name: self.name.trim_ascii_end(), mark }));
             }
         }
@@ -88,6 +89,10 @@ impl Scanner {
         }
         Ok(())
     }
+}
+
+fn is_record(text: &[u8]) -> bool {
+    [PREFIX, LINEAGE_PREFIX].iter().any(|prefix| text.starts_with(prefix.as_bytes()))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::archive::snapshot_name;
 use crate::catalog::{Snapshot, Timeline, TimelineId, UnknownCommand};
 use crate::periods::HANDOVER_MS;
 use crate::servers::{Primary, Servers};
+use crate::tap::Received;
 use crate::{Error, ErrorKind, Outcome, Target, labels, size_text, time};
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
@@ -34,6 +35,8 @@ const ONCE_LEASE_S: u64 = 5;
 const LEAD_ERROR_MAX_MS: i64 = 500;
 /// The usual bound for the time between the arrivals of one move in two streams without marks.
 const ARRIVALS_APART_MS: u64 = 500;
+const UNREAD_SNAPSHOT: &str =
+    "sends snapshots that this release cannot parse. They are stored, but `shoal restore` cannot read them.";
 
 struct Stream {
     address: Address,
@@ -268,8 +271,12 @@ impl Streams {
                 };
                 stream.timeline = Some(journal.add_timeline(timeline)?);
             }
-            Report::Snapshot { file, bytes, checksum } => {
+            Report::Snapshot { file, received: Received { bytes, contents }, checksum } => {
                 let Some(timeline) = stream.timeline else { return Ok(()) };
+                if contents.is_none() {
+                    notices.remark("unread", &format!("{address} {UNREAD_SNAPSHOT}"));
+                }
+                journal.see_contents(timeline, contents);
                 notices.end(&address);
                 self.uploading.insert(timeline);
                 let name = snapshot_name(timeline, labels::clock_ms(journal.catalog(), journal.now_ms()));

@@ -32,6 +32,7 @@ pub(super) struct Facts<'a> {
     pub choice: &'a Choice,
     pub placement: u64,
     pub may_save: bool,
+    pub continues_after_loss: bool,
 }
 
 /// # Errors
@@ -92,6 +93,7 @@ pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
                 "{name} has lost its min-replicas-to-write, so clients may have written to it. The way back ends here."
             )
         }
+        _ if position.loss.is_some() && facts.continues_after_loss => return Ok(Start::Replace),
         _ if let Some(loss) = &position.loss => loss_text(name, loss),
         _ if stored.is_agreed && !position.streams.is_empty() => return Ok(Start::Resume),
         _ => return Ok(Start::Replace),
@@ -141,6 +143,7 @@ mod tests {
             (Open, "own", 1, "returning save", Ok(Start::SaveFirst)),
             (Following, "own", 1, "pool", Err("keys on other servers")),
             (Following, "own", 1, "loss", Err("keeps its data")),
+            (Following, "own", 1, "loss continue", Ok(Start::Replace)),
             (Following, "own", 1, "retired", Err("have moved")),
             (Following, "own", 1, "retired switching", Ok(Start::Resume)),
         ] {
@@ -172,6 +175,7 @@ mod tests {
                 },
                 placement: has("pool").into(),
                 may_save: has("save"),
+                continues_after_loss: has("continue"),
             };
             match (admit(&facts), expected) {
                 (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{words}: {error}"),

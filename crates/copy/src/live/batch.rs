@@ -1,6 +1,6 @@
 //! The changes on their way from a supply to the destination, and the reasons why a supply ends.
 
-use super::position::{Look, Position};
+use super::position::Position;
 use crate::choice::{Choice, Key};
 use crate::topology::Topology;
 use shoal_backup::Error;
@@ -21,19 +21,9 @@ pub(super) type Flow<T = ()> = Result<T, Halt>;
 pub(super) enum Halt {
     /// The changes cannot be followed, so all keys must be copied again. The text continues "because".
     Lost(String),
-    /// The same after a client's command that can have deleted most keys.
-    Flushed(String),
-    /// The source has lost many writes, so the destination may be the only one to have them. The text is a sentence.
-    Undone(String),
     /// The destination has another record than this process expects.
     Changed,
     Failed(Error),
-}
-
-impl Halt {
-    pub fn is_undone(&self) -> bool {
-        matches!(self, Self::Undone(_))
-    }
 }
 
 /// One command for the destination.
@@ -69,11 +59,6 @@ pub(super) trait Supply {
 
     /// A supply in a hurry looks at the source more often.
     fn hurry(&mut self, _is_hurried: bool) {}
-
-    /// The primaries as they were when the supply had judged them all, if it has ended after that.
-    fn take_last_look(&mut self) -> Option<Look> {
-        None
-    }
 
     /// The reason why the supply does not advance.
     fn trouble(&self) -> Option<String> {

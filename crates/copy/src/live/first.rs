@@ -1,18 +1,20 @@
 //! Replaces the data of the destination with snapshots of the source.
 
 use super::admission::loss_text;
-use super::batch::{Filter, Flow, Step};
+use super::batch::{Filter, Flow, Halt, Step};
 use super::definitions;
 use super::feed::{Feed, Snapshots};
 use super::libraries;
+use super::look::Look;
 use super::notices::{seconds_text, tell, warn};
 use super::plan::key_count;
-use super::position::{Look, Position, Size, loss};
+use super::position::Position;
 use super::writer::Writer;
 use crate::side::Side;
 use shoal_backup::servers::Surveyor;
 use shoal_backup::time::uptime_ms;
 use shoal_backup::{Error, ErrorKind, Outcome, count_text, size_text};
+use shoal_copy_control::{Permit, Primary};
 use shoal_formats::destination::CopyState;
 use shoal_manager::restore::{Arriving, Copied, Destination, Existing};
 use shoal_manager::{Access, Context, Operator};
@@ -27,27 +29,43 @@ const PROGRESS_MS: u64 = 10_000;
 /// The number of keys between two looks at the clock.
 const KEYS_PER_LOOK: u64 = 256;
 
-/// Ends the copy if the source has lost most of its keys since the position, or has `undone` writes. That holds until the user decides.
-pub(super) fn refuse_loss(writer: &mut Writer, sizes: &[Size], undone: Option<String>) -> Flow {
-    let has_more = writer.record().state == CopyState::Following
-        && writer.position.sizes.iter().any(|size| size.keys > 0);
-    let Some(loss) = loss(&writer.position.sizes, sizes).or(undone.filter(|_| has_more)) else {
-        return Ok(());
+/// Lets the destination save its data. It keeps them, and the copy ends, if that is impossible.
+pub(super) fn set_aside(writer: &mut Writer, reason: &str) -> Flow {
+    if !writer.stored.is_agreed {
+        // A shard that has lost its record is open.
+        writer.write_position()?;
+    }
+    let files = match writer.persist(|destination| destination.set_aside(reason)) {
+        Ok(files) => files,
+        Err(error) if error.kind == ErrorKind::Refused => {
+            let cause = error.to_string();
+            let loss =
+                format!("{reason} The copied data cannot be set aside: {}.", cause.trim_end_matches('.'));
+            return Err(ErrorKind::Refused.error(loss_text(writer.name(), &loss)).into());
+        }
+        Err(error) if error.kind == ErrorKind::Taken => return Err(Halt::Changed),
+        Err(error) => return Err(error.into()),
     };
-    let error = ErrorKind::Refused.error(loss_text(writer.name(), &loss));
-    writer.position.loss = Some(loss);
-    let state = if writer.stored.is_agreed { writer.record().state } else { CopyState::Copying };
-    writer.write(&[], state, None)?;
-    Err(error.into())
+    let result = if files.is_empty() {
+        "The destination has set-aside-files 0, so it gives up its data.".to_owned()
+    } else {
+        format!(
+            "The destination has set its data aside in {}. `shoal restore` reads such a file.",
+            files.join(", ")
+        )
+    };
+    warn(&writer.operator, &format!("{reason} {result}"));
+    Ok(())
 }
 
-/// Closes the destination for this source. It then has no place in the source's streams. `sizes` describe the data that it keeps.
+/// Closes the destination for this source, whose keys may then replace its own. `look` is the origin of these keys.
 pub(super) fn close(
     writer: &mut Writer,
     source: &Side,
     filter: &Filter,
     state: CopyState,
-    sizes: &[Size],
+    look: Look,
+    _permit: Permit,
 ) -> Flow {
     let was_open = !writer.record().is_closed();
     writer.peer.clone_from(&filter.topology.name);
@@ -55,9 +73,9 @@ pub(super) fn close(
         source: source.fingerprints().to_vec(),
         choice: filter.choice.clone(),
         placement: filter.topology.placement_digest(),
-        sizes: sizes.to_vec(),
         ..writer.position.emptied()
     };
+    look.store_in(&mut writer.position);
     if was_open {
         writer.position.own_libraries = libraries::names(&mut writer.destination.side)?;
         writer.position.own_definitions = definitions::names(&mut writer.destination.side)?;
@@ -73,18 +91,10 @@ pub(super) fn close(
     Ok(())
 }
 
-/// A destination with a complete copy keeps it until all snapshots have arrived. `checked` is the last look before them.
-pub(super) fn run(
-    writer: &mut Writer,
-    source: &Side,
-    filter: &Filter,
-    snapshots: Snapshots,
-    checked: &Look,
-) -> Flow<Feed> {
-    let sizes = Vec::from_iter(snapshots.files.iter().map(|file| file.size.clone()));
-    refuse_loss(writer, &sizes, checked.restart(&sizes))?;
-    let (keeps_old, mut shown_ms) = (writer.record().state == CopyState::Following, uptime_ms());
-    while (keeps_old || snapshots.bytes() == 0)
+/// Waits until checked snapshots are whole, and describes them. Others are sent while they arrive.
+pub(super) fn receive(writer: &mut Writer, snapshots: &Snapshots) -> Outcome<Vec<Primary>> {
+    let mut shown_ms = uptime_ms();
+    while (snapshots.is_checked || snapshots.bytes() == 0)
         && snapshots.files.iter().any(|file| file.is_arriving(LOOK_TIME))
     {
         snapshots.check()?;
@@ -96,8 +106,24 @@ pub(super) fn run(
         }
     }
     snapshots.check()?;
+    if snapshots.is_checked { snapshots.primaries() } else { Ok(Vec::new()) }
+}
+
+/// Empties the destination, and sends the snapshots.
+pub(super) fn replace(
+    writer: &mut Writer,
+    source: &Side,
+    filter: &Filter,
+    snapshots: Snapshots,
+    permit: Permit,
+) -> Flow<Feed> {
     let began_ms = uptime_ms();
-    close(writer, source, filter, CopyState::Copying, &[])?;
+    let look = Look {
+        points: snapshots.files.iter().map(|file| file.place.clone()).collect(),
+        sizes: snapshots.files.iter().map(|file| file.size.clone()).collect(),
+        ..Look::default()
+    };
+    close(writer, source, filter, CopyState::Copying, look, permit)?;
     writer.destination.witnesses = writer.persist(|destination| destination.side.processes())?;
     if writer.persist(|destination| key_count(&mut destination.side))? > 0 {
         writer.write(
@@ -109,9 +135,9 @@ pub(super) fn run(
     let sent = send(writer, filter, &snapshots);
     let Copied { keys, libraries: codes, definitions: saved, warning } = snapshots.check().and(sent)?;
     warning.iter().for_each(|text| tell(&writer.operator, &format!("Warning: {text}")));
-    writer.position.sizes = sizes;
     let (feed, places) = snapshots.into_feed()?;
     writer.position.streams = places;
+    writer.position.points.clear();
     let mut steps = libraries::deletions(&mut writer.destination.side, &writer.position.own_libraries)?;
     steps.extend(codes.iter().map(|code| Step::load_library(code)));
     steps.extend(definitions::additions(saved.routed(|database| filter.database(database))));

@@ -4,8 +4,6 @@ use super::CopyOptions;
 use super::admission::Start;
 use super::feed::keys_in;
 use super::notices::seconds_text;
-use super::position::{Look, Size};
-use super::restart::Process;
 use super::way_back;
 use super::writer::Writer;
 use crate::compare::CLOCKS_APART_MS;
@@ -14,25 +12,12 @@ use crate::side::{Shard, Side};
 use shoal_backup::{ErrorKind, Outcome, count_text, size_text, time};
 use shoal_manager::Operator;
 use shoal_protocol::info::{database_sizes, info_count, info_field};
-use std::time::Instant;
 
 /// A smaller backlog of Redis holds the writes of only a few seconds.
 const BACKLOG_MIN_BYTES: u64 = 64 << 20;
 
-/// The process and the number of keys of each primary.
-pub(super) fn look(side: &mut Side) -> Outcome<Look> {
-    let began = Instant::now();
-    let size = |(shard, info): (Shard, String)| Size {
-        part: shard.part,
-        slots: shard.slots.unwrap_or_default(),
-        keys: keys_in(&info),
-        process: Process::of(&info),
-    };
-    Ok(Look { sizes: infos(side)?.into_iter().map(size).collect(), began })
-}
-
 pub(super) fn key_count(side: &mut Side) -> Outcome<u64> {
-    Ok(look(side)?.sizes.iter().map(|size| size.keys).sum())
+    Ok(infos(side)?.iter().map(|(_, info)| keys_in(info)).fold(0, u64::saturating_add))
 }
 
 /// Whether the servers of a pool have keys in a database that the pool does not use.

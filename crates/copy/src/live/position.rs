@@ -1,20 +1,20 @@
 //! All that a new process needs to continue a copy. The destination stores it with each batch, as JSON.
 
-use super::restart::Process;
 use crate::choice::Choice;
 use crate::side::Shard;
 use serde::{Deserialize, Serialize};
 use shoal_backup::slots::{Holding, text};
 use shoal_backup::{ErrorKind, Fingerprint, Outcome};
 use shoal_client::Address;
+use shoal_copy_control::Origin;
+use shoal_formats::crc64::crc64;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::parse_address;
+use shoal_protocol::info::info_field;
+use shoal_replication::{DataPoint, ReplicationId};
 use shoal_spanning::SpanId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
-
-pub(super) const MAY_BE_OLDER: &str = "A primary of the source has restarted, and may have older data.";
 
 /// The two numbers of a [`SpanId`].
 pub(super) type SpanKey = (u64, u64);
@@ -33,6 +33,9 @@ pub(super) struct Position {
     pub choice: Choice,
     /// It is empty until the snapshots have arrived, and while the source is read with SCAN.
     pub streams: Vec<Place>,
+    /// Without streams, the data have come from these places. They cannot be continued.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub points: Vec<Place>,
     pub sizes: Vec<Size>,
     /// The source has lost data, and the user must decide. The text describes the loss.
     pub loss: Option<String>,
@@ -67,9 +70,12 @@ pub(super) struct Place {
     /// The offset of the last applied byte, and the database that is selected there.
     pub offset: u64,
     pub database: u64,
-    /// The offset of the last applied change, and that offset at least a minute before.
+    /// The offset of the last applied change, and that offset at least a minute before. A snapshot and new slots count as changes.
     pub changed: u64,
     pub changed_earlier: u64,
+    /// The primary has no backlog, so its offset does not count its changes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_uncounted: bool,
     pub process: Process,
     pub counted: Counted,
     /// The slots whose changes wait for no other stream.
@@ -106,10 +112,12 @@ pub(super) struct Size {
     pub process: Process,
 }
 
-/// The answers of the primaries of the source, and the time of the first question.
-pub(super) struct Look {
-    pub sizes: Vec<Size>,
-    pub began: Instant,
+/// The digests of the run ID and of the address of a primary. They are 0 if unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Process {
+    pub run: u64,
+    pub address: u64,
 }
 
 pub(super) fn address_in(text: &str) -> Option<Address> {
@@ -120,34 +128,17 @@ pub(super) fn span_key(id: SpanId) -> SpanKey {
     (id.process, id.number)
 }
 
-/// Describes a loss of more than half of the keys. After slots have moved, only the sums can show it.
-pub(super) fn loss(before: &[Size], now: &[Size]) -> Option<String> {
-    // Expiry and clients can delete most keys too.
-    if now.iter().all(|new| before.iter().any(|old| new.process.continues(old.process))) {
-        return None;
+impl Process {
+    pub fn of(info: &str, address: &Address) -> Self {
+        Self {
+            run: crc64(info_field(info, "run_id").unwrap_or_default().as_bytes()),
+            address: crc64(address.to_string().as_bytes()),
+        }
     }
-    let of_shard = |old: &Size| {
-        let new = now.iter().find(|new| (new.part, &new.slots) == (old.part, &old.slots))?;
-        Some((if before.len() > 1 { "A shard of the source" } else { "The source" }, old.keys, new.keys))
-    };
-    let sum = |sizes: &[Size]| sizes.iter().map(|size| size.keys).fold(0, u64::saturating_add);
-    let mut pairs = before.iter().filter_map(of_shard).chain([("The source", sum(before), sum(now))]);
-    let (name, old, new) = pairs.find(|(_, old, new)| new.saturating_mul(2) < *old)?;
-    Some(format!("{name} had {old} keys, and has returned with {new}."))
-}
 
-/// Describes a restart that can have lost writes, while the copy has no stream that could tell. `before` has this age.
-pub(super) fn restart(before: &[Size], now: &[Size], age: Duration) -> Option<String> {
-    let is_older = |new: &Size, old: &Size| {
-        (new.part, &new.slots) == (old.part, &old.slots) && new.process.may_have_lost(old.process, age)
-    };
-    now.iter().any(|new| before.iter().any(|old| is_older(new, old))).then(|| MAY_BE_OLDER.to_owned())
-}
-
-impl Look {
-    /// Describes a restart since this look that can have lost writes.
-    pub fn restart(&self, now: &[Size]) -> Option<String> {
-        restart(&self.sizes, now, self.began.elapsed())
+    /// Whether a restart or a failover has come between both.
+    pub fn replaces(self, before: Self) -> bool {
+        before.run != 0 && self.run != before.run
     }
 }
 
@@ -175,11 +166,35 @@ impl Position {
         }
     }
 
-    /// Lets a flush pass as no loss. It takes over the number of keys of each primary whose data only commands have changed.
-    pub fn accept_deletions(&mut self, now: &[Size]) {
-        for old in &mut self.sizes {
-            old.keys = now.iter().find(|new| new.process.continues(old.process)).unwrap_or(old).keys;
+    /// The places from which the data have come.
+    pub fn origins(&self) -> Vec<Origin> {
+        let places = if self.streams.is_empty() { &self.points } else { &self.streams };
+        let mut origins = Vec::from_iter(places.iter().map(|place| place.origin(&self.sizes)));
+        // A slot can be between two streams, and earlier releases have stored no points.
+        for size in &self.sizes {
+            let own = origins.iter().filter(|origin| origin.part == size.part);
+            let slots = own.fold(size.served_slots(), |slots, origin| slots.minus(&origin.point.slots));
+            if !slots.is_empty() {
+                origins.push(Origin {
+                    part: size.part,
+                    point: DataPoint::at(None, 0, slots),
+                    settled: 0,
+                    run: size.process.run,
+                    address: size.process.address,
+                    keys: places.is_empty().then_some(size.keys),
+                });
+            }
         }
+        origins
+    }
+
+    /// Makes sure that no process continues the streams. Returns whether there were any.
+    pub fn give_up_streams(&mut self) -> bool {
+        let had_streams = !self.streams.is_empty();
+        if had_streams {
+            self.points = std::mem::take(&mut self.streams);
+        }
+        had_streams
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = Address> {
@@ -218,6 +233,35 @@ impl Place {
             ..Self::default()
         }
     }
+
+    /// The same place at the beginning of a stream, with all data before this offset.
+    pub fn at(self, replication_id: String, offset: u64) -> Self {
+        Self { replication_id, offset, changed: offset, ..self }
+    }
+
+    fn origin(&self, sizes: &[Size]) -> Origin {
+        let mut slots = if self.is_of_cluster { self.held.clone() } else { SlotRanges::all() };
+        let size = sizes.iter().find(|size| size.part == self.part && size.served_slots().intersects(&slots));
+        slots.add(&self.arriving);
+        let id = ReplicationId::parse(self.replication_id.as_bytes());
+        // Earlier releases have not counted a snapshot as a change.
+        let changed = if self.changed == 0 { self.offset } else { self.changed };
+        Origin {
+            part: self.part,
+            point: DataPoint { id, offset: self.offset, changed, slots, is_counted: !self.is_uncounted },
+            settled: self.changed_earlier,
+            run: self.process.run,
+            address: self.process.address,
+            keys: size.map(|size| size.keys),
+        }
+    }
+}
+
+impl Size {
+    /// A server outside a cluster has all slots.
+    pub fn served_slots(&self) -> SlotRanges {
+        if self.slots.is_empty() { SlotRanges::all() } else { self.slots.clone() }
+    }
 }
 
 impl Counted {
@@ -241,43 +285,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loss_is_seen_in_a_shard_or_in_the_sum() {
-        let sizes = |shards: &[(&str, u64)]| {
-            let slots = |text: &str| SlotRanges::parse(text.as_bytes()).unwrap();
-            Vec::from_iter(shards.iter().map(|&(text, keys)| Size {
-                slots: slots(text),
-                keys,
-                ..Size::default()
-            }))
+    fn slots_without_a_place_have_an_unknown_origin() {
+        let slots = |text: &str| SlotRanges::parse(text.as_bytes()).unwrap();
+        let place =
+            Place { is_of_cluster: true, held: slots("0-8"), ..Place::default() }.at("a".repeat(40), 70);
+        let mut position = Position {
+            streams: vec![place],
+            sizes: vec![Size { slots: slots("0-9"), keys: 5, ..Size::default() }],
+            ..Position::default()
         };
-        let before = sizes(&[("0-9", 100), ("10-19", 100), ("20-29", 100)]);
-        for (now, expected) in [
-            (sizes(&[("0-9", 50), ("10-19", 100), ("20-29", 100)]), None),
-            (sizes(&[("0-9", 0), ("10-19", 100), ("20-29", 100)]), Some("A shard of the source had 100")),
-            (sizes(&[("0", 10), ("1-29", 290)]), None),
-            (sizes(&[("0-29", 149)]), Some("The source had 300")),
-        ] {
-            assert_eq!(loss(&before, &now).as_deref().and_then(|text| text.split(" keys").next()), expected);
-        }
-        assert_eq!(loss(&[], &before), None);
-    }
-
-    #[test]
-    fn a_flush_excuses_only_a_primary_that_has_kept_running() {
-        let size = |part, run: &str, keys| Size {
-            part,
-            keys,
-            process: Process::of(&format!("run_id:{run}")),
-            ..Size::default()
+        let described = |position: &Position| {
+            let describe = |origin: Origin| (origin.point.id.is_some(), origin.point.slots, origin.keys);
+            Vec::from_iter(position.origins().into_iter().map(describe))
         };
-        for (keys, expected) in
-            [(100, None), (0, Some("A shard of the source had 100 keys, and has returned with 0."))]
-        {
-            let mut position =
-                Position { sizes: vec![size(0, "a", 500), size(1, "b", 100)], ..Position::default() };
-            let now = [size(0, "a", 0), size(1, "c", keys)];
-            position.accept_deletions(&now);
-            assert_eq!(loss(&position.sizes, &now).as_deref(), expected);
-        }
+        let expected = [(true, slots("0-8"), Some(5)), (false, slots("9"), None)];
+        assert_eq!(described(&position), expected);
+        assert!(position.give_up_streams());
+        assert_eq!(described(&position), expected);
+        position.points.clear();
+        assert_eq!(described(&position), [(false, slots("0-9"), Some(5))]);
     }
 }

@@ -45,8 +45,7 @@ pub(super) fn save(
     let filter = Filter { choice: position.choice.clone(), topology };
     let listed = match list(&filter, position, spool, |line| writeln!(file, "{line}").map_err(unwritable)) {
         Ok(count) => Ok(count_text(count, "change")),
-        Err(Halt::Lost(reason) | Halt::Flushed(reason)) => Err(reason),
-        Err(Halt::Undone(_)) => Err("the site has lost the end of its stream".to_owned()),
+        Err(Halt::Lost(reason)) => Err(reason),
         Err(halt) => return Err(halt),
     };
     // An empty list would look as if nothing were lost.
@@ -104,8 +103,7 @@ fn list(
     if position.streams.is_empty() {
         return Err(Halt::Lost("the copy had no place in the streams".to_owned()));
     }
-    let (mut feed, began_ms) =
-        (Feed::resume(filter, spool, &position.streams, Some(Duration::ZERO))?, uptime_ms());
+    let (mut feed, began_ms) = (Feed::resume(filter, spool, &position.streams, true)?, uptime_ms());
     let (mut count, mut database, mut changed_at) = (0, None, Instant::now());
     while changed_at.elapsed() < READING_LIMIT {
         let batch = feed.next(&mut Position::default())?;

@@ -5,9 +5,9 @@
 use super::batch::{Batch, Flow, Halt, Step, Supply};
 use super::definitions;
 use super::libraries;
+use super::look::Look;
 use super::notices::warn;
-use super::plan::look;
-use super::position::{Look, Position, loss, restart};
+use super::position::Position;
 use crate::choice::{Choice, Key};
 use crate::links::Link;
 use crate::questions::{Dump, Dumps, Existence};
@@ -18,10 +18,12 @@ use crate::topology::Topology;
 use shoal_backup::time::uptime_ms;
 use shoal_backup::{Error, ErrorKind, Outcome, spawn};
 use shoal_client::{Client, ClientError, Timeouts};
+use shoal_copy_control::{Held, Ruling, judge};
 use shoal_manager::Operator;
 use shoal_manager::definitions::is_change;
 use shoal_protocol::Command;
 use shoal_protocol::CommandId;
+use shoal_protocol::SlotRanges;
 use shoal_protocol::command::Flags;
 use shoal_protocol::info::{info_field, property};
 use shoal_protocol::value::Value;
@@ -61,8 +63,6 @@ pub(super) struct Scanning {
     /// The index of the side that the pass lists.
     pass: Option<(usize, Scan)>,
     surveyed_at: Instant,
-    /// The time at which the sizes of the position were requested.
-    looked_at: Instant,
     /// The retries of the source when the listeners began.
     retries: u64,
     /// Since the last pass began, a primary has turned its events off or has run commands without events. So the data are only as new as that pass.
@@ -229,7 +229,7 @@ impl Answers {
     fn of(source: &mut Side) -> Outcome<Self> {
         source.survey()?;
         Ok(Self {
-            look: look(source)?,
+            look: Look::at(source)?,
             lacks_events: lacks_events(source)?,
             silent_writes: calls(source, &silent_write_names())?,
             flushes: calls(source, &FLUSHES)?,
@@ -239,7 +239,7 @@ impl Answers {
 }
 
 impl Scanning {
-    pub fn new(topologies: [&Topology; 2], choice: &Choice, operator: &Operator, looked_at: Instant) -> Self {
+    pub fn new(topologies: [&Topology; 2], choice: &Choice, operator: &Operator) -> Self {
         let (sides, now) = (topologies.map(|topology| Side::of_primaries(topology.clone())), Instant::now());
         let (shards, events, taken, pass, retries, is_deaf, pass_began_ms, flushes) = Default::default();
         Self {
@@ -252,7 +252,6 @@ impl Scanning {
             taken,
             pass,
             surveyed_at: now,
-            looked_at,
             retries,
             is_deaf,
             pass_began_ms,
@@ -270,10 +269,8 @@ impl Scanning {
     /// Begins a pass if events may be missing.
     fn survey(&mut self, position: &mut Position, batch: &mut Batch) -> Flow {
         let answers = self.sides[0].persist(Answers::of)?;
-        let Answers { look: Look { sizes: present, began }, silent_writes, flushes, .. } = answers;
-        if let Some(text) = restart(&position.sizes, &present, self.looked_at.elapsed()) {
-            return Err(Halt::Undone(text));
-        }
+        let Answers { look, silent_writes, flushes, .. } = answers;
+        advance(position, look)?;
         self.is_deaf |= answers.lacks_events;
         self.is_deaf |= std::mem::replace(&mut self.silent_writes, silent_writes) != silent_writes;
         let library_changes = Some(answers.library_changes);
@@ -281,7 +278,7 @@ impl Scanning {
         let (has_gap, source) =
             (self.has_gap() || has_flushed || self.is_deaf && self.pass.is_none(), &mut self.sides[0]);
         if source.serving() != self.shards || has_gap {
-            if loss(&position.sizes, &present).is_some() || !position.is_of(source.fingerprints()) {
+            if !position.is_of(source.fingerprints()) {
                 return Err(Halt::Lost("the source has other data now".to_owned()));
             }
             (self.shards, self.events, self.retries) = (source.serving(), Arc::default(), source.retries());
@@ -307,8 +304,8 @@ impl Scanning {
             batch.add(libraries::corrections(&mut self.sides, &position.own_libraries)?);
             batch.add(definitions::corrections(&mut self.sides, &self.choice, &position.own_definitions)?);
         }
-        (position.sizes, position.source) = (present, self.sides[0].fingerprints().to_vec());
-        (self.surveyed_at, self.looked_at) = (Instant::now(), began);
+        position.source = self.sides[0].fingerprints().to_vec();
+        self.surveyed_at = Instant::now();
         Ok(())
     }
 
@@ -364,8 +361,11 @@ impl Supply for Scanning {
                 break;
             }
         }
+        if !batch.steps.is_empty() {
+            advance(position, self.sides[0].persist(Look::at)?)?;
+        }
         if self.sides[0].retries() != self.retries {
-            // The next survey must judge the source first. Its pass then reads these keys again.
+            // These keys can have come from several processes. The pass of the next survey reads them again.
             return Ok(Batch::default());
         }
         let is_current = self.taken.0.is_empty() && self.pass.is_none() && !self.has_gap();
@@ -374,6 +374,16 @@ impl Supply for Scanning {
         });
         Ok(batch)
     }
+}
+
+/// Moves the position to a look, if each of its streams continues there. Slots can move between these streams.
+fn advance(position: &mut Position, mut look: Look) -> Flow {
+    look.primaries.iter_mut().for_each(|primary| primary.slots = SlotRanges::all());
+    if !matches!(judge(&Held::Data(position.origins()), &look.primaries), Ruling::Replace(_)) {
+        return Err(Halt::Lost("a primary of the source has another stream now".to_owned()));
+    }
+    look.store_in(position);
+    Ok(())
 }
 
 /// Ends with the connection, or when the events are not wanted any more.

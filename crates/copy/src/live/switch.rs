@@ -1,11 +1,4 @@
-//! Moves the clients' writes from the source to the destination.
-//!
-//! ```text
-//!  compare all ─▶ pause ─▶ drain ─▶ compare the changed keys ─▶ close the source ─▶ drain ─▶ reverse ─▶ open the destination
-//! ```
-//!
-//! The last drain follows the closing, so no write is lost even if the pause ends early. Before the pause, the position notes
-//! the switch. So the next process reopens the source if this one ends before the last step.
+//! Carries out the steps of a [`Switch`], while the copy follows.
 
 use super::batch::{Filter, Flow, Halt, Step};
 use super::destination::{Destination, Note};
@@ -19,8 +12,10 @@ use super::writer::Writer;
 use super::{End, definitions, libraries, plan, reach, way_back};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
+use crate::topology::Topology;
 use shoal_backup::time::uptime_ms;
-use shoal_backup::{ErrorKind, count_text};
+use shoal_backup::{ErrorKind, Outcome, count_text};
+use shoal_copy_control::{Switch, SwitchPlan, SwitchStep};
 use shoal_formats::destination::CopyState;
 use shoal_protocol::quoting::quote;
 use std::time::{Duration, Instant};
@@ -36,7 +31,7 @@ const RENEWAL_TIME: Duration = Duration::from_secs(2);
 /// A request that does not change for this time belongs to a command that was interrupted.
 const REQUEST_SILENCE: Duration = Duration::from_secs(3);
 
-struct Switch<'a, 'b> {
+struct Switcher<'a, 'b> {
     follower: &'a mut Follower<'b>,
     filter: &'a Filter,
     /// The last form of the request, and its time.
@@ -48,64 +43,141 @@ struct Switch<'a, 'b> {
     paused_at: Option<Instant>,
 }
 
+/// The things that one step leaves for a later one.
+struct Product {
+    verification: Verification,
+    /// The writer for the way back.
+    back: Option<Writer>,
+    /// It waits here until the switch is noted.
+    fence: Option<Fence>,
+    /// The uptime before the pause.
+    paused_ms: u64,
+    /// The number of writes after the first drain.
+    writes: u64,
+    /// The steps of the batch that opens the destination.
+    libraries: Vec<Step>,
+}
+
 /// Returns `None` if the switch has failed, and the copy continues.
 pub(super) fn run(follower: &mut Follower<'_>, filter: &Filter, request: Request) -> Flow<Option<End>> {
-    let (answer, retry_time) = (Answer { id: request.id, ..Answer::default() }, follower.writer.retry_time);
+    let options = request.options;
+    let retry_time = follower.writer.retry_time;
     let mut switch =
-        Switch { follower, filter, request: (request, Instant::now()), answer, fence: None, paused_at: None };
-    let prepared = switch.close_source();
-    switch.follower.writer.retry_time = retry_time;
-    switch.follower.changed = None;
-    switch.follower.supply.hurry(false);
+        Switch::new(SwitchPlan { closes_source: !options.has_stopped_writers, reverses: options.reverses });
+    let answer = Answer { id: request.id, ..Answer::default() };
+    let mut switcher = Switcher {
+        follower,
+        filter,
+        request: (request, Instant::now()),
+        answer,
+        fence: None,
+        paused_at: None,
+    };
+    let mut product = Product {
+        verification: Verification::new(&filter.choice),
+        back: None,
+        fence: None,
+        paused_ms: 0,
+        writes: 0,
+        libraries: Vec::new(),
+    };
+    let prepared = switcher.prepare(&mut switch, &mut product);
+    switcher.follower.writer.retry_time = retry_time;
+    switcher.follower.changed = None;
+    switcher.follower.supply.hurry(false);
     match prepared {
-        Ok((libraries, paused_ms)) => switch.open_destination(&libraries, paused_ms).map(Some),
-        Err(stop) => switch.give_up(stop).map(|()| None),
+        Ok(()) => switcher.open_destination(&product.libraries, product.paused_ms).map(Some),
+        Err(stop) => switcher.give_up(switch, stop).map(|()| None),
     }
 }
 
-impl Switch<'_, '_> {
-    /// Returns the steps for the last batch, and the uptime at which the pause began.
-    fn close_source(&mut self) -> Switching<(Vec<Step>, u64)> {
-        let options = self.request.0.options;
-        let (is_scanned, is_foreign) =
-            (self.writer().position.streams.is_empty(), self.writer().destination.is_foreign());
-        let mut sides =
-            [reach(self.filter.topology.clone())?, reach(self.writer().destination.side.topology.clone())?];
-        let back = self.check(&mut sides)?;
-        let mut verification = Verification::new(sides, &self.filter.choice);
-        self.catch_up()?;
-        self.await_scans()?;
-        if is_scanned {
-            self.say("The source is read with SCAN, so all keys are compared while its writes pause.");
-        } else {
-            self.say("Comparing all keys. The source still takes writes.");
-            let count = verification.prepare(self)?;
-            self.say(&format!("Compared {}.", count_text(count, "key")));
+/// Ends a switch whose note the destination still has.
+pub(super) fn recover(writer: &mut Writer, source: &Topology) -> Flow {
+    let mut switch = Switch::interrupted();
+    reopen(&mut switch, writer, Some(Fence::survey(source)?))?;
+    forget(&switch, writer)?;
+    tell(&writer.operator, "A switch has not ended. The source takes writes again.");
+    Ok(())
+}
+
+/// Carries out [`SwitchStep::Reopen`], if that is due.
+fn reopen(switch: &mut Switch, writer: &Writer, fence: Option<Fence>) -> Outcome {
+    let Some(mut fence) = fence.filter(|_| switch.step() == Some(SwitchStep::Reopen)) else { return Ok(()) };
+    let undone = fence.undo(&writer.position.source_min_replicas);
+    if undone.is_ok() {
+        switch.succeed();
+    } else {
+        fence.unpause();
+        switch.fail();
+    }
+    undone
+}
+
+/// Carries out [`SwitchStep::Forget`], if that is due.
+fn forget(switch: &Switch, writer: &mut Writer) -> Flow {
+    if switch.step() != Some(SwitchStep::Forget) {
+        return Ok(());
+    }
+    writer.position.is_switching = false;
+    writer.write_position()
+}
+
+impl Switcher<'_, '_> {
+    /// Carries out all steps before the opening.
+    fn prepare(&mut self, switch: &mut Switch, product: &mut Product) -> Switching {
+        while let Some(step) = switch.step().filter(|step| *step != SwitchStep::Open) {
+            self.carry_out(step, product).inspect_err(|_| switch.fail())?;
+            switch.succeed();
         }
-        let fence = self.prepare_fence(&mut verification)?;
-        self.follower.supply.hurry(true);
-        self.catch_up()?;
-        let paused_ms = self.pause(fence)?;
-        self.drain()?;
-        let writes = self.follower.writes;
-        let verified = verification.finish(self, !is_foreign)?;
-        self.repair(&mut verification, verified, writes)?;
-        self.correct_definitions(&mut verification)?;
-        let libraries = self.correct_libraries(&mut verification)?;
-        let name = self.writer().name().to_owned();
-        if let Some(fence) = &mut self.fence {
-            fence.close(&name)?;
-            fence.unpause();
+        Ok(())
+    }
+
+    fn carry_out(&mut self, step: SwitchStep, product: &mut Product) -> Switching {
+        match step {
+            SwitchStep::Check => {
+                let destination = self.writer().destination.side.topology.clone();
+                let mut sides = [reach(self.filter.topology.clone())?, reach(destination)?];
+                product.back = self.check(&mut sides)?;
+                product.verification.set_sides(sides);
+            }
+            SwitchStep::Compare => self.compare(&mut product.verification)?,
+            SwitchStep::Survey => product.fence = Some(self.survey(&mut product.verification)?),
+            SwitchStep::CatchUp => {
+                self.follower.supply.hurry(true);
+                self.catch_up()?;
+                product.paused_ms = uptime_ms();
+            }
+            SwitchStep::Note => {
+                self.writer().position.is_switching = true;
+                self.writer().write(&[], CopyState::Following, None)?;
+                self.fence = product.fence.take();
+            }
+            SwitchStep::Pause => product.paused_ms = self.pause()?,
+            SwitchStep::Drain => {
+                self.writer().retry_time = Some(DRAIN_LIMIT);
+                self.drain()?;
+                product.writes = self.follower.writes;
+            }
+            SwitchStep::Verify => {
+                let is_exact = !self.writer().destination.is_foreign();
+                let verified = product.verification.finish(self, is_exact)?;
+                self.repair(&mut product.verification, verified, product.writes)?;
+                self.correct_definitions(&mut product.verification)?;
+                product.libraries = self.correct_libraries(&mut product.verification)?;
+            }
+            SwitchStep::Close => self.close()?,
+            SwitchStep::LastDrain => self.drain()?,
+            SwitchStep::Confirm => {
+                match &mut self.fence {
+                    Some(fence) => fence.check()?,
+                    None => self.require_rest(product.writes)?,
+                }
+                self.require_same_pool()?;
+            }
+            SwitchStep::Reverse => product.back.take().map_or(Ok(()), |back| self.reverse(back))?,
+            SwitchStep::Open | SwitchStep::Reopen | SwitchStep::Forget => unreachable!("these end a switch"),
         }
-        self.paused_at = None;
-        self.drain()?;
-        if options.has_stopped_writers {
-            self.require_rest(writes)?;
-        }
-        self.fence.iter_mut().try_for_each(Fence::check)?;
-        self.require_same_pool()?;
-        back.into_iter().try_for_each(|back| self.reverse(back))?;
-        Ok((libraries, paused_ms))
+        Ok(())
     }
 
     /// Refuses what cannot work, before anything changes. Returns the writer for the way back.
@@ -151,28 +223,31 @@ impl Switch<'_, '_> {
         Ok(())
     }
 
-    /// Returns `None` if the user has stopped the writers.
-    fn prepare_fence(&mut self, verification: &mut Verification) -> Switching<Option<Fence>> {
-        if self.request.0.options.has_stopped_writers {
-            return Ok(None);
+    fn compare(&mut self, verification: &mut Verification) -> Switching {
+        self.catch_up()?;
+        self.await_scans()?;
+        if self.writer().position.streams.is_empty() {
+            self.say("The source is read with SCAN, so all keys are compared while its writes pause.");
+        } else {
+            self.say("Comparing all keys. The source still takes writes.");
+            let count = verification.prepare(self)?;
+            self.say(&format!("Compared {}.", count_text(count, "key")));
         }
+        Ok(())
+    }
+
+    fn survey(&mut self, verification: &mut Verification) -> Switching<Fence> {
         let topology = self.filter.topology.clone();
         let (min_replicas, fence) = verification.beside(self, move |_| {
             let mut fence = Fence::survey(&topology)?;
             Ok((fence.prepare()?, fence))
         })?;
         self.writer().position.source_min_replicas = min_replicas;
-        Ok(Some(fence))
+        Ok(fence)
     }
 
     /// Returns the uptime before the pause.
-    fn pause(&mut self, fence: Option<Fence>) -> Switching<u64> {
-        if fence.is_some() {
-            self.writer().position.is_switching = true;
-            self.writer().write(&[], CopyState::Following, None)?;
-            self.fence = fence;
-        }
-        self.follower.writer.retry_time = Some(DRAIN_LIMIT);
+    fn pause(&mut self) -> Switching<u64> {
         let began_ms = uptime_ms();
         if let Some(fence) = &mut self.fence {
             self.paused_at = Some(Instant::now());
@@ -181,6 +256,15 @@ impl Switch<'_, '_> {
             }
         }
         Ok(began_ms)
+    }
+
+    fn close(&mut self) -> Switching {
+        if let Some(fence) = &mut self.fence {
+            fence.close(self.follower.writer.name())?;
+            fence.unpause();
+        }
+        self.paused_at = None;
+        Ok(())
     }
 
     /// Copies the keys again that differ.
@@ -291,32 +375,25 @@ impl Switch<'_, '_> {
         Ok(if options.reverses { End::Reversed } else { End::Done })
     }
 
-    fn give_up(mut self, stop: Stop) -> Flow {
-        let min_replicas = &self.writer().position.source_min_replicas.clone();
-        let undone =
-            self.fence.take().map(|mut fence| fence.undo(min_replicas).inspect_err(|_| fence.unpause()));
+    fn give_up(mut self, mut switch: Switch, stop: Stop) -> Flow {
+        let reopened = reopen(&mut switch, self.follower.writer, self.fence.take());
         let reason = match &stop {
             Stop::Failed(error) | Stop::Halted(Halt::Failed(error)) => error.to_string(),
-            Stop::Halted(Halt::Lost(reason) | Halt::Flushed(reason)) => {
-                format!("The copy must begin again, because {reason}.")
-            }
-            Stop::Halted(Halt::Undone(text)) => text.clone(),
+            Stop::Halted(Halt::Lost(reason)) => format!("The copy must begin again, because {reason}."),
             Stop::Halted(Halt::Changed) => "The record of the destination has changed.".to_owned(),
         };
-        let state = match &undone {
-            Some(Err(error)) => {
+        let state = match &reopened {
+            Ok(()) => "The source continues, and nothing has changed.".to_owned(),
+            Err(error) => {
                 format!("The source may still be closed, and the copy keeps trying to reopen it: {error}")
             }
-            _ => "The source continues, and nothing has changed.".to_owned(),
         };
         self.end(Err(format!("{reason}\n{state}")));
-        match (stop, undone) {
+        // After a halt, the position is ahead of the destination. The next admission then finds the note.
+        match (stop, reopened) {
             (Stop::Halted(halt), _) => Err(halt),
-            (_, Some(Err(_))) => Err(Halt::Changed),
-            _ => {
-                self.writer().position.is_switching = false;
-                Ok(self.follower.writer.write(&[], CopyState::Following, None)?)
-            }
+            (_, Err(_)) => Err(Halt::Changed),
+            _ => forget(&switch, self.follower.writer),
         }
     }
 
@@ -385,7 +462,7 @@ impl Switch<'_, '_> {
     }
 }
 
-impl Following for Switch<'_, '_> {
+impl Following for Switcher<'_, '_> {
     fn pulse(&mut self) -> Switching {
         self.follower.step()?;
         let note = mail::read::<Request>(&self.follower.writer.stored.status.request);

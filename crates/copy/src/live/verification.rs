@@ -80,14 +80,19 @@ impl From<Halt> for Stop {
 }
 
 impl Verification {
-    pub fn new(sides: [Side; 2], choice: &Choice) -> Self {
+    /// It compares nothing before [`Self::set_sides`].
+    pub fn new(choice: &Choice) -> Self {
         Self {
-            sides: Some(sides),
+            sides: None,
             choice: choice.clone(),
             found: None,
             unsettled: BTreeSet::new(),
             has_unknown: false,
         }
+    }
+
+    pub fn set_sides(&mut self, sides: [Side; 2]) {
+        self.sides = Some(sides);
     }
 
     /// Compares all keys under writes, and then those that have changed meanwhile. Returns the number of all keys.

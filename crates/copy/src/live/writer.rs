@@ -125,6 +125,15 @@ impl Writer {
         }
     }
 
+    /// Stores the position without changing keys. If a shard has lost batches, no process may continue from it.
+    pub fn write_position(&mut self) -> Flow {
+        if self.stored.is_agreed {
+            return self.write(&[], self.record().state, None);
+        }
+        self.position.give_up_streams();
+        self.write(&[], CopyState::Copying, None)
+    }
+
     /// Lets clients write when the search indexes are complete.
     pub fn open_after_scans(&mut self) -> Flow {
         while self.persist(Destination::await_scans)? {}
@@ -177,7 +186,7 @@ impl Writer {
             let is_first = self.position.fault.replace(fault.to_owned()).is_none();
             return if is_first { self.write(&[], self.record().state, None) } else { Ok(()) };
         }
-        if std::mem::take(&mut self.position.streams).is_empty() {
+        if !self.position.give_up_streams() {
             return Err(ErrorKind::Refused.error(format!("{fault}. --match can leave that key out.")).into());
         }
         self.write(&[], self.record().state, None)?;

@@ -199,6 +199,17 @@ impl Destination {
         self.send(snapshots, |_| {})
     }
 
+    /// Counts the keys of these snapshots that the destination lacks, apart from expired ones and those without a primary.
+    ///
+    /// # Errors
+    /// A node has failed.
+    pub fn count_missing(&mut self, snapshots: &[PathBuf]) -> Outcome<u64> {
+        let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
+        let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
+        snapshots.iter().try_for_each(|path| look.read_snapshot(path))?;
+        Ok(look.seen.values().map(|arrival| arrival.keys.saturating_sub(arrival.present)).sum())
+    }
+
     /// Sends snapshots for `shoal copy`, which notices failed primaries itself. Each connection begins with `greeting`.
     ///
     /// # Errors

@@ -44,6 +44,11 @@ impl Pages for BackupPages {
             ("streams", "The streams that are being read.", read(&status.streams)),
             ("waiting_batches", "The batches that wait for the target.", read(&status.waiting_batches)),
             ("faults", "The primaries and other parts that do not work now.", read(&status.faults)),
+            (
+                "set_aside",
+                "The states that stay although they are older than --keep.",
+                read(&status.set_aside),
+            ),
         ];
         let lines = gauges.map(|(name, help, value)| {
             format!("# HELP shoal_backup_{name} {help}\n# TYPE shoal_backup_{name} gauge\nshoal_backup_{name} {value}\n")

@@ -99,6 +99,11 @@ fn backup_command() -> Command {
                 .help("Removes what only older times need, such as 7d [default: removes nothing]"),
         )
         .arg(
+            option("set-aside", "N")
+                .value_parser(value_parser!(usize))
+                .help("The states that stay beyond --keep if later ones may lack their data [default: 3]"),
+        )
+        .arg(
             option("metrics-port", "N")
                 .value_parser(value_parser!(u16).range(1..))
                 .requires("follow")
@@ -188,6 +193,7 @@ fn save(matches: &ArgMatches, servers: Servers, operator: &Operator) -> Outcome 
         exits_on_refusal: matches.get_flag("exit-on-refusal"),
         snapshot_age: matches.get_one("snapshot-every").copied().unwrap_or(usual.snapshot_age),
         keep: matches.get_one("keep").copied(),
+        set_aside_max: matches.get_one("set-aside").copied().unwrap_or(usual.set_aside_max),
         ..usual
     };
     let (target, status) = (target(matches)?, Arc::new(Status::default()));

@@ -1,6 +1,7 @@
 //! `shoal backup` and `shoal restore`.
 
 mod destinations;
+mod histories;
 mod mistakes;
 mod modules;
 mod sources;

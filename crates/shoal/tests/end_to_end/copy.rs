@@ -2,6 +2,7 @@
 
 mod changes;
 mod gate;
+mod histories;
 mod leftovers;
 mod load;
 mod mistakes;

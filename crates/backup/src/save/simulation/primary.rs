@@ -4,6 +4,7 @@ use super::START_MS;
 use shoal_formats::mark::StreamTimestamp;
 use shoal_formats::rdb::{EntryNotes, RdbString, RdbValue, RdbWriter, VERSION};
 use shoal_protocol::value::encode_request;
+use shoal_replication::{Lineage, ReplicationId};
 use shoal_state_machine::Rng;
 
 /// The number of keys that the one key represents.
@@ -18,6 +19,7 @@ pub(super) struct Primary {
     /// A new one ends all streams.
     pub replication_id: u64,
     pub stream: Vec<u8>,
+    pub lineage: Lineage,
     /// The values, each from its true time on. `None` is a restart without the key.
     pub history: Vec<(u64, Option<u64>)>,
     marked_ms: u64,
@@ -34,6 +36,7 @@ impl Primary {
             down_until_ms: 0,
             replication_id: 0,
             stream,
+            lineage: Lineage::of_empty_server(),
             history,
             marked_ms: 0,
             must_name_slots: true,
@@ -49,7 +52,7 @@ impl Primary {
     }
 
     pub fn id(&self) -> String {
-        format!("{}{}", self.key, self.replication_id)
+        format!("{:020x}{:020x}", xxhash_rust::xxh3::xxh3_64(self.key.as_bytes()), self.replication_id)
     }
 
     pub fn clock_ms(&self, now_ms: u64) -> u64 {
@@ -83,11 +86,15 @@ impl Primary {
         if rng.chance(1, 2) {
             return "continues its stream";
         }
-        (self.replication_id, self.stream) = (self.replication_id + 1, Vec::new());
+        self.lineage
+            .end_stream(ReplicationId::parse(self.id().as_bytes()).unwrap(), self.stream.len() as u64);
+        self.replication_id += 1;
+        self.stream.clear();
         if rng.chance(2, 3) || self.value().is_none() {
             return "begins a new stream";
         }
         self.history.push((now_ms, None));
+        self.lineage = Lineage::of_empty_server();
         "loses its keys"
     }
 

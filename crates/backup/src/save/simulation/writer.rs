@@ -8,7 +8,9 @@ use crate::save::dating::{Beginning, Dating};
 use crate::save::journal::{Job, Journal, Rules};
 use crate::save::lease::{Lease, Process, RENEWAL_MS};
 use crate::save::placing::{Placing, Probe};
+use crate::save::retention::Keep;
 use crate::save::upkeep::Upkeep;
+use crate::tap::Contents;
 use crate::{ErrorKind, Outcome, Target, labels, time};
 use shoal_formats::mark::STEP_MS;
 use shoal_state_machine::Rng;
@@ -20,6 +22,7 @@ const OVERLAP_MS: u64 = 3000;
 const PROBE_MS: u64 = 500;
 /// The number of bytes that a reader gets in one tick, so a backlog takes time.
 const READ_BYTES: usize = 1500;
+const KEEP: Keep = Keep { time_ms: KEEP_MS, states_max: 3 };
 
 pub(super) struct Writer {
     pub stopped_until_ms: u64,
@@ -114,9 +117,9 @@ impl Writer {
     fn start(&mut self, now_ms: u64, own_ms: u64, clocks_ms: &[u64], target: &Target) -> Outcome<Running> {
         let mut archive = Archive::open(target)?;
         self.lease.set_predecessor(archive.catalog.writer);
-        let findings = Journal::first_audit(&archive.catalog, Some(KEEP_MS)).run(target)?;
+        let findings = Journal::first_audit(&archive.catalog, Some(KEEP)).run(target)?;
         let began_ms = labels::begin(&mut archive.catalog, own_ms, clocks_ms);
-        let rules = Rules { follows: true, batch_ms: 1000, keep_ms: Some(KEEP_MS), writer: self.id };
+        let rules = Rules { follows: true, batch_ms: 1000, keep: Some(KEEP), writer: self.id };
         let (readers, unstored, slow) = Default::default();
         let journal = Journal::new(archive, &findings, rules, began_ms).0;
         Ok(Running { journal, lead_ms: time::lead_ms(began_ms, now_ms), began_ms, readers, unstored, slow })
@@ -190,6 +193,8 @@ impl Running {
                     keys,
                     ..Timeline::default()
                 })?;
+                let contents = Contents { keys: primary.keys(), lineage: primary.lineage.clone() };
+                self.journal.see_contents(timeline, Some(contents));
                 self.slow.push_back(SlowWork::Snapshot(timeline, primary.snapshot()));
                 (timeline, origin, None)
             }

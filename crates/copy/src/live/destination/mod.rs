@@ -21,7 +21,6 @@ use super::libraries;
 use super::position::{Place, Position};
 use crate::links::Link;
 use crate::side::{Shard, Side};
-use shoal_backup::slots::minus;
 use shoal_backup::time::{lead_ms, uptime_ms};
 use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_client::{ClientError, is_passing};
@@ -35,6 +34,8 @@ use std::time::Duration;
 
 /// The time for each reply. A primary that is cut off is given up after it.
 const REPLY_LIMIT: Duration = Duration::from_secs(20);
+/// The time in which a primary sets its data aside. The next claim restores the usual limit.
+const SAVE_LIMIT: Duration = Duration::from_secs(3600);
 /// The time for which a batch waits for replicas. One that is slower does not count for the next batch.
 const REPLICA_WAIT_MS: &str = "500";
 
@@ -237,12 +238,31 @@ impl Destination {
         };
         let origins = self.side.serving().into_iter().map(|shard| {
             let (replication_id, offset) = self.side.at(&shard, origin)?;
-            Ok(Place { replication_id, offset, ..Place::of_shard(&shard, true) })
+            Ok(Place::of_shard(&shard, true).at(replication_id, offset))
         });
         let places = origins.collect();
         // A server that begins a backlog gets another ID.
         self.side.survey()?;
         places
+    }
+
+    /// Lets each primary save its data in a file that stays. Returns a description of each file.
+    pub fn set_aside(&mut self, reason: &str) -> Outcome<Vec<String>> {
+        if self.is_foreign() {
+            return Err(ErrorKind::Refused.error("it does not run Shoal"));
+        }
+        self.claim(false)?;
+        let mut files = Vec::new();
+        for shard in self.side.serving() {
+            let reply = self.side.at(&shard, |link| {
+                link.client.set_reply_timeout(Some(SAVE_LIMIT)).map_err(ClientError::from)?;
+                run(link, &["DESTINATION", "KEEP", reason])
+            })?;
+            if let Some(name) = reply.as_text().filter(|name| !name.is_empty()) {
+                files.push(format!("{name} at {}", shard.address));
+            }
+        }
+        Ok(files)
     }
 
     /// Asks only the primary with the first slot, and takes no lock.
@@ -403,7 +423,7 @@ impl Stored {
         let agrees = |(shard, _, Status { record, .. }): &(&Shard, &str, &Status)| match newest.is_closed() {
             true => {
                 record.is_of_batch(&newest)
-                    && shard.slots.iter().all(|slots| minus(slots, &record.slots).is_empty())
+                    && shard.slots.iter().all(|slots| slots.minus(&record.slots).is_empty())
             }
             false => !record.is_closed(),
         };

@@ -23,8 +23,6 @@ pub(super) struct Line {
     pub spool: Arc<Spool>,
     /// The last answer about this stream.
     pub last: Reading,
-    /// A primary with its slots and another stream has appeared, and may lack writes.
-    pub is_doubted: bool,
     /// The primary that has given it.
     pub address: Option<Address>,
     /// The end of the stream when the primary was first seen without slots. `None` while it has some.
@@ -32,8 +30,6 @@ pub(super) struct Line {
     recorder: Option<Recorder>,
     probe: Option<Probe>,
     held_until: Option<Instant>,
-    /// A time, and the age of the last answer at that time.
-    answered: (Instant, Duration),
 }
 
 impl Line {
@@ -52,24 +48,12 @@ impl Line {
             needs_marks: place.counted.marked.is_some(),
             spool: Arc::new(Spool::new(directory, place.offset)),
             last: Reading { entry, ..Reading::default() },
-            is_doubted: false,
             address: None,
             idle_from: (place.held.is_empty() && place.arriving.is_empty()).then_some(place.offset),
             recorder: None,
             probe: None,
             held_until: None,
-            answered: (Instant::now(), Duration::ZERO),
         }
-    }
-
-    /// For a place that another process has stored this long ago.
-    pub fn aged(self, age: Duration) -> Self {
-        Self { answered: (Instant::now(), age), ..self }
-    }
-
-    /// The age of the last answer about this stream.
-    pub fn age(&self) -> Duration {
-        self.answered.0.elapsed() + self.answered.1
     }
 
     pub fn id(&self) -> &str {
@@ -101,7 +85,6 @@ impl Line {
     /// The recorder must write to the spool of this line.
     pub fn attach(&mut self, address: &Address, recorder: Recorder, reading: Reading) {
         (self.address, self.recorder, self.last) = (Some(address.clone()), Some(recorder), reading);
-        self.is_doubted = false;
     }
 
     pub fn detach(&mut self) {
@@ -165,7 +148,7 @@ impl Line {
         }
         let is_idle = reading.entry.own.is_empty() && reading.entry.importing.is_empty();
         self.idle_from = self.idle_from.or(Some(reading.entry.offset)).filter(|_| is_idle);
-        (self.last, self.answered) = (reading, (Instant::now(), Duration::ZERO));
+        self.last = reading;
         Ok(())
     }
 }

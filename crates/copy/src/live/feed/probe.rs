@@ -1,12 +1,12 @@
 //! Asks a primary for its slots, and then for the end of its stream.
 
 use crate::live::merge::Entry;
-use crate::live::restart::Process;
+use crate::live::position::Process;
 use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::SlotRanges;
-use shoal_protocol::cluster_nodes::parse_node;
+use shoal_protocol::cluster_nodes::{Node, parse_node};
 use shoal_protocol::info::{database_sizes, info_count, info_field, numbered_fields, property};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ const ENDED_STATES: [&str; 3] = ["success", "failed", "cancelled"];
 
 pub(super) struct Probe {
     client: Client,
+    address: Address,
     is_of_cluster: bool,
 }
 
@@ -30,6 +31,7 @@ pub(super) struct Reading {
     /// The reason why its stream cannot be read now.
     pub obstacle: Option<&'static str>,
     pub is_shutting_down: bool,
+    pub has_past: bool,
     /// The offset that a majority has. `None` without `durability`.
     pub confirmed: Option<u64>,
     pub replicas: Vec<Address>,
@@ -53,9 +55,26 @@ pub(in crate::live) fn keys_in(info: &str) -> u64 {
     database_sizes(info).map(|(_, keys)| keys.max(0).unsigned_abs()).fold(0, u64::saturating_add)
 }
 
+/// Whether the INFO of a primary names an earlier stream or an append-only file.
+pub(in crate::live) fn has_past(info: &str) -> bool {
+    let has_parent =
+        info_field(info, "master_replid2").is_some_and(|id| id.trim().contains(|digit| digit != '0'));
+    has_parent || info_count(info, "aof_enabled") == 1
+}
+
+/// The own line in the reply to CLUSTER NODES.
+pub(in crate::live) fn myself_in(nodes: &str) -> Node {
+    nodes.lines().find(|line| flags(line).contains("myself")).and_then(parse_node).unwrap_or_default()
+}
+
+fn flags(line: &str) -> &str {
+    line.split(' ').nth(2).unwrap_or_default()
+}
+
 impl Probe {
     pub fn open(access: &Access, address: &Address, is_of_cluster: bool) -> Outcome<Self> {
-        Ok(Self { client: access.connect(address, Timeouts::all(ANSWER_LIMIT))?, is_of_cluster })
+        let client = access.connect(address, Timeouts::all(ANSWER_LIMIT))?;
+        Ok(Self { client, address: address.clone(), is_of_cluster })
     }
 
     pub fn ask(&mut self) -> Outcome {
@@ -70,12 +89,7 @@ impl Probe {
         let nodes = if self.is_of_cluster { self.receive_text()? } else { String::new() };
         let info = self.receive_text()?;
         let text = |name| info_field(&info, name).unwrap_or_default().trim().to_owned();
-        let flags = |line: &str| line.split(' ').nth(2).unwrap_or_default().to_owned();
-        let myself = nodes
-            .lines()
-            .find(|line| flags(line).contains("myself"))
-            .and_then(parse_node)
-            .unwrap_or_default();
+        let myself = myself_in(&nodes);
         let is_shutting_down = info_field(&info, "shutdown_in_milliseconds").is_some();
         let obstacles = [
             (text("role") != "master", "it is not a primary"),
@@ -90,7 +104,7 @@ impl Probe {
                 own: SlotRanges::from_iter(myself.slots),
                 importing: myself.importing.into_keys().collect(),
                 keys: keys_in(&info),
-                process: Process::of(&info),
+                process: Process::of(&info, &self.address),
                 is_last: false,
             },
             parent: (text("master_replid2"), info_count(&info, "second_repl_offset").saturating_sub(1)),
@@ -102,6 +116,7 @@ impl Probe {
             }),
             obstacle: obstacles.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason),
             is_shutting_down,
+            has_past: has_past(&info),
             confirmed: is_durable.then(|| info_count(&info, "durability_confirmed_offset")),
             replicas: replicas_in(&info),
             node_id: myself.id,

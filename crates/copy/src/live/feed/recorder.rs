@@ -1,12 +1,12 @@
 //! A thread that writes the snapshot and the stream of one primary to files.
 
 use super::spool::Spool;
-use shoal_backup::tap::{Beginning, Greeting, Tap};
+use shoal_backup::tap::{Beginning, Greeting, Received, Tap};
 use shoal_backup::{Error, ErrorKind, Outcome, spawn};
 use shoal_client::{Address, Timeouts};
 use shoal_manager::Access;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, SyncSender, TryRecvError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub(super) enum Wish {
     /// The stream with this ID, after this offset.
     Continue(String, u64),
     /// A snapshot for this file.
-    Snapshot(PathBuf),
+    Snapshot { path: PathBuf, is_parsed: bool },
     /// The stream of a primary without keys.
     Empty,
 }
@@ -41,7 +41,7 @@ pub(super) struct Start {
 pub(super) struct Recorder {
     starts: Receiver<Start>,
     spools: SyncSender<Arc<Spool>>,
-    snapshots: Option<Receiver<Outcome>>,
+    snapshots: Option<Receiver<Outcome<Received>>>,
     ends: Receiver<Error>,
     is_wanted: Arc<()>,
 }
@@ -50,7 +50,7 @@ pub(super) struct Recorder {
 struct Thread {
     starts: SyncSender<Start>,
     spools: Receiver<Arc<Spool>>,
-    snapshots: SyncSender<Outcome>,
+    snapshots: SyncSender<Outcome<Received>>,
     is_wanted: Weak<()>,
 }
 
@@ -81,7 +81,7 @@ impl Recorder {
     }
 
     /// Lets the thread continue after [`Recorder::await_start`]. The receiver gets the result of the snapshot.
-    pub fn record_into(&mut self, spool: &Arc<Spool>) -> Option<Receiver<Outcome>> {
+    pub fn record_into(&mut self, spool: &Arc<Spool>) -> Option<Receiver<Outcome<Received>>> {
         // A thread that has ended leaves its reason for `failure`.
         _ = self.spools.send(Arc::clone(spool));
         self.snapshots.take()
@@ -115,14 +115,13 @@ impl Thread {
         self.starts.send(Start { replication_id, origin, is_marked }).map_err(|_| not_wanted())?;
         let spool = self.spools.recv().map_err(|_| not_wanted())?;
         if let Some(download) = download {
-            let file = File::create(if let Wish::Snapshot(path) = wish {
-                path
-            } else {
-                "/dev/null".as_ref() as &std::path::Path
-            });
+            let (path, is_parsed) = match wish {
+                Wish::Snapshot { path, is_parsed } => (path.as_path(), *is_parsed),
+                Wish::Continue(..) | Wish::Empty => (Path::new("/dev/null"), false),
+            };
             let check = |_: &[u8]| self.is_wanted.upgrade().map(drop).ok_or_else(not_wanted);
-            let saved =
-                file.map_err(Error::of_spool).and_then(|mut file| download.save(&mut file, check)).map(drop);
+            let file = File::create(path).map_err(Error::of_spool);
+            let saved = file.and_then(|mut file| download.save(&mut file, is_parsed, check));
             _ = self.snapshots.send(saved.clone());
             saved?;
         }

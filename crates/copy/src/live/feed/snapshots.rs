@@ -10,7 +10,10 @@ use crate::live::batch::Filter;
 use crate::live::position::{Place, Size, span_key};
 use crate::side::{Shard, Side};
 use shoal_backup::restore::open_records;
+use shoal_backup::tap::Received;
 use shoal_backup::{ErrorKind, Outcome};
+use shoal_copy_control::Primary;
+use shoal_replication::ReplicationId;
 use shoal_spanning::Record;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -20,6 +23,8 @@ use std::time::Duration;
 pub(in crate::live) struct Snapshots {
     feed: Feed,
     pub files: Vec<Snapshot>,
+    /// They are parsed while they arrive.
+    pub is_checked: bool,
 }
 
 /// Its file is deleted with it.
@@ -27,8 +32,9 @@ pub(in crate::live) struct Snapshot {
     pub path: PathBuf,
     pub place: Place,
     pub size: Size,
-    download: Option<Receiver<Outcome>>,
-    result: OnceCell<Outcome>,
+    has_past: bool,
+    download: Option<Receiver<Outcome<Received>>>,
+    result: OnceCell<Outcome<Received>>,
 }
 
 impl Snapshots {
@@ -36,7 +42,7 @@ impl Snapshots {
     ///
     /// # Errors
     /// A primary cannot be read, or slots are moving.
-    pub fn begin(filter: &Filter, source: &Side, directory: &Path) -> Outcome<Self> {
+    pub fn begin(filter: &Filter, source: &Side, directory: &Path, is_checked: bool) -> Outcome<Self> {
         let shards = source.serving();
         let access = |shard: &Shard| &filter.topology.parts[shard.part].access;
         let read = |shard: &Shard| {
@@ -63,15 +69,15 @@ impl Snapshots {
         for shard in &shards {
             let path = new_path().map_err(shoal_backup::Error::of_spool)?;
             let (place, size, download, result) = Default::default();
-            files.push(Snapshot { path: path.clone(), place, size, download, result });
-            recorders.push(Recorder::start(access(shard), &shard.address, Wish::Snapshot(path))?);
+            files.push(Snapshot { path: path.clone(), place, size, has_past: false, download, result });
+            let wish = Wish::Snapshot { path, is_parsed: is_checked };
+            recorders.push(Recorder::start(access(shard), &shard.address, wish)?);
         }
         let mut lines = Vec::new();
         for ((shard, file), recorder) in shards.iter().zip(&mut files).zip(&mut recorders) {
             let start = recorder.await_start()?;
-            let (replication_id, offset) =
-                (start.replication_id.unwrap_or_default(), start.origin.unwrap_or(0));
-            file.place = Place { replication_id, offset, ..Place::of_shard(shard, start.is_marked) };
+            let place = Place::of_shard(shard, start.is_marked);
+            file.place = place.at(start.replication_id.unwrap_or_default(), start.origin.unwrap_or(0));
             let line = Line::new(&file.place, directory);
             file.download = recorder.record_into(&line.spool);
             lines.push(line);
@@ -79,6 +85,8 @@ impl Snapshots {
         for (((shard, file), recorder), line) in shards.iter().zip(&mut files).zip(recorders).zip(&mut lines)
         {
             let reading = read(shard)?;
+            file.place.process = reading.entry.process;
+            file.has_past = reading.has_past;
             file.size = Size {
                 part: shard.part,
                 slots: file.place.held.clone(),
@@ -87,13 +95,20 @@ impl Snapshots {
             };
             line.attach(&shard.address, recorder, Reading { entry: line.last.entry.clone(), ..reading });
         }
-        Ok(Self { feed: Feed::start(filter, directory, lines, false)?, files })
+        Ok(Self { feed: Feed::start(filter, directory, lines, false)?, files, is_checked })
     }
 
     /// Fails if a download has failed. It does not wait.
     pub fn check(&self) -> Outcome {
         let failure = self.files.iter().find_map(|file| file.result.get()?.clone().err());
         failure.map_or(Ok(()), |error| Err(error.reworded(|text| format!("Cannot take a snapshot: {text}"))))
+    }
+
+    /// Describes the snapshots, which must have arrived and be checked.
+    pub fn primaries(&self) -> Outcome<Vec<Primary>> {
+        let unreadable =
+            || ErrorKind::Server.error("A snapshot of the source cannot be parsed, so it replaces no data.");
+        self.files.iter().map(|file| file.primary().ok_or_else(unreadable)).collect()
     }
 
     pub fn bytes(&self) -> u64 {
@@ -130,6 +145,20 @@ impl Snapshot {
         };
         self.result.get_or_init(|| result);
         false
+    }
+
+    fn primary(&self) -> Option<Primary> {
+        let contents = self.result.get()?.as_ref().ok()?.contents.as_ref()?;
+        let id = ReplicationId::parse(self.place.replication_id.as_bytes())?;
+        Some(Primary {
+            part: self.place.part,
+            slots: self.size.served_slots(),
+            lineage: contents.lineage.with_stream(id, self.place.offset),
+            run: self.place.process.run,
+            address: self.place.process.address,
+            keys: contents.keys,
+            has_past: self.has_past,
+        })
     }
 }
 

@@ -5,11 +5,11 @@ use super::line::Line;
 use super::probe::{Probe, Reading};
 use super::recorder::{Recorder, Wish};
 use crate::live::batch::{Flow, Halt};
-use crate::live::merge::{Cut, Round, queue_round};
-use crate::live::position::{Counted, Look, MAY_BE_OLDER, Place, Size};
+use crate::live::merge::{Round, queue_round};
+use crate::live::position::{Counted, Place};
 use crate::topology::Topology;
 use shoal_backup::servers::{Primary, Servers, SourceView, Surveyor};
-use shoal_backup::slots::{Holding, minus};
+use shoal_backup::slots::Holding;
 use shoal_backup::time::uptime_ms;
 use shoal_backup::{ErrorKind, Outcome, spawn};
 use shoal_client::Address;
@@ -48,8 +48,7 @@ pub(super) struct Watcher {
 struct Attempts {
     first: Instant,
     last: Instant,
-    /// The primary as the last attempt has judged it.
-    judged: Outcome<Size>,
+    result: Outcome,
 }
 
 /// A thread of its own surveys each part, because a server that is cut off holds up a survey.
@@ -94,7 +93,7 @@ impl Watcher {
                 Ok(()) => mail.trouble = None,
                 Err(Halt::Failed(error)) => mail.trouble = Some(error.to_string()),
                 Err(halt) => {
-                    (mail.halt, mail.last_look) = (Some(halt), Some(self.last_look()));
+                    mail.halt = Some(halt);
                     return;
                 }
             }
@@ -120,12 +119,6 @@ impl Watcher {
             Vec::from_iter(self.lines.iter_mut().map(|line| line.ask(&self.parts[line.part].servers.access)));
         let answered = Vec::from_iter(self.lines.iter_mut().map(Line::answer));
         asked.into_iter().chain(answered).collect::<Outcome>()?;
-        if let Some(lost) = mailbox.open().lost.clone() {
-            let failed = views.iter().flatten().flat_map(|view| &view.failed).next();
-            let failure =
-                failed.map(|address| ErrorKind::Server.error(format!("The primary {address} has failed.")));
-            return Err(trouble.or(failure).map_or(lost, Halt::Failed));
-        }
         let complete = self.check_lines();
         if let Err(Halt::Failed(error)) = complete {
             return Err(trouble.unwrap_or(error).into());
@@ -145,9 +138,8 @@ impl Watcher {
                 line.detach();
             }
         }
-        // New snapshots need not wait for a primary without slots.
-        let (mut trouble, is_lost) = (None, mailbox.open().lost.is_some());
-        for primary in view.primaries.iter().filter(|primary| !is_lost || serves(primary)) {
+        let mut trouble = None;
+        for primary in &view.primaries {
             let (name, now) = (primary.address.to_string(), Instant::now());
             if self.lines.iter().any(|line| line.part == part && line.is_at(&primary.address)) {
                 self.attempts.remove(&name);
@@ -159,15 +151,15 @@ impl Watcher {
                 Some(earlier) if earlier.last.elapsed() < RETRY_TIME => earlier,
                 earlier => {
                     let first = earlier.map_or(now, |earlier| earlier.first);
-                    let judged = match self.judge(part, primary, first.elapsed() >= STRANGER_TIME, mailbox) {
-                        Ok(size) => Ok(size),
+                    let result = match self.read(part, primary, first.elapsed() >= STRANGER_TIME, mailbox) {
+                        Ok(()) => Ok(()),
                         Err(Halt::Failed(error)) => Err(error),
                         Err(halt) => return Err(halt),
                     };
-                    Attempts { first, last: Instant::now(), judged }
+                    Attempts { first, last: Instant::now(), result }
                 }
             };
-            trouble = trouble.or(attempts.judged.clone().err());
+            trouble = trouble.or(attempts.result.clone().err());
             self.attempts.insert(name, attempts);
         }
         self.attempts.retain(|_, attempts| attempts.last.elapsed() < STRANGER_TIME);
@@ -175,19 +167,14 @@ impl Watcher {
     }
 
     /// Reads a primary without a line. It gets one, unless new snapshots are needed.
-    fn judge(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow<Size> {
+    fn read(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow {
         let (address, access) = (&primary.address, &self.parts[part].servers.access);
         let read = || Probe::open(access, address, primary.slots.is_some())?.read();
         let reading = read().map_err(|error| error.reworded(|reason| unreadable(address, reason)))?;
         if let Some(reason) = reading.obstacle {
             return Err(ErrorKind::Server.error(unreadable(address, reason)).into());
         }
-        let size = reading.entry.size(part);
-        match self.attach(part, primary, reading, is_overdue, mailbox) {
-            Err(halt @ Halt::Lost(_)) => mailbox.report_lost(halt),
-            attached => attached?,
-        }
-        Ok(size)
+        self.attach(part, primary, reading, is_overdue, mailbox)
     }
 
     fn attach(
@@ -209,10 +196,12 @@ impl Watcher {
             return match (serves(primary), reading.entry.keys) {
                 (false, 0) => self.add_line(part, primary, mailbox),
                 (false, _) => Ok(()),
-                (true, _) => Err(match self.stranger(part, primary, &reading) {
-                    halt if is_overdue => halt,
-                    _ => ErrorKind::Server.error(unreadable(address, "it has another stream")).into(),
-                }),
+                (true, _) if is_overdue => {
+                    Err(Halt::Lost(format!("{address} has a stream that the copy does not know")))
+                }
+                (true, _) => {
+                    Err(ErrorKind::Server.error(unreadable(address, "it has another stream")).into())
+                }
             };
         };
         let line = &mut self.lines[index];
@@ -221,19 +210,7 @@ impl Watcher {
         let is_same = line.id() == own_id;
         let offset = line.spool.end().min(if is_same { reading.entry.offset } else { reading.parent.1 });
         self.pending.retain(|round| round.entries.get(index).is_none_or(|entry| entry.offset <= offset));
-        let is_lost = mailbox.open().lost.is_some();
-        mailbox.send_cut(
-            index,
-            Cut {
-                offset,
-                is_restart: is_same
-                    || reading.entry.process.is_restart_of(line.last.entry.process, line.age()),
-            },
-        );
-        if is_lost {
-            // Only the cut matters now, and each further PSYNC could cost the primary a snapshot.
-            return Ok(());
-        }
+        mailbox.send_cut(index, offset);
         line.spool.cut(offset);
         let mut recorder = Recorder::start(&access, address, Wish::Continue(line.id().to_owned(), offset))?;
         let start = recorder.await_start()?;
@@ -251,20 +228,6 @@ impl Watcher {
         reading.entry.replication_id = start.replication_id.unwrap_or(own_id);
         line.attach(address, recorder, reading);
         Ok(())
-    }
-
-    /// The halt for a primary that continues no known stream. Its first answers count, because new writes soon hide a loss.
-    fn stranger(&mut self, part: usize, primary: &Primary, reading: &Reading) -> Halt {
-        let was_its = |line: &&mut Line| {
-            line.part == part && !line.is_attached() && line.last.entry.own == reading.entry.own
-        };
-        if let Some(line) = self.lines.iter_mut().find(was_its) {
-            line.is_doubted |= reading.entry.process.may_have_lost(line.last.entry.process, line.age());
-            if line.is_doubted {
-                return Halt::Undone(MAY_BE_OLDER.to_owned());
-            }
-        }
-        Halt::Lost(format!("{} has a stream that the copy does not know", primary.address))
     }
 
     /// Begins the stream of a new shard, which must not have got slots yet.
@@ -298,7 +261,7 @@ impl Watcher {
     fn check_lines(&mut self) -> Flow {
         let attached = || self.lines.iter().filter(|line| line.is_attached());
         let missing =
-            attached().fold(self.slots.clone(), |missing, line| minus(&missing, &line.last.entry.own));
+            attached().fold(self.slots.clone(), |missing, line| missing.minus(&line.last.entry.own));
         let is_known = |id: &String| attached().any(|line| line.last.node_id == *id);
         let has_gap = self.lines.iter().any(|line| !line.is_of_cluster && !line.is_attached());
         if has_gap || !missing.is_empty() || !attached().flat_map(|line| &line.last.targets).all(is_known) {
@@ -319,17 +282,6 @@ impl Watcher {
             });
         }
         Ok(())
-    }
-
-    /// The last answers of the primaries that are read or judged.
-    fn last_look(&self) -> Look {
-        let (now, lines) = (Instant::now(), self.lines.iter().filter(|line| line.is_attached()));
-        let read = lines.clone().map(|line| line.last.entry.size(line.part));
-        let judged = self.attempts.values().filter_map(|attempts| attempts.judged.clone().ok());
-        let read_at = lines.filter_map(|line| now.checked_sub(line.age()));
-        let began =
-            read_at.chain(self.attempts.values().map(|attempts| attempts.first)).fold(now, Instant::min);
-        Look { sizes: read.chain(judged).collect(), began }
     }
 
     fn send_rounds(&mut self, mailbox: &Mailbox) {

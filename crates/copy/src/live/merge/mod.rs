@@ -21,11 +21,9 @@ mod walker;
 pub use fuzz::fuzz;
 
 use super::batch::{Batch, Filter, Flow, Halt, Step};
-use super::position::{Place, Position, Size, SpanKey, span_key};
-use super::restart::Process;
+use super::position::{Place, Position, Process, Size, SpanKey, span_key};
 use scouts::{KeyScout, SpanScout};
 use shoal_backup::restore::CutEvent;
-use shoal_backup::slots::minus;
 use shoal_backup::{Fingerprint, Outcome};
 use shoal_protocol::SlotRanges;
 use shoal_spanning::SpanId;
@@ -70,14 +68,6 @@ impl Entry {
     pub fn size(&self, part: usize) -> Size {
         Size { part, slots: self.own.clone(), keys: self.keys, process: self.process }
     }
-}
-
-/// The offset from which a new primary continues a stream.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Cut {
-    pub offset: u64,
-    /// The primary has its data from a file, and not from replication.
-    pub is_restart: bool,
 }
 
 pub(super) struct Merger {
@@ -153,18 +143,12 @@ impl Merger {
         queue_round(&mut self.rounds, round);
     }
 
+    /// A new primary continues a stream from this offset.
+    ///
     /// # Errors
-    /// Later changes of the old primary were applied.
-    pub fn cut(&mut self, index: usize, Cut { offset, is_restart }: Cut) -> Flow {
+    /// Later bytes of the old primary were applied.
+    pub fn cut(&mut self, index: usize, offset: u64) -> Flow {
         let stream = &mut self.streams[index];
-        if is_restart && stream.place.changed > offset {
-            return Err(Halt::Undone("A primary of the source has restarted with older data.".to_owned()));
-        }
-        if stream.place.changed_earlier > offset {
-            return Err(Halt::Undone(
-                "A failover of the source has undone the writes of more than a minute.".to_owned(),
-            ));
-        }
         if stream.place.offset > offset {
             return Err(Halt::Lost(
                 "a failover or a restart of the source has undone the end of the copied stream".to_owned(),
@@ -378,7 +362,7 @@ impl Merger {
         match (unit.halt.take(), unit.kind) {
             (Some(halt), _) => return Err(halt),
             (_, Kind::Flush) if self.streams.len() > 1 => {
-                return Err(Halt::Flushed("a server of the source was emptied".to_owned()));
+                return Err(Halt::Lost("a server of the source was emptied".to_owned()));
             }
             // The old owner's deletions would look like those of clients.
             (_, Kind::Import) if has_unmarked() => {
@@ -432,17 +416,20 @@ impl Merger {
     /// Lets a stream hold the slots that only its primary has claimed. Their old owners have no changes of them after this round.
     fn hand_over(&mut self, index: usize, round: &Round) {
         let place = &self.streams[index].place;
-        let mut gained = place.counted.owned(&minus(&round.entries[index].own, &place.held));
+        let mut gained = place.counted.owned(&round.entries[index].own.minus(&place.held));
         if gained.is_empty() {
             return;
         }
         for (_, other) in round.entries.iter().enumerate().filter(|(other, _)| *other != index) {
-            gained = minus(&gained, &other.own);
+            gained = gained.minus(&other.own);
         }
-        self.streams.iter_mut().for_each(|stream| stream.place.held = minus(&stream.place.held, &gained));
+        self.streams.iter_mut().for_each(|stream| stream.place.held = stream.place.held.minus(&gained));
         let place = &mut self.streams[index].place;
+        if !gained.is_empty() {
+            place.changed = place.offset;
+        }
         place.held.add(&gained);
-        place.arriving = minus(&place.arriving, &gained);
+        place.arriving = place.arriving.minus(&gained);
     }
 }
 
@@ -464,7 +451,7 @@ impl Stream {
         }
         if unit.kind == Kind::Arrival {
             // A slot that returns must not overtake the shard that had it meanwhile.
-            place.held = minus(&place.held, &unit.steps.iter().filter_map(|step| step.slot).collect());
+            place.held = place.held.minus(&unit.steps.iter().filter_map(|step| step.slot).collect());
         }
         match unit.event {
             Some(CutEvent::Prepared(id)) => _ = place.open.insert(span_key(id)),

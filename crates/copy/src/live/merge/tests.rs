@@ -66,26 +66,24 @@ fn merged(is_marked: bool, streams: &[&str]) -> String {
 }
 
 #[test]
-fn a_failover_may_undo_only_recent_writes() {
-    let halt = |cut_after: usize, is_restart| {
-        let (mut merger, tape) = (Merger::new(fuzz::whole_filter(), true), Arc::new(Tape::default()));
-        merger.add_stream(Place::default(), tape.clone());
-        let ends = [("SET a 1", 0), ("SET a 2", 1), ("SET a 3", 2), ("PING", 2)].map(|(line, minute)| {
-            tape.write_lines(line);
-            let entries = vec![Entry { offset: tape.end(), ..Entry::default() }];
-            (0..2).for_each(|_| {
-                merger.add_round(Round {
-                    at_ms: minute * 60_000,
-                    entries: entries.clone(),
-                    ..Round::default()
-                });
-            });
-            tape.end()
-        });
-        merger.next_batch(Batch::is_full).unwrap();
-        matches!(merger.cut(0, Cut { offset: ends[cut_after], is_restart }).unwrap_err(), Halt::Undone(_))
-    };
-    assert_eq!([halt(0, false), halt(1, false), halt(1, true), halt(2, true)], [true, false, true, false]);
+fn a_place_has_its_last_change_and_one_from_a_minute_before() {
+    let mut merger = Merger::new(fuzz::whole_filter(), true);
+    let tape = Arc::new(Tape::default());
+    merger.add_stream(Place::default(), tape.clone());
+    let ends = [("SET a 1", 0), ("SET a 2", 1), ("SET a 3", 2), ("PING", 2)].map(|(line, minute)| {
+        tape.write_lines(line);
+        let entries = vec![Entry { offset: tape.end(), ..Entry::default() }];
+        let round = Round { at_ms: minute * 60_000, entries, ..Round::default() };
+        merger.add_round(round.clone());
+        merger.add_round(round);
+        tape.end()
+    });
+    merger.next_batch(Batch::is_full).unwrap();
+    let mut position = Position::default();
+    merger.describe(&mut position);
+    let place = &position.streams[0];
+    assert_eq!([place.changed_earlier, place.changed, place.offset], ends[1..]);
+    assert_eq!([ends[3], ends[2]].map(|offset| merger.cut(0, offset).is_ok()), [true, false]);
 }
 
 #[test]
@@ -115,8 +113,8 @@ fn a_move_of_whole_slots_by_redis_changes_nothing() {
 fn changes_that_cannot_be_placed_need_new_snapshots() {
     for (is_marked, streams, part) in [
         (false, ["UNLINK a", "CLUSTER SYNCSLOTS ESTABLISH NAME n SLOTSRANGE 0 9"], "Lost(\"whole slots"),
-        (false, ["FLUSHALL", ""], "Flushed"),
-        (false, ["SWAPDB 0 1", ""], "Flushed"),
+        (false, ["FLUSHALL", ""], "Lost(\"a server of the source was emptied"),
+        (false, ["SWAPDB 0 1", ""], "Lost(\"the source has swapped"),
         (false, ["DEL a; RESTORE-ASKING a 0 x", "RESTORE-ASKING a 0 x; DEL a"], "moved twice"),
         (true, ["DEL a; ECHO shoal-mark-1~100~all~9~first~0-9;;", ""], "no marks"),
     ] {

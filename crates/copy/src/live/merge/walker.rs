@@ -5,7 +5,7 @@ use super::narrowing::{self, Narrowed};
 use crate::live::batch::{Filter, Flow, Halt, Step};
 use crate::live::position::{Counted, Place};
 use shoal_backup::restore::{CutEvent, command_of};
-use shoal_backup::slots::{Holding, minus};
+use shoal_backup::slots::Holding;
 use shoal_backup::{Error, ErrorKind};
 use shoal_formats::mark::StreamTimestamp;
 use shoal_manager::definitions;
@@ -131,7 +131,7 @@ impl Sorter {
             return Ok(());
         }
         if is(0, "SFLUSH") || is(0, "CLUSTER") && is(1, "FLUSHSLOT") {
-            return Err(Halt::Flushed("slots of the source were emptied".to_owned()));
+            return Err(Halt::Lost("slots of the source were emptied".to_owned()));
         }
         if definitions::is_change(request.argument(0)) {
             let step = |database| Step::of_definition(database, &Vec::from_iter(request.iter()));
@@ -148,7 +148,7 @@ impl Sorter {
             }
             CommandId::Echo => self.see_echo(request.argument(1))?,
             CommandId::Swapdb => {
-                return Err(Halt::Flushed("the source has swapped two databases".to_owned()));
+                return Err(Halt::Lost("the source has swapped two databases".to_owned()));
             }
             CommandId::Flushall => self.flush(command, Some(0)),
             CommandId::Flushdb => self.flush(command, self.filter.database(self.database)),
@@ -239,7 +239,7 @@ impl Sorter {
             slots.add(&SlotRanges::parse(range.as_bytes()).ok_or_else(unknown)?);
         }
         if ["completed", "failed", "canceled"].contains(&state) {
-            self.counted.imported = minus(&self.counted.imported, &slots);
+            self.counted.imported = self.counted.imported.minus(&slots);
         } else {
             self.counted.imported.add(&slots);
         }

@@ -95,18 +95,20 @@ fn a_source_that_returns_with_an_old_snapshot_does_not_replace_its_copy(kind: Ki
         let log = source.directory().join("appendonlydir/appendonly.aof.1.incr.aof");
         let old_log = std::fs::read(&log);
         let mut copy = Copy::follow(&format!("{} {}{option}", source.address(), destination.address()));
-        // The size that a new Redis shows lacks the empty base of its append-only file.
-        call(&source, &format!("SET padding {}; {write}", "x".repeat(1000)));
+        call(&source, write);
         wait_for_value(&copy, &destination, "first", "2");
-        let seen = call(&source, "TIME").lines().next().unwrap().parse::<u64>().unwrap();
-        copy.wait_for("a later look at the source", || {
-            destination.info("replication", "copy_lag_ms").unwrap().parse::<u64>().unwrap()
-                + (seen + 2) * 1000
-                < super::now_ms()
-        });
         source.kill();
         old_log.into_iter().for_each(|bytes| std::fs::write(&log, bytes).unwrap());
         source.start();
+        // Redis shows no replication ID after it has loaded an append-only file, whether that is old or not.
+        if kind != Kind::Shoal && lines.contains("appendonly") {
+            wait_for_value(&copy, &destination, "first", "1");
+            let mut saved = Setup::shoal().prepare();
+            std::fs::copy(destination.path("dump.rdb.before-sync"), saved.path("dump.rdb")).unwrap();
+            saved.start();
+            assert_eq!(call(&saved, "GET first"), "2");
+            continue;
+        }
         copy.wait_for_end(1);
         assert!(copy.log().contains("older data"), "{}", copy.log());
         copy.order(&format!("open {}", destination.address()));

@@ -110,9 +110,7 @@ impl World {
             let position: Position = serde_json::from_str(&self.position).unwrap_or_default();
             let is_behind = position.streams.get(index).is_none_or(|place| place.offset <= offset);
             if self.snapshots.is_some()
-                || !self.merger.as_mut().map_or(is_behind, |merger| {
-                    merger.cut(index, super::Cut { offset, is_restart: false }).is_ok()
-                })
+                || !self.merger.as_mut().map_or(is_behind, |merger| merger.cut(index, offset).is_ok())
             {
                 self.begin_again();
             }

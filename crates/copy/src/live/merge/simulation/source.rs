@@ -328,7 +328,7 @@ impl Source {
         }
         let task =
             |state| format!("CLUSTER SYNCSLOTS CONF ASM-TASK n:s:t:import:{state}:{}", slot.with_commas());
-        let without = |slots: &mut SlotRanges| *slots = shoal_backup::slots::minus(slots, &slot);
+        let without = |slots: &mut SlotRanges| *slots = slots.minus(&slot);
         match (stage, is_whole) {
             (Stage::Open, true) => self.shards[to].tape.write_lines(&if self.is_marked {
                 String::new()

@@ -1,0 +1,253 @@
+//! Finds out whether later timelines contain the data of an earlier one. `--keep` removes a timeline only with such a proof.
+//!
+//! A timeline leaves data behind at its end, and each time that slots leave it. Each of these places is a [`DataPoint`], and any
+//! timeline that reaches a later time can contain it.
+
+use crate::catalog::{Catalog, Departure, Timeline, TimelineId};
+use crate::periods::{self, HANDOVER_MS, Period};
+use crate::tap::Contents;
+use shoal_protocol::SlotRanges;
+use shoal_replication::{DataPoint, Lineage, Proof, ReplicationId, Successor, Verdict, compare};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Contained(Proof),
+    /// A timeline that is removed by now has contained it.
+    Settled,
+    /// No later state is stored yet.
+    Newest,
+    Broken(Break),
+}
+
+/// The data of a timeline that no later one provably contains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Break {
+    pub timeline: TimelineId,
+    /// The last time at which the timeline has these data.
+    pub time_ms: u64,
+    pub slots: SlotRanges,
+    /// The later data certainly lack writes. Otherwise that is unknown.
+    pub is_certain: bool,
+}
+
+/// Judges the timelines of one source.
+pub(crate) struct Succession<'a> {
+    catalog: &'a Catalog,
+    periods: &'a [Period],
+    heirs: BTreeMap<TimelineId, Heir>,
+    /// The heirs whose lineages name each stream.
+    heirs_by_stream: BTreeMap<ReplicationId, BTreeSet<TimelineId>>,
+}
+
+/// A timeline as the successor of others.
+struct Heir {
+    /// All slots that it has had.
+    slots: SlotRanges,
+    lineage: Lineage,
+    last_ms: u64,
+}
+
+/// Stores the facts about the snapshot of a timeline. `contents` is `None` if it cannot be parsed.
+pub(crate) fn record_contents(catalog: &mut Catalog, id: TimelineId, contents: Option<Contents>) {
+    let open_streams = Succession::new(catalog, &periods::of(catalog)).open_streams();
+    let Some(timeline) = catalog.timelines.get_mut(&id) else { return };
+    timeline.changed = Some(timeline.origin);
+    timeline.last_gain = Some((timeline.replication_id.clone(), timeline.origin));
+    timeline.has_unread_snapshot = contents.is_none();
+    if let Some(Contents { keys, mut lineage }) = contents {
+        lineage.retain_streams(|stream| open_streams.contains(&stream));
+        timeline.keys = Some((keys, keys));
+        timeline.lineage = Some(lineage);
+    }
+}
+
+impl<'a> Succession<'a> {
+    /// `periods` are those of the catalog.
+    pub fn new(catalog: &'a Catalog, periods: &'a [Period]) -> Self {
+        let heirs: BTreeMap<TimelineId, Heir> = catalog
+            .timelines
+            .iter()
+            .filter_map(|(id, timeline)| Some((*id, Heir::of(catalog, timeline)?)))
+            .collect();
+        let mut heirs_by_stream = BTreeMap::<_, BTreeSet<_>>::new();
+        for (id, heir) in &heirs {
+            for stream in heir.lineage.streams() {
+                heirs_by_stream.entry(stream).or_default().insert(*id);
+            }
+        }
+        Self { catalog, periods, heirs, heirs_by_stream }
+    }
+
+    pub fn fate(&self, id: TimelineId, timeline: &Timeline) -> Fate {
+        if timeline.is_settled {
+            return Fate::Settled;
+        }
+        let departures = Vec::from_iter(timeline.departures.iter().map(Departure::point));
+        let end = Vec::from_iter(timeline.end_point());
+        match self.judge(id, timeline, &departures, 0) {
+            Fate::Contained(_) => self.judge(id, timeline, &end, timeline.last_ms()),
+            fate => fate,
+        }
+    }
+
+    /// The breaks of all timelines. A timeline can have one for its departed slots, and one for its end.
+    pub fn breaks(&self) -> Vec<Break> {
+        let mut breaks = Vec::new();
+        for (&id, timeline) in self.catalog.timelines.iter().filter(|(_, timeline)| !timeline.is_settled) {
+            let departures = Vec::from_iter(timeline.departures.iter().map(Departure::point));
+            let end = Vec::from_iter(timeline.end_point());
+            for (points, after_ms) in [(departures, 0), (end, timeline.last_ms())] {
+                if let Fate::Broken(found) = self.judge(id, timeline, &points, after_ms) {
+                    breaks.push(found);
+                }
+            }
+        }
+        breaks
+    }
+
+    /// The streams of the timelines that still need a successor. A new timeline keeps only these of its lineage.
+    fn open_streams(&self) -> BTreeSet<ReplicationId> {
+        let mut streams = BTreeSet::new();
+        for (&id, timeline) in &self.catalog.timelines {
+            if matches!(self.fate(id, timeline), Fate::Newest | Fate::Broken(_)) {
+                let points = timeline.departures.iter().map(Departure::point).chain(timeline.end_point());
+                streams.extend(points.filter_map(|point| point.id));
+            }
+        }
+        streams
+    }
+
+    /// Compares points of a timeline with the other timelines that reach beyond `after_ms`.
+    fn judge(&self, id: TimelineId, timeline: &Timeline, points: &[DataPoint], after_ms: u64) -> Fate {
+        let verdict = |heirs: &BTreeSet<TimelineId>| {
+            let heirs = heirs.iter().filter(|other| **other != id).filter_map(|other| self.heirs.get(other));
+            let later = heirs.filter(|heir| heir.last_ms > after_ms);
+            let successors = later.map(|heir| Successor { slots: &heir.slots, lineage: &heir.lineage });
+            compare(points, &Vec::from_iter(successors))
+        };
+        let related = points.iter().filter_map(|point| self.heirs_by_stream.get(&point.id?));
+        let mut heirs: BTreeSet<TimelineId> = related.flatten().copied().collect();
+        let open = match verdict(&heirs) {
+            Verdict::Contains(proof) => return Fate::Contained(proof),
+            Verdict::Lacks(slots) | Verdict::Unknown(slots) => slots,
+        };
+        // The state that follows tells "lacks" from "unknown".
+        let Some(next_ms) = self.next_state_ms(id, timeline.last_ms_with(&open), &open) else {
+            return Fate::Newest;
+        };
+        let next = periods::timelines_at(self.catalog, next_ms);
+        let is_unread = next.iter().any(|(other, _)| !self.heirs.contains_key(other));
+        heirs.extend(next.into_iter().map(|(other, _)| other));
+        let (slots, is_certain) = match verdict(&heirs) {
+            Verdict::Contains(proof) => return Fate::Contained(proof),
+            Verdict::Lacks(slots) => (slots, !is_unread),
+            Verdict::Unknown(slots) => (slots, false),
+        };
+        Fate::Broken(Break { timeline: id, time_ms: timeline.last_ms_with(&slots), slots, is_certain })
+    }
+
+    /// A later time that can be restored, and that shows what has become of these slots. A handover needs a moment for that.
+    fn next_state_ms(&self, id: TimelineId, time_ms: u64, slots: &SlotRanges) -> Option<u64> {
+        let first_after = |time_ms: u64| {
+            self.periods.iter().find(|period| period.1 > time_ms).map(|period| period.0.max(time_ms + 1))
+        };
+        let has_new_snapshot = |next_ms: &u64| {
+            periods::timelines_at(self.catalog, *next_ms).iter().any(|(other, timeline)| {
+                *other > id && timeline.owned.first().is_some_and(|first| first.slots.intersects(slots))
+            })
+        };
+        first_after(time_ms)
+            .filter(has_new_snapshot)
+            .or_else(|| first_after(time_ms.saturating_add(HANDOVER_MS)))
+    }
+}
+
+impl Heir {
+    /// `None` if the timeline can justify no removal.
+    fn of(catalog: &Catalog, timeline: &Timeline) -> Option<Self> {
+        let (_, last_ms) = timeline.usable_ms().filter(|_| !timeline.has_unread_snapshot)?;
+        let mut lineage = timeline.lineage.clone().unwrap_or_default();
+        // Earlier releases have stored no lineage, but they have marked a snapshot that repeats the timeline before it.
+        if timeline.lineage.is_none()
+            && timeline.is_renewal
+            && let Some(earlier) = timeline.replaces.and_then(|id| catalog.timelines.get(&id))
+            && let Some(id) = earlier.stream_id()
+        {
+            lineage.end_stream(id, earlier.end);
+        }
+        if let Some(id) = timeline.stream_id() {
+            lineage.end_stream(id, timeline.end);
+        }
+        let mut slots = SlotRanges::default();
+        timeline.owned.iter().for_each(|dated| slots.add(&dated.slots));
+        Some(Self { slots, lineage, last_ms })
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::catalog::{Chunk, Point};
+    use crate::periods::tests::{catalog, timeline};
+    use crate::slots::Holding;
+    use shoal_replication::LineageRecord;
+
+    pub fn stream_id(number: u64) -> ReplicationId {
+        ReplicationId::parse(format!("{number:a>40}").as_bytes()).unwrap()
+    }
+
+    /// A timeline of all slots for one second, whose stream ends at the offset 100. It has these streams up to these offsets.
+    pub fn descendant(first_ms: u64, stream: u64, ancestors: &[(u64, u64)]) -> Timeline {
+        let mut lineage = Lineage::of_empty_server();
+        ancestors.iter().for_each(|&(stream, last)| lineage.end_stream(stream_id(stream), last));
+        Timeline {
+            replication_id: stream_id(stream).to_string(),
+            end: 100,
+            lineage: Some(lineage),
+            ..timeline(&[(first_ms, "0-16383")], first_ms + 1000)
+        }
+    }
+
+    fn breaks(catalog: &Catalog) -> Vec<(TimelineId, u64, bool)> {
+        let breaks = Succession::new(catalog, &periods::of(catalog)).breaks();
+        breaks.iter().map(|found| (found.timeline, found.time_ms, found.is_certain)).collect()
+    }
+
+    #[test]
+    fn a_later_snapshot_contains_a_timeline_or_breaks_with_it() {
+        let after = |later| breaks(&catalog([descendant(1000, 1, &[]), later]));
+        assert_eq!(after(descendant(3000, 2, &[(1, 100)])), []);
+        assert_eq!(after(descendant(3000, 2, &[(1, 99)])), [(0, 1900, true)]);
+        assert_eq!(after(descendant(3000, 2, &[])), [(0, 1900, true)]);
+        assert_eq!(after(Timeline { lineage: None, ..descendant(3000, 2, &[]) }), [(0, 1900, false)]);
+        let unread = Timeline { has_unread_snapshot: true, ..descendant(3000, 1, &[]) };
+        assert_eq!(after(unread), [(0, 1900, false)]);
+    }
+
+    #[test]
+    fn a_slot_that_leaves_needs_its_handover() {
+        let moved = SlotRanges::one(0);
+        let handover = Lineage::of_empty_server().with_stream(stream_id(1), 100).of_slots(&moved);
+        for (record, expected) in [
+            (LineageRecord::Inherited(handover), vec![]),
+            (LineageRecord::Assigned { offset: 100, slots: moved }, vec![(0, 2000, true)]),
+        ] {
+            let shard = |stream, slots| Timeline {
+                owned: timeline(&[(1000, slots)], 0).owned,
+                origin: 100,
+                ..descendant(1000, stream, &[])
+            };
+            let mut catalog = catalog([shard(1, "0-9"), shard(2, "10-16383")]);
+            for (id, slots, records) in [(0, "1-9", vec![]), (1, "0,10-16383", vec![record.to_string()])] {
+                let point = |time_ms| Point { time_ms, offset: 200, ..Point::default() };
+                let change =
+                    Point { holding: Holding::parse([slots, "", ""]), lineage: records, ..point(2100) };
+                let replication_id = stream_id(id + 1).to_string();
+                let points = vec![change, point(60_000)];
+                catalog.apply(0, &Chunk { timeline: id, replication_id, points, ..Chunk::default() });
+            }
+            assert_eq!(breaks(&catalog), expected, "{record}");
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Decides what happens to the data of a destination before other data replace them.
+//!
+//! Only the lineages can permit that. All other facts merely choose between two ways of keeping the data.
+
+use shoal_protocol::SlotRanges;
+use shoal_replication::{DataPoint, Lineage, Proof, Successor, Verdict, compare};
+
+/// The data of a destination.
+#[derive(Clone, Debug)]
+pub enum Held {
+    Nothing,
+    /// The user has given them up, or has saved them.
+    GivenUp,
+    /// They have come from these places. Without any, their origin is unknown.
+    Data(Vec<Origin>),
+}
+
+/// The place in the stream of one shard that the destination has reached.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    /// The index of its server in a pool.
+    pub part: usize,
+    pub point: DataPoint,
+    /// The offset of the last change that is older than a usual failover would undo.
+    pub settled: u64,
+    /// The digests of the run ID and of the address of its primary. They are 0 if unknown.
+    pub run: u64,
+    pub address: u64,
+    pub keys: Option<u64>,
+}
+
+/// A present primary of the source, or its snapshot.
+#[derive(Clone, Debug, Default)]
+pub struct Primary {
+    pub part: usize,
+    /// Outside a cluster, it has all slots.
+    pub slots: SlotRanges,
+    /// It includes the present stream.
+    pub lineage: Lineage,
+    pub run: u64,
+    pub address: u64,
+    pub keys: u64,
+    /// It names an earlier stream, or has an append-only file.
+    pub has_past: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Ruling {
+    Replace(Permit),
+    /// The data must be saved first. The text has sentences with the reason.
+    SetAside(String),
+    /// The source has lost data, and the destination may be the only one to have them. The text describes the loss.
+    Keep(String),
+}
+
+/// The permission to delete the data of a destination.
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+pub struct Permit(pub(crate) Basis);
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Basis {
+    Contained(Proof),
+    Empty,
+    GivenUp,
+    SetAside,
+}
+
+/// The reason why the source is not known to contain one origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Doubt {
+    Unknown,
+    /// A failover has undone the last writes, or the shard had no keys.
+    SmallLoss,
+    /// The primary has restarted, and shows no sign of its earlier data.
+    Restart,
+    OlderData,
+    StaleFailover,
+    LostShard,
+}
+
+/// Compares the data of a destination with all primaries of the source.
+pub fn judge(held: &Held, primaries: &[Primary]) -> Ruling {
+    let origins = match held {
+        Held::Nothing => return Ruling::Replace(Permit(Basis::Empty)),
+        Held::GivenUp => return Ruling::Replace(Permit(Basis::GivenUp)),
+        Held::Data(origins) => origins,
+    };
+    let mut proof = None;
+    let mut gravest = None;
+    for origin in origins {
+        match origin.compare(&origin.point, primaries) {
+            Verdict::Contains(found) => proof = Some(found),
+            Verdict::Lacks(slots) => gravest = gravest.max(Some(origin.loss(&slots, primaries))),
+            Verdict::Unknown(slots) => gravest = gravest.max(Some(origin.doubt(&slots, primaries))),
+        }
+    }
+    let doubt = match (gravest, proof) {
+        (None, Some(proof)) => return Ruling::Replace(Permit(Basis::Contained(proof))),
+        (doubt, _) => doubt.unwrap_or(Doubt::Unknown),
+    };
+    match fall_of_keys(origins, primaries) {
+        Some(fall) => Ruling::Keep(format!("{} {fall}", doubt.text())),
+        None if doubt > Doubt::SmallLoss => Ruling::Keep(doubt.text().to_owned()),
+        None => Ruling::SetAside(doubt.text().to_owned()),
+    }
+}
+
+impl Origin {
+    fn compare(&self, point: &DataPoint, primaries: &[Primary]) -> Verdict {
+        let own = primaries.iter().filter(|primary| primary.part == self.part);
+        let successors = own.map(|primary| Successor { slots: &primary.slots, lineage: &primary.lineage });
+        compare(std::slice::from_ref(point), &Vec::from_iter(successors))
+    }
+
+    /// The present primary of some of these slots, if it has the address of the origin.
+    fn same_server<'a>(&self, slots: &SlotRanges, primaries: &'a [Primary]) -> Option<&'a Primary> {
+        primaries.iter().find(|primary| {
+            let is_at_address = self.address == 0 || primary.address == self.address;
+            primary.part == self.part && primary.slots.intersects(slots) && is_at_address
+        })
+    }
+
+    /// The source lacks changes of these slots.
+    fn loss(&self, slots: &SlotRanges, primaries: &[Primary]) -> Doubt {
+        let has_stream_up_to = |changed| {
+            let point = DataPoint { changed, slots: slots.clone(), ..self.point.clone() };
+            self.compare(&point, primaries).is_proof()
+        };
+        if self.keys == Some(0) {
+            Doubt::SmallLoss
+        } else if self.same_server(slots, primaries).is_some() {
+            Doubt::OlderData
+        } else if has_stream_up_to(self.settled) {
+            Doubt::SmallLoss
+        } else if has_stream_up_to(0) {
+            Doubt::StaleFailover
+        } else {
+            Doubt::LostShard
+        }
+    }
+
+    /// Nothing shows whether the source has the changes of these slots.
+    fn doubt(&self, slots: &SlotRanges, primaries: &[Primary]) -> Doubt {
+        let has_restarted = |primary: &Primary| self.run != 0 && primary.run != self.run && !primary.has_past;
+        if self.keys != Some(0) && self.same_server(slots, primaries).is_some_and(has_restarted) {
+            Doubt::Restart
+        } else {
+            Doubt::Unknown
+        }
+    }
+}
+
+impl Doubt {
+    fn text(self) -> &'static str {
+        match self {
+            Self::Unknown => "Nothing shows that the source still has all writes that were copied.",
+            Self::SmallLoss => "The source has lost its last writes.",
+            Self::Restart => "A primary of the source has restarted, and may have older data.",
+            Self::OlderData => "A primary of the source has restarted with older data.",
+            Self::StaleFailover => "A failover of the source has undone the writes of more than a minute.",
+            Self::LostShard => "The source has lost the data of a primary.",
+        }
+    }
+}
+
+/// Describes a fall to less than half of the keys. After slots have moved, only the sums can show it.
+fn fall_of_keys(origins: &[Origin], primaries: &[Primary]) -> Option<String> {
+    let sum_before = origins.iter().filter_map(|origin| origin.keys).fold(0, u64::saturating_add);
+    let sum_now = primaries.iter().map(|primary| primary.keys).fold(0, u64::saturating_add);
+    let of_shard = |origin: &Origin| {
+        let is_same = |primary: &&Primary| primary.part == origin.part && primary.slots == origin.point.slots;
+        let primary = primaries.iter().find(is_same).filter(|primary| primary.run != origin.run)?;
+        Some(("A shard of the source", origin.keys?, primary.keys))
+    };
+    let shards = origins.iter().filter(|_| origins.len() > 1).filter_map(of_shard);
+    let mut counts = shards.chain([("The source", sum_before, sum_now)]);
+    let (name, before, now) = counts.find(|(_, before, now)| now.saturating_mul(2) < *before)?;
+    Some(format!("{name} had {before} keys, and has returned with {now}."))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use shoal_replication::ReplicationId;
+
+    fn id(number: u64) -> ReplicationId {
+        ReplicationId::parse(format!("{number:a>40}").as_bytes()).unwrap()
+    }
+
+    /// 100 keys of the stream 1, which has changed them at the offsets 20 and 50.
+    pub fn origin() -> Origin {
+        let point = DataPoint { changed: 50, ..DataPoint::at(Some(id(1)), 60, SlotRanges::all()) };
+        Origin { part: 0, point, settled: 20, run: 1, address: 1, keys: Some(100) }
+    }
+
+    /// A new process at the same address, which has the stream 1 up to this offset.
+    pub fn restarted(last: u64) -> Primary {
+        Primary {
+            slots: SlotRanges::all(),
+            lineage: Lineage::of_empty_server().with_stream(id(1), last).with_stream(id(2), 900),
+            run: 2,
+            address: 1,
+            keys: 100,
+            has_past: true,
+            ..Primary::default()
+        }
+    }
+
+    /// The same, but its lineage says nothing about the stream 1.
+    pub fn unknown() -> Primary {
+        Primary { lineage: Lineage::default().with_stream(id(2), 900), ..restarted(0) }
+    }
+
+    #[test]
+    fn only_a_lineage_permits_the_replacement() {
+        let promoted = |last| Primary { address: 2, ..restarted(last) };
+        let stranger = Primary { lineage: Lineage::of_empty_server(), ..promoted(0) };
+        for (primary, expected) in [
+            (restarted(50), "Replace"),
+            (Primary { keys: 0, ..restarted(50) }, "Replace"),
+            (restarted(49), "Keep(\"A primary of the source has restarted with older data."),
+            (promoted(20), "SetAside(\"The source has lost its last writes."),
+            (promoted(19), "Keep(\"A failover"),
+            (stranger, "Keep(\"The source has lost the data"),
+            (Primary { part: 1, ..restarted(50) }, "Keep(\"The source has lost the data"),
+            (unknown(), "SetAside(\"Nothing shows"),
+            (
+                Primary { has_past: false, ..unknown() },
+                "Keep(\"A primary of the source has restarted, and may",
+            ),
+            (Primary { keys: 49, ..unknown() }, "Keep(\"Nothing shows"),
+        ] {
+            let ruling = format!("{:?}", judge(&Held::Data(vec![origin()]), std::slice::from_ref(&primary)));
+            assert!(ruling.starts_with(expected), "{primary:?}: {ruling}");
+        }
+    }
+
+    #[test]
+    fn each_origin_needs_its_own_proof() {
+        let other = Origin { point: DataPoint::at(None, 0, SlotRanges::one(5)), keys: None, ..origin() };
+        for origins in [vec![origin(), other], Vec::new()] {
+            assert!(matches!(judge(&Held::Data(origins), &[restarted(50)]), Ruling::SetAside(_)));
+        }
+    }
+}

@@ -1,0 +1,341 @@
+//! Carries out the actions of [`Control`], and reports their results to it.
+
+use super::admission::{Facts, Start, admit, loss_text};
+use super::batch::{Filter, Flow, Halt, Supply};
+use super::destination::record_of;
+use super::feed::{Feed, Snapshots};
+use super::follower::Follower;
+use super::look::Look;
+use super::mail::Inbox;
+use super::notices::{Troubles, tell, warn};
+use super::position::Position;
+use super::scanning::{self, Scanning};
+use super::writer::{RETRY_PAUSE, RETRY_TIME, Writer, can_pass};
+use super::{ADDRESSES_MAX, CopyOptions, End, first, plan, returning, switch};
+use crate::compare::hidden_expiry;
+use crate::side::Side;
+use shoal_backup::servers::Servers;
+use shoal_backup::time::{self, uptime_ms};
+use shoal_backup::{ErrorKind, Outcome};
+use shoal_copy_control::{Action, Admission, Control, Held, Observation, Permit, Settings};
+use shoal_formats::destination::CopyState;
+use shoal_manager::Operator;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::path::Path;
+use std::time::Duration;
+
+/// The time for which another writer may still be known. The destination forgets a silent one sooner.
+const TAKEN_LIMIT: Duration = Duration::from_secs(12);
+/// The time between two looks at the addresses of the source.
+const LOOK_MS: u64 = 1000;
+const WEAKER: &str = "The keys are read with SCAN and keyspace events. That is weaker than PSYNC: transactions do not arrive whole, and \
+    changes without an event are missed. So a switch compares all keys, and pauses the writes for that long.";
+
+/// A copy in one direction.
+pub(super) struct Driver<'a> {
+    options: &'a CopyOptions,
+    directory: &'a Path,
+    filter: Filter,
+    source: Side,
+    writer: Writer,
+    control: Control,
+    /// The plan is shown, and the destination was admitted.
+    has_begun: bool,
+    product: Product,
+    inbox: Inbox,
+    troubles: Troubles,
+}
+
+/// The things that one action leaves for a later one. Each admission drops them.
+#[derive(Default)]
+struct Product {
+    look: Look,
+    snapshots: Option<Snapshots>,
+    supply: Option<Box<dyn Supply>>,
+}
+
+impl<'a> Driver<'a> {
+    pub fn new(
+        [source, destination]: [Side; 2],
+        options: &'a CopyOptions,
+        directory: &'a Path,
+        operator: &Operator,
+    ) -> Outcome<Self> {
+        let mut writer = Writer::open(destination, operator)?;
+        writer.retry_time = (!options.follows).then_some(RETRY_TIME);
+        let settings = Settings { scans: options.scans, continues_after_loss: options.continues_after_loss };
+        Ok(Self {
+            options,
+            directory,
+            filter: Filter { choice: options.choice.clone(), topology: source.topology.clone() },
+            source,
+            writer,
+            control: Control::new(settings),
+            has_begun: false,
+            product: Product::default(),
+            inbox: Inbox::default(),
+            troubles: Troubles::new(operator),
+        })
+    }
+
+    pub fn run(&mut self) -> Outcome<End> {
+        let mut observation = Observation::Failed;
+        loop {
+            let action = self.control.handle(uptime_ms(), observation);
+            observation = match self.carry_out(action) {
+                Ok(Break(end)) => return Ok(end),
+                Ok(Continue(observation)) => observation,
+                Err(halt) => self.see_halt(halt)?,
+            };
+        }
+    }
+
+    /// Returns the source and the destination.
+    pub fn into_sides(self) -> [Side; 2] {
+        [self.source, self.writer.destination.side]
+    }
+
+    fn carry_out(&mut self, action: Action) -> Flow<ControlFlow<End, Observation>> {
+        match action {
+            Action::Admit => return self.admit(),
+            Action::Wait { duration_ms } => std::thread::sleep(Duration::from_millis(duration_ms)),
+            Action::Resume => {
+                let is_whole = self.writer.record().state == CopyState::Following;
+                let feed =
+                    Feed::resume(&self.filter, self.directory, &self.writer.position.streams, is_whole)?;
+                self.product.supply = Some(Box::new(feed));
+            }
+            Action::Look => {
+                self.product.look = Look::with_lineages(&mut self.source)?;
+                return Ok(Continue(Observation::Primaries(self.product.look.primaries.clone())));
+            }
+            Action::BeginSnapshots { is_checked } => return self.begin_snapshots(is_checked).map(Continue),
+            Action::AwaitSnapshots => {
+                let snapshots = self.product.snapshots.as_ref().ok_or(Halt::Changed)?;
+                return Ok(Continue(Observation::Primaries(first::receive(&mut self.writer, snapshots)?)));
+            }
+            Action::SetAside { reason } => first::set_aside(&mut self.writer, &reason)?,
+            Action::Replace(permit) => self.replace(permit)?,
+            Action::Scan(permit) => self.scan(permit)?,
+            Action::Follow => return self.follow().map(Break),
+            Action::Stop { loss } => {
+                let error = ErrorKind::Refused.error(loss_text(self.writer.name(), &loss));
+                self.writer.position.loss = Some(loss);
+                self.writer.write_position()?;
+                return Err(error.into());
+            }
+        }
+        Ok(Continue(Observation::Done))
+    }
+
+    /// Fails if no further attempt can help.
+    fn see_halt(&mut self, halt: Halt) -> Outcome<Observation> {
+        let error = match halt {
+            Halt::Changed => return Ok(Observation::Failed),
+            Halt::Lost(reason) => {
+                warn(
+                    &self.writer.operator,
+                    &format!("The copy cannot continue from its position, because {reason}."),
+                );
+                return Ok(Observation::Lost);
+            }
+            Halt::Failed(error) => error,
+        };
+        let limit = match error.kind {
+            ErrorKind::Taken => Some(TAKEN_LIMIT),
+            _ if can_pass(&error) => self.writer.retry_time,
+            _ => return Err(error),
+        };
+        let duration = self.troubles.see(&error.to_string());
+        if limit.is_some_and(|limit| duration >= limit) {
+            return Err(error);
+        }
+        std::thread::sleep(RETRY_PAUSE);
+        Ok(Observation::Failed)
+    }
+
+    fn admit(&mut self) -> Flow<ControlFlow<End, Observation>> {
+        self.product = Product::default();
+        let writer = &mut self.writer;
+        writer.destination.witnesses.clear();
+        writer.read()?;
+        if self.has_begun {
+            if !writer.record().is_closed() && writer.position.is_of(self.source.fingerprints()) {
+                tell(&writer.operator, &format!("{} is open now, so the copy ends.", writer.name()));
+                return Ok(Break(if writer.position.is_reversed { End::Reversed } else { End::Done }));
+            }
+            // A lost source answers slowly, and the destination may be opening.
+            writer.persist(|destination| destination.claim(false))?;
+        }
+        self.require_separate_sides()?;
+        let keys = self.writer.persist(|destination| plan::key_count(&mut destination.side))?;
+        let Some(start) = self.become_writer(keys)? else { return Ok(Break(End::Done)) };
+        let position = &self.writer.position;
+        let held = if keys == 0 {
+            Held::Nothing
+        } else if position.source.is_empty() {
+            Held::GivenUp
+        } else {
+            Held::Data(position.origins())
+        };
+        let takes_snapshots = !self.writer.destination.is_foreign();
+        Ok(Continue(Observation::Admitted(Admission {
+            held,
+            can_resume: start == Start::Resume,
+            takes_snapshots,
+        })))
+    }
+
+    fn require_separate_sides(&mut self) -> Outcome {
+        let Self { source, writer, .. } = self;
+        source.survey().inspect_err(|_| source.disconnect())?;
+        let processes = writer.persist(|destination| destination.side.processes())?;
+        if source.processes()?.is_disjoint(&processes) {
+            return Ok(());
+        }
+        Err(ErrorKind::Refused.error(format!(
+            "{} and {} have a server in common.",
+            source.topology.name,
+            writer.name()
+        )))
+    }
+
+    /// Shows the plan, and ends what an earlier process has left. The destination has this many keys. Returns `None` after a dry run.
+    fn become_writer(&mut self, keys: u64) -> Flow<Option<Start>> {
+        let Self { source, writer, options, .. } = self;
+        let source_record = record_of(source).unwrap_or_default();
+        let opened_at =
+            Position::of(&source_record).ok().filter(|_| !source_record.is_closed()).unwrap_or_default();
+        let start = admit(&Facts {
+            name: writer.name(),
+            stored: &writer.stored,
+            position: &writer.position,
+            is_foreign: writer.destination.is_foreign(),
+            keys,
+            source: source.fingerprints(),
+            source_record: &source_record,
+            is_returning: opened_at.is_of(writer.destination.side.fingerprints())
+                && opened_at.generation > writer.position.generation,
+            choice: &options.choice,
+            placement: source.topology.placement_digest(),
+            may_save: options.save_to.is_some(),
+            continues_after_loss: options.continues_after_loss,
+        })?;
+        if !self.has_begun {
+            plan::show(source, writer, options, start)?;
+            if options.is_dry_run {
+                writer.operator.print("Nothing was changed, because of --dry-run.");
+                return Ok(None);
+            }
+        } else if start == Start::Replace && !writer.stored.is_agreed {
+            warn(&writer.operator, "A shard of the destination has lost a part of the copy.");
+        }
+        self.has_begun = true;
+        writer.persist(|destination| destination.claim(false))?;
+        if writer.position.is_switching {
+            switch::recover(writer, &source.topology)?;
+        }
+        match (&options.save_to, start) {
+            (Some(directory), Start::SaveFirst) => {
+                returning::save(writer, &source.topology.name, &opened_at, directory, self.directory)?;
+            }
+            (Some(_), Start::Fill) => {
+                tell(&writer.operator, "The destination has no keys, so --save-to saves nothing.");
+            }
+            _ => {}
+        }
+        if start != Start::Resume {
+            writer.position.generation =
+                opened_at.generation.max(writer.position.generation).saturating_add(1);
+        }
+        Ok(Some(start))
+    }
+
+    fn begin_snapshots(&mut self, is_checked: bool) -> Flow<Observation> {
+        match Snapshots::begin(&self.filter, &self.source, self.directory, is_checked) {
+            Ok(snapshots) => {
+                tell(&self.writer.operator, "Taking snapshots.");
+                self.product.snapshots = Some(snapshots);
+                Ok(Observation::Done)
+            }
+            Err(error)
+                if matches!(error.kind, ErrorKind::Refused | ErrorKind::Access)
+                    && self.control.accepts_refusal() =>
+            {
+                warn(&self.writer.operator, &error.to_string());
+                Ok(Observation::Refused)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn replace(&mut self, permit: Permit) -> Flow {
+        let snapshots = self.product.snapshots.take().ok_or(Halt::Changed)?;
+        let feed = first::replace(&mut self.writer, &self.source, &self.filter, snapshots, permit);
+        if matches!(&feed, Err(Halt::Failed(error)) if can_pass(error)) {
+            warn(&self.writer.operator, "The snapshots have not arrived whole, so they are taken again.");
+        }
+        self.product.supply = Some(Box::new(feed?));
+        Ok(())
+    }
+
+    fn scan(&mut self, permit: Permit) -> Flow {
+        let Self { source, writer, filter, product, .. } = self;
+        warn(&writer.operator, WEAKER);
+        hidden_expiry(source)?.iter().for_each(|text| warn(&writer.operator, text));
+        scanning::ask_for_events(source)?.iter().for_each(|text| warn(&writer.operator, text));
+        let is_whole = writer.stored.is_agreed && writer.record().state == CopyState::Following;
+        let state = if is_whole { CopyState::Following } else { CopyState::Copying };
+        first::close(writer, source, filter, state, std::mem::take(&mut product.look), permit)?;
+        let topologies = [&source.topology, &writer.destination.side.topology];
+        product.supply = Some(Box::new(Scanning::new(topologies, &filter.choice, &writer.operator)));
+        Ok(())
+    }
+
+    fn follow(&mut self) -> Flow<End> {
+        let supply = self.product.supply.take().ok_or(Halt::Changed)?;
+        self.troubles.end();
+        let mut follower = Follower::new(&mut self.writer, supply);
+        if let Some(end) = apply_batches(&mut follower, &self.filter, &mut self.inbox, self.options.follows)?
+        {
+            return Ok(end);
+        }
+        drop(follower);
+        self.writer.open_after_scans()?;
+        let name = self.writer.name();
+        let time = time::show(self.writer.record().time_ms);
+        tell(
+            &self.writer.operator,
+            &format!("{name} is open. It has the writes of the source up to {time}."),
+        );
+        Ok(End::Done)
+    }
+}
+
+/// Returns `None` when a copy without `--follow` has caught up.
+fn apply_batches(
+    follower: &mut Follower<'_>,
+    filter: &Filter,
+    inbox: &mut Inbox,
+    is_endless: bool,
+) -> Flow<Option<End>> {
+    let (topology, began_ms, mut look_ms) = (&filter.topology, uptime_ms(), 0);
+    while is_endless || !follower.has_reached(began_ms) {
+        if uptime_ms() >= look_ms {
+            look_ms = uptime_ms() + LOOK_MS;
+            let peers = topology.parts.iter().take(1).flat_map(Servers::peers).take(ADDRESSES_MAX);
+            follower.writer.position.addresses = peers.map(|address| address.to_string()).collect();
+            // An editor may be writing the file.
+            if let Some(file) = topology.file.clone().filter(|file| file.has_changed() == Ok(true)) {
+                return Ok(Some(End::Outdated(file)));
+            }
+        }
+        follower.step()?;
+        if let Some(request) = inbox.take(&follower.writer.stored.status.request).filter(|_| is_endless)
+            && let Some(end) = switch::run(follower, filter, request)?
+        {
+            return Ok(Some(end));
+        }
+    }
+    Ok(None)
+}

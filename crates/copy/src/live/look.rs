@@ -1,0 +1,81 @@
+//! Asks the primaries of the source how far their streams are, and where their data come from.
+
+use super::feed::{has_past, keys_in, myself_in};
+use super::position::{Place, Position, Process, Size};
+use crate::links::Link;
+use crate::side::{Shard, Side};
+use shoal_backup::Outcome;
+use shoal_copy_control::Primary;
+use shoal_protocol::SlotRanges;
+use shoal_protocol::info::{info_count, info_field};
+use shoal_replication::Lineage;
+
+/// The answers of all primaries.
+#[derive(Default)]
+pub(super) struct Look {
+    /// Their lineages name only the present stream and the one before it, until [`Look::with_lineages`].
+    pub primaries: Vec<Primary>,
+    /// These places include all that was read before the look.
+    pub points: Vec<Place>,
+    pub sizes: Vec<Size>,
+}
+
+impl Look {
+    pub fn at(source: &mut Side) -> Outcome<Self> {
+        let mut look = Self::default();
+        for shard in source.serving() {
+            source.at(&shard, |link| look.add(&shard, link))?;
+        }
+        Ok(look)
+    }
+
+    /// Also gets the whole lineages of the primaries that run Shoal.
+    pub fn with_lineages(source: &mut Side) -> Outcome<Self> {
+        let mut look = Self::at(source)?;
+        for (shard, primary) in source.serving().iter().zip(&mut look.primaries) {
+            let reply = source.at(shard, |link| Ok(link.client.call(&["INFO", "lineage"])?))?;
+            let info = reply.as_text().unwrap_or_default();
+            if let Some(lineage) =
+                info_field(&info, "lineage").and_then(|text| Lineage::parse(text.trim().as_bytes()))
+            {
+                primary.lineage = lineage;
+            }
+        }
+        Ok(look)
+    }
+
+    /// Makes these answers the origin of the data.
+    pub fn store_in(self, position: &mut Position) {
+        position.points = self.points;
+        position.sizes = self.sizes;
+    }
+
+    fn add(&mut self, shard: &Shard, link: &mut Link) -> Outcome {
+        let info = link.client.text(&["INFO"])?;
+        let process = Process::of(&info, &shard.address);
+        let keys = keys_in(&info);
+        self.primaries.push(Primary {
+            part: shard.part,
+            slots: shard.slots.clone().unwrap_or_else(SlotRanges::all),
+            lineage: Lineage::of_info(&info),
+            run: process.run,
+            address: process.address,
+            keys,
+            has_past: has_past(&info),
+        });
+        let mut place = Place { process, ..Place::of_shard(shard, false) };
+        if place.is_of_cluster {
+            // The offset says nothing about a slot that has left since the survey.
+            let own = myself_in(&link.client.text(&["CLUSTER", "NODES"])?).slots;
+            place.held = place.held.intersection(&SlotRanges::from_iter(own));
+            if place.held.is_empty() {
+                return Ok(());
+            }
+        }
+        place.is_uncounted = info_count(&info, "repl_backlog_active") == 0;
+        let id = info_field(&info, "master_replid").unwrap_or_default().trim();
+        self.sizes.push(Size { part: shard.part, slots: place.held.clone(), keys, process });
+        self.points.push(place.at(id.to_owned(), info_count(&info, "master_repl_offset")));
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+//! Histories after which the destination has the last copy of some writes.
+
+use super::{Copy, Forwarded, SOURCE_LINES, call};
+use crate::support::{LATER, SHOAL, Server, wait_for};
+use std::process::Command;
+
+const SHORT_BACKLOG: &str = "repl-backlog-size 16kb\nbackup-backlog-size 0";
+
+/// A source whose snapshot file lacks the last write, which the destination has got with its first snapshot.
+fn quiet_sides(destination_lines: &str, option: &str) -> (Server, Server, Copy) {
+    let source = Server::shoal(SOURCE_LINES);
+    let destination = Server::shoal(destination_lines);
+    call(&source, "DESTINATION ORIGIN 60; SET a old; SAVE; SET a new");
+    let copy = Copy::follow(&format!("{} {}{option}", source.address(), destination.address()));
+    (source, destination, copy)
+}
+
+/// The first shard has the key `b`, and the second one has `a`.
+fn two_shards(lines: &str) -> (Forwarded, Server, Copy) {
+    let source = Forwarded::start(2, 0, &format!("{SOURCE_LINES}\n{lines}"));
+    let destination = Server::shoal("");
+    call(&source.cluster.nodes[0], "MSET b 1 {b}2 1 {b}3 1");
+    call(&source.cluster.nodes[1], "SET a 1");
+    let copy = Copy::follow(&format!("{} {}", source.address(), destination.address()));
+    (source, destination, copy)
+}
+
+fn move_slot_of_a(from: &Server, to: &Server) {
+    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {}", call(to, "CLUSTER MYID"));
+    assert_eq!(call(from, &order), "OK");
+    wait_for("the slot has moved", LATER, || {
+        call(to, "CLUSTER NODES").lines().any(|line| line.contains("myself") && line.ends_with(" 15495"))
+            && call(from, "CLUSTER COUNTKEYSINSLOT 15495") == "0"
+    });
+}
+
+#[test]
+fn a_quiet_source_does_not_roll_its_standby_back() {
+    let (mut source, destination, mut copy) = quiet_sides("", "");
+    source.kill();
+    source.start();
+    copy.wait_for_end(1);
+    assert!(copy.log().contains("restarted with older data"), "{}", copy.log());
+    assert_eq!(call(&destination, "GET a"), "new");
+}
+
+#[test]
+fn data_that_are_set_aside_can_be_restored() {
+    let (mut source, destination, copy) = quiet_sides("", " --continue-after-loss");
+    source.kill();
+    source.start();
+    copy.wait_for("the older value", || call(&destination, "GET a") == "old");
+    assert!(copy.log().contains("has set its data aside in dump.rdb.before-sync"), "{}", copy.log());
+    assert!(destination.info("persistence", "set_aside0").unwrap().contains("restarted with older data"));
+    let mut restore = Command::new(SHOAL);
+    restore
+        .arg("restore")
+        .arg(destination.path("dump.rdb.before-sync"))
+        .args([&source.address(), "--replace"]);
+    let output = restore.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    copy.wait_for("the newer value", || call(&destination, "GET a") == "new");
+}
+
+#[test]
+fn a_destination_that_cannot_set_its_data_aside_keeps_them() {
+    let (mut source, destination, mut copy) = quiet_sides("", " --continue-after-loss");
+    std::fs::create_dir_all(destination.path("dump.rdb.before-sync/in-the-way")).unwrap();
+    call(&destination, "CONFIG SET set-aside-files 1");
+    source.kill();
+    source.start();
+    copy.wait_for_end(1);
+    assert!(copy.log().contains("cannot be set aside"), "{}", copy.log());
+    assert_eq!(call(&destination, "GET a"), "new");
+}
+
+#[test]
+fn a_cache_sets_nothing_aside() {
+    let (mut source, destination, copy) = quiet_sides("set-aside-files 0", " --continue-after-loss");
+    source.kill();
+    source.start();
+    copy.wait_for("the older value", || call(&destination, "GET a") == "old");
+    assert!(!destination.path("dump.rdb.before-sync").exists());
+}
+
+#[test]
+fn a_lost_shard_stays_at_the_standby() {
+    let (mut source, destination, mut copy) = two_shards("");
+    let nodes = &mut source.cluster.nodes;
+    let lost = call(&nodes[1], "CLUSTER MYID");
+    nodes[1].kill();
+    assert_eq!(call(&nodes[0], &format!("CLUSTER FORGET {lost}; CLUSTER ADDSLOTSRANGE 8192 16383")), "OK");
+    copy.wait_for_end(1);
+    assert_eq!(call(&destination, "GET a"), "1", "{}", copy.log());
+}
+
+#[test]
+fn a_moved_slot_does_not_hide_an_empty_shard() {
+    let (mut source, destination, mut copy) = two_shards("");
+    let nodes = &mut source.cluster.nodes;
+    call(&nodes[1], "SET d 1");
+    copy.wait_for("the key that stays", || call(&destination, "GET d") == "1");
+    copy.restart(|| {
+        move_slot_of_a(&nodes[1], &nodes[0]);
+        nodes[1].kill();
+        nodes[1].start();
+    });
+    copy.wait_for_end(1);
+    assert_eq!(call(&destination, "GET d"), "1", "{}", copy.log());
+}
+
+#[test]
+fn moved_slots_and_clean_restarts_need_no_file() {
+    let (mut source, destination, mut copy) = two_shards(&format!("{SHORT_BACKLOG}\nsave 9000 1"));
+    let nodes = &mut source.cluster.nodes;
+    copy.restart(|| {
+        move_slot_of_a(&nodes[1], &nodes[0]);
+        call(&nodes[0], "INCR a");
+        for _ in 0..2 {
+            nodes[0].stop();
+            nodes[0].start();
+        }
+    });
+    copy.wait_for("new snapshots", || copy.snapshots() == 2 && call(&destination, "GET a") == "2");
+    assert_eq!(destination.info("persistence", "set_aside_files"), None, "{}", copy.log());
+}
