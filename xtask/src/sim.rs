@@ -35,11 +35,17 @@ pub struct Options {
     /// Simulate a cluster of whole nodes that founds and heals itself
     #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes"])]
     healing: bool,
+    /// Simulate the decisions of copies and backups, while whole nodes lose data
+    #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes", "linearizable"])]
+    histories: bool,
+    /// The same with events that lose no data, after which no tool may stop or set data aside
+    #[arg(long, group = "whole", conflicts_with_all = ["replication", "sentinels", "proxy", "threads", "operator", "moving", "containers", "scale", "nodes", "linearizable"])]
+    ordinary_histories: bool,
     /// With whole nodes: make the nodes durable, and allow no lost write and no stale read
     #[arg(long, requires = "whole")]
     linearizable: bool,
-    /// With --linearizable: let the nodes ignore one safety rule, so that seeds must fail
-    #[arg(long, value_name = "RULE", requires = "linearizable")]
+    /// With --linearizable or --histories: ignore one safety rule, so that seeds must fail
+    #[arg(long, value_name = "RULE", requires = "whole")]
     without: Option<String>,
     /// Simulate replication between whole nodes instead of a cluster
     #[arg(long, conflicts_with_all = ["moving", "nodes"])]
@@ -119,6 +125,8 @@ pub fn run(options: Options) -> Outcome<()> {
     cargo.args(options.forwarding.then_some("--forwarding"));
     cargo.args(options.spanning.then_some("--spanning"));
     cargo.args(options.healing.then_some("--healing"));
+    cargo.args(options.histories.then_some("--histories"));
+    cargo.args(options.ordinary_histories.then_some("--ordinary-histories"));
     cargo.args(options.linearizable.then_some("--linearizable"));
     cargo.args(options.without.as_ref().map(|rule| format!("--without={rule}")));
     cargo.args(options.containers.then_some("--containers"));

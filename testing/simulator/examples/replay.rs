@@ -29,6 +29,10 @@ struct Arguments {
     #[arg(long)]
     healing: bool,
     #[arg(long)]
+    histories: bool,
+    #[arg(long)]
+    ordinary_histories: bool,
+    #[arg(long)]
     linearizable: bool,
     #[arg(long)]
     without: Option<Waiver>,
@@ -58,6 +62,8 @@ impl Arguments {
             (self.forwarding, Simulation::Forwarding),
             (self.spanning, Simulation::Spanning),
             (self.healing, Simulation::Healing),
+            (self.histories, Simulation::Histories),
+            (self.ordinary_histories, Simulation::OrdinaryHistories),
             (self.replication, Simulation::Replication),
             (self.sentinels, Simulation::Sentinels),
             (self.proxy, Simulation::Proxy),

@@ -4,6 +4,7 @@ use crate::report::{Failure, Report};
 use crate::scenario::Scenario;
 use crate::whole_nodes::{self, Promise, Topology};
 use crate::{play, proxy, replication, sentinel};
+use shoal_replication::ProofRule;
 use shoal_replication::quorum::Rule;
 use shoal_state_machine::take_situations;
 use shoal_upstream::resending;
@@ -27,6 +28,10 @@ pub enum Simulation {
     Spanning,
     /// A cluster of whole nodes that founds and heals itself.
     Healing,
+    /// The decisions of copies and backups, while whole nodes lose data.
+    Histories,
+    /// The same, with events that lose no data.
+    OrdinaryHistories,
     Replication,
     Sentinels,
     Proxy,
@@ -49,6 +54,7 @@ pub enum Waiver {
     Durability(Rule),
     Spanning(shoal_spanning::Rule),
     Resending(resending::Rule),
+    Proof(ProofRule),
 }
 
 /// All safety rules of `durability`.
@@ -90,10 +96,12 @@ impl std::str::FromStr for Waiver {
         let is_named = |rule: &dyn std::fmt::Debug| format!("{rule:?}") == name;
         let of_durability = RULES.into_iter().find(|rule| is_named(rule)).map(Self::Durability);
         let of_spans = shoal_spanning::Rule::ALL.into_iter().find(|rule| is_named(rule)).map(Self::Spanning);
-        let blocked = resending::Rule::BlockedWrites;
-        of_durability.or(of_spans).or(is_named(&blocked).then_some(Self::Resending(blocked))).ok_or_else(
-            || format!("the rules are {RULES:?}, {:?} and {blocked:?}", shoal_spanning::Rule::ALL),
-        )
+        let others =
+            [Self::Resending(resending::Rule::BlockedWrites), Self::Proof(ProofRule::CompareLineages)];
+        let other = others.into_iter().find(|waiver| format!("{waiver:?}").ends_with(&format!("({name})")));
+        of_durability.or(of_spans).or(other).ok_or_else(|| {
+            format!("the rules are {RULES:?}, {:?} and those in {others:?}", shoal_spanning::Rule::ALL)
+        })
     }
 }
 
@@ -108,6 +116,7 @@ impl Simulation {
             Some(Waiver::Durability(rule)) => return rule.without(run),
             Some(Waiver::Spanning(rule)) => return rule.without(run),
             Some(Waiver::Resending(rule)) => return rule.without(run),
+            Some(Waiver::Proof(rule)) => return rule.without(run),
             None => {}
         }
         take_situations().for_each(drop);
@@ -121,6 +130,8 @@ impl Simulation {
             Self::Forwarding => whole_nodes::run_forwarding(seed, options.promise, options.log),
             Self::Spanning => whole_nodes::run_spanning(seed, options.promise, options.log),
             Self::Healing => whole_nodes::healing::run(seed, options.promise, options.log),
+            Self::Histories => whole_nodes::histories::run(seed, false, options.log),
+            Self::OrdinaryHistories => whole_nodes::histories::run(seed, true, options.log),
             Self::Replication => replication::run(seed),
             Self::Sentinels => sentinel::run(seed),
             Self::Proxy => proxy::run(seed),

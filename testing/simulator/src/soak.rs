@@ -27,6 +27,12 @@ const VARIANTS: [(Simulation, Promise, &str); 16] = [
     (Simulation::Healing, Linearizable, "--healing --linearizable "),
 ];
 
+/// These take the places of the first variants in every second round of seeds.
+const ALTERNATES: [(Simulation, Promise, &str); 2] = [
+    (Simulation::Histories, Asynchronous, "--histories "),
+    (Simulation::OrdinaryHistories, Asynchronous, "--ordinary-histories "),
+];
+
 /// One seed of a soak run. It displays as the options of `cargo xtask sim` that repeat it.
 #[derive(Clone, Copy, Debug)]
 pub struct Case(pub u64);
@@ -56,7 +62,9 @@ impl Case {
     }
 
     fn variant(self) -> (Simulation, Promise, &'static str) {
-        VARIANTS[(self.0 % VARIANTS.len() as u64) as usize]
+        let round = self.0 / VARIANTS.len() as u64;
+        let index = (self.0 % VARIANTS.len() as u64) as usize;
+        ALTERNATES.get(index).copied().filter(|_| round % 2 == 1).unwrap_or(VARIANTS[index])
     }
 }
 

@@ -75,6 +75,16 @@ const NUMBERS_OF_HEALING: &[&str] = &[
     "wrong clocks",
 ];
 
+const NUMBERS_OF_HISTORIES: &[&str] = &[
+    "refills",
+    "killed copies",
+    "copies that stop",
+    "copies that set data aside",
+    "finished switches",
+    "removed timelines",
+    "backups that set data aside",
+];
+
 /// Beginnings of log lines of a node, and the numbers that count them.
 const COUNTED_LINES: [(&str, &str); 8] = [
     ("All nodes have pledged", "foundings"),
@@ -101,6 +111,10 @@ impl Journal {
 
     pub fn of_healing(keeps_log: bool) -> Self {
         Self { report: Report::new(&[NUMBERS, NUMBERS_OF_HEALING].concat()), ..Self::new(keeps_log) }
+    }
+
+    pub fn of_histories(keeps_log: bool) -> Self {
+        Self { report: Report::new(&[NUMBERS, NUMBERS_OF_HISTORIES].concat()), ..Self::new(keeps_log) }
     }
 
     pub fn number(&self, name: &str) -> u64 {

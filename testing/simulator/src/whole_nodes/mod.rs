@@ -68,6 +68,7 @@ mod expiry;
 mod files;
 pub(crate) mod healing;
 mod heap;
+pub(crate) mod histories;
 mod history;
 mod journal;
 mod keys;

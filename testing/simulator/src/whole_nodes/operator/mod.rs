@@ -18,7 +18,7 @@ use moves::KeyMove;
 use shoal_cluster::NodeId;
 use shoal_cluster::view::RestartStage;
 use shoal_node::testing::show;
-use shoal_protocol::value::Value;
+use shoal_protocol::value::{Value, encode_request};
 use shoal_sentinel::Phase;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -93,6 +93,19 @@ impl Operator {
         self.caller.open(&mut cluster.network, node);
         self.caller.select(&mut cluster.network, node, self.database);
         self.caller.send(&mut cluster.network, node, line);
+        self.await_replies(cluster, node, line)
+    }
+
+    /// Sends one command whose words can have spaces.
+    pub fn call(&mut self, cluster: &mut Cluster, node: usize, words: &[&str]) -> Result<Value, String> {
+        let mut bytes = Vec::new();
+        encode_request(words, &mut bytes);
+        self.caller.open(&mut cluster.network, node);
+        self.caller.send_bytes(&mut cluster.network, node, bytes);
+        self.await_replies(cluster, node, words[0])
+    }
+
+    fn await_replies(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
         let mut receive = |cluster: &mut Cluster| self.caller.receive(&mut cluster.network, node).transpose();
         // The caller keeps the replies to SELECT.

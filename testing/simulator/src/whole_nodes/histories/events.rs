@@ -1,0 +1,161 @@
+//! The events in the life of a source. Clients write during most of them.
+
+use super::source::Source;
+use crate::whole_nodes::plan::{Fault, Storage, Topology};
+use shoal_protocol::SlotRanges;
+
+/// A node that is down for the short time keeps its role. One that is down for the long time is replaced.
+const DOWN_US: [u64; 2] = [200_000, 3_000_000];
+/// The time that a move or a planned failover usually takes.
+const ORDER_US: u64 = 120_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    PlannedFailover,
+    MovedSlot,
+    MovedKeys,
+    CleanRestart,
+    Rewrite,
+    /// The operator copies the directories, for [`Fault::OldDirectory`].
+    CopiedDirectories,
+    Flush,
+    /// The fault hits the primary, or all nodes of its shard.
+    Crash(Fault),
+    /// A replica that has been cut off takes over.
+    StalePromotion,
+    /// All nodes of a shard end, and another primary gets its slots.
+    LostShard,
+    /// The fault hits a shard while a slot arrives there or leaves it.
+    CrashedMove(Fault),
+}
+
+const ORDINARY: [Event; 6] = [
+    Event::PlannedFailover,
+    Event::MovedSlot,
+    Event::MovedSlot,
+    Event::MovedKeys,
+    Event::CleanRestart,
+    Event::Rewrite,
+];
+
+const HARMFUL: [Event; 12] = [
+    Event::CopiedDirectories,
+    Event::Flush,
+    Event::Crash(Fault::Kill),
+    Event::Crash(Fault::PowerCut),
+    Event::Crash(Fault::LoseKeys),
+    Event::Crash(Fault::OldDirectory),
+    Event::Crash(Fault::OldDirectory),
+    Event::StalePromotion,
+    Event::StalePromotion,
+    Event::LostShard,
+    Event::CrashedMove(Fault::Kill),
+    Event::CrashedMove(Fault::LoseKeys),
+];
+
+impl Event {
+    /// Returns one that the source can have.
+    pub fn random(source: &mut Source, is_ordinary: bool) -> Self {
+        let is_cluster = source.cluster.settings.topology == Topology::Cluster;
+        let has_replicas = source.cluster.settings.replicas > 0;
+        let is_possible = |event: &Self| match event {
+            Self::PlannedFailover | Self::StalePromotion => is_cluster && has_replicas,
+            Self::MovedSlot | Self::MovedKeys | Self::LostShard | Self::CrashedMove(_) => is_cluster,
+            _ => true,
+        };
+        let harmful = HARMFUL.into_iter().filter(|_| !is_ordinary);
+        let events = Vec::from_iter(ORDINARY.into_iter().chain(harmful).filter(is_possible));
+        events[source.rng().index(events.len())]
+    }
+
+    pub fn cause(self, source: &mut Source) -> Result<(), String> {
+        let slot = source.random_slot();
+        let shard = source.layout.owners[&slot];
+        let nodes = source.layout.shards[shard].clone();
+        let other = (shard + 1) % source.layout.shards.len();
+        source.cluster.record(|| format!("event {self:?} at slot {slot} of {nodes:?}"));
+        source.cluster.journal.count("episodes", 1);
+        if self == Self::Flush {
+            return flush(source, nodes[0]);
+        }
+        source.begin_writing(slot);
+        source.cluster.run_for(ORDER_US / 4)?;
+        let Source { cluster, operator, layout, .. } = source;
+        let mut duration_us = ORDER_US;
+        match self {
+            Self::PlannedFailover => _ = operator.order(cluster, nodes[1], "CLUSTER FAILOVER"),
+            Self::MovedSlot => operator.move_slot(cluster, layout, slot, other),
+            Self::MovedKeys => operator.move_keys(cluster, layout, slot, other, false)?,
+            Self::CleanRestart => duration_us += strike(source, Fault::Terminate, nodes[..1].to_vec()),
+            Self::Rewrite => {
+                let line =
+                    if cluster.settings.storage == Storage::Snapshots { "BGSAVE" } else { "BGREWRITEAOF" };
+                _ = operator.order(cluster, nodes[0], line);
+            }
+            Self::CopiedDirectories | Self::Flush => cluster.back_up(),
+            Self::Crash(fault) => {
+                let count = if source.rng().chance(1, 3) { 1 } else { nodes.len() };
+                duration_us += strike(source, fault, nodes[..count].to_vec());
+            }
+            Self::StalePromotion => return promote_stale_replica(source, nodes[0], nodes[1]),
+            Self::LostShard => return lose_shard(source, shard, other),
+            Self::CrashedMove(fault) => {
+                operator.move_slot(cluster, layout, slot, other);
+                let victims =
+                    layout.shards[if cluster.network.rng.chance(1, 2) { shard } else { other }].clone();
+                let delay_us = cluster.network.rng.below(ORDER_US);
+                cluster.run_for(delay_us)?;
+                duration_us += strike(source, fault, victims);
+            }
+        }
+        source.rest_after(duration_us)
+    }
+}
+
+/// Returns the time for which the nodes are down.
+fn strike(source: &mut Source, fault: Fault, nodes: Vec<usize>) -> u64 {
+    let down_us = DOWN_US[source.rng().index(DOWN_US.len())];
+    source.cluster.schedule_fault(source.cluster.network.now_us(), fault, nodes, down_us);
+    down_us
+}
+
+fn flush(source: &mut Source, primary: usize) -> Result<(), String> {
+    let primaries = source.primaries().unwrap_or_default();
+    let own = primaries.into_iter().find(|(node, _)| *node == primary);
+    let Some(before) = own.and_then(|(_, slots)| source.snapshot(primary, &slots).ok()) else {
+        return Ok(());
+    };
+    source.flushed.extend(before.writes);
+    _ = source.operator.order(&mut source.cluster, primary, "FLUSHALL");
+    source.rest_after(0)
+}
+
+/// The replica takes over at the next [`Source::settle`]. So the tools can first save the writes that it lacks.
+fn promote_stale_replica(source: &mut Source, primary: usize, replica: usize) -> Result<(), String> {
+    let now_us = source.cluster.network.now_us();
+    source.cluster.schedule_fault(now_us, Fault::Separate, vec![primary, replica], DOWN_US[1]);
+    source.rest_after(ORDER_US)?;
+    source.promotion = Some(replica);
+    Ok(())
+}
+
+fn lose_shard(source: &mut Source, shard: usize, heir: usize) -> Result<(), String> {
+    let Source { cluster, operator, layout, .. } = source;
+    let mut lost = SlotRanges::default();
+    let mut ids = Vec::new();
+    for &node in &layout.shards[shard] {
+        if let Some(facts) = cluster.view(node).as_ref().and_then(|view| view.my_facts()) {
+            lost.extend(facts.slots.iter());
+            ids.push(facts.id);
+        }
+        cluster.remove(node);
+    }
+    for node in Vec::from_iter(cluster.nodes()) {
+        for id in &ids {
+            _ = operator.order(cluster, node, &format!("CLUSTER FORGET {id}"));
+        }
+    }
+    let ranges = String::from_iter(lost.as_slice().iter().map(|(first, last)| format!(" {first} {last}")));
+    _ = operator.order(cluster, layout.primary(heir), &format!("CLUSTER ADDSLOTSRANGE{ranges}"));
+    source.rest_after(DOWN_US[1])
+}

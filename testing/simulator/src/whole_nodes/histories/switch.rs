@@ -1,0 +1,114 @@
+//! Runs the steps of the shipped [`Switch`] that close and reopen the source. Each step can fail, and the process can end after each.
+
+use super::events::Event;
+use super::source::Source;
+use crate::whole_nodes::keys::Key;
+use shoal_copy_control::{Switch, SwitchPlan, SwitchStep};
+use shoal_formats::destination::{CopyRecord, CopyState};
+use shoal_protocol::SlotRanges;
+
+/// After this many steps, nothing fails any more.
+const TROUBLED_STEPS: usize = 16;
+
+/// The record of the destination.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Destination {
+    Following,
+    Noted,
+    Open,
+}
+
+struct Switcher<'a> {
+    source: &'a mut Source,
+    destination: Destination,
+    /// The primaries that the switch closes.
+    fence: Vec<(usize, SlotRanges)>,
+    sequence: u64,
+}
+
+pub(super) fn run(source: &mut Source) -> Result<(), String> {
+    let mut switcher =
+        Switcher { source, destination: Destination::Following, fence: Vec::new(), sequence: 0 };
+    let mut switch = Switch::new(SwitchPlan { closes_source: true, reverses: false });
+    for count in 0..2 * TROUBLED_STEPS {
+        let Some(step) = switch.step() else { break };
+        let is_troubled = count < TROUBLED_STEPS;
+        switcher.take(step, &mut switch, is_troubled)?;
+        if switcher.destination == Destination::Open && switcher.writable_primaries() > 0 {
+            return Err("both sides of a switch take writes".to_owned());
+        }
+        let is_killed = is_troubled && switcher.source.rng().chance(1, 25);
+        if is_killed || switch.step().is_none() {
+            if switcher.destination != Destination::Noted {
+                break;
+            }
+            switch = Switch::interrupted();
+            switcher.fence = switcher.source.primaries()?;
+        }
+    }
+    if switcher.destination == Destination::Open {
+        switcher.source.cluster.journal.count("finished switches", 1);
+    } else if switcher.writable_primaries() != switcher.source.primaries()?.len() {
+        return Err("the source stays closed after a switch that has failed".to_owned());
+    }
+    Ok(())
+}
+
+impl Switcher<'_> {
+    /// A step that fails can have had its effect.
+    fn take(&mut self, step: SwitchStep, switch: &mut Switch, is_troubled: bool) -> Result<(), String> {
+        let fails = is_troubled && self.source.rng().chance(1, 25);
+        let has_effect = !fails || self.source.rng().chance(1, 2);
+        let result = if has_effect { self.carry_out(step) } else { Ok(()) };
+        self.source.cluster.record(|| format!("switch: {step:?}, fails: {fails}, {result:?}"));
+        if fails || result.is_err() {
+            switch.fail();
+        } else {
+            switch.succeed();
+        }
+        // Clients would take the error of a closed source for a fault, so events come only while it is open.
+        if step == SwitchStep::Survey && self.source.rng().chance(1, 3) {
+            Event::random(self.source, true).cause(self.source)?;
+            self.source.settle()?;
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, step: SwitchStep) -> Result<(), String> {
+        match step {
+            SwitchStep::Survey => self.fence = self.source.primaries()?,
+            SwitchStep::Note => self.destination = Destination::Noted,
+            SwitchStep::Close => self.set_record(CopyState::Retired)?,
+            SwitchStep::Confirm if self.source.primaries()? != self.fence => {
+                return Err("the primaries have changed".to_owned());
+            }
+            SwitchStep::Open => self.destination = Destination::Open,
+            SwitchStep::Reopen => self.set_record(CopyState::Open)?,
+            SwitchStep::Forget => self.destination = Destination::Following,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn set_record(&mut self, state: CopyState) -> Result<(), String> {
+        self.sequence += 1;
+        let Source { cluster, operator, .. } = &mut *self.source;
+        for (node, slots) in &self.fence {
+            let record =
+                CopyRecord { state, sequence: self.sequence, slots: slots.clone(), ..CopyRecord::default() };
+            operator.ask(cluster, *node, "DESTINATION CLAIM 1 FORCE")?;
+            operator.call(cluster, *node, &["DESTINATION", "SET", &record.to_string()])?;
+        }
+        Ok(())
+    }
+
+    fn writable_primaries(&mut self) -> usize {
+        let Source { cluster, operator, .. } = &mut *self.source;
+        let shards = cluster.settings.shards;
+        let nodes = Vec::from_iter(cluster.nodes());
+        let is_writable = |node: &usize| {
+            operator.ask(cluster, *node, &format!("SET {} 0 PX 1", Key::probe(shards, node % shards))).is_ok()
+        };
+        nodes.into_iter().filter(is_writable).count()
+    }
+}

@@ -1,0 +1,31 @@
+//! A few seeds of each kind, and the proof that the checks can fail.
+
+use crate::runner::{Options, Simulation, Waiver};
+use shoal_replication::ProofRule;
+
+#[test]
+fn the_tools_delete_no_write_that_the_source_has_lost() {
+    let report = Simulation::Histories.passes(0..24, Options::default());
+    let names = ["refills", "copies that stop", "copies that set data aside", "killed copies"];
+    for name in
+        names.into_iter().chain(["removed timelines", "backups that set data aside", "finished switches"])
+    {
+        assert!(report[name] > 0, "{name}");
+    }
+}
+
+#[test]
+fn ordinary_events_need_no_person_and_no_disk() {
+    let report = Simulation::OrdinaryHistories.passes(0..12, Options::default());
+    assert!(report["refills"] > 12 && report["removed timelines"] > 12, "{report}");
+}
+
+#[test]
+fn both_tools_lose_writes_without_the_proof() {
+    let options = Options { waived: Some(Waiver::Proof(ProofRule::CompareLineages)), ..Options::default() };
+    for part in ["the copy deletes", "the backup deletes"] {
+        let fails =
+            |seed| Simulation::Histories.run(seed, options).is_err_and(|failure| failure.text.contains(part));
+        assert!((0..50).any(fails), "{part}");
+    }
+}
