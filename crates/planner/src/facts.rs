@@ -364,12 +364,12 @@ impl Facts {
     }
 }
 
-/// A removed node knows no slots, and a node in a minority says `fail`. So neither hides the real cluster.
 fn software(info: &str) -> Option<String> {
     let programs = [("Shoal", "shoal_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
     programs.iter().find_map(|(name, field)| Some(format!("{name} {}", info_field(info, field)?)))
 }
 
+/// A removed node knows no slots, and a node in a minority says `fail`. So neither hides the real cluster.
 fn rank_in_cluster(cluster: &str) -> (bool, bool, u64) {
     (
         info_number(cluster, "cluster_slots_assigned") > 0,

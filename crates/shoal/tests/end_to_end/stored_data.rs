@@ -124,6 +124,30 @@ fn a_primary_remembers_the_offset_of_its_promotion() {
 }
 
 #[test]
+fn a_server_remembers_its_lineage_and_the_data_that_it_has_set_aside() {
+    let mut origin = server(&source("stored/format-25/source"), "");
+    origin.start();
+    let lineage = origin.info("lineage", "lineage").unwrap();
+    assert!(lineage.contains(" stream=22768e29cd9c62ea668ea1c874e2c89f3e915ea1:0:227:"), "{lineage}");
+    let mut destination = server(&source("stored/format-25/destination"), "");
+    destination.start();
+    let file = destination.info("persistence", "set_aside0").unwrap();
+    assert!(file.starts_with("file=dump.rdb.before-sync,keys=1,") && file.contains("older data"), "{file}");
+}
+
+#[test]
+fn a_backup_keeps_the_state_that_it_has_set_aside() {
+    let server = Server::shoal("");
+    let backup = source("stored/format-25/backup");
+    let run =
+        |words: &[&str]| crate::support::driver::text(&Command::new(SHOAL).args(words).output().unwrap());
+    let list = run(&["backup", "list", backup.to_str().unwrap()]);
+    assert!(list.contains("2027-01-03T10:57:59.000Z  1 key, because"), "{list}");
+    run(&["restore", backup.to_str().unwrap(), &server.address(), "--at", "2027-01-03T10:57:59.000Z"]);
+    assert_eq!(server.call(&["GET", "a"]), "new");
+}
+
+#[test]
 fn a_forgotten_catalogue_stays_forgotten() {
     let mut server = server(&source("stored/format-22/forgotten"), "appendonly yes");
     server.start();
