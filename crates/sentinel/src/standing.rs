@@ -219,6 +219,9 @@ impl Group {
         let has_no_data_of_group = matches!(own.standing, Standing::Lacking | Standing::Foreign);
         let may_have_been_empty =
             master.standing == Standing::Foreign && has_no_data_of_group && !own.was_own;
+        shoal_state_machine::record_situation("a replica restarts with the data of a stranger", || {
+            may_have_been_empty && own.standing == Standing::Foreign
+        });
         !server.is_reachable(common) || is_outdated || has_other_keys || may_have_been_empty
     }
 

@@ -1,7 +1,8 @@
 //! Lets the lineage of a slot follow its keys to another shard.
 //!
 //! ```text
-//!  former owner:  the slot leaves after a migration ── its lineage, on the bus ──┐
+//!  former owner:  the slot leaves ─▶ record "departed"
+//!                 it leaves after a migration ──────── its lineage, on the bus ──┐
 //!  new owner:     the slot arrives after an import ─▶ record "imported" ─▶ record "inherited"
 //!                 the slot arrives in another way ──▶ record "assigned"
 //! ```
@@ -10,6 +11,7 @@
 
 use super::slot_migration::Migrations;
 use crate::base::Below;
+use shoal_cluster::view::NodeKey;
 use shoal_cluster::{ClusterView, NodeId, NodeMessage, SlotRanges};
 use shoal_replication::{Lineage, LineageRecord};
 use std::collections::{BTreeMap, VecDeque};
@@ -44,6 +46,9 @@ impl Handovers {
         if !Arc::ptr_eq(&old.owners, &view.owners) {
             hand_over(below, migrations, old, view);
             self.take_over(below, migrations, old, view);
+        }
+        if !Arc::ptr_eq(&old.owners, &view.owners) || !old.migrating.is_empty() {
+            end_histories(below, old, view);
         }
         let is_whole = |slot: &u16| {
             self.whole_imports.contains(*slot)
@@ -89,9 +94,7 @@ impl Handovers {
         self.awaited.extend(imported.iter().filter(is_whole));
 
         let offset = below.stream().offset();
-        // A new cluster has no history that its first slots could end.
-        let has_history = below.stream().has_backlog() || !below.stream().lineage.is_blank();
-        if has_history && !assigned.is_empty() {
+        if has_history(below) && !assigned.is_empty() {
             record(below, &LineageRecord::Assigned { offset, slots: assigned });
         }
         if !imported.is_empty() {
@@ -114,14 +117,11 @@ impl Handovers {
 /// Sends the lineage of the slots that have left after a migration. Slots that were only taken away have no handover.
 fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
     let mut slots_by_owner = BTreeMap::<NodeId, SlotRanges>::new();
-    let own_shard = old.my_facts().map(|myself| myself.shard_id);
-    // A failover during a migration gives the slots to a replica, which has this lineage itself.
-    let was_in_own_shard = |key| old.node(key).is_some_and(|node| Some(node.shard_id) == own_shard);
     for slot in own_slots(old).minus(&own_slots(view)).iter() {
         let is_emptied = old.migrating.contains_key(&slot) && below.keys().slot_len(slot) == 0;
         if (is_emptied || migrations.exports.contains(slot))
             && let Some(owner) = view.owners.get(slot).and_then(|key| view.node(key))
-            && !was_in_own_shard(owner.key)
+            && !is_in_own_shard(old, owner.key)
         {
             slots_by_owner.entry(owner.id).or_default().insert(slot);
         }
@@ -129,9 +129,37 @@ fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, 
     for (to, slots) in slots_by_owner {
         let handover = LineageRecord::Inherited(below.stream().recorded_lineage().of_slots(&slots));
         below.notify(NodeMessage::Handover { to, bytes: handover.to_string().as_bytes().into() });
-        let offset = below.stream().offset();
-        below.stream_mut().lineage.forget_slots(&slots, offset);
     }
+}
+
+/// Records the slots that have left the shard, and those whose migration has ended without moving them. MIGRATE may have taken
+/// keys of these.
+fn end_histories(below: &mut Below<'_>, old: &ClusterView, view: &ClusterView) {
+    let own = own_slots(view);
+    let has_left = |slot: &u16| view.owners.get(*slot).is_none_or(|owner| !is_in_own_shard(old, owner));
+    let is_abandoned = |slot: &u16| own.contains(*slot) && !view.migrating.contains_key(slot);
+    let mut slots: SlotRanges = own_slots(old).minus(&own).iter().filter(has_left).collect();
+    slots.extend(old.migrating.keys().copied().filter(is_abandoned));
+    if slots.is_empty() || !has_history(below) {
+        return;
+    }
+    let departed = LineageRecord::Departed { offset: below.stream().offset(), slots };
+    if own.is_empty() {
+        // This node may be about to follow a successor, whose stream must continue its own.
+        below.stream_mut().lineage.apply(&departed);
+    } else {
+        record(below, &departed);
+    }
+}
+
+/// A failover gives the slots to such a node, which has this lineage itself.
+fn is_in_own_shard(view: &ClusterView, key: NodeKey) -> bool {
+    view.node(key).zip(view.my_facts()).is_some_and(|(node, myself)| node.shard_id == myself.shard_id)
+}
+
+/// A new cluster has no history that a change of its slots could end.
+fn has_history(below: &Below<'_>) -> bool {
+    below.stream().has_backlog() || !below.stream().lineage.is_blank()
 }
 
 fn own_slots(view: &ClusterView) -> SlotRanges {

@@ -32,7 +32,7 @@ const MOVES_MAX: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     ancestors: Vec<Ancestor>,
-    /// The slots that have left or arrived during the present stream, the earliest first. No slot is in two of them.
+    /// The slots that have left or were assigned during the present stream, the earliest first. No slot is in two of them.
     moves: Vec<Move>,
     /// The slots whose ancestors are all listed. So a stream that is missing for them was never a part of their history.
     complete: SlotRanges,
@@ -129,13 +129,9 @@ impl Lineage {
         slots
     }
 
-    /// Ends the history of slots that leave or arrive after this offset of the present stream.
+    /// Ends the history of slots that leave or are assigned after this offset of the present stream.
     pub fn forget_slots(&mut self, slots: &SlotRanges, offset: u64) {
-        self.complete = self.complete.minus(slots);
-        self.ancestors.retain_mut(|ancestor| {
-            ancestor.slots = ancestor.slots.minus(slots);
-            !ancestor.slots.is_empty()
-        });
+        self.forget_ancestors(slots);
         self.moves.retain_mut(|earlier| {
             earlier.slots = earlier.slots.minus(slots);
             !earlier.slots.is_empty()
@@ -152,10 +148,19 @@ impl Lineage {
                 self.forget_slots(slots, *offset);
                 self.complete.add(slots);
             }
-            LineageRecord::Imported { offset, slots } => self.forget_slots(slots, *offset),
+            LineageRecord::Departed { offset, slots } => self.forget_slots(slots, *offset),
+            LineageRecord::Imported { offset, slots } => {
+                self.forget_ancestors(slots);
+                // The present stream has an earlier state only of slots that have left it. So a reshard needs no further moves.
+                let mut returned = SlotRanges::default();
+                self.moves.iter().for_each(|earlier| returned.add(&earlier.slots.intersection(slots)));
+                if !returned.is_empty() {
+                    self.forget_slots(&returned, *offset);
+                }
+            }
             LineageRecord::Inherited(handover) => {
                 self.complete.add(&handover.complete);
-                handover.ancestors.iter().for_each(|ancestor| self.add(ancestor.clone()));
+                handover.ancestors.iter().for_each(|ancestor| self.inherit(ancestor));
                 self.limit();
             }
         }
@@ -169,6 +174,26 @@ impl Lineage {
     /// The IDs of the ancestors. One can be repeated.
     pub fn streams(&self) -> impl Iterator<Item = ReplicationId> {
         self.ancestors.iter().map(|ancestor| ancestor.id)
+    }
+
+    fn forget_ancestors(&mut self, slots: &SlotRanges) {
+        self.complete = self.complete.minus(slots);
+        self.ancestors.retain_mut(|ancestor| {
+            ancestor.slots = ancestor.slots.minus(slots);
+            !ancestor.slots.is_empty()
+        });
+    }
+
+    /// Handovers from one running stream share an ancestor. That stream has not changed the slots that it has handed over earlier.
+    fn inherit(&mut self, new: &Ancestor) {
+        let is_same = |old: &&mut Ancestor| (old.id, old.first, old.age) == (new.id, new.first, 0);
+        match self.ancestors.iter_mut().find(is_same).filter(|_| new.age == 0) {
+            Some(old) => {
+                old.last = old.last.max(new.last);
+                old.slots.add(&new.slots);
+            }
+            None => self.add(new.clone()),
+        }
     }
 
     fn add(&mut self, new: Ancestor) {
@@ -191,32 +216,12 @@ impl Lineage {
             let earliest = self.moves.remove(0);
             self.moves[0].first = self.moves[0].first.max(earliest.first);
             self.moves[0].slots.add(&earliest.slots);
+            self.complete = self.complete.minus(&earliest.slots);
         }
-        while self.ancestors.len() > ANCESTORS_MAX && self.join_two_ancestors() {}
         while let Some(index) = self.ancestor_to_forget() {
             let forgotten = self.ancestors.remove(index);
             self.complete = self.complete.minus(&forgotten.slots);
         }
-    }
-
-    /// Joins the first two ancestors of one stream whose offsets overlap. Slots that move one by one leave many such ancestors.
-    fn join_two_ancestors(&mut self) -> bool {
-        let overlaps = |one: &Ancestor, other: &Ancestor| {
-            one.id == other.id && one.first.max(other.first) <= one.last.min(other.last)
-        };
-        let pair = self.ancestors.iter().enumerate().find_map(|(index, one)| {
-            let distance = self.ancestors[index + 1..].iter().position(|other| overlaps(one, other))?;
-            Some((index, index + 1 + distance))
-        });
-        let Some((kept_index, joined_index)) = pair else { return false };
-        let joined = self.ancestors.remove(joined_index);
-        let kept = &mut self.ancestors[kept_index];
-        kept.first = kept.first.max(joined.first);
-        kept.last = kept.last.min(joined.last);
-        kept.age = kept.age.min(joined.age);
-        kept.slots.add(&joined.slots);
-        self.complete = self.complete.minus(&kept.slots);
-        true
     }
 
     fn ancestor_to_forget(&self) -> Option<usize> {

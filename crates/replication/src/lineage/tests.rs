@@ -91,7 +91,7 @@ fn a_bound_turns_an_old_stream_into_an_unknown_one() {
 }
 
 #[test]
-fn slots_that_move_one_by_one_keep_the_history_before_the_first_move() {
+fn slots_that_move_one_by_one_keep_their_whole_history() {
     let mut giver = Lineage::of_empty_server().with_stream(id('a'), 50);
     let mut taker = Lineage::of_empty_server();
     for slot in 0..1000 {
@@ -100,18 +100,40 @@ fn slots_that_move_one_by_one_keep_the_history_before_the_first_move() {
         taker.apply(&LineageRecord::Inherited(giver.with_stream(id('b'), offset).of_slots(&moved)));
         giver.forget_slots(&moved, offset);
     }
-    assert!(taker.ancestors.len() == ANCESTORS_MAX && taker.moves.len() == MOVES_MAX);
+    assert_eq!((taker.ancestors.len(), taker.moves.len(), giver.moves.len()), (2, 0, MOVES_MAX));
     let taker = taker.with_stream(id('c'), 2000);
-    for point in [point('a', 50, "0-99"), point('b', 100, "0-99"), point('c', 1500, "0-99")] {
+    for point in [point('a', 50, "0-99"), point('b', 150, "50-99"), point('c', 150, "0-49")] {
         assert_eq!(judge(&point, &taker), "contains", "{point:?}");
     }
-    assert_ne!(judge(&point('b', 101, "0"), &taker), "contains");
+    assert_eq!(judge(&point('b', 1100, "0"), &taker), "lacks 0");
+}
+
+#[test]
+fn a_slot_that_has_left_has_no_history_until_its_handover_returns() {
+    let mut lineage = Lineage::of_empty_server();
+    let handover = lineage.with_stream(id('a'), 40).of_slots(&slots("7"));
+    let verdict = |lineage: &Lineage| judge(&point('a', 30, "6-7"), &lineage.with_stream(id('a'), 90));
+    lineage.apply(&LineageRecord::Departed { offset: 40, slots: slots("7") });
+    assert_eq!(verdict(&lineage), "unknown 7");
+    lineage.apply(&LineageRecord::Imported { offset: 60, slots: slots("7") });
+    assert_eq!(verdict(&lineage), "unknown 7");
+    lineage.apply(&LineageRecord::Inherited(handover));
+    assert_eq!(verdict(&lineage), "contains");
+}
+
+#[test]
+fn the_bound_of_moves_reports_no_loss() {
+    let mut lineage = Lineage::of_empty_server();
+    for slot in 0..20 {
+        lineage.apply(&LineageRecord::Assigned { offset: slot.into(), slots: SlotRanges::one(slot) });
+    }
+    assert_eq!(judge(&point('a', 1, "0"), &lineage.with_stream(id('a'), 90)), "unknown 0");
 }
 
 #[test]
 fn records_keep_their_texts() {
     let whole = format!("whole complete=0-5,9 writable move=7:9 stream={}:3:80:2:0-5", id(':'));
-    for text in [&whole, "inherited complete=", "assigned 5 7-9", "imported 0 1,3"] {
+    for text in [&whole, "inherited complete=", "assigned 5 7-9", "imported 0 1,3", "departed 9 4"] {
         let text = format!("{LINEAGE_PREFIX}{text}");
         assert_eq!(LineageRecord::parse(text.as_bytes()).unwrap().to_string(), text);
     }

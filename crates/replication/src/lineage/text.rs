@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! complete=SLOTS [writable] [move=FIRST:SLOTS …] [stream=ID:FIRST:LAST:AGE:SLOTS …]
-//! shoal-lineage-1 whole LINEAGE | inherited LINEAGE | assigned OFFSET SLOTS | imported OFFSET SLOTS
+//! shoal-lineage-1 whole LINEAGE | inherited LINEAGE | assigned OFFSET SLOTS | imported OFFSET SLOTS | departed OFFSET SLOTS
 //! ```
 
 use super::{ANCESTORS_MAX, Ancestor, Lineage, MOVES_MAX, Move};
@@ -24,6 +24,8 @@ pub enum LineageRecord {
     Assigned { offset: u64, slots: SlotRanges },
     /// It has got slots from a migration. Their history is unknown until [`LineageRecord::Inherited`] follows.
     Imported { offset: u64, slots: SlotRanges },
+    /// Slots have left the shard, or an abandoned migration has taken some of their keys.
+    Departed { offset: u64, slots: SlotRanges },
     /// The history that the former owner of slots has handed over.
     Inherited(Lineage),
 }
@@ -58,15 +60,16 @@ impl LineageRecord {
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = str::from_utf8(bytes.strip_prefix(LINEAGE_PREFIX.as_bytes())?).ok()?;
         let (kind, rest) = text.split_once(' ')?;
-        let arrival = || {
+        let change = || {
             let (offset, slots) = rest.split_once(' ')?;
             Some((offset.parse().ok()?, parse_slots(slots)?))
         };
         match kind {
             "whole" => Lineage::parse(rest.as_bytes()).map(Self::Whole),
             "inherited" => Lineage::parse(rest.as_bytes()).map(Self::Inherited),
-            "assigned" => arrival().map(|(offset, slots)| Self::Assigned { offset, slots }),
-            "imported" => arrival().map(|(offset, slots)| Self::Imported { offset, slots }),
+            "assigned" => change().map(|(offset, slots)| Self::Assigned { offset, slots }),
+            "imported" => change().map(|(offset, slots)| Self::Imported { offset, slots }),
+            "departed" => change().map(|(offset, slots)| Self::Departed { offset, slots }),
             _ => None,
         }
     }
@@ -96,6 +99,9 @@ impl fmt::Display for LineageRecord {
             Self::Inherited(lineage) => write!(formatter, "inherited {lineage}"),
             Self::Assigned { offset, slots } => {
                 write!(formatter, "assigned {offset} {}", slots.with_commas())
+            }
+            Self::Departed { offset, slots } => {
+                write!(formatter, "departed {offset} {}", slots.with_commas())
             }
             Self::Imported { offset, slots } => {
                 write!(formatter, "imported {offset} {}", slots.with_commas())

@@ -1,6 +1,8 @@
 //! The events in the life of a source. Clients write during most of them.
 
 use super::source::Source;
+use crate::scenario::share_of_slots;
+use crate::whole_nodes::keys::Key;
 use crate::whole_nodes::plan::{Fault, Storage, Topology};
 use shoal_protocol::SlotRanges;
 
@@ -8,12 +10,16 @@ use shoal_protocol::SlotRanges;
 const DOWN_US: [u64; 2] = [200_000, 3_000_000];
 /// The time that a move or a planned failover usually takes.
 const ORDER_US: u64 = 120_000;
+/// More slots than a lineage has moves.
+const RESHARDED_SLOTS: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     PlannedFailover,
     MovedSlot,
     MovedKeys,
+    /// Many slots move one by one.
+    Reshard,
     CleanRestart,
     Rewrite,
     /// The operator copies the directories, for [`Fault::OldDirectory`].
@@ -29,11 +35,12 @@ pub(super) enum Event {
     CrashedMove(Fault),
 }
 
-const ORDINARY: [Event; 6] = [
+const ORDINARY: [Event; 7] = [
     Event::PlannedFailover,
     Event::MovedSlot,
     Event::MovedSlot,
     Event::MovedKeys,
+    Event::Reshard,
     Event::CleanRestart,
     Event::Rewrite,
 ];
@@ -60,7 +67,9 @@ impl Event {
         let has_replicas = source.cluster.settings.replicas > 0;
         let is_possible = |event: &Self| match event {
             Self::PlannedFailover | Self::StalePromotion => is_cluster && has_replicas,
-            Self::MovedSlot | Self::MovedKeys | Self::LostShard | Self::CrashedMove(_) => is_cluster,
+            Self::MovedSlot | Self::MovedKeys | Self::Reshard | Self::LostShard | Self::CrashedMove(_) => {
+                is_cluster
+            }
             _ => true,
         };
         let harmful = HARMFUL.into_iter().filter(|_| !is_ordinary);
@@ -86,6 +95,7 @@ impl Event {
             Self::PlannedFailover => _ = operator.order(cluster, nodes[1], "CLUSTER FAILOVER"),
             Self::MovedSlot => operator.move_slot(cluster, layout, slot, other),
             Self::MovedKeys => operator.move_keys(cluster, layout, slot, other, false)?,
+            Self::Reshard => reshard(source, shard, other)?,
             Self::CleanRestart => duration_us += strike(source, Fault::Terminate, nodes[..1].to_vec()),
             Self::Rewrite => {
                 let line =
@@ -117,6 +127,22 @@ fn strike(source: &mut Source, fault: Fault, nodes: Vec<usize>) -> u64 {
     let down_us = DOWN_US[source.rng().index(DOWN_US.len())];
     source.cluster.schedule_fault(source.cluster.network.now_us(), fault, nodes, down_us);
     down_us
+}
+
+/// Moves slots without keys.
+fn reshard(source: &mut Source, from: usize, to: usize) -> Result<(), String> {
+    let Source { cluster, operator, layout, .. } = source;
+    let shards = cluster.settings.shards;
+    let used =
+        Vec::from_iter(Key::all(shards).into_iter().chain([Key::probe(shards, from)]).map(|key| key.slot));
+    let Some(view) = cluster.view(layout.primary(from)) else { return Ok(()) };
+    let is_free = |slot: &u16| view.owns(*slot) && !used.contains(slot);
+    let mut layout = layout.clone();
+    for slot in share_of_slots(shards, from).filter(is_free).take(RESHARDED_SLOTS) {
+        layout.owners.insert(slot, from);
+        operator.move_keys(cluster, &layout, slot, to, false)?;
+    }
+    Ok(())
 }
 
 fn flush(source: &mut Source, primary: usize) -> Result<(), String> {

@@ -3,6 +3,7 @@
 use super::events::Event;
 use super::source::Source;
 use crate::whole_nodes::keys::Key;
+use crate::whole_nodes::operator::Operator;
 use shoal_copy_control::{Switch, SwitchPlan, SwitchStep};
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_protocol::SlotRanges;
@@ -92,7 +93,9 @@ impl Switcher<'_> {
 
     fn set_record(&mut self, state: CopyState) -> Result<(), String> {
         self.sequence += 1;
-        let Source { cluster, operator, .. } = &mut *self.source;
+        let cluster = &mut self.source.cluster;
+        // A connection of the copy may write to a closed server, so the other commands must not use it.
+        let mut operator = Operator::new(cluster.settings.shards);
         for (node, slots) in &self.fence {
             let record =
                 CopyRecord { state, sequence: self.sequence, slots: slots.clone(), ..CopyRecord::default() };
