@@ -393,7 +393,10 @@ impl Timeline {
     /// Its last known number of keys, but without those of slots that it has got after this time.
     pub fn keys_at(&self, time_ms: u64) -> Option<u64> {
         let has_changed = self.owned.last().is_some_and(|dated| dated.time_ms > time_ms);
-        self.keys_before_gain.filter(|_| has_changed).or(self.keys.map(|(_, keys)| keys))
+        if has_changed && self.keys_before_gain.is_some() {
+            return self.keys_before_gain;
+        }
+        self.keys.map(|(_, keys)| keys)
     }
 
     pub fn last_slots(&self) -> Option<&SlotRanges> {
@@ -407,7 +410,10 @@ impl Timeline {
     /// The place of its last data. `None` if it has never had a key.
     pub fn end_point(&self) -> Option<DataPoint> {
         let is_empty = self.keys == Some((0, 0)) && self.changed == Some(self.origin);
-        let slots = self.last_slots().filter(|_| !is_empty)?.clone();
+        if is_empty {
+            return None;
+        }
+        let slots = self.last_slots()?.clone();
         let changed = self.changed.unwrap_or(self.end);
         Some(DataPoint { changed, ..DataPoint::at(self.stream_id(), self.end, slots) })
     }

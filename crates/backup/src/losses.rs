@@ -71,13 +71,19 @@ pub(crate) fn keys_text(keys: Option<(u64, u64)>) -> String {
 
 /// Compares the snapshot of a timeline with the end of the last one that had the same slots.
 fn before_timeline<'a>(catalog: &'a Catalog, id: TimelineId, timeline: &'a Timeline) -> Option<Loss<'a>> {
-    let (first_ms, _) = timeline.usable_ms().filter(|_| !timeline.is_renewal)?;
+    if timeline.is_renewal {
+        return None;
+    }
+    let (first_ms, _) = timeline.usable_ms()?;
     let slots = &timeline.owned.first()?.slots;
     let shares_slots = |other: &Timeline| {
         other.usable_ms().is_some() && other.last_slots().is_some_and(|own| own.intersects(slots))
     };
     let (&earlier_id, earlier) = catalog.timelines.range(..id).rfind(|(_, other)| shares_slots(other))?;
-    let (_, before) = earlier.keys.filter(|_| earlier.last_slots() == Some(slots))?;
+    if earlier.last_slots() != Some(slots) {
+        return None;
+    }
+    let (_, before) = earlier.keys?;
     let (after, _) = timeline.keys?;
     let half = before.div_ceil(2);
     if after >= half || after > 0 && before < KEYS_MIN {

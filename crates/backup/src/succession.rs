@@ -166,7 +166,10 @@ impl<'a> Succession<'a> {
 impl Heir {
     /// `None` if the timeline can justify no removal.
     fn of(catalog: &Catalog, timeline: &Timeline) -> Option<Self> {
-        let (_, last_ms) = timeline.usable_ms().filter(|_| !timeline.has_unread_snapshot)?;
+        if timeline.has_unread_snapshot {
+            return None;
+        }
+        let (_, last_ms) = timeline.usable_ms()?;
         let mut lineage = timeline.lineage.clone().unwrap_or_default();
         // Earlier releases have stored no lineage, but they have marked a snapshot that repeats the timeline before it.
         if timeline.lineage.is_none()

@@ -173,9 +173,12 @@ fn fall_of_keys(origins: &[Origin], primaries: &[Primary]) -> Option<String> {
         let primary = primaries.iter().find(is_same).filter(|primary| primary.run != origin.run)?;
         Some(("A shard of the source", origin.keys?, primary.keys))
     };
-    let shards = origins.iter().filter(|_| origins.len() > 1).filter_map(of_shard);
-    let mut counts = shards.chain([("The source", sum_before, sum_now)]);
-    let (name, before, now) = counts.find(|(_, before, now)| now.saturating_mul(2) < *before)?;
+    let mut counts = Vec::new();
+    if origins.len() > 1 {
+        counts.extend(origins.iter().filter_map(of_shard));
+    }
+    counts.push(("The source", sum_before, sum_now));
+    let (name, before, now) = counts.into_iter().find(|(_, before, now)| now.saturating_mul(2) < *before)?;
     Some(format!("{name} had {before} keys, and has returned with {now}."))
 }
 

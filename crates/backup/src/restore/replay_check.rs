@@ -56,7 +56,7 @@ fn compare(
     replayed.add(operator, &changed, |database, _| Some(database))?;
     replayed.add(operator, &local.snapshot, |database, key| {
         let is_replayed = database < used.databases as u64 && used.contains(key);
-        replay.rest.place(database, key).filter(|_| !is_replayed)
+        if is_replayed { None } else { replay.rest.place(database, key) }
     })?;
     let mut stored = Census::new(now_ms);
     stored.add(operator, &snapshot, |database, _| Some(database))?;

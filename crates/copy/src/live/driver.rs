@@ -204,8 +204,11 @@ impl<'a> Driver<'a> {
     fn become_writer(&mut self, keys: u64) -> Flow<Option<Start>> {
         let Self { source, writer, options, .. } = self;
         let source_record = record_of(source).unwrap_or_default();
-        let opened_at =
-            Position::of(&source_record).ok().filter(|_| !source_record.is_closed()).unwrap_or_default();
+        let opened_at = if source_record.is_closed() {
+            Position::default()
+        } else {
+            Position::of(&source_record).unwrap_or_default()
+        };
         let start = admit(&Facts {
             name: writer.name(),
             stored: &writer.stored,

@@ -102,7 +102,10 @@ pub(super) fn recover(writer: &mut Writer, source: &Topology) -> Flow {
 
 /// Carries out [`SwitchStep::Reopen`], if that is due.
 fn reopen(switch: &mut Switch, writer: &Writer, fence: Option<Fence>) -> Outcome {
-    let Some(mut fence) = fence.filter(|_| switch.step() == Some(SwitchStep::Reopen)) else { return Ok(()) };
+    if switch.step() != Some(SwitchStep::Reopen) {
+        return Ok(());
+    }
+    let Some(mut fence) = fence else { return Ok(()) };
     let undone = fence.undo(&writer.position.source_min_replicas);
     if undone.is_ok() {
         switch.succeed();
