@@ -2,8 +2,8 @@
 
 use crate::audit::Audit;
 use crate::catalog::{Batch, Catalog, Snapshot, TimelineId};
-use crate::error::fail;
-use crate::{Error, Outcome, Target, batches, object, time};
+use crate::{Target, batches, object};
+use shoal_source::{Error, Outcome, fail, time};
 use std::ops::ControlFlow;
 use xxhash_rust::xxh3::Xxh3;
 

@@ -5,7 +5,8 @@
 
 use crate::archive::{self, BATCHES, CATALOGS, SNAPSHOTS};
 use crate::catalog::{Catalog, Chunk, Harmed, Timeline, TimelineId, union};
-use crate::{Error, ErrorKind, Outcome, Target, batches};
+use crate::{Target, batches};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 

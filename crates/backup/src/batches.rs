@@ -5,7 +5,8 @@
 
 use crate::archive::{BATCHES, PACKS};
 use crate::catalog::Batch;
-use crate::{Error, ErrorKind, Outcome, Target, object};
+use crate::{Target, object};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::fmt::Display;
 use std::io::Write as _;
 use std::ops::{ControlFlow, Range};

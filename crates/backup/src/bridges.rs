@@ -2,9 +2,10 @@
 //!
 //! Only readers do this. A writer takes a new snapshot instead, so `--keep` may then remove the earlier timeline.
 
+use crate::Target;
 use crate::audit::Audit;
 use crate::catalog::{Catalog, Timeline, TimelineId};
-use crate::{Error, Outcome, Target};
+use shoal_source::{Error, Outcome};
 
 /// The timeline whose stream reaches the snapshot of this one.
 pub(crate) fn predecessor<'a>(

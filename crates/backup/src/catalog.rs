@@ -6,15 +6,16 @@
 //! All times are *steady times*. They never decrease, so they give the order of all that is stored. [`crate::labels`] turns them into
 //! the times of the clocks.
 
-use crate::error::fail;
 use crate::save::retention;
-use crate::slots::{Holding, text};
-use crate::source::{Fingerprint, SourceId};
-use crate::{ErrorKind, Outcome, object, periods};
+use crate::source::SourceId;
+use crate::{object, periods};
 use serde::{Deserialize, Serialize};
 use shoal_formats::mark::STEP_MS;
 use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, Lineage, LineageRecord, ReplicationId};
+use shoal_source::servers::Settings;
+use shoal_source::slots::{Holding, text};
+use shoal_source::{ErrorKind, Fingerprint, Outcome, fail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -203,14 +204,6 @@ pub(crate) struct Dated {
     pub time_ms: u64,
     #[serde(with = "text")]
     pub slots: SlotRanges,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Settings {
-    /// Names and values.
-    pub directives: BTreeMap<String, String>,
-    /// The timelines of ACL LIST.
-    pub users: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -3,13 +3,15 @@
 use crate::archive::Archive;
 use crate::restore::stage::{self, Selection};
 use crate::restore::{Content, Wish};
-use crate::save::{self, SaveOptions, Servers, Status};
-use crate::scratch::Scratch;
-use crate::{Outcome, Target, periods};
+use crate::save::{self, SaveOptions, Status};
+use crate::{Target, periods};
 use shoal_client::Address;
 use shoal_manager::backup::{Backup, Moment, NODES_FILE};
 use shoal_manager::restore::{self, Restore};
 use shoal_manager::{Context, Operator};
+use shoal_source::Outcome;
+use shoal_source::scratch::Scratch;
+use shoal_source::servers::Servers;
 use std::path::Path;
 
 /// # Errors

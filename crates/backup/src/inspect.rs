@@ -2,19 +2,17 @@
 
 use crate::archive::{self, Archive, BATCHES};
 use crate::catalog::{Catalog, Chunk, SetAside, Snapshot, TimelineId, UnknownCommand};
-use crate::error::fail;
 use crate::labels::{self, Span};
 use crate::periods::{self, Period};
 use crate::restore::{directory_of_manager, replay_check};
-use crate::{
-    Error, ErrorKind, Outcome, Target, batches, bridges, count_text, flushes, losses, size_text, time,
-};
+use crate::{Target, batches, bridges, flushes, losses};
 use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
 use shoal_formats::rdb::{RdbEvent, RdbReader};
 use shoal_manager::operator::Unit;
 use shoal_manager::restore::{read_events, snapshots_in};
 use shoal_manager::{Operator, Progress};
+use shoal_source::{Error, ErrorKind, Outcome, count_text, fail, size_text, time};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;

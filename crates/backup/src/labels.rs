@@ -6,8 +6,8 @@
 
 use crate::catalog::{Catalog, Label};
 use crate::periods::Period;
-use crate::time;
 use shoal_formats::mark::STEP_MS;
+use shoal_source::time;
 
 /// Clocks agree if they differ by at most this.
 pub(crate) const AGREEMENT_MS: u64 = 1000;

@@ -12,18 +12,16 @@
 //! | `periods`, `labels`, `flushes`, `losses` | the times that a catalog can restore, their names by the clocks, and mistakes in them |
 //! | `succession`, `rehearsal` | whether later timelines provably contain an earlier one; these decisions for the simulator |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
-//! | `tap` | a connection that reads a primary |
-//! | `catalog`, `object`, `slots` | the stored format |
-//! | `target`, `scratch`, `servers`, `source`, `time` | directories and S3; temporary files; the primaries behind an address, and their identity; times as users write them |
+//! | `catalog`, `object` | the stored format |
+//! | `target`, `source` | directories and S3; the source that each timeline belongs to |
 //!
-//! Messages go to the operator of `shoal-manager`.
+//! `shoal-source` finds and reads the primaries, and has the errors. Messages go to the operator of `shoal-manager`.
 
 mod archive;
 mod audit;
 mod batches;
 mod bridges;
 mod catalog;
-mod error;
 mod flushes;
 pub mod for_manager;
 pub mod inspect;
@@ -35,42 +33,14 @@ mod periods;
 pub mod rehearsal;
 pub mod restore;
 pub mod save;
-pub mod scratch;
-pub mod servers;
-pub mod slots;
 mod source;
 mod succession;
-pub mod tap;
 mod target;
-pub mod time;
 
-pub use error::{Error, ErrorKind, Outcome};
-pub use source::Fingerprint;
-pub use target::{Target, TargetOptions, temporary_directory};
+pub use target::{Target, TargetOptions};
 
 /// Passes any bytes to the readers of stored objects and of streams. It must not panic.
 pub fn fuzz(bytes: &[u8]) {
     catalog::fuzz(bytes);
     save::fuzz(bytes);
-}
-
-/// Such as `1 key` or `2 keys`.
-pub fn count_text(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
-/// A size with a unit that suits it.
-pub fn size_text(bytes: u64) -> String {
-    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    let unit = units.into_iter().find(|&(_, size)| bytes >= size);
-    unit.map_or(format!("{bytes} bytes"), |(name, size)| format!("{:.1} {name}", bytes as f64 / size as f64))
-}
-
-/// Starts a thread that ends by itself.
-///
-/// # Errors
-/// The system has no room for it.
-pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Outcome {
-    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
-    spawned.map(drop).map_err(|error| ErrorKind::Local.error(format!("Cannot start a thread: {error}")))
 }

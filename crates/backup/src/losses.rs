@@ -64,7 +64,7 @@ impl Loss<'_> {
 
 pub(crate) fn keys_text(keys: Option<(u64, u64)>) -> String {
     match keys {
-        Some((before, after)) => format!("from {before} to {}", crate::count_text(after, "key")),
+        Some((before, after)) => format!("from {before} to {}", shoal_source::count_text(after, "key")),
         None => "back to older data".to_owned(),
     }
 }
@@ -160,9 +160,9 @@ mod tests {
     use super::*;
     use crate::catalog::{Chunk, Dated, Point};
     use crate::periods::tests::{catalog, timeline};
-    use crate::slots::Holding;
     use crate::succession::tests::descendant;
     use shoal_protocol::SlotRanges;
+    use shoal_source::slots::Holding;
 
     fn found_in(catalog: &Catalog) -> Vec<(u64, bool)> {
         of(catalog, &periods::of(catalog)).iter().map(|loss| (loss.times_ms.0, loss.is_open)).collect()

@@ -5,11 +5,10 @@
 //!  8 bytes    1         8                          8        4                    little endian
 //! ```
 
-use crate::error::fail;
-use crate::{ErrorKind, Outcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_formats::crc64::crc64;
+use shoal_source::{ErrorKind, Outcome, fail};
 use std::io::{self, Read as _, Write as _};
 
 const MAGIC: &[u8; 8] = b"SHOALBAK";

@@ -2,10 +2,10 @@
 
 use crate::catalog::{Catalog, Chunk, Point, Snapshot, Timeline};
 use crate::save::retention::{self, Keep};
-use crate::slots::Holding;
 use crate::succession;
-use crate::tap::Contents;
 use shoal_protocol::SlotRanges;
+use shoal_source::slots::Holding;
+use shoal_source::tap::Contents;
 
 /// The time that one backup covers.
 const DURATION_MS: u64 = 10;

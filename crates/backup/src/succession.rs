@@ -5,9 +5,9 @@
 
 use crate::catalog::{Catalog, Departure, Timeline, TimelineId};
 use crate::periods::{self, HANDOVER_MS, Period};
-use crate::tap::Contents;
 use shoal_protocol::SlotRanges;
 use shoal_replication::{DataPoint, Lineage, Proof, ReplicationId, Successor, Verdict, compare};
+use shoal_source::tap::Contents;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -193,8 +193,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::catalog::{Chunk, Point};
     use crate::periods::tests::{catalog, timeline};
-    use crate::slots::Holding;
     use shoal_replication::LineageRecord;
+    use shoal_source::slots::Holding;
 
     pub fn stream_id(number: u64) -> ReplicationId {
         ReplicationId::parse(format!("{number:a>40}").as_bytes()).unwrap()

@@ -1,11 +1,11 @@
 //! One connection to each server of a side, with its selected database.
 
-use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::info::{info_count, info_field};
 use shoal_protocol::scanner::ReplyScanner;
 use shoal_protocol::value::Value;
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;

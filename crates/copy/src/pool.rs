@@ -1,11 +1,11 @@
 //! Reads the servers of a pool from the file of twemproxy, predixy or Shoal's proxy.
 
 use crate::topology::{Databases, Placement, Topology};
-use shoal_backup::servers::Servers;
-use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Timeouts, io_error_text};
 use shoal_manager::{Access, Login};
 use shoal_proxy::config::{self, Layout, PoolConfig, RingConfig, ServerAddress, ServersConfig};
+use shoal_source::servers::Servers;
+use shoal_source::{Error, ErrorKind, Outcome};
 use shoal_upstream::placement::{Distribution, Ring, Server};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use crate::links::Link;
 use crate::side::Question;
-use shoal_backup::Outcome;
 use shoal_protocol::value::Value;
+use shoal_source::Outcome;
 
 /// The error of an expiry that is computed from PTTL.
 const RELATIVE_DOUBT_MS: u64 = 1000;

@@ -1,10 +1,10 @@
 //! The compaction rules of series. The DUMP of Redis omits them, so TS.INFO is asked on all servers alike.
 
 use crate::side::{Question, Side};
-use shoal_backup::Outcome;
 use shoal_formats::dump_payload::{self, module_of};
 use shoal_formats::rdb::ModuleId;
 use shoal_protocol::value::Value;
+use shoal_source::Outcome;
 use shoal_store::snapshot::{BuildOptions, read_value};
 use shoal_store::{Hasher, NewValue, Object};
 

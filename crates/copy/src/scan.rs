@@ -3,10 +3,10 @@
 use crate::choice::Choice;
 use crate::links::Link;
 use crate::side::{Shard, Side};
-use shoal_backup::{ErrorKind, Outcome};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::info::database_sizes;
 use shoal_protocol::value::Value;
+use shoal_source::{ErrorKind, Outcome};
 use std::collections::VecDeque;
 
 /// The number of keys that one SCAN asks for.

@@ -2,11 +2,11 @@
 
 use crate::links::{Link, Links};
 use crate::topology::Topology;
-use shoal_backup::servers::Surveyor;
-use shoal_backup::{Error, ErrorKind, Fingerprint, Outcome, slots};
 use shoal_client::{Address, is_passing, redirection_in};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
+use shoal_source::servers::Surveyor;
+use shoal_source::{Error, ErrorKind, Fingerprint, Outcome, slots};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

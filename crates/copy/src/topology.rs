@@ -1,12 +1,12 @@
 //! The parts of a side. A part finds its own primaries. Only a pool has several parts, which do not know each other.
 
 use crate::pool::PoolFile;
-use shoal_backup::servers::{Servers, Surveyor};
-use shoal_backup::{Error, ErrorKind, count_text};
 use shoal_client::Timeouts;
 use shoal_formats::crc64::crc64;
 use shoal_manager::{Access, Login};
 use shoal_proxy::config::Spread;
+use shoal_source::servers::{Servers, Surveyor};
+use shoal_source::{Error, ErrorKind, count_text};
 use shoal_upstream::placement::{HashTag, KeyHash, Ring, hash_part};
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,10 +3,10 @@
 use crate::arguments::{flag, option, parse};
 use crate::sides::{Logins, Side, choice, choice_arguments, with_login_hint};
 use clap::{ArgMatches, Command, value_parser};
-use shoal_backup::Outcome;
 use shoal_copy::Topology;
 use shoal_copy::live::{self, CopyOptions, SwitchOptions};
 use shoal_manager::operator::{Manner, Operator};
+use shoal_source::Outcome;
 use shoal_terminal::frontend::attend;
 use shoal_terminal::output::outlive_output;
 use std::ffi::OsString;

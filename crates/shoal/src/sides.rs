@@ -2,10 +2,10 @@
 
 use crate::arguments::{check_address, database_in, option, refuse, tcp_address};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use shoal_backup::Error;
-use shoal_backup::servers::Servers;
 use shoal_copy::{Choice, Topology};
 use shoal_manager::operator::{Manner, Operator};
+use shoal_source::Error;
+use shoal_source::servers::Servers;
 use shoal_terminal::access::{AccessOptions, variable};
 use shoal_terminal::frontend::attend;
 use std::ffi::OsString;

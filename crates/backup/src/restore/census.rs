@@ -1,11 +1,11 @@
 //! The number of keys and a digest for each slot of a snapshot. Equal keys give equal results, whatever their order and encoding.
 
 use super::copy;
-use crate::{ErrorKind, Outcome};
 use shoal_formats::rdb::{RdbCopier, RdbWriter};
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
+use shoal_source::{ErrorKind, Outcome, head};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::digest::{Digest, content_digest};
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
@@ -68,7 +68,7 @@ impl Census {
         wanted: u64,
         route: &mut impl FnMut(u64, &[u8]) -> Option<u64>,
     ) -> Outcome {
-        let version = copy::head(path)?.version;
+        let version = head::read(path)?.version;
         let hasher = Hasher::new(self.now_ms, wanted);
         let options = StoreOptions { max_string_bytes: u32::MAX as usize, ..shoal_commands::store_options() };
         let now = Now::new(Monotonic(0), 0);

@@ -1,11 +1,11 @@
 //! Turns the wish of the user into the steady time to restore. It refuses a wish that is unclear or probably a mistake.
 
 use crate::catalog::Catalog;
-use crate::error::fail;
 use crate::labels::{self, Span};
 use crate::periods::{self, HANDOVER_MS, Period};
-use crate::{Outcome, flushes, losses, source, time};
+use crate::{flushes, losses, source};
 use shoal_formats::mark::STEP_MS;
+use shoal_source::{Outcome, fail, time};
 
 /// A time this close to the beginning of a gap gets the state before the gap.
 const SHORT_GAP_MS: u64 = 900;
@@ -139,7 +139,7 @@ fn find(spans: &[Span], clock_ms: u64, occurrence: Option<usize>) -> Outcome<u64
         (all, _) => fail!(
             Refused: "The backup has {} with the time {shown}. Clocks that are set back repeat a time.\n\
              --occurrence 1 chooses the oldest. `shoal backup list` shows them in their order.",
-            crate::count_text(all.len() as u64, "moment")
+            shoal_source::count_text(all.len() as u64, "moment")
         ),
     }
 }

@@ -1,9 +1,9 @@
 //! Reads the commands of a local stream.
 
 use super::download::LocalTimeline;
-use crate::{Error, ErrorKind, Outcome};
 use shoal_protocol::request::Limits;
-use shoal_protocol::{Command, OwnedRequest, Request, RequestReader};
+use shoal_protocol::{OwnedRequest, Request, RequestReader};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::fs::File;
 use std::io::Read as _;
 
@@ -43,11 +43,4 @@ pub(super) fn for_each(
             }
         }
     }
-}
-
-/// Returns `None` if the name is unknown, or the number of words is wrong.
-pub fn command_of(request: &Request<'_>) -> Option<&'static Command> {
-    let command = Command::lookup(request.argument(0))?;
-    let command = command.subcommand(request.argument(1)).unwrap_or(command);
-    command.arity_fits(request.len()).then_some(command)
 }

@@ -1,59 +1,17 @@
 //! Copies chosen keys from RDB files into others.
 
-use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::rdb::{RdbCopier, RdbEvent, RdbString, RdbWriter};
 use shoal_manager::Operator;
 use shoal_manager::definitions::Definitions;
 use shoal_manager::restore::read_events;
-use shoal_spanning::{Ledger, Record};
-use shoal_store::snapshot::SPANS_AUX;
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::fs::File;
 use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-/// The part of a snapshot before its keys.
-#[derive(Default)]
-pub(super) struct Head {
-    pub version: u16,
-    /// The open transactions across shards.
-    pub records: Vec<Record>,
-    pub libraries: Vec<Vec<u8>>,
-    pub definitions: Definitions,
-    /// The file is the base of an append-only file, so other files have the later writes.
-    pub is_append_only_base: bool,
-}
-
 /// An RDB file that is being written.
 pub(super) type Output<'a> = RdbCopier<'a, Error>;
-
-pub(super) fn head(path: &Path) -> Outcome<Head> {
-    let mut head = Head::default();
-    read_events(path, None, |event| {
-        match event {
-            RdbEvent::Begin { version } => head.version = version,
-            RdbEvent::Aux { name, value } if name == SPANS_AUX.as_bytes() => {
-                head.records = Ledger::records_in(value).ok_or_else(|| {
-                    ErrorKind::Damaged.error("A snapshot has invalid records of transactions.")
-                })?;
-            }
-            RdbEvent::Aux { name: b"aof-base", value } => head.is_append_only_base = value == b"1",
-            RdbEvent::Function(code) => head.libraries.push(code.to_vec()),
-            RdbEvent::SelectDatabase(_) => return Ok(ControlFlow::Break(())),
-            _ => head.definitions.see(&event),
-        }
-        Outcome::Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(head)
-}
-
-/// The records of the transactions across shards that are open in a snapshot.
-///
-/// # Errors
-/// The file cannot be read.
-pub fn open_records(path: &Path) -> Outcome<Vec<Record>> {
-    Ok(head(path)?.records)
-}
 
 /// `route` gets the database and the name of each key. It returns the index of an output and the database there.
 pub(super) fn keys(

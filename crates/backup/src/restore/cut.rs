@@ -3,12 +3,12 @@
 //! The timelines first end at the wanted time. Their clocks can differ, so a timeline then advances until it has the causes of all that
 //! the others have.
 
-use crate::Outcome;
 use crate::catalog::Point;
-use crate::error::fail;
-use crate::slots::Holding;
 use shoal_protocol::SlotRanges;
-use shoal_spanning::{Record, SpanId};
+use shoal_source::slots::Holding;
+use shoal_source::{Outcome, fail};
+use shoal_spanning::SpanId;
+use shoal_stream::CutEvent;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum time between the arrival of a key and its deletion at the source.
@@ -20,18 +20,6 @@ pub(super) struct Event {
     pub offset: u64,
     pub time_ms: u64,
     pub event: CutEvent,
-}
-
-/// A change in one stream that belongs to a change in another one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CutEvent {
-    Prepared(SpanId),
-    Decided(SpanId),
-    Ended(SpanId),
-    /// The key with this hash has arrived in an importing slot.
-    Arrived(u64),
-    /// It was deleted in a migrating slot.
-    Left(u64),
 }
 
 /// The facts of one timeline.
@@ -52,16 +40,6 @@ pub(super) struct Cut {
 
 /// The index of a timeline, and an offset in it.
 type Place = (usize, u64);
-
-impl CutEvent {
-    pub fn of(record: &Record) -> Self {
-        match record {
-            Record::Prepared { id, .. } => Self::Prepared(*id),
-            Record::Decided { id, .. } => Self::Decided(*id),
-            Record::Ended(id) => Self::Ended(*id),
-        }
-    }
-}
 
 /// # Errors
 /// No timeline has one of the slots, other than those that are `unserved`.

@@ -1,12 +1,12 @@
 //! Gets the snapshots and streams that a time needs into local files, and checks them.
 
 use crate::catalog::{Catalog, Chunk, Point, Timeline, TimelineId, union};
-use crate::error::fail;
 use crate::periods::HANDOVER_MS;
-use crate::{Error, Outcome, Target, archive, batches, bridges, labels, time};
+use crate::{Target, archive, batches, bridges, labels};
 use shoal_config::RenamedCommand;
 use shoal_manager::operator::Unit;
 use shoal_manager::{Operator, Progress};
+use shoal_source::{Error, Outcome, fail, time};
 use std::fs::File;
 use std::io::Write as _;
 use std::ops::ControlFlow;

@@ -1,12 +1,9 @@
 //! The first pass over a timeline. It finds the events that tie it to other timelines, and the keys that its stream uses.
 
-use super::commands::{self, command_of};
-use super::copy;
-use super::cut::{CutEvent, Event};
+use super::commands;
+use super::cut::Event;
 use super::download::LocalTimeline;
-use crate::Outcome;
 use crate::periods::HANDOVER_MS;
-use crate::slots::Holding;
 use shoal_formats::crc64::crc64;
 use shoal_formats::rdb::{ModuleId, RdbEvent};
 use shoal_manager::restore::read_events;
@@ -14,8 +11,11 @@ use shoal_protocol::command::Categories;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, Request, keys};
+use shoal_source::slots::Holding;
+use shoal_source::{Outcome, head};
 use shoal_spanning::plans::reads_other_keys;
 use shoal_spanning::{Ledger, Record};
+use shoal_stream::{CutEvent, command_of};
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -87,7 +87,7 @@ impl UsedKeys {
 pub(super) fn run(timeline: &LocalTimeline, time_ms: u64) -> Outcome<(Vec<Event>, UsedKeys)> {
     let (mut events, mut used, mut old) = (Vec::<Event>::new(), UsedKeys::default(), Ledger::default());
     used.add_database(0);
-    for record in copy::head(&timeline.snapshot)?.records {
+    for record in head::read(&timeline.snapshot)?.records {
         used.add_record(&record);
         old.apply(record);
     }

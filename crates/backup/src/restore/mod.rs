@@ -17,23 +17,20 @@ mod settings;
 pub(crate) mod stage;
 
 pub use choice::Wish;
-pub use commands::command_of;
-pub use copy::open_records;
-pub use cut::CutEvent;
 pub use shoal_config::RenamedCommand;
 pub use shoal_manager::restore::Existing;
 
 use crate::archive::Archive;
 use crate::audit::Audit;
-use crate::catalog::{Catalog, Settings};
-use crate::error::fail;
-use crate::scratch::Scratch;
-use crate::servers::{Servers, Surveyor};
-use crate::{Error, ErrorKind, Outcome, Target, bridges, count_text, labels, periods, size_text, time};
+use crate::catalog::Catalog;
+use crate::{Target, bridges, labels, periods};
 use shoal_manager::backup::NODES_FILE;
 use shoal_manager::restore::{Destination, Look, MayEvict, Restored, snapshots_in};
 use shoal_manager::{Access, Context, Operator};
 use shoal_protocol::SlotRanges;
+use shoal_source::scratch::Scratch;
+use shoal_source::servers::{Servers, Settings, Surveyor};
+use shoal_source::{Error, ErrorKind, Outcome, count_text, fail, head, size_text, time};
 use stage::Selection;
 use std::path::{Path, PathBuf};
 
@@ -248,7 +245,7 @@ impl Content {
             }
             let snapshots = snapshots?;
             if let [file] = &snapshots[..]
-                && copy::head(file)?.is_append_only_base
+                && head::read(file)?.is_append_only_base
             {
                 operator.warn(&format!(
                     "{target} begins an append-only file. Its snapshot lacks the writes since the last rewrite."

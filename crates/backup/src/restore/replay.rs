@@ -1,10 +1,9 @@
 //! Runs the stream of a timeline with the handlers of the server. Only the keys that it uses are in memory.
 
-use super::commands::{self, command_of};
-use super::copy::{self, Head};
+use super::commands;
+use super::copy;
 use super::download::LocalTimeline;
 use super::first_pass::UsedKeys;
-use crate::{Error, ErrorKind, Outcome};
 use shoal_formats::function_payload;
 use shoal_formats::rdb::{RdbCopier, RdbWriter, VERSION, VERSION_OF_REDIS_7_0};
 use shoal_manager::Operator;
@@ -18,10 +17,13 @@ use shoal_protocol::slot::{SLOT_COUNT, key_slot};
 use shoal_protocol::{
     Arguments, Command, CommandId, OutputBuffer, OwnedRequest, Reply, Request, SlotRanges, keys,
 };
+use shoal_source::head::Head;
+use shoal_source::{Error, ErrorKind, Outcome};
 use shoal_spanning::{Ledger, Record, SpanId};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
 use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
+use shoal_stream::command_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};

@@ -4,12 +4,12 @@
 
 use super::census::Census;
 use super::replay::Replay;
-use super::{copy, download, first_pass};
+use super::{download, first_pass};
 use crate::catalog::{Catalog, Timeline, TimelineId};
-use crate::error::fail;
-use crate::scratch::Scratch;
-use crate::{Outcome, Target, bridges, count_text, labels, time};
+use crate::{Target, bridges, labels};
 use shoal_manager::Operator;
+use shoal_source::scratch::Scratch;
+use shoal_source::{Outcome, count_text, fail, head, time};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -46,7 +46,7 @@ fn compare(
 ) -> Outcome {
     let (local, snapshot) = download::up_to_next(target, earlier, later, scratch)?;
     let (_, used) = first_pass::run(&local, u64::MAX)?;
-    let mut replay = Replay::new(operator, &local, copy::head(&local.snapshot)?, &used, time_ms)?;
+    let mut replay = Replay::new(operator, &local, head::read(&local.snapshot)?, &used, time_ms)?;
     replay.run(&local, later.origin, &BTreeSet::new())?;
     let changed = scratch.join("changed");
     replay.save(&changed)?;

@@ -1,12 +1,10 @@
 //! Restores the shared directives and the users.
 
-use crate::catalog::Settings;
-use crate::error::fail;
-use crate::servers::Servers;
-use crate::{Outcome, size_text};
 use shoal_client::Timeouts;
 use shoal_manager::entrance::address_of;
 use shoal_protocol::info::info_count;
+use shoal_source::servers::{Servers, Settings};
+use shoal_source::{Outcome, fail, size_text};
 use std::time::Duration;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);

@@ -6,9 +6,7 @@ use super::download::{self, LocalTimeline};
 use super::first_pass::{self, UsedKeys};
 use super::replay::Replay;
 use crate::catalog::Catalog;
-use crate::error::fail;
-use crate::slots::Holding;
-use crate::{Error, Outcome, Target, labels, periods};
+use crate::{Target, labels, periods};
 use shoal_config::RenamedCommand;
 use shoal_formats::rdb::common_version;
 use shoal_manager::Operator;
@@ -17,6 +15,8 @@ use shoal_manager::restore::library_name;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::glob::{self, Case};
 use shoal_protocol::slot::key_slot;
+use shoal_source::slots::Holding;
+use shoal_source::{Error, Outcome, fail, head};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -119,7 +119,7 @@ pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, s
     let mut databases = BTreeSet::<u64>::new();
     for (index, file) in files.iter_mut().enumerate() {
         let moved = scratch.join(format!("{index}.moved"));
-        let mut head = copy::head(file)?;
+        let mut head = head::read(file)?;
         head.definitions.0.retain(|_, catalogue| !catalogue.titles().is_empty());
         databases.extend(head.definitions.0.keys().copied());
         copy::keys_into(
@@ -160,7 +160,7 @@ pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: 
 
 /// Copies the selected keys of a snapshot into a new file.
 pub(super) fn select(operator: &Operator, snapshot: &Path, path: &Path, selection: Selection<'_>) -> Outcome {
-    let head = copy::head(snapshot)?;
+    let head = head::read(snapshot)?;
     let output = copy::to_file(path, head.version, &[], &selection.definitions(head.definitions))?;
     copy::keys_into(operator, snapshot, output, |database, key| {
         selection.has(database, key).then_some(database)
@@ -188,7 +188,7 @@ impl Shard<'_> {
     ) -> Outcome<Option<PathBuf>> {
         let Self { timeline, used, cut, .. } = self;
         let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
-        let head = copy::head(&timeline.snapshot)?;
+        let head = head::read(&timeline.snapshot)?;
         let version = head.version;
         let mut replay = Replay::new(operator, timeline, head, used, self.clock_ms)?;
         replay.run(timeline, cut.offsets[self.index], &cut.committed)?;
@@ -199,7 +199,7 @@ impl Shard<'_> {
         agree(&mut libraries, known);
         let mut definitions = self.selection.definitions(std::mem::take(&mut replay.definitions));
         definitions.0.retain(|_, _| !holding.own.is_empty());
-        let version = common_version(version, copy::head(&changed)?.version);
+        let version = common_version(version, head::read(&changed)?.version);
         let mut outputs = [
             copy::to_file(path, version, &libraries, &definitions)?,
             copy::to_file(&arrived, version, &[], &Definitions::default())?,
@@ -253,7 +253,7 @@ fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathB
     for (shard, arrived) in
         staged.iter().zip(arrivals).filter_map(|(shard, arrived)| Some((shard, arrived.as_ref()?)))
     {
-        let (head, joined) = (copy::head(&shard.path)?, shard.path.with_extension("joined"));
+        let (head, joined) = (head::read(&shard.path)?, shard.path.with_extension("joined"));
         let mut outputs = [copy::to_file(&joined, head.version, &head.libraries, &head.definitions)?];
         copy::keys(operator, &shard.path, &mut outputs, |database, _| Some((0, database)))?;
         copy::keys(operator, arrived, &mut outputs, |database, key| {
@@ -276,7 +276,7 @@ fn warn_of_strays(operator: &Operator, staged: &[Staged], mut strays: BTreeSet<V
         operator.warn(&format!(
             "Left out: at least {}, such as {}, on nodes that did not own their slots. Clients could not read them. \
              `shoal restore --keep-existing` gets them from the snapshot of such a node.",
-            crate::count_text(strays.len() as u64, "key"),
+            shoal_source::count_text(strays.len() as u64, "key"),
             key.escape_ascii()
         ));
     }

@@ -4,13 +4,12 @@
 use super::lag::{LAG_MAX_MS, Lag};
 use super::placing::{Placing, Probe};
 use super::scanner::Scanner;
-use crate::Outcome;
 use crate::catalog::Point;
-use crate::error::fail;
-use crate::slots::Holding;
 use shoal_formats::mark::{STEP_MS, StreamTimestamp};
 use shoal_protocol::{Command, SlotRanges};
 use shoal_replication::LINEAGE_PREFIX;
+use shoal_source::slots::Holding;
+use shoal_source::{Outcome, fail};
 use std::collections::VecDeque;
 
 /// The maximum number of points that wait for their confirmation. Further ones end the connection.

@@ -1,7 +1,8 @@
 //! Notices that a target has got the history of another writer. No lock prevents that: a volume can be mounted over the directory.
 
+use crate::Target;
 use crate::archive::{self, CATALOGS};
-use crate::{Outcome, Target};
+use shoal_source::Outcome;
 
 /// All catalogs from `first_catalog` on must be those of `writer`.
 #[derive(Clone, Copy)]
@@ -40,7 +41,8 @@ impl History {
 mod tests {
     use super::*;
     use crate::catalog::Catalog;
-    use crate::{ErrorKind, object};
+    use crate::object;
+    use shoal_source::ErrorKind;
 
     #[test]
     fn only_the_catalogs_before_the_start_can_have_other_writers() {

@@ -8,13 +8,15 @@ use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};
 use crate::audit::{Audit, Findings, Returned};
 use crate::catalog::{
-    Batch, Catalog, Chunk, Dated, Harmed, Point, SetAside, Settings, Snapshot, Timeline, TimelineId, union,
+    Batch, Catalog, Chunk, Dated, Harmed, Point, SetAside, Snapshot, Timeline, TimelineId, union,
 };
-use crate::source::{self, Fingerprint};
+use crate::source;
 use crate::succession;
-use crate::tap::Contents;
-use crate::{Error, Outcome, labels, object, periods};
+use crate::{labels, object, periods};
 use shoal_protocol::SlotRanges;
+use shoal_source::servers::Settings;
+use shoal_source::tap::Contents;
+use shoal_source::{Error, Fingerprint, Outcome};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 

@@ -6,9 +6,10 @@
 //!
 //! A holder that could not renew in time must win the lease again. It loses if another writer has stored a catalog meanwhile.
 
+use crate::Target;
 use crate::archive::{self, CATALOGS};
-use crate::{ErrorKind, Outcome, Target};
 use serde::{Deserialize, Serialize};
+use shoal_source::{ErrorKind, Outcome};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

@@ -27,13 +27,9 @@ mod tenure;
 mod upkeep;
 mod uploads;
 
-pub use crate::servers::Servers;
-
 use crate::archive::{Archive, SNAPSHOTS};
 use crate::catalog::{Catalog, TimelineId};
-use crate::error::fail;
-use crate::servers::{SourceView, Surveyor};
-use crate::{Error, ErrorKind, Outcome, Target, labels, losses, periods, slots, source, time};
+use crate::{Target, labels, losses, periods, source};
 use history::History;
 use journal::{Journal, Rules, StateNews};
 use notices::Notices;
@@ -41,6 +37,8 @@ use prober::{Reading, SteadyClock};
 use retention::Keep;
 use shoal_client::Timeouts;
 use shoal_manager::Operator;
+use shoal_source::servers::{Servers, SourceView, Surveyor};
+use shoal_source::{Error, ErrorKind, Outcome, fail, slots, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver};
@@ -167,7 +165,7 @@ pub fn run(options: &SaveOptions, target: Target, status: &Status) -> Outcome<u6
         .iter()
         .for_each(|fault| options.operator.warn(&format!("{fault} The backup continues without it.")));
     let (sender, surveys) = mpsc::sync_channel(0);
-    crate::spawn("survey", move || {
+    shoal_source::spawn("survey", move || {
         while sender.send(surveyor.survey()).is_ok() {
             std::thread::sleep(SURVEY_TIME);
         }
@@ -227,7 +225,7 @@ fn refuse_unsuitable(options: &SaveOptions, target: &Target, archive: &Archive) 
 }
 
 fn choose_source(options: &SaveOptions, target: &Target, catalog: &mut Catalog, survey: &SourceView) {
-    let fingerprint = survey.fingerprint.clone().unless_copy(catalog);
+    let fingerprint = source::unless_copy(&survey.fingerprint, catalog);
     source::choose(catalog, &fingerprint, |timeline| {
         survey.primaries.iter().any(|primary| primary.address.to_string() == timeline.address)
     });
@@ -472,7 +470,7 @@ impl Recorder<'_> {
     fn report_state(&self, news: &StateNews) {
         let (StateNews::SetAside(state) | StateNews::GivenUp(state)) = news;
         let time = labels::show(self.journal.catalog(), state.time_ms);
-        let subject = format!("The state of {time}, with {},", crate::count_text(state.keys, "key"));
+        let subject = format!("The state of {time}, with {},", shoal_source::count_text(state.keys, "key"));
         let text = match news {
             StateNews::SetAside(_) => {
                 format!(

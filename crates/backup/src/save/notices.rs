@@ -1,7 +1,7 @@
 //! Tells each fault once, and not at each retry.
 
-use crate::{Error, ErrorKind, time};
 use shoal_manager::Operator;
+use shoal_source::{Error, ErrorKind, time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

@@ -9,7 +9,8 @@
 //! ```
 
 use crate::catalog::Point;
-use crate::{labels, time};
+use crate::labels;
+use shoal_source::time;
 
 /// The error of a mark that is accepted.
 const TOLERANCE_MS: u64 = 500;

@@ -1,9 +1,9 @@
 //! Reads the clock and the number of keys of a primary. A stream has no room for questions, so it needs a second connection.
 
 use super::placing::Probe;
-use crate::{Outcome, time};
 use shoal_client::Client;
 use shoal_protocol::info::{database_sizes, info_count, info_field};
+use shoal_source::{Outcome, time};
 
 /// The steady time, for all threads.
 #[derive(Clone, Copy, Debug, Default)]

@@ -3,16 +3,16 @@
 use super::dating::{Beginning, Dating};
 use super::placing::Placing;
 use super::prober::{Reading, SteadyClock};
+use crate::Target;
 use crate::catalog::{Point, TimelineId};
-use crate::error::fail;
-use crate::servers::replication_ids;
-use crate::tap::{self, Download, Greeting, LOOK_TIME, Received, Tap};
-use crate::{Error, ErrorKind, Outcome, Target};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::parse_nodes;
 use shoal_protocol::info::{info_field, info_number};
+use shoal_source::servers::replication_ids;
+use shoal_source::tap::{self, Download, Greeting, LOOK_TIME, Received, Tap};
+use shoal_source::{Error, ErrorKind, Outcome, fail};
 use std::fs::File;
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -123,7 +123,7 @@ impl Reader {
         let placing = Placing::new(probe, self.usual_lead_ms, earlier);
         let dating = Dating::new(Beginning { offset, is_continued, is_cluster, is_marked }, placing);
         let (prober, (sender, readings)) = (self.clone(), mpsc::sync_channel(1));
-        crate::spawn("prober", move || prober.probe(&sender, info_field(&info, "run_id")))?;
+        shoal_source::spawn("prober", move || prober.probe(&sender, info_field(&info, "run_id")))?;
         self.follow(tap, dating, &readings)
     }
 

@@ -1,8 +1,8 @@
 //! Finds the commands in a replication stream. It keeps only their names and the marks, so a large value needs no memory.
 
-use crate::{ErrorKind, Outcome};
 use shoal_formats::mark::PREFIX;
 use shoal_replication::LINEAGE_PREFIX;
+use shoal_source::{ErrorKind, Outcome};
 
 /// The maximum length of a line with a count or a length.
 const LINE_MAX_BYTES: usize = 24;

@@ -1,7 +1,7 @@
 //! Decides when a follower that was told to stop has read the writes up to its signal.
 
 use super::journal::Journal;
-use crate::{ErrorKind, Outcome};
+use shoal_source::{ErrorKind, Outcome};
 use std::time::{Duration, Instant};
 
 /// A stream without data for this time has no more. Its primary may have stopped first, or lost its majority.

@@ -8,12 +8,13 @@ use super::{Notices, SaveOptions};
 use crate::archive::snapshot_name;
 use crate::catalog::{Snapshot, Timeline, TimelineId, UnknownCommand};
 use crate::periods::HANDOVER_MS;
-use crate::servers::{Primary, Servers};
-use crate::tap::Received;
-use crate::{Error, ErrorKind, Outcome, Target, labels, size_text, time};
+use crate::{Target, labels};
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
 use shoal_manager::Operator;
+use shoal_source::servers::{Primary, Servers};
+use shoal_source::tap::Received;
+use shoal_source::{Error, ErrorKind, Outcome, size_text, time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -357,7 +358,7 @@ impl Streams {
             replication_id: String::new(),
         };
         self.streams.insert(self.next_id, stream);
-        crate::spawn("reader", move || reader.run())
+        shoal_source::spawn("reader", move || reader.run())
     }
 
     /// Finds the timeline that a primary with these IDs can continue, and takes it from the reader of the previous primary.

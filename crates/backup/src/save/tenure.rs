@@ -1,12 +1,12 @@
 //! The right of this process to write to its target: the lock of a directory, or a lease with a thread that renews it.
 
 use super::lease::{DEATH_MS, Lease, Process, RENEWAL_MS};
-use crate::error::fail;
-use crate::time::uptime_ms;
-use crate::{Error, ErrorKind, Outcome, Target};
+use crate::Target;
 use rustix::process::{Pid, test_kill_process};
 use shoal_client::wait_for;
 use shoal_manager::Operator;
+use shoal_source::time::uptime_ms;
+use shoal_source::{Error, ErrorKind, Outcome, fail};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -76,7 +76,7 @@ impl Tenure {
             }
             std::thread::sleep(RETRY_TIME);
         }
-        crate::spawn("lease", move || {
+        shoal_source::spawn("lease", move || {
             let mut pause = Duration::from_millis(RENEWAL_MS);
             loop {
                 std::thread::sleep(pause);

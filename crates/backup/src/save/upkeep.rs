@@ -1,10 +1,11 @@
 //! The work on a target that can take long, and needs no order among the batches and catalogs.
 
+use crate::Target;
 use crate::archive::{BATCHES, CATALOGS, SNAPSHOTS};
 use crate::audit::{Audit, Findings};
 use crate::batches::{self, Merged};
 use crate::catalog::{Catalog, TimelineId};
-use crate::{Error, Outcome, Target};
+use shoal_source::{Error, Outcome};
 use std::collections::BTreeSet;
 use std::ops::Range;
 

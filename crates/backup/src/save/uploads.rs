@@ -5,9 +5,10 @@ use super::history::History;
 use super::journal::Job;
 use super::tenure::Gate;
 use super::upkeep::{Upkeep, Upkept};
+use crate::Target;
 use crate::archive::CATALOGS;
 use crate::catalog::{Snapshot, TimelineId};
-use crate::{Error, ErrorKind, Outcome, Target};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
@@ -65,8 +66,8 @@ impl Uploads {
         let worker =
             || Worker { target: Arc::clone(target), gate: Arc::clone(gate), history, news: sender.clone() };
         let (ordered, slow, own_spool) = (worker(), worker(), Arc::clone(&spool));
-        crate::spawn("upload", move || _ = ordered.store_in_order(&queued, &own_spool))?;
-        crate::spawn("upload-slow", move || _ = slow.do_slow_work(&slow_queued))?;
+        shoal_source::spawn("upload", move || _ = ordered.store_in_order(&queued, &own_spool))?;
+        shoal_source::spawn("upload-slow", move || _ = slow.do_slow_work(&slow_queued))?;
         Ok(Self {
             spool,
             spool_bytes: 0,

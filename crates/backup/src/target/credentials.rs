@@ -1,7 +1,6 @@
 //! Checks the variables that choose the credentials for S3. With an incomplete set, `object_store` would ask the EC2 instance.
 
-use crate::Outcome;
-use crate::error::fail;
+use shoal_source::{Outcome, fail};
 
 const TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
 

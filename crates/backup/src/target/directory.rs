@@ -2,10 +2,10 @@
 
 use super::{Sink, Store};
 use crate::archive::CATALOGS;
-use crate::{Error, ErrorKind, Outcome};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat};
 use rustix::process::geteuid;
 use shoal_client::io_error_text;
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;

@@ -4,8 +4,9 @@ mod credentials;
 mod directory;
 mod s3;
 
-use crate::error::fail;
-use crate::{Error, ErrorKind, Outcome, object};
+use crate::object;
+use shoal_source::scratch::temporary_directory;
+use shoal_source::{Error, ErrorKind, Outcome, fail};
 use std::fmt;
 use std::fs::File;
 use std::ops::ControlFlow;
@@ -176,10 +177,4 @@ impl fmt::Display for Target {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.shown)
     }
-}
-
-/// A container can lack the usual directory. Its working directory serves then.
-pub fn temporary_directory() -> PathBuf {
-    let usual = std::env::temp_dir();
-    if usual.is_dir() || std::env::var_os("TMPDIR").is_some() { usual } else { ".".into() }
 }

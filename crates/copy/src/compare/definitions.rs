@@ -4,9 +4,9 @@ use super::{Difference, Finding};
 use crate::choice::Choice;
 use crate::links::Link;
 use crate::side::Side;
-use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_manager::definitions::{Catalogue, Definitions, RECORDS, noun, title_of};
 use shoal_protocol::value::Value;
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::collections::BTreeSet;
 
 /// The number of databases that are asked. A database without keys can have indexes too.

@@ -2,8 +2,8 @@
 
 use super::{Difference, Finding};
 use crate::side::Side;
-use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_protocol::value::Value;
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The code of each library of one primary, by its name.

@@ -3,8 +3,8 @@
 use super::destination::{Stored, not_shoal};
 use super::position::Position;
 use crate::choice::Choice;
-use shoal_backup::{ErrorKind, Fingerprint, Outcome, count_text};
 use shoal_formats::destination::{CopyRecord, CopyState};
+use shoal_source::{ErrorKind, Fingerprint, Outcome, count_text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {

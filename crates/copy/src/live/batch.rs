@@ -3,9 +3,9 @@
 use super::position::Position;
 use crate::choice::{Choice, Key};
 use crate::topology::Topology;
-use shoal_backup::Error;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::{Command, CommandId, keys};
+use shoal_source::Error;
 use shoal_spanning::SlotCommand;
 
 /// The sizes from which a batch takes no further transaction. Readers of the destination wait for each batch.

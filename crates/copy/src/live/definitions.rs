@@ -6,13 +6,13 @@ use super::libraries::Names;
 use crate::choice::Choice;
 use crate::compare::read_definitions;
 use crate::side::{Shard, Side};
-use shoal_backup::{ErrorKind, Outcome};
 use shoal_formats::catalogue::Record;
 use shoal_manager::definitions::{Catalogue, Definitions, RECORDS, Words, describe, loss_text, title_of};
 use shoal_planner::facts::Facts;
 use shoal_protocol::CommandId;
 use shoal_protocol::info::info_count;
 use shoal_protocol::value::Value;
+use shoal_source::{ErrorKind, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn names(side: &mut Side) -> Outcome<Names> {

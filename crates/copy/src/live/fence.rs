@@ -1,17 +1,17 @@
 //! Pauses the writes of a source, and closes it for them. Shoal gets a record, and Redis a `min-replicas-to-write` that it cannot meet.
 
 use super::destination::{self, CLOSED_MIN_REPLICAS, MIN_REPLICAS, run, status_of};
-use super::feed::replicas_in;
 use super::position::MinReplicas;
 use crate::choice::STATE_KEY;
 use crate::links::Link;
 use crate::side::{Shard, Side};
 use crate::topology::Topology;
-use shoal_backup::{ErrorKind, Outcome};
 use shoal_client::Address;
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::info::{info_field, property};
+use shoal_source::probe::replicas_in;
+use shoal_source::{ErrorKind, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

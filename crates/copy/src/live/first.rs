@@ -11,15 +11,15 @@ use super::plan::key_count;
 use super::position::Position;
 use super::writer::Writer;
 use crate::side::Side;
-use shoal_backup::servers::Surveyor;
-use shoal_backup::time::uptime_ms;
-use shoal_backup::{Error, ErrorKind, Outcome, count_text, size_text};
 use shoal_copy_control::{Permit, Primary};
 use shoal_formats::destination::CopyState;
 use shoal_manager::restore::{Arriving, Copied, Destination, Existing};
 use shoal_manager::{Access, Context, Operator};
 use shoal_protocol::CommandId;
 use shoal_protocol::slot::key_slot;
+use shoal_source::servers::Surveyor;
+use shoal_source::time::uptime_ms;
+use shoal_source::{Error, ErrorKind, Outcome, count_text, size_text};
 use std::cell::Cell;
 use std::time::Duration;
 

@@ -4,10 +4,10 @@ use super::batch::{Flow, Step, Supply};
 use super::notices::{Troubles, seconds_text, tell};
 use super::writer::Writer;
 use crate::choice::Key;
-use shoal_backup::ErrorKind;
-use shoal_backup::time::uptime_ms;
 use shoal_formats::destination::CopyState;
 use shoal_protocol::CommandId;
+use shoal_source::ErrorKind;
+use shoal_source::time::uptime_ms;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

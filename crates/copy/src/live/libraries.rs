@@ -3,8 +3,8 @@
 use super::batch::Step;
 use crate::compare::read_libraries;
 use crate::side::Side;
-use shoal_backup::Outcome;
 use shoal_protocol::CommandId;
+use shoal_source::Outcome;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) type Names = BTreeSet<String>;

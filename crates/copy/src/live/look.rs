@@ -1,14 +1,14 @@
 //! Asks the primaries of the source how far their streams are, and where their data come from.
 
-use super::feed::{has_past, keys_in, myself_in};
 use super::position::{Place, Position, Process, Size};
 use crate::links::Link;
 use crate::side::{Shard, Side};
-use shoal_backup::Outcome;
 use shoal_copy_control::Primary;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::info::{info_count, info_field};
 use shoal_replication::Lineage;
+use shoal_source::Outcome;
+use shoal_source::probe::{has_past, keys_in, myself_in};
 
 /// The answers of all primaries.
 #[derive(Default)]

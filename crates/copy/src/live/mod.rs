@@ -43,9 +43,9 @@ use destination::record_of;
 use driver::Driver;
 use notices::tell;
 use position::Position;
-use shoal_backup::scratch::Scratch;
-use shoal_backup::{Outcome, temporary_directory};
 use shoal_manager::Operator;
+use shoal_source::Outcome;
+use shoal_source::scratch::{Scratch, temporary_directory};
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Lines for the output of a copy, which runs for long.
 
-use shoal_backup::time;
 use shoal_manager::Operator;
+use shoal_source::time;
 use std::time::{Duration, Instant};
 
 /// A shorter trouble is not shown.

@@ -9,11 +9,11 @@ use super::position::address_in;
 use super::writer::{RETRY_TIME, Writer};
 use super::{ADDRESSES_MAX, reach};
 use crate::topology::Topology;
-use shoal_backup::time::{self, uptime_ms};
-use shoal_backup::{Error, ErrorKind, Outcome, count_text};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_formats::destination::CopyState;
 use shoal_manager::Operator;
+use shoal_source::time::{self, uptime_ms};
+use shoal_source::{Error, ErrorKind, Outcome, count_text};
 use std::time::{Duration, Instant};
 
 /// The time between two looks at the destination.

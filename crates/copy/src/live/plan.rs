@@ -2,16 +2,16 @@
 
 use super::CopyOptions;
 use super::admission::Start;
-use super::feed::keys_in;
 use super::notices::seconds_text;
 use super::way_back;
 use super::writer::Writer;
 use crate::compare::CLOCKS_APART_MS;
 use crate::links::Link;
 use crate::side::{Shard, Side};
-use shoal_backup::{ErrorKind, Outcome, count_text, size_text, time};
 use shoal_manager::Operator;
 use shoal_protocol::info::{database_sizes, info_count, info_field};
+use shoal_source::probe::keys_in;
+use shoal_source::{ErrorKind, Outcome, count_text, size_text, time};
 
 /// A smaller backlog of Redis holds the writes of only a few seconds.
 const BACKLOG_MIN_BYTES: u64 = 64 << 20;

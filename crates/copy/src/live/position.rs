@@ -3,8 +3,6 @@
 use crate::choice::Choice;
 use crate::side::Shard;
 use serde::{Deserialize, Serialize};
-use shoal_backup::slots::{Holding, text};
-use shoal_backup::{ErrorKind, Fingerprint, Outcome};
 use shoal_client::Address;
 use shoal_copy_control::Origin;
 use shoal_formats::crc64::crc64;
@@ -13,6 +11,8 @@ use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::parse_address;
 use shoal_protocol::info::info_field;
 use shoal_replication::{DataPoint, ReplicationId};
+use shoal_source::slots::{Holding, text};
+use shoal_source::{ErrorKind, Fingerprint, Outcome};
 use shoal_spanning::SpanId;
 use std::collections::{BTreeMap, BTreeSet};
 

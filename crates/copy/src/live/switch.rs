@@ -13,11 +13,11 @@ use super::{End, definitions, libraries, plan, reach, way_back};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
 use crate::topology::Topology;
-use shoal_backup::time::uptime_ms;
-use shoal_backup::{ErrorKind, Outcome, count_text};
 use shoal_copy_control::{Switch, SwitchPlan, SwitchStep};
 use shoal_formats::destination::CopyState;
 use shoal_protocol::quoting::quote;
+use shoal_source::time::uptime_ms;
+use shoal_source::{ErrorKind, Outcome, count_text};
 use std::time::{Duration, Instant};
 
 /// The copy must have the writes up to the request within this time.

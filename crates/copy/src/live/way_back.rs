@@ -6,8 +6,8 @@ use crate::links::Link;
 use crate::live::batch::Filter;
 use crate::side::Side;
 use crate::topology::Databases;
-use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_protocol::info::info_field;
+use shoal_source::{Error, ErrorKind, Outcome};
 
 /// Returns the writer for the source, and a warning.
 ///

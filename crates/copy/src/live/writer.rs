@@ -6,11 +6,11 @@ use super::fence::Fence;
 use super::notices::{Troubles, warn};
 use super::position::Position;
 use crate::side::Side;
-use shoal_backup::time::uptime_ms;
-use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
+use shoal_source::time::uptime_ms;
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::time::Duration;
 
 /// The time between two attempts.

@@ -1,9 +1,9 @@
 //! The metrics and the health of `shoal backup --follow`.
 
 use shoal_backup::save::Status;
-use shoal_backup::{ErrorKind, Outcome};
 use shoal_event_loop::Listeners;
 use shoal_metrics::http::{self, Answer, OK, Pages, UNAVAILABLE};
+use shoal_source::{ErrorKind, Outcome};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

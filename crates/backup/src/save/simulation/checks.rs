@@ -6,10 +6,11 @@ use crate::archive::{Archive, BATCHES};
 use crate::catalog::Catalog;
 use crate::restore::stage::{self, Selection};
 use crate::restore::{Wish, open_at};
-use crate::{Outcome, labels, losses, periods};
+use crate::{labels, losses, periods};
 use shoal_formats::rdb::{RdbEntry, RdbEvent, RdbString, RdbValue};
 use shoal_manager::Operator;
 use shoal_manager::restore::read_events;
+use shoal_source::Outcome;
 use std::ops::ControlFlow;
 
 /// Without faults, the newest time is at most this old. An idle backup stores every 5 seconds.

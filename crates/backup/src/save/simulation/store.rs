@@ -1,9 +1,8 @@
 //! A store in memory, without locks and without conditional writes.
 
 use crate::archive::{BATCHES, CATALOGS, PACKS, SNAPSHOTS};
-use crate::error::fail;
 use crate::target::{Sink, Store};
-use crate::{ErrorKind, Outcome};
+use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_state_machine::Rng;
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -10,9 +10,10 @@ use crate::save::lease::{Lease, Process, RENEWAL_MS};
 use crate::save::placing::{Placing, Probe};
 use crate::save::retention::Keep;
 use crate::save::upkeep::Upkeep;
-use crate::tap::Contents;
-use crate::{ErrorKind, Outcome, Target, labels, time};
+use crate::{Target, labels};
 use shoal_formats::mark::STEP_MS;
+use shoal_source::tap::Contents;
+use shoal_source::{ErrorKind, Outcome, time};
 use shoal_state_machine::Rng;
 use std::collections::VecDeque;
 

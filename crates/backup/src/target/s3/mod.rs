@@ -3,9 +3,7 @@
 //! This module has its own retries and time limits. Those of the library count from the start of a request, so they end a transfer
 //! that is only slow, and they repeat a request that the server does not implement.
 
-use super::{Sink, Store, TargetOptions, credentials, temporary_directory};
-use crate::error::fail;
-use crate::{Error, ErrorKind, Outcome};
+use super::{Sink, Store, TargetOptions, credentials};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::multipart::MultipartStore as _;
@@ -13,6 +11,8 @@ use object_store::path::Path as ObjectPath;
 use object_store::{
     ClientConfigKey, GetOptions, GetRange, ObjectStore as _, PutMode, PutPayload, RetryConfig,
 };
+use shoal_source::scratch::temporary_directory;
+use shoal_source::{Error, ErrorKind, Outcome, fail};
 use std::fs::File;
 use std::io::Write as _;
 use std::os::fd::AsRawFd as _;

@@ -8,12 +8,12 @@ use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_
 use crate::links::Link;
 use crate::live::batch::Step;
 use crate::side::{Shard, Side};
-use shoal_backup::{ErrorKind, Outcome};
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::command::{Categories, Properties};
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::partners::NEEDS_PARTNERS;
 use shoal_protocol::{ErrorReply, OutputBuffer, SlotRanges, keys};
+use shoal_source::{ErrorKind, Outcome};
 use shoal_spanning::plans::{Next, Plan, Surroundings, reads_other_keys, uses_all_keys};
 use shoal_spanning::{
     ALIVE_MS, Answer, Attempt, Call, Failure, Message, Peer, Progress, Refusal, SlotCommand, SpanId, Verb,
@@ -68,7 +68,7 @@ struct Work<'a> {
 enum Stop {
     Result(Box<Committed>),
     NeedsPartners,
-    Failed(shoal_backup::Error),
+    Failed(shoal_source::Error),
 }
 
 /// Without a change, it only reads. Returns `None` if another span must follow with `expects_partners`.
@@ -138,8 +138,8 @@ impl<'a> Work<'a> {
     }
 }
 
-impl From<shoal_backup::Error> for Stop {
-    fn from(error: shoal_backup::Error) -> Self {
+impl From<shoal_source::Error> for Stop {
+    fn from(error: shoal_source::Error) -> Self {
         Self::Failed(error)
     }
 }

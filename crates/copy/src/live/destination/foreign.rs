@@ -9,11 +9,11 @@ use crate::choice::STATE_KEY;
 use crate::links::Link;
 use crate::live::batch::Step;
 use crate::live::position::Position;
-use shoal_backup::{ErrorKind, Outcome};
 use shoal_client::Address;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::CommandId;
 use shoal_protocol::info::{info_count, info_field};
+use shoal_source::{ErrorKind, Outcome};
 
 /// All versions know this name of the directive.
 pub(in crate::live) const MIN_REPLICAS: &str = "min-slaves-to-write";

@@ -1,14 +1,14 @@
 //! The keys on which the plans of commands across slots compute their results.
 
-use shoal_backup::restore::command_of;
-use shoal_backup::time::now_ms;
 use shoal_formats::rdb::VALKEY_VERSION_MIN;
 use shoal_protocol::{Arguments, Command, OutputBuffer, Reply, errors, keys};
+use shoal_source::time::now_ms;
 use shoal_spanning::SlotCommand;
 use shoal_spanning::plans::{Scratch, Scratched};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::context::EventClass;
 use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
+use shoal_stream::command_of;
 use std::hash::{BuildHasher as _, RandomState};
 
 /// The maximum number of databases that a command can name.

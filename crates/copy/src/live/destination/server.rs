@@ -3,8 +3,8 @@
 use super::{Change, Committed, REPLICA_WAIT_MS, Status, Stored, error_of, fault_of, run};
 use crate::links::Link;
 use crate::side::Shard;
-use shoal_backup::Outcome;
 use shoal_protocol::value::Value;
+use shoal_source::Outcome;
 use std::collections::BTreeSet;
 
 /// Without a change, it only reads. Only the writer changes the record, so it stays the same until EXEC.

@@ -12,7 +12,6 @@ mod snapshots;
 mod spool;
 mod watcher;
 
-pub(super) use probe::{has_past, keys_in, myself_in, replicas_in};
 pub(super) use recorder::LEASE_S;
 pub(super) use snapshots::Snapshots;
 
@@ -20,7 +19,7 @@ use super::batch::{Batch, Filter, Flow, Halt, Supply};
 use super::merge::{Merger, Round, queue_round};
 use super::position::{Place, Position};
 use line::Line;
-use shoal_backup::{Outcome, spawn};
+use shoal_source::{Outcome, spawn};
 use spool::Spool;
 use std::collections::VecDeque;
 use std::path::Path;

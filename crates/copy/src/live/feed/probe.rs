@@ -2,12 +2,12 @@
 
 use crate::live::merge::Entry;
 use crate::live::position::Process;
-use shoal_backup::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::SlotRanges;
-use shoal_protocol::cluster_nodes::{Node, parse_node};
-use shoal_protocol::info::{database_sizes, info_count, info_field, numbered_fields, property};
+use shoal_protocol::info::{info_count, info_field, property};
+use shoal_source::probe::{has_past, keys_in, myself_in, primaries_in, replicas_in};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::time::Duration;
 
 /// The time for a connection, and for each reply.
@@ -40,35 +40,6 @@ pub(super) struct Reading {
     pub targets: Vec<String>,
     /// The number of primaries that the node knows.
     pub primaries: usize,
-}
-
-/// The replicas in the INFO of a primary. Readers that announce no port are left out.
-pub(in crate::live) fn replicas_in(info: &str) -> Vec<Address> {
-    let address = |(_, list)| {
-        let port = property(list, ',', "port")?.parse().ok().filter(|port| *port > 0)?;
-        Some(Address::Tcp { host: property(list, ',', "ip")?.to_owned(), port })
-    };
-    numbered_fields(info, "slave").filter_map(address).collect()
-}
-
-pub(in crate::live) fn keys_in(info: &str) -> u64 {
-    database_sizes(info).map(|(_, keys)| keys.max(0).unsigned_abs()).fold(0, u64::saturating_add)
-}
-
-/// Whether the INFO of a primary names an earlier stream or an append-only file.
-pub(in crate::live) fn has_past(info: &str) -> bool {
-    let has_parent =
-        info_field(info, "master_replid2").is_some_and(|id| id.trim().contains(|digit| digit != '0'));
-    has_parent || info_count(info, "aof_enabled") == 1
-}
-
-/// The own line in the reply to CLUSTER NODES.
-pub(in crate::live) fn myself_in(nodes: &str) -> Node {
-    nodes.lines().find(|line| flags(line).contains("myself")).and_then(parse_node).unwrap_or_default()
-}
-
-fn flags(line: &str) -> &str {
-    line.split(' ').nth(2).unwrap_or_default()
 }
 
 impl Probe {
@@ -121,11 +92,7 @@ impl Probe {
             replicas: replicas_in(&info),
             node_id: myself.id,
             targets: myself.migrating.into_values().collect(),
-            primaries: nodes
-                .lines()
-                .map(flags)
-                .filter(|flags| flags.contains("master") && !flags.contains("fail"))
-                .count(),
+            primaries: primaries_in(&nodes),
         })
     }
 

@@ -1,10 +1,10 @@
 //! A thread that writes the snapshot and the stream of one primary to files.
 
 use super::spool::Spool;
-use shoal_backup::tap::{Beginning, Greeting, Received, Tap};
-use shoal_backup::{Error, ErrorKind, Outcome, spawn};
 use shoal_client::{Address, Timeouts};
 use shoal_manager::Access;
+use shoal_source::tap::{Beginning, Greeting, Received, Tap};
+use shoal_source::{Error, ErrorKind, Outcome, spawn};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, SyncSender, TryRecvError};

@@ -9,11 +9,11 @@ use super::recorder::{Recorder, Wish};
 use crate::live::batch::Filter;
 use crate::live::position::{Place, Size, span_key};
 use crate::side::{Shard, Side};
-use shoal_backup::restore::open_records;
-use shoal_backup::tap::Received;
-use shoal_backup::{ErrorKind, Outcome};
 use shoal_copy_control::Primary;
 use shoal_replication::ReplicationId;
+use shoal_source::head::open_records;
+use shoal_source::tap::Received;
+use shoal_source::{ErrorKind, Outcome};
 use shoal_spanning::Record;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,7 @@ impl Snapshots {
         };
         let (mut files, mut recorders) = (Vec::new(), Vec::new());
         for shard in &shards {
-            let path = new_path().map_err(shoal_backup::Error::of_spool)?;
+            let path = new_path().map_err(shoal_source::Error::of_spool)?;
             let (place, size, download, result) = Default::default();
             files.push(Snapshot { path: path.clone(), place, size, has_past: false, download, result });
             let wish = Wish::Snapshot { path, is_parsed: is_checked };

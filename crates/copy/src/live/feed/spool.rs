@@ -1,7 +1,7 @@
 //! The bytes of a stream that the destination does not have yet. They wait in files, so a slow destination never slows the source.
 
 use crate::live::merge::Recorded;
-use shoal_backup::{Error, ErrorKind, Outcome};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::collections::VecDeque;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

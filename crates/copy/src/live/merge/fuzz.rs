@@ -5,11 +5,11 @@ use crate::choice::Choice;
 use crate::live::batch::{Batch, Filter};
 use crate::live::position::{Place, Position};
 use crate::topology::Topology;
-use shoal_backup::Outcome;
-use shoal_backup::servers::Servers;
 use shoal_client::Address;
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::SlotRanges;
+use shoal_source::Outcome;
+use shoal_source::servers::Servers;
 use std::sync::Arc;
 
 const SEPARATOR: u8 = 0xff;

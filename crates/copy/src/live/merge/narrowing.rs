@@ -80,8 +80,8 @@ fn written_keys(command: &Command, request: &Request<'_>) -> impl Iterator<Item 
 mod tests {
     use super::*;
     use crate::live::merge::fuzz::whole_filter;
-    use shoal_backup::restore::command_of;
     use shoal_protocol::OwnedRequest;
+    use shoal_stream::command_of;
 
     #[test]
     fn commands_keep_only_their_chosen_keys() {

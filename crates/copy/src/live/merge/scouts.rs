@@ -2,8 +2,8 @@
 
 use super::walker::{Kind, Walker};
 use crate::live::batch::{Flow, Halt, Step};
-use shoal_backup::restore::CutEvent;
 use shoal_formats::crc64::crc64;
+use shoal_stream::CutEvent;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum numbers of changes and of events that a scout keeps.

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::live::position::Counted;
-use shoal_backup::slots::Holding;
 use shoal_protocol::value::encode_request;
+use shoal_source::slots::Holding;
 use std::sync::Mutex;
 
 /// A stream in memory, which begins at the offset 0.

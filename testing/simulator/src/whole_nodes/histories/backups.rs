@@ -2,7 +2,7 @@
 
 use super::source::{Source, Writes};
 use shoal_backup::rehearsal::{Rehearsal, ShardSnapshot};
-use shoal_backup::tap::Contents;
+use shoal_source::tap::Contents;
 use std::collections::BTreeMap;
 
 /// The time between two backups, by the clock of the catalog.

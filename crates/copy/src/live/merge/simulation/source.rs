@@ -3,9 +3,9 @@
 use super::super::Entry;
 use super::super::tests::Tape;
 use crate::live::position::{Counted, Place, span_key};
-use shoal_backup::slots::Holding;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
+use shoal_source::slots::Holding;
 use shoal_spanning::{Changes, Record, SpanId};
 use shoal_state_machine::Rng;
 use std::collections::{BTreeMap, VecDeque};

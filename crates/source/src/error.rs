@@ -1,4 +1,4 @@
-//! The errors of the crate. Code decides by the kind, and the user reads the text.
+//! The errors of backups and copies. Code decides by the kind, and the user reads the text.
 
 use shoal_client::{ClientError, io_error_text};
 use std::{fmt, io};
@@ -38,12 +38,12 @@ pub struct Error {
 }
 
 /// Returns an error of this kind, with a formatted text.
+#[macro_export]
 macro_rules! fail {
     ($kind:ident: $($argument:tt)*) => {
         return Err($crate::ErrorKind::$kind.error(format!($($argument)*)))
     };
 }
-pub(crate) use fail;
 
 impl ErrorKind {
     pub fn error(self, text: impl Into<String>) -> Error {
@@ -59,12 +59,12 @@ impl Error {
     }
 
     /// Whether the error is about the content of the target, so that another attempt would fail too.
-    pub(crate) fn is_loss(&self) -> bool {
+    pub fn is_loss(&self) -> bool {
         matches!(self.kind, ErrorKind::Missing | ErrorKind::Damaged)
     }
 
     /// One error with a timeline for each of several. It has the kind of the first.
-    pub(crate) fn join(errors: &[Self]) -> Option<Self> {
+    pub fn join(errors: &[Self]) -> Option<Self> {
         let texts: Vec<&str> = errors.iter().map(|error| error.text.as_str()).collect();
         Some(errors.first()?.kind.error(texts.join("\n")))
     }

@@ -1,9 +1,7 @@
 //! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one server.
 
-use crate::catalog::Settings;
-use crate::error::fail;
-use crate::source::Fingerprint;
-use crate::{Error, ErrorKind, Outcome};
+use crate::{Error, ErrorKind, Fingerprint, Outcome, fail};
+use serde::{Deserialize, Serialize};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
 use shoal_manager::entrance::{needs_host_names, pool_of, use_host_names};
@@ -11,6 +9,7 @@ use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_protocol::info::{info_field, info_number, numbered_fields, property};
 use shoal_protocol::value::Value;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ pub struct SourceView {
     pub unserved: SlotRanges,
     /// The addresses of failed primaries with slots.
     pub failed: Vec<String>,
-    pub(crate) settings: Option<Settings>,
+    pub settings: Option<Settings>,
     pub is_proxy: bool,
     /// The server of the user is a replica outside a cluster.
     pub is_replica: bool,
@@ -66,6 +65,15 @@ pub struct SourceView {
     /// The node that has answered, if it belongs to a cluster.
     pub node: Option<Address>,
     epoch: u64,
+}
+
+/// The shared settings of a cluster. A backup stores them in this form.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// Names and values.
+    pub directives: BTreeMap<String, String>,
+    /// The lines of ACL LIST.
+    pub users: Vec<String>,
 }
 
 /// The answer of one server.
@@ -388,7 +396,7 @@ impl Surveyor {
 const SETTINGS_DIGEST: &str = "shared_settings_digest";
 
 /// The present and the previous ID of a server's stream.
-pub(crate) fn replication_ids(info: &str) -> Vec<String> {
+pub fn replication_ids(info: &str) -> Vec<String> {
     let ids = ["master_replid", "master_replid2"].iter().filter_map(|name| info_field(info, name));
     ids.map(|id| id.trim().to_owned()).collect()
 }

@@ -6,7 +6,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -61,6 +61,12 @@ impl Scratch {
     pub fn path(&self) -> &Path {
         self.directory.path()
     }
+}
+
+/// A container can lack the usual directory. Its working directory serves then.
+pub fn temporary_directory() -> PathBuf {
+    let usual = std::env::temp_dir();
+    if usual.is_dir() || std::env::var_os("TMPDIR").is_some() { usual } else { ".".into() }
 }
 
 fn remove_abandoned(parent: &Path) {

@@ -1,7 +1,6 @@
-//! Times as users write and read them. The crate counts milliseconds since 1970.
+//! Times as users write and read them. The code counts milliseconds since 1970.
 
-use crate::error::fail;
-use crate::{ErrorKind, Outcome};
+use crate::{ErrorKind, Outcome, fail};
 use chrono::{DateTime, Local, NaiveDateTime, SecondsFormat, TimeZone as _};
 use std::path::Path;
 use std::sync::LazyLock;
@@ -36,7 +35,8 @@ pub fn uptime_ms() -> u64 {
     duration_ms(START.elapsed())
 }
 
-pub(crate) fn duration_ms(duration: Duration) -> u64 {
+/// A duration that is too long gives `u64::MAX`.
+pub fn duration_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -89,7 +89,7 @@ pub fn parse_duration(text: &str) -> Outcome<Duration> {
 }
 
 /// Such as `3 minutes`, in the largest unit that fits exactly.
-pub(crate) fn in_words(duration: Duration) -> String {
+pub fn in_words(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let units = [("day", 86_400), ("hour", 3600), ("minute", 60)];
     let (noun, size) =

@@ -1,7 +1,6 @@
 //! A connection that reads a primary as a replica would, but never confirms anything. Backups and copies use it.
 
-use crate::error::fail;
-use crate::{Error, ErrorKind, Outcome};
+use crate::{Error, ErrorKind, Outcome, fail};
 use shoal_client::{Client, ClientError};
 use shoal_formats::rdb::{RdbChecksum, RdbEvent, RdbReader};
 use shoal_manager::snapshot::{Answer, Receiver};

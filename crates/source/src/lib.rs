@@ -1,0 +1,43 @@
+//! Finds the primaries of a source, and reads them as a replica would. `shoal backup` and `shoal copy` use it.
+//!
+//! | modules | concern |
+//! |---|---|
+//! | `servers`, `fingerprint` | the primaries behind an address; the identity of a source |
+//! | `tap`, `head` | a connection that reads a primary; the part of a snapshot before its keys |
+//! | `probe` | the state of a primary, from INFO and CLUSTER NODES |
+//! | `slots` | the slots of a primary at one point of its stream |
+//! | `error`, `scratch`, `time` | the errors of both tools; temporary files; times as users write them |
+
+mod error;
+mod fingerprint;
+pub mod head;
+pub mod probe;
+pub mod scratch;
+pub mod servers;
+pub mod slots;
+pub mod tap;
+pub mod time;
+
+pub use error::{Error, ErrorKind, Outcome};
+pub use fingerprint::Fingerprint;
+
+/// Such as `1 key` or `2 keys`.
+pub fn count_text(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// A size with a unit that suits it.
+pub fn size_text(bytes: u64) -> String {
+    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    let unit = units.into_iter().find(|&(_, size)| bytes >= size);
+    unit.map_or(format!("{bytes} bytes"), |(name, size)| format!("{:.1} {name}", bytes as f64 / size as f64))
+}
+
+/// Starts a thread that ends by itself.
+///
+/// # Errors
+/// The system has no room for it.
+pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Outcome {
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
+    spawned.map(drop).map_err(|error| ErrorKind::Local.error(format!("Cannot start a thread: {error}")))
+}
