@@ -215,8 +215,9 @@ impl Group {
             return server.is_reachable(common)
                 && (is_outdated || may_refuse && self.is_followed_by(common, &own.report));
         }
-        // An empty replica copies any stranger, while the master with the only copy is away. After a restart, it is foreign itself.
-        let has_no_data_of_group = matches!(own.standing, Standing::Lacking | Standing::Foreign);
+        // An empty replica copies any stranger, while the master with the only copy is away. After a restart, it has
+        // the history of that stranger.
+        let has_no_data_of_group = own.standing != Standing::Own;
         let may_have_been_empty =
             master.standing == Standing::Foreign && has_no_data_of_group && !own.was_own;
         shoal_state_machine::record_situation("a replica restarts with the data of a stranger", || {

@@ -202,3 +202,26 @@ fn a_requested_failover_is_given_up_if_no_replica_catches_up() {
         assert_eq!((group.count(STEP_MS), group.0.report["promotions"]), (1, 0));
     });
 }
+
+#[test]
+fn replicas_that_have_copied_a_stranger_do_not_make_its_data_those_of_the_group() {
+    check(|group, _| {
+        const AWAY_MS: u64 = 30_000;
+        group.0.let_stranger_in(0, AWAY_MS);
+        group.0.nodes.members[3].returns_at_ms = 0;
+        for replica in [1, 2] {
+            group.0.lose_file(replica, STEP_MS);
+        }
+        group.pass(6000);
+        for replica in [1, 2] {
+            group.0.stop_node(replica, STEP_MS, true);
+        }
+        group.pass(6000);
+        for replica in [1, 2] {
+            group.0.stop_node(replica, AWAY_MS, true);
+        }
+        group.pass(AWAY_MS + 10_000);
+        let named = group.0.processes.iter().map(super::process::Process::master_port);
+        assert!(named.into_iter().all(|port| port == Some(FIRST_PORT)));
+    });
+}
