@@ -10,7 +10,7 @@ use crate::pool::Role;
 use crate::questions;
 use crate::state::State;
 use shoal_server_core::ClientCore;
-use shoal_state_machine::{Monotonic, Now};
+use shoal_state_machine::{Monotonic, Now, record_situation};
 
 /// The time in which a replaced primary can send its last replies.
 const LAST_REPLIES_MS: u64 = 1000;
@@ -103,12 +103,20 @@ pub(crate) fn has_outstayed(state: &mut State, now: Monotonic, index: usize) -> 
 }
 
 /// Marks the connections to those of these servers that are no longer primaries. Returns false if there are none.
+///
+/// A redirection can name a new primary before the views do. So the mark ends when a view names the server again.
 fn mark_replaced(state: &mut State, core: &mut ClientCore, now: Now, mut servers: Vec<usize>) -> bool {
     let primaries = state.pool().primaries();
     servers.retain(|server| !primaries.contains(server));
     let mut has_marked = false;
     for index in state.links().indexes() {
         let link = state.link_mut(index);
+        if link.server().is_some_and(|server| primaries.contains(&server)) {
+            record_situation("a redirection names a new primary before the views do", || {
+                link.replaced_at().is_some() && link.awaits(Task::Waiting)
+            });
+            link.set_replaced_at(None);
+        }
         let Some(server) = link.server().filter(|server| servers.contains(server)) else { continue };
         if link.purpose() == Purpose::Discovery || link.is_closed() {
             continue;

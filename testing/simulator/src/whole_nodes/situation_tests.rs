@@ -136,3 +136,8 @@ fn a_read_waits_for_the_election_of_a_primary_that_inherits_a_migrating_slot() {
 fn sentinels_wait_for_the_data_of_the_group_while_replicas_hold_those_of_a_stranger() {
     check_seed("a replica restarts with the data of a stranger", 10_001_796);
 }
+
+#[test]
+fn a_worker_that_is_redirected_before_the_views_keeps_its_connection() {
+    check_seed("a redirection names a new primary before the views do", 12_000_061);
+}
