@@ -406,7 +406,9 @@ impl Timeline {
         if is_empty {
             return None;
         }
-        let slots = self.last_slots()?.clone();
+        // The old owner no longer has the keys that have arrived here one by one.
+        let mut slots = self.last_slots()?.clone();
+        slots.add(&self.holding.importing);
         let changed = self.changed.unwrap_or(self.end);
         Some(DataPoint { changed, ..DataPoint::at(self.stream_id(), self.end, slots) })
     }

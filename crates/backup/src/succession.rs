@@ -42,7 +42,7 @@ pub(crate) struct Succession<'a> {
 
 /// A timeline as the successor of others.
 struct Heir {
-    /// All slots that it has had.
+    /// All slots that it has had, and those that it is importing.
     slots: SlotRanges,
     lineage: Lineage,
     last_ms: u64,
@@ -182,7 +182,7 @@ impl Heir {
         if let Some(id) = timeline.stream_id() {
             lineage.end_stream(id, timeline.end);
         }
-        let mut slots = SlotRanges::default();
+        let mut slots = timeline.holding.importing.clone();
         timeline.owned.iter().for_each(|dated| slots.add(&dated.slots));
         Some(Self { slots, lineage, last_ms })
     }
