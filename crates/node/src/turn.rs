@@ -607,8 +607,9 @@ impl Node {
         self.base.expire_pauses(now.monotonic);
         self.base.set_time(now);
         self.apply_stream(now, host);
-        self.with_parts(now, host, |Parts { below, replication, cluster, .. }| {
+        self.with_parts(now, host, |Parts { below, persistence, replication, cluster, .. }| {
             cluster.migrations.tick(below, |offset, heirs| replication.has_spread(offset, heirs));
+            cluster.tick_taken_slots(below, persistence);
             // The reply of a timeout would show that the keys are empty.
             let refusal = below.pauses().gate().filter(|gate| gate.stops == Hold::All).map(|_| NO_MAJORITY);
             while let Some(handle) = below.observers().blocking.first_expired(now.monotonic) {

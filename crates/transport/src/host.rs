@@ -183,6 +183,10 @@ impl Snapshots for ShellHost {
         self.snapshots.save(keyspace, context)
     }
 
+    fn save_as(&mut self, name: &str, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
+        self.snapshots.save_as(name, keyspace, context)
+    }
+
     fn read(&mut self, take: &mut dyn FnMut(&[u8]) -> Result<bool, String>) -> Result<(), String> {
         self.snapshots.read_file(take)
     }

@@ -86,10 +86,10 @@ impl shoal_node::SnapshotFile for ReceivedSnapshot {
         Ok(size)
     }
 
-    fn keep_old(&mut self) -> Result<String, String> {
+    fn keep_old(&mut self, name: &str) -> Result<String, String> {
         let kept = format!("{}.before-sync", self.file_name);
         let path = Path::new(&kept);
-        self.disk.rename(Path::new(&self.file_name), path).map_err(|error| error.to_string())?;
+        self.disk.rename(Path::new(name), path).map_err(|error| error.to_string())?;
         self.disk.sync_directory(disk::directory_of(path)).map_err(|error| error.to_string())?;
         Ok(kept)
     }

@@ -97,7 +97,12 @@ impl SnapshotWriter {
 
     /// Writes the file while all clients wait. Returns its size in bytes.
     pub fn save(&self, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
-        let path = Path::new(&self.file_name);
+        self.save_as(&self.file_name, keyspace, context)
+    }
+
+    /// Like [`Self::save`], for a file with another name.
+    pub fn save_as(&self, name: &str, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String> {
+        let path = Path::new(name);
         let temporary = temporary_of(std::process::id(), SnapshotTarget::File, path);
         write_now(&*self.disk, keyspace, context, (&temporary, path))
     }

@@ -167,7 +167,7 @@ fn own_slots(view: &ClusterView) -> SlotRanges {
 }
 
 /// Changes the lineage of this primary, of its replicas and of its files.
-fn record(below: &mut Below<'_>, record: &LineageRecord) {
+pub(super) fn record(below: &mut Below<'_>, record: &LineageRecord) {
     below.stream_mut().lineage.apply(record);
     below.dataset_mut().count_changes(1);
     // A planned failover needs a stream that has ended.

@@ -14,6 +14,7 @@ mod shared;
 mod slot_migration;
 mod slot_stats;
 mod stray_copies;
+mod taken_slots;
 mod targets;
 
 pub(crate) use forwarding::{
@@ -44,7 +45,7 @@ use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{
     ClusterCommand, ClusterConfig, ClusterView, CommandResult, KeyMove, MachineMessage, NodeMessage,
-    NodeOrder, NodeStatus, SlotSet,
+    NodeOrder, NodeStatus, PrimaryLink, SlotRanges, SlotSet,
 };
 use shoal_config::Config;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -53,6 +54,7 @@ use shoal_server_core::{Channel, ClientCore};
 use shoal_state_machine::Monotonic;
 use slot_migration::Migrations;
 use std::sync::Arc;
+use taken_slots::TakenSlots;
 use targets::Targets;
 
 /// The shortest time between two reports to the cluster state machine.
@@ -69,6 +71,7 @@ pub(crate) struct ClusterState {
     claims: Claims,
     leftovers: Leftovers,
     handovers: Handovers,
+    taken_slots: TakenSlots,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
     /// `None` without `cluster-join`.
@@ -335,6 +338,7 @@ impl ClusterState {
         }
         if !below.is_replica() {
             self.migrations.imports.spare_keys_of_others(below, &SlotSet::empty());
+            self.taken_slots.protect(below, persistence, &mut self.migrations, &SlotRanges::all());
         }
         if let Some(view) = below.view().cloned() {
             self.migrations.see_view(below, &view);
@@ -356,6 +360,8 @@ impl ClusterState {
         if let Some(old) = below.set_view(Arc::clone(&view)) {
             self.events.record(below.now, &old, &view);
             self.handovers.see_view(below, &self.migrations, &old, &view);
+            let follows_primary = matches!(replication.status(below).primary_link, PrimaryLink::Up { .. });
+            self.taken_slots.see_view(&self.migrations, follows_primary, &old, &view);
             self.leftovers.see_view(below, &mut self.migrations, &old, &view);
             if let Some(stats) = self.slot_stats.as_mut().filter(|_| !Arc::ptr_eq(&old.owners, &view.owners))
             {
@@ -405,11 +411,23 @@ impl ClusterState {
                     // A candidate decides after its election.
                     if !below.is_replica() {
                         self.migrations.spare_imported_keys(below);
+                        self.taken_slots.protect(
+                            below,
+                            persistence,
+                            &mut self.migrations,
+                            &SlotRanges::all(),
+                        );
                         self.migrations.imports.drop_keys_of_others(below);
                     }
                 }
-                NodeOrder::HideSlots { slots } => self.migrations.imports.keep_hidden(below, &slots),
-                NodeOrder::DropSlots { slots } => self.migrations.imports.drop_slots(below, &slots),
+                NodeOrder::HideSlots { slots } => {
+                    self.taken_slots.protect(below, persistence, &mut self.migrations, &slots);
+                    self.migrations.imports.keep_hidden(below, &slots);
+                }
+                NodeOrder::DropSlots { slots } => {
+                    self.taken_slots.protect(below, persistence, &mut self.migrations, &slots);
+                    self.migrations.imports.drop_slots(below, &slots);
+                }
                 NodeOrder::DropAllKeys => {
                     below.record_all_keys(None);
                     below.dataset_mut().clear_keys();
@@ -425,6 +443,11 @@ impl ClusterState {
                 }
             }
         }
+    }
+
+    /// Tries again to save keys that wait for their deletion.
+    pub fn tick_taken_slots(&mut self, below: &mut Below<'_>, persistence: &mut Persistence) {
+        self.taken_slots.tick(below, persistence, &mut self.migrations);
     }
 
     /// Starts or stops counting the cost of commands by slot.

@@ -152,7 +152,7 @@ fn keep(context: &mut NodeContext<'_>, reason: &[u8]) -> Outcome {
     base.dataset().destination.check_writer(context.session)?;
     let record = base.dataset().destination.record().filter(|record| record.is_closed()).ok_or(NOT_CLOSED)?;
     let tag = crc64(record.to_string().as_bytes());
-    if base.keys().is_empty() || base.config().set_aside_files_max == 0 {
+    if base.dataset().is_empty() || base.config().set_aside_files_max == 0 {
         context.reply().bulk(b"");
         return Ok(());
     }

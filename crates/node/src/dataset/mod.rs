@@ -22,7 +22,7 @@ use shoal_config::{Config, KeyspaceEvents, LogLevel};
 use shoal_formats::destination::{AUX as COPY_AUX, CopyRecord};
 use shoal_formats::rdb::{VALKEY_VERSION_MIN, VERSION, VERSION_OF_REDIS_7_4};
 use shoal_protocol::command::{Flags, Properties};
-use shoal_protocol::{Command, CommandId, Request};
+use shoal_protocol::{Command, CommandId, Features, Request};
 use shoal_spanning::{Ledger, Participant};
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::context::{Evicts, Keys};
@@ -92,6 +92,13 @@ impl Dataset {
     #[inline]
     pub fn keys(&self) -> &Keyspace {
         &self.keyspace
+    }
+
+    /// Whether it has no keys, no functions and no search indexes.
+    pub fn is_empty(&self) -> bool {
+        self.keyspace.is_empty()
+            && self.libraries.function_count() == 0
+            && !self.keyspace.features().has(Features::SEARCH)
     }
 
     /// The parts of a `KeyContext`. Only its methods can change these keys, and they note each change.

@@ -279,11 +279,11 @@ pub trait SnapshotFile {
     /// A description of the failure. The old snapshot file still exists.
     fn finish(&mut self) -> Result<u64, String>;
 
-    /// Renames the configured snapshot file, so that the received one does not replace it. Returns the new name.
+    /// Renames this snapshot file, so that no later snapshot replaces it. Returns the new name.
     ///
     /// # Errors
     /// A description of the failure.
-    fn keep_old(&mut self) -> Result<String, String>;
+    fn keep_old(&mut self, name: &str) -> Result<String, String>;
 
     /// The size in bytes of a file that was kept earlier. `None` if it does not exist.
     ///
@@ -342,6 +342,12 @@ pub trait Snapshots {
     /// # Errors
     /// A description of the failure. The old file still exists.
     fn save(&mut self, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String>;
+
+    /// Like [`Snapshots::save`], but writes the file with this name in the same directory.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    fn save_as(&mut self, name: &str, keyspace: &Keyspace, context: &SnapshotContext) -> Result<u64, String>;
 
     /// Reads the configured snapshot file, and passes its bytes to `take` in pieces. Stops when `take` returns true.
     ///

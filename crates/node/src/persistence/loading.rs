@@ -121,7 +121,9 @@ impl StartupLoad {
                 // Replicas still have the expired keys that were not loaded. If the names of these keys are unknown, the replicas
                 // need a full synchronisation.
                 let place = loaded.replication().filter(|_| loaded.has_all_expired_names());
-                if let Some(ended) = loaded.replication().filter(|_| place.is_none()) {
+                if place.is_none()
+                    && let Some(ended) = loaded.replication()
+                {
                     below.stream_mut().add_ancestor(ended);
                 }
                 ("disk", place.map(|place| (place, loaded.expired_names.clone())))

@@ -14,9 +14,9 @@ pub use refusal::FileRefusal;
 use crate::base::{Base, Below};
 use config_file::ConfigFile;
 use saves::Saves;
-use set_aside::SetAside;
+use set_aside::{SavedFile, SetAside};
 use shoal_config::Config;
-use shoal_protocol::{ErrorReply, errors};
+use shoal_protocol::{ErrorReply, SlotRanges, errors};
 use shoal_replication::Lineage;
 use shoal_server_core::info::Lines;
 use shoal_state_machine::Now;
@@ -73,7 +73,32 @@ impl Persistence {
             return Ok(name);
         }
         self.save_now(below)?;
-        self.set_aside.keep(below, tag.unwrap_or(0), reason)
+        let name = below.config().dbfilename.clone();
+        let saved = SavedFile { name, keys: below.keys().len(), tag: tag.unwrap_or(0) };
+        self.set_aside.keep(below, &saved, reason)
+    }
+
+    /// Like [`Persistence::set_aside`], but saves only the keys of these slots, and leaves the snapshot file as it is.
+    ///
+    /// # Errors
+    /// A description of the failure.
+    pub fn set_slots_aside(
+        &mut self,
+        below: &mut Below<'_>,
+        slots: &SlotRanges,
+        reason: &str,
+    ) -> Result<String, String> {
+        let mut context = below.snapshot_context();
+        context.options.only_slots = Some(slots.as_slice().to_vec());
+        // These fields describe the whole dataset, which the file does not have.
+        context.options.replication = None;
+        context.options.copy_record = None;
+        context.options.imports.clear();
+        context.options.spans.clear();
+        let name = format!("{}.before-sync.new", below.config().dbfilename);
+        below.host.snapshots().save_as(&name, below.base.keys(), &context)?;
+        let keys = slots.iter().map(|slot| below.keys().slot_len(slot)).sum();
+        self.set_aside.keep(below, &SavedFile { name, keys, tag: 0 }, reason)
     }
 
     /// Writes a snapshot to the file. The whole server waits.

@@ -1,5 +1,5 @@
 //! The files in which a server sets its data aside before it replaces them without proof. Replicas and the destinations of
-//! copies do that.
+//! copies do that, and so does a primary whose slots have left without their keys.
 //!
 //! The newest file is always `dump.rdb.before-sync`. A primary can lose its data several times in a row, and only the first file
 //! then has the whole dataset. So earlier files stay under other names, and if there are too many, the smallest one gives way.
@@ -15,6 +15,13 @@ const REASON_MAX_CHARACTERS: usize = 500;
 pub(crate) struct SetAside {
     /// The lines of the index, the newest last. `None` until it is read.
     files: Option<Vec<KeptFile>>,
+}
+
+/// A snapshot that was just written.
+pub(super) struct SavedFile {
+    pub name: String,
+    pub keys: usize,
+    pub tag: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,20 +41,25 @@ impl SetAside {
         (newest.tag == tag).then(|| newest.name.clone())
     }
 
-    /// Renames the snapshot file, which must have the present data. Returns the new name.
+    /// Renames a saved file, and adds it to the index. Returns the new name.
     ///
     /// # Errors
     /// A file cannot be renamed.
-    pub fn keep(&mut self, below: &mut Below<'_>, tag: u64, reason: &str) -> Result<String, String> {
+    pub(super) fn keep(
+        &mut self,
+        below: &mut Below<'_>,
+        saved: &SavedFile,
+        reason: &str,
+    ) -> Result<String, String> {
         let files = self.existing(below);
         make_room(below, files)?;
-        let name = below.host.received_snapshot().keep_old()?;
+        let name = below.host.received_snapshot().keep_old(&saved.name)?;
         files.retain(|file| file.name != name);
         files.push(KeptFile {
             name: name.clone(),
-            keys: below.keys().len() as u64,
+            keys: saved.keys as u64,
             unix_s: below.now.unix_s(),
-            tag,
+            tag: saved.tag,
             reason: one_line(reason).chars().take(REASON_MAX_CHARACTERS).collect(),
         });
         let text = String::from_iter(files.iter().map(KeptFile::line));

@@ -200,6 +200,14 @@ impl Snapshots for TestHost {
         Ok(100)
     }
 
+    fn save_as(&mut self, _: &str, keyspace: &Keyspace, _: &SnapshotContext) -> Result<u64, String> {
+        if let Some(error) = &self.save_error {
+            return Err(error.clone());
+        }
+        self.saves.push(keyspace.len());
+        Ok(100)
+    }
+
     fn read(&mut self, take: &mut dyn FnMut(&[u8]) -> Result<bool, String>) -> Result<(), String> {
         take(&self.snapshot_file).map(|_| ())
     }

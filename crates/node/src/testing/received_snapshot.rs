@@ -9,6 +9,8 @@ pub struct TestReceivedSnapshot {
     pub complete: Vec<u8>,
     /// The error with which writing fails.
     pub error: Option<String>,
+    /// The number of times that data were set aside.
+    pub kept_files: usize,
 }
 
 impl SnapshotFile for TestReceivedSnapshot {
@@ -27,7 +29,8 @@ impl SnapshotFile for TestReceivedSnapshot {
         Ok(self.complete.len() as u64)
     }
 
-    fn keep_old(&mut self) -> Result<String, String> {
+    fn keep_old(&mut self, _: &str) -> Result<String, String> {
+        self.kept_files += 1;
         Ok("dump.rdb.before-sync".to_owned())
     }
 

@@ -148,7 +148,9 @@ impl Lineage {
                 self.forget_slots(slots, *offset);
                 self.complete.add(slots);
             }
-            LineageRecord::Departed { offset, slots } => self.forget_slots(slots, *offset),
+            LineageRecord::Departed { offset, slots } | LineageRecord::Taken { offset, slots } => {
+                self.forget_slots(slots, *offset);
+            }
             LineageRecord::Imported { offset, slots } => {
                 self.forget_ancestors(slots);
                 // The present stream has an earlier state only of slots that have left it. So a reshard needs no further moves.
@@ -186,8 +188,10 @@ impl Lineage {
 
     /// Handovers from one running stream share an ancestor. That stream has not changed the slots that it has handed over earlier.
     fn inherit(&mut self, new: &Ancestor) {
-        let is_same = |old: &&mut Ancestor| (old.id, old.first, old.age) == (new.id, new.first, 0);
-        match self.ancestors.iter_mut().find(is_same).filter(|_| new.age == 0) {
+        let is_same = |old: &&mut Ancestor| {
+            old.age == 0 && (old.id, old.first, old.age) == (new.id, new.first, new.age)
+        };
+        match self.ancestors.iter_mut().find(is_same) {
             Some(old) => {
                 old.last = old.last.max(new.last);
                 old.slots.add(&new.slots);

@@ -51,9 +51,12 @@ shoal_state_machine::waivable!(ProofRule);
 
 /// Compares the earlier data with their successors, slot by slot. Any successor that has a slot can contain it.
 pub fn compare(earlier: &[DataPoint], successors: &[Successor<'_>]) -> Verdict {
+    if !ProofRule::CompareLineages.applies() {
+        return Verdict::Contains(Proof(()));
+    }
     let mut lacking = SlotRanges::default();
     let mut unknown = SlotRanges::default();
-    for point in earlier.iter().filter(|_| ProofRule::CompareLineages.applies()) {
+    for point in earlier {
         let mut open = point.slots.clone();
         let mut served = SlotRanges::default();
         let mut disproved = SlotRanges::default();

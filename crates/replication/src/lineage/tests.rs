@@ -95,7 +95,8 @@ fn slots_that_move_one_by_one_keep_their_whole_history() {
     let mut giver = Lineage::of_empty_server().with_stream(id('a'), 50);
     let mut taker = Lineage::of_empty_server();
     for slot in 0..1000 {
-        let (moved, offset) = (SlotRanges::one(slot), 100 + u64::from(slot));
+        let moved = SlotRanges::one(slot);
+        let offset = 100 + u64::from(slot);
         taker.apply(&LineageRecord::Imported { offset, slots: moved.clone() });
         taker.apply(&LineageRecord::Inherited(giver.with_stream(id('b'), offset).of_slots(&moved)));
         giver.forget_slots(&moved, offset);

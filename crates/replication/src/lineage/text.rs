@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! complete=SLOTS [writable] [move=FIRST:SLOTS …] [stream=ID:FIRST:LAST:AGE:SLOTS …]
-//! shoal-lineage-1 whole LINEAGE | inherited LINEAGE | assigned OFFSET SLOTS | imported OFFSET SLOTS | departed OFFSET SLOTS
+//! shoal-lineage-1 whole LINEAGE | inherited LINEAGE | assigned OFFSET SLOTS | imported OFFSET SLOTS
+//!               | departed OFFSET SLOTS | taken OFFSET SLOTS
 //! ```
 
 use super::{ANCESTORS_MAX, Ancestor, Lineage, MOVES_MAX, Move};
@@ -26,6 +27,8 @@ pub enum LineageRecord {
     Imported { offset: u64, slots: SlotRanges },
     /// Slots have left the shard, or an abandoned migration has taken some of their keys.
     Departed { offset: u64, slots: SlotRanges },
+    /// The shard deletes keys of foreign slots, and nothing shows that their new owner has them.
+    Taken { offset: u64, slots: SlotRanges },
     /// The history that the former owner of slots has handed over.
     Inherited(Lineage),
 }
@@ -70,6 +73,7 @@ impl LineageRecord {
             "assigned" => change().map(|(offset, slots)| Self::Assigned { offset, slots }),
             "imported" => change().map(|(offset, slots)| Self::Imported { offset, slots }),
             "departed" => change().map(|(offset, slots)| Self::Departed { offset, slots }),
+            "taken" => change().map(|(offset, slots)| Self::Taken { offset, slots }),
             _ => None,
         }
     }
@@ -103,6 +107,7 @@ impl fmt::Display for LineageRecord {
             Self::Departed { offset, slots } => {
                 write!(formatter, "departed {offset} {}", slots.with_commas())
             }
+            Self::Taken { offset, slots } => write!(formatter, "taken {offset} {}", slots.with_commas()),
             Self::Imported { offset, slots } => {
                 write!(formatter, "imported {offset} {}", slots.with_commas())
             }

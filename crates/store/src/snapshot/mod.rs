@@ -287,7 +287,9 @@ impl<'a> Snapshot<'a> {
         if let Some(record) = &options.copy_record {
             writer.aux(shoal_formats::destination::AUX, RdbString::Bytes(record.as_bytes()));
         }
-        if let Some(lineage) = options.lineage.as_ref().filter(|_| options.only_slots.is_none()) {
+        if options.only_slots.is_none()
+            && let Some(lineage) = &options.lineage
+        {
             writer.aux(LINEAGE_AUX, RdbString::Bytes(lineage.as_bytes()));
         }
         writer.aux("aof-base", RdbString::Integer(i64::from(options.aof_base)));

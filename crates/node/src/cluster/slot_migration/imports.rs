@@ -158,6 +158,16 @@ impl Imports {
         self.hide_slots(base);
     }
 
+    /// Keeps the keys of these slots until [`Imports::release`], even if their deletion is ordered.
+    pub fn hold(&mut self, slots: &SlotRanges) {
+        self.drops.hold(slots);
+    }
+
+    pub fn release(&mut self, base: &mut Base) {
+        self.drops.release();
+        self.hide_slots(base);
+    }
+
     /// Deletes the keys of slots that belong to other nodes now. Slots that are being imported are skipped, because they were
     /// emptied before their first key arrived. So are those of a successor with `durability`, which can still copy this node's stream.
     pub fn drop_slots(&mut self, base: &mut Base, slots: &SlotRanges) {

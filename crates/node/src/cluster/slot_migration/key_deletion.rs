@@ -19,6 +19,9 @@ pub(super) struct Drops {
     slots: Option<Box<SlotSet>>,
     /// Slots whose keys are hidden, but not deleted yet. A replica may still win an election and claim these slots.
     kept: SlotSet,
+    /// Slots whose keys must be saved before their deletion, and those of them whose deletion is due.
+    held: SlotRanges,
+    postponed: SlotRanges,
     pub counters: DropCounters,
 }
 
@@ -38,6 +41,10 @@ impl Drops {
     }
 
     pub fn add(&mut self, slots: &SlotRanges) {
+        let postponed = slots.intersection(&self.held);
+        self.keep(&postponed);
+        self.postponed.add(&postponed);
+        let slots = slots.minus(&postponed);
         if slots.is_empty() {
             return;
         }
@@ -47,6 +54,17 @@ impl Drops {
             set.insert(slot);
             self.kept.remove(slot);
         }
+    }
+
+    /// Postpones each deletion of these slots until [`Drops::release`].
+    pub fn hold(&mut self, slots: &SlotRanges) {
+        self.held.add(slots);
+    }
+
+    pub fn release(&mut self) {
+        self.held = SlotRanges::default();
+        let due = std::mem::take(&mut self.postponed);
+        self.add(&due);
     }
 
     /// Neither deletes nor hides any keys from now on.
@@ -99,6 +117,13 @@ impl Drops {
 
     /// Deletes all keys of some slots immediately, because the slots will be used again.
     pub fn delete_now(&mut self, below: &mut Below<'_>, slots: &SlotRanges) {
+        if self.held.intersects(slots) {
+            let unsaved = self.held.intersection(slots).with_spaces();
+            below
+                .warn(&format!("The slots {unsaved} are used again, so their unsaved old keys are deleted."));
+            self.held = self.held.minus(slots);
+            self.postponed = self.postponed.minus(slots);
+        }
         for slot in slots.iter() {
             delete_keys(below, slot, usize::MAX);
             self.remove(slot);

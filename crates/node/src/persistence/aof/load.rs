@@ -214,7 +214,9 @@ impl AofLoad {
             base.changes_mut().aof.append_again(&block.bytes);
         }
         base.changes_mut().aof.set_old_place(self.reached_offset.is_some());
-        if let Some(ended) = self.last_place.filter(|_| self.place.is_none()) {
+        if self.place.is_none()
+            && let Some(ended) = self.last_place
+        {
             base.stream_mut().add_ancestor(ended);
         }
         // The stream cannot be continued. But a primary in a cluster needs the offset to recognise replicas with more data.

@@ -44,15 +44,16 @@ pub(super) fn keep_old_dataset(
     let keys = below.keys().len() as u64;
     // A forced promotion can have left confirmed writes only here.
     let is_vital = guard.risks_confirmed_writes() && guard.has_keys_of_shard(below, Some(Standing::Down));
-    if keys == 0 || below.config().set_aside_files_max == 0 && !is_vital {
+    if below.dataset().is_empty() || below.config().set_aside_files_max == 0 && !is_vital {
         return Ok(());
     }
     // The other writes of a member were never confirmed.
     let is_given_up = guard.has_consent_of_user() || below.is_durable() && guard.common_end().is_some();
     let doubt = match judge(below, guard, new) {
         _ if is_vital => Some("This member has no proof that its primary has all confirmed writes."),
-        Verdict::Contains(_) => None,
         _ if is_given_up => None,
+        _ if below.stream().lineage.has_own_writes() => Some("Clients have written to this replica."),
+        Verdict::Contains(_) => None,
         Verdict::Lacks(_) => Some("This replica had writes that its primary lacks."),
         Verdict::Unknown(_) => Some("Nothing shows that the primary has all writes of this replica."),
     };
@@ -85,7 +86,9 @@ fn judge(below: &Below<'_>, guard: &Guard, new: &NewData) -> Verdict {
     });
     let mut point = DataPoint::at(stream.has_backlog().then(|| stream.id()), stream.offset(), slots.clone());
     point.changed = stream.last_change();
-    if let Some(from) = guard.common_end().filter(|_| guard.has_saved_tail()) {
+    if let Some(from) = guard.common_end()
+        && guard.has_saved_tail()
+    {
         // The saved writes can have begun under the previous ID.
         let earlier = stream.second_id().filter(|(_, end)| from <= *end);
         point.id = earlier.map(|(id, _)| id).or(point.id);

@@ -124,3 +124,15 @@ fn a_replica_keeps_files_that_are_newer_than_those_of_its_primary() {
     net.check(1, "EXISTS last", ":0");
     assert!(net.node(1).host.has_logged("kept in the file dump.rdb.before-sync"));
 }
+
+#[test]
+fn a_replica_sets_its_own_keys_aside() {
+    let mut net = pair("no");
+    net.check(1, "CONFIG SET replica-read-only no", "+OK");
+    net.check(1, "SET own v", "+OK");
+    net.cut(1);
+    net.check(0, "DEBUG CHANGE-REPL-ID", "+OK");
+    net.pass_s(10);
+    net.check(1, "EXISTS own", ":0");
+    assert!(net.node(1).host.has_logged("Clients have written to this replica."));
+}

@@ -72,6 +72,7 @@ fn keys_of_all_types_move_with_what_changes_meanwhile() {
         Pair::drop_keys(&mut pair.source);
         assert_eq!(pair.source.node.keyspace().len(), if is_hidden_only { count } else { 1 });
     }
+    assert_eq!(pair.source.host.received_snapshot.kept_files, 0);
 }
 
 const TRIM: &str = "TRIMSLOTS RANGES 1 15495 15495";
@@ -585,4 +586,22 @@ fn an_export_over_the_budget_slows_its_writers_and_then_ends() {
         }
     }
     assert!(waits > 0 && source.run("CLUSTER GETSLOTMIGRATIONS").contains("Too many changes"), "{waits}");
+}
+
+#[test]
+fn keys_of_a_slot_that_leaves_without_them_stay_until_they_are_saved() {
+    let mut source = Pair::new().source;
+    source.run("SET {a}key value");
+    source.host.save_error = Some("No space left on device".to_owned());
+    show(&mut source, view(SOURCE, TARGET), vec![NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) }]);
+    Pair::drop_keys(&mut source);
+    source.check("DBSIZE", ":0");
+    assert_eq!(source.node.keyspace().len(), 1);
+    assert!(source.host.has_logged("They stay hidden until they can be saved: No space left"));
+
+    source.host.save_error = None;
+    source.advance_ms(6000);
+    Pair::drop_keys(&mut source);
+    assert_eq!(source.host.received_snapshot.kept_files, 1);
+    assert_eq!(source.node.keyspace().len(), 0);
 }
