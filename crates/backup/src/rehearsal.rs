@@ -21,6 +21,7 @@ pub struct ShardSnapshot {
     pub replication_id: String,
     pub offset: u64,
     pub slots: SlotRanges,
+    pub importing: SlotRanges,
     /// `None` if it cannot be parsed.
     pub contents: Option<Contents>,
 }
@@ -28,7 +29,7 @@ pub struct ShardSnapshot {
 impl Rehearsal {
     /// Adds the timeline of one snapshot, and returns its number. The shards of one backup have the same time.
     pub fn add(&mut self, time_ms: u64, shard: ShardSnapshot) -> u64 {
-        let ShardSnapshot { address, replication_id, offset, slots, contents } = shard;
+        let ShardSnapshot { address, replication_id, offset, slots, importing, contents } = shard;
         let id = self.catalog.next_timeline;
         self.catalog.next_timeline += 1;
         let timeline = Timeline {
@@ -40,7 +41,7 @@ impl Rehearsal {
         };
         self.catalog.timelines.insert(id, timeline);
         succession::record_contents(&mut self.catalog, id, contents);
-        let holding = Some(Holding { own: slots, ..Holding::default() });
+        let holding = Some(Holding { own: slots, importing, ..Holding::default() });
         let points = vec![
             Point { time_ms, offset, holding, ..Point::default() },
             Point { time_ms: time_ms + DURATION_MS, offset, ..Point::default() },

@@ -64,7 +64,7 @@ impl Case {
     fn variant(self) -> (Simulation, Promise, &'static str) {
         let round = self.0 / VARIANTS.len() as u64;
         let index = (self.0 % VARIANTS.len() as u64) as usize;
-        ALTERNATES.get(index).copied().filter(|_| round % 2 == 1).unwrap_or(VARIANTS[index])
+        if round % 2 == 1 && index < ALTERNATES.len() { ALTERNATES[index] } else { VARIANTS[index] }
     }
 }
 

@@ -78,6 +78,8 @@ const NUMBERS_OF_HEALING: &[&str] = &[
 const NUMBERS_OF_HISTORIES: &[&str] = &[
     "refills",
     "killed copies",
+    "crashed imports",
+    "slots that leave without their keys",
     "copies that stop",
     "copies that set data aside",
     "finished switches",

@@ -265,6 +265,11 @@ impl Cluster {
         self.executor(node).map(Executor::key_count)
     }
 
+    /// The number of files in which a node has set data aside.
+    pub fn kept_files(&self, node: usize) -> usize {
+        self.members[node].files.host.received_snapshot.kept_files
+    }
+
     pub fn is_synchronized(&self, node: usize) -> bool {
         self.executor(node).is_some_and(Executor::is_synchronized)
     }

@@ -111,6 +111,7 @@ impl Snapshots for Files {
 
     delegate! { Snapshots:
         save(keys: &Keyspace, context: &SnapshotContext) -> Result<u64, String>, if check_space;
+        save_as(name: &str, keys: &Keyspace, context: &SnapshotContext) -> Result<u64, String>, if check_space;
         read(take: &mut dyn FnMut(&[u8]) -> Result<bool, String>) -> Result<(), String>;
         begin(keys: &Keyspace, to: SnapshotTarget, context: &SnapshotContext) -> Result<SnapshotStart, String>;
         open(census: Census, to: SnapshotTarget, context: &SnapshotContext) -> Result<SnapshotStart, String>;
@@ -136,9 +137,11 @@ impl SnapshotFile for Files {
         Ok(size_bytes)
     }
 
-    fn keep_old(&mut self) -> Result<String, String> {
-        self.host.snapshot_file.clear();
-        self.host.received_snapshot.keep_old()
+    fn keep_old(&mut self, name: &str) -> Result<String, String> {
+        if name == "dump.rdb" {
+            self.host.snapshot_file.clear();
+        }
+        self.host.received_snapshot.keep_old(name)
     }
 
     fn kept_size(&mut self, name: &str) -> Result<Option<u64>, String> {

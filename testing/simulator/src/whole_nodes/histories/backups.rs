@@ -1,6 +1,6 @@
 //! Single backups with the shortest `--keep`, as a timer would start them. The shipped retention decides what stays.
 
-use super::source::{Source, Writes};
+use super::source::{Snapshot, Source, Writes};
 use shoal_backup::rehearsal::{Rehearsal, ShardSnapshot};
 use shoal_source::tap::Contents;
 use std::collections::BTreeMap;
@@ -16,9 +16,13 @@ pub(super) struct Backups {
 }
 
 impl Backups {
-    /// The process can end before it removes anything.
     pub fn take(&mut self, source: &mut Source) -> Result<(), String> {
         let Ok(snapshots) = source.snapshots() else { return Ok(()) };
+        self.store(source, snapshots)
+    }
+
+    /// The process can end before it removes anything.
+    pub fn store(&mut self, source: &mut Source, snapshots: Vec<Snapshot>) -> Result<(), String> {
         self.time_ms += INTERVAL_MS;
         for snapshot in snapshots {
             let shard = ShardSnapshot {
@@ -26,6 +30,7 @@ impl Backups {
                 replication_id: snapshot.id.to_string(),
                 offset: snapshot.offset,
                 slots: snapshot.slots,
+                importing: snapshot.importing,
                 contents: Some(Contents { keys: snapshot.keys, lineage: snapshot.lineage }),
             };
             self.timelines.insert(self.rehearsal.add(self.time_ms, shard), snapshot.writes);

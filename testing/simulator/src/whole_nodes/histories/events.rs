@@ -33,6 +33,12 @@ pub(super) enum Event {
     LostShard,
     /// The fault hits a shard while a slot arrives there or leaves it.
     CrashedMove(Fault),
+    /// Another primary gets a slot without its keys.
+    TakenSlot,
+    /// A server starts with a copy of the primary's directory, and the tools reach it for a while.
+    Clone,
+    /// A new node without slots loses the keys that it has imported one by one.
+    CrashedImport,
 }
 
 const ORDINARY: [Event; 7] = [
@@ -45,7 +51,7 @@ const ORDINARY: [Event; 7] = [
     Event::Rewrite,
 ];
 
-const HARMFUL: [Event; 12] = [
+const HARMFUL: [Event; 15] = [
     Event::CopiedDirectories,
     Event::Flush,
     Event::Crash(Fault::Kill),
@@ -58,6 +64,9 @@ const HARMFUL: [Event; 12] = [
     Event::LostShard,
     Event::CrashedMove(Fault::Kill),
     Event::CrashedMove(Fault::LoseKeys),
+    Event::TakenSlot,
+    Event::Clone,
+    Event::CrashedImport,
 ];
 
 impl Event {
@@ -67,16 +76,22 @@ impl Event {
         let has_replicas = source.cluster.settings.replicas > 0;
         let is_possible = |event: &Self| match event {
             Self::PlannedFailover | Self::StalePromotion => is_cluster && has_replicas,
-            Self::MovedSlot | Self::MovedKeys | Self::Reshard | Self::LostShard | Self::CrashedMove(_) => {
-                is_cluster
-            }
+            Self::MovedSlot
+            | Self::MovedKeys
+            | Self::Reshard
+            | Self::LostShard
+            | Self::CrashedMove(_)
+            | Self::TakenSlot
+            | Self::CrashedImport => is_cluster,
+            Self::Clone => !is_cluster,
             _ => true,
         };
-        let harmful = HARMFUL.into_iter().filter(|_| !is_ordinary);
-        let events = Vec::from_iter(ORDINARY.into_iter().chain(harmful).filter(is_possible));
+        let harmful: &[Self] = if is_ordinary { &[] } else { &HARMFUL };
+        let events = Vec::from_iter(ORDINARY.iter().chain(harmful).copied().filter(is_possible));
         events[source.rng().index(events.len())]
     }
 
+    /// [`Event::CrashedImport`] needs the backups, so [`super::import`] causes it.
     pub fn cause(self, source: &mut Source) -> Result<(), String> {
         let slot = source.random_slot();
         let shard = source.layout.owners[&slot];
@@ -84,8 +99,10 @@ impl Event {
         let other = (shard + 1) % source.layout.shards.len();
         source.cluster.record(|| format!("event {self:?} at slot {slot} of {nodes:?}"));
         source.cluster.journal.count("episodes", 1);
-        if self == Self::Flush {
-            return flush(source, nodes[0]);
+        match self {
+            Self::Flush => return flush(source, nodes[0]),
+            Self::TakenSlot => return take_slot(source, slot, other),
+            _ => {}
         }
         source.begin_writing(slot);
         source.cluster.run_for(ORDER_US / 4)?;
@@ -102,7 +119,9 @@ impl Event {
                     if cluster.settings.storage == Storage::Snapshots { "BGSAVE" } else { "BGREWRITEAOF" };
                 _ = operator.order(cluster, nodes[0], line);
             }
-            Self::CopiedDirectories | Self::Flush => cluster.back_up(),
+            Self::CopiedDirectories => cluster.back_up(),
+            Self::Clone => source.clone = Some(cluster.add_copy(nodes[0], cluster.settings.configuration())),
+            Self::Flush | Self::TakenSlot | Self::CrashedImport => {}
             Self::Crash(fault) => {
                 let count = if source.rng().chance(1, 3) { 1 } else { nodes.len() };
                 duration_us += strike(source, fault, nodes[..count].to_vec());
@@ -154,6 +173,26 @@ fn flush(source: &mut Source, primary: usize) -> Result<(), String> {
     source.flushed.extend(before.writes);
     _ = source.operator.order(&mut source.cluster, primary, "FLUSHALL");
     source.rest_after(0)
+}
+
+/// The former owner must set the keys aside before it deletes them.
+fn take_slot(source: &mut Source, slot: u16, to: usize) -> Result<(), String> {
+    let owner = source.layout.primary(source.layout.owners[&slot]);
+    let taker = source.layout.primary(to);
+    let Ok(before) = source.snapshot(owner, &SlotRanges::one(slot)) else { return Ok(()) };
+    let Source { cluster, operator, layout, .. } = source;
+    let kept_files = cluster.kept_files(owner);
+    let key_count = cluster.key_count(owner);
+    _ = operator.order(cluster, taker, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", layout.ids[&owner]));
+    _ = operator.order(cluster, taker, &format!("CLUSTER SETSLOT {slot} NODE {}", layout.ids[&taker]));
+    cluster.run_for(DOWN_US[1])?;
+    if before.keys > 0 && cluster.key_count(owner) < key_count {
+        cluster.journal.count("slots that leave without their keys", 1);
+        if cluster.kept_files(owner) == kept_files {
+            return Err(format!("n{owner} deletes the last copy of the keys of the slot {slot}"));
+        }
+    }
+    Ok(())
 }
 
 /// The replica takes over at the next [`Source::settle`]. So the tools can first save the writes that it lacks.

@@ -3,12 +3,14 @@
 //! The machines and the lineages are the shipped ones. A model replaces the transfers: it reads all keys of a primary together with
 //! its lineage. Each write has a unique number, so data are sets of numbers. The rules are:
 //!
-//! 1. A tool deletes a write only if its successor has it, if a client has flushed it, or if it is set aside.
-//! 2. After ordinary events, no tool stops or sets anything aside.
+//! 1. A tool deletes a write only if its successor has it, if a client has flushed it, or if it is set aside. The same holds for
+//!    a primary that loses a slot.
+//! 2. After ordinary events, no tool or node stops or sets anything aside.
 //! 3. At most one side of a switch takes writes. After a switch that has failed, that is the source.
 
 mod backups;
 mod events;
+mod import;
 mod source;
 mod standby;
 mod switch;
@@ -76,6 +78,9 @@ impl World {
             self.source.write()?;
             self.run_tools()?;
             let event = Event::random(&mut self.source, self.is_ordinary);
+            if event == Event::CrashedImport {
+                return import::crash(&mut self.source, &mut self.backups);
+            }
             event.cause(&mut self.source)?;
             self.run_tools()?;
             if self.is_ordinary {
@@ -96,7 +101,10 @@ impl World {
         if self.source.rng().chance(1, 2) {
             self.backups.take(&mut self.source)?;
         }
-        match self.standby.complaint.clone().or_else(|| self.backups.complaint()) {
+        let cluster = &self.source.cluster;
+        let keeper = cluster.nodes().find(|node| cluster.kept_files(*node) > 0);
+        let of_node = keeper.map(|node| format!("n{node} has set data aside"));
+        match self.standby.complaint.clone().or_else(|| self.backups.complaint()).or(of_node) {
             Some(text) if self.is_ordinary => {
                 Err(format!("an ordinary event needs a person or a disk: {text}"))
             }

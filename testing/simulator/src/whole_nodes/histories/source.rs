@@ -27,6 +27,8 @@ pub(super) struct Source {
     pub flushed: Writes,
     /// A replica that lacks writes, and is about to take over.
     pub promotion: Option<usize>,
+    /// The tools reach this server in place of the primary, until the source settles.
+    pub clone: Option<usize>,
 }
 
 /// The data of one primary at one offset.
@@ -34,6 +36,7 @@ pub(super) struct Source {
 pub(super) struct Snapshot {
     pub node: usize,
     pub slots: SlotRanges,
+    pub importing: SlotRanges,
     pub id: ReplicationId,
     pub offset: u64,
     pub lineage: Lineage,
@@ -46,7 +49,14 @@ pub(super) struct Snapshot {
 impl Source {
     pub fn new(cluster: Cluster) -> Self {
         let operator = Operator::new(cluster.settings.shards);
-        Self { cluster, operator, layout: Layout::default(), flushed: Writes::new(), promotion: None }
+        Self {
+            cluster,
+            operator,
+            layout: Layout::default(),
+            flushed: Writes::new(),
+            promotion: None,
+            clone: None,
+        }
     }
 
     pub fn rng(&mut self) -> &mut Rng {
@@ -54,6 +64,9 @@ impl Source {
     }
 
     pub fn settle(&mut self) -> Result<(), String> {
+        if let Some(clone) = self.clone.take() {
+            self.cluster.remove(clone);
+        }
         if let Some(replica) = self.promotion.take() {
             _ = self.operator.order(&mut self.cluster, replica, "CLUSTER FAILOVER TAKEOVER");
         }
@@ -99,6 +112,9 @@ impl Source {
 
     /// The nodes that serve slots, with these slots.
     pub fn primaries(&mut self) -> Result<Vec<(usize, SlotRanges)>, String> {
+        if let Some(clone) = self.clone {
+            return Ok(vec![(clone, SlotRanges::all())]);
+        }
         let mut primaries = Vec::new();
         for node in Vec::from_iter(self.cluster.nodes().filter(|node| self.cluster.is_up(*node))) {
             let slots = self.slots_of(node)?;
@@ -125,7 +141,11 @@ impl Source {
                 Key::all(self.cluster.settings.shards).into_iter().filter(|key| slots.contains(key.slot))
             {
                 self.operator.database = key.database(self.cluster.settings.databases());
-                let reply = self.operator.ask(&mut self.cluster, node, &key.read_all())?;
+                let is_imported =
+                    self.cluster.view(node).is_some_and(|view| view.importing.contains_key(&key.slot));
+                let asking = if is_imported { "ASKING\n" } else { "" };
+                let reply =
+                    self.operator.ask(&mut self.cluster, node, &format!("{asking}{}", key.read_all()))?;
                 let numbers = numbers_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))?;
                 snapshot.keys += u64::from(!numbers.is_empty());
                 snapshot.writes.extend(numbers);
@@ -147,6 +167,7 @@ impl Source {
         Ok(Snapshot {
             node,
             slots: slots.clone(),
+            importing: SlotRanges::default(),
             id: ReplicationId::parse(field("master_replid")).ok_or_else(invalid)?,
             offset: info_count(&info, "master_repl_offset"),
             lineage: Lineage::parse(field("lineage")).ok_or_else(invalid)?,

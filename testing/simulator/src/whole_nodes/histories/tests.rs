@@ -5,11 +5,18 @@ use shoal_replication::ProofRule;
 
 #[test]
 fn the_tools_delete_no_write_that_the_source_has_lost() {
-    let report = Simulation::Histories.passes(0..24, Options::default());
-    let names = ["refills", "copies that stop", "copies that set data aside", "killed copies"];
-    for name in
-        names.into_iter().chain(["removed timelines", "backups that set data aside", "finished switches"])
-    {
+    let report = Simulation::Histories.passes(0..32, Options::default());
+    for name in [
+        "refills",
+        "copies that stop",
+        "copies that set data aside",
+        "killed copies",
+        "removed timelines",
+        "backups that set data aside",
+        "finished switches",
+        "crashed imports",
+        "slots that leave without their keys",
+    ] {
         assert!(report[name] > 0, "{name}");
     }
 }

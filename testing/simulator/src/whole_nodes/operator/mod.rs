@@ -37,7 +37,7 @@ pub(super) struct Layout {
     pub shards: Vec<Vec<usize>>,
     /// The shard of each slot with keys.
     pub owners: BTreeMap<u16, usize>,
-    ids: BTreeMap<usize, NodeId>,
+    pub ids: BTreeMap<usize, NodeId>,
     sentinels: Vec<usize>,
 }
 
