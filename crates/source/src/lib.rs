@@ -3,7 +3,7 @@
 //! | modules | concern |
 //! |---|---|
 //! | `servers`, `fingerprint` | the primaries behind an address; the identity of a source |
-//! | `tap`, `head` | a connection that reads a primary; the part of a snapshot before its keys |
+//! | `reader`, `tap`, `head` | the thread that reads a primary; its connection; the part of a snapshot before its keys |
 //! | `probe` | the state of a primary, from INFO and CLUSTER NODES |
 //! | `slots` | the slots of a primary at one point of its stream |
 //! | `error`, `scratch`, `time` | the errors of both tools; temporary files; times as users write them |
@@ -12,6 +12,7 @@ mod error;
 mod fingerprint;
 pub mod head;
 pub mod probe;
+pub mod reader;
 pub mod scratch;
 pub mod servers;
 pub mod slots;

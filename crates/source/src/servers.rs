@@ -395,12 +395,6 @@ impl Surveyor {
 /// The field of INFO that a node with shared settings has.
 const SETTINGS_DIGEST: &str = "shared_settings_digest";
 
-/// The present and the previous ID of a server's stream.
-pub fn replication_ids(info: &str) -> Vec<String> {
-    let ids = ["master_replid", "master_replid2"].iter().filter_map(|name| info_field(info, name));
-    ids.map(|id| id.trim().to_owned()).collect()
-}
-
 fn primary_in(info: &str) -> Option<Address> {
     address(info_field(info, "master_host")?.trim(), info_field(info, "master_port")?.trim())
 }

@@ -1,4 +1,4 @@
-//! A connection that reads a primary as a replica would, but never confirms anything. Backups and copies use it.
+//! A connection that reads a primary as a replica would, but never confirms anything. Only `reader` drives it.
 
 use crate::{Error, ErrorKind, Outcome, fail};
 use shoal_client::{Client, ClientError};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// The silence after which a connection ends. It is the default of `repl-timeout`.
 const SILENCE_LIMIT: Duration = Duration::from_secs(60);
-/// The longest wait of [`Tap::receive`].
+/// The longest wait for the next bytes of a stream.
 pub const LOOK_TIME: Duration = Duration::from_millis(50);
 const ACKNOWLEDGE_TIME: Duration = Duration::from_millis(500);
 const BROKEN_SNAPSHOT: &str = "the connection has ended during the snapshot. The server's log has the reason. On a slow line, \
@@ -29,7 +29,15 @@ pub struct Greeting<'a> {
     pub is_urgent: bool,
 }
 
-pub struct Tap {
+/// The place after which a stream continues.
+#[derive(Clone, Debug)]
+pub struct ResumePoint {
+    pub replication_id: String,
+    /// The offset of the last known byte.
+    pub offset: u64,
+}
+
+pub(crate) struct Tap {
     client: Client,
     is_marked: bool,
     lineage: Lineage,
@@ -97,14 +105,15 @@ impl Tap {
         self.is_marked
     }
 
-    /// `wish` has the ID of a stream, and the offset of the last known byte.
+    /// Sends PSYNC. Without a resume point, it asks for a snapshot.
     ///
     /// # Errors
     /// The connection has failed, or the server refuses PSYNC.
-    pub fn synchronise(&mut self, wish: Option<(&str, u64)>) -> Outcome<Beginning<'_>> {
+    pub fn synchronise(&mut self, resume_point: Option<&ResumePoint>) -> Outcome<Beginning<'_>> {
         self.client.set_reply_timeout(Some(SILENCE_LIMIT)).map_err(ClientError::from)?;
-        let resume = wish.and_then(|(id, offset)| {
-            Some(Resume { id: ReplicationId::parse(id.as_bytes())?, next_offset: offset.saturating_add(1) })
+        let resume = resume_point.and_then(|point| {
+            let id = ReplicationId::parse(point.replication_id.as_bytes())?;
+            Some(Resume { id, next_offset: point.offset.saturating_add(1) })
         });
         let mut receiver = Receiver::psync(&mut self.client, resume)?;
         match receiver.answer()? {

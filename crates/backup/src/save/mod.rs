@@ -243,7 +243,7 @@ fn begin_clock(options: &SaveOptions, survey: &SourceView, catalog: &mut Catalog
             &mut options.servers.access.connect(&primary.address, Timeouts::all(CLOCK_LIMIT)).ok()?;
         (0..3)
             .find_map(|_| {
-                Reading::take(client, SteadyClock::default()).map(|taken| taken.0.exact_lead_ms()).transpose()
+                Reading::take(client, SteadyClock::default()).map(|taken| taken.exact_lead_ms()).transpose()
             })?
             .ok()
     });

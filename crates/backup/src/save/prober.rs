@@ -1,8 +1,8 @@
-//! Reads the clock and the number of keys of a primary. A stream has no room for questions, so it needs a second connection.
+//! Reads the status of a primary, and compares its clock with the steady time.
 
 use super::placing::Probe;
 use shoal_client::Client;
-use shoal_protocol::info::{database_sizes, info_count, info_field};
+use shoal_source::probe::Status;
 use shoal_source::{Outcome, time};
 
 /// The steady time, for all threads.
@@ -16,12 +16,7 @@ pub(super) struct SteadyClock {
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
     pub probe: Probe,
-    /// An old server does not show its clock.
-    pub has_clock: bool,
-    /// `None` while the server loads its data.
-    pub keys: Option<u64>,
-    pub replication_id: String,
-    pub is_shutting_down: bool,
+    pub status: Status,
 }
 
 impl SteadyClock {
@@ -31,27 +26,15 @@ impl SteadyClock {
 }
 
 impl Reading {
-    /// Also returns the whole reply.
-    pub fn take(client: &mut Client, clock: SteadyClock) -> Outcome<(Self, String)> {
+    pub fn take(client: &mut Client, clock: SteadyClock) -> Outcome<Self> {
         let before_ms = clock.now_ms();
-        let info = client.text(&["INFO"])?;
-        let (clock_ms, offset) =
-            (info_count(&info, "server_time_usec") / 1000, info_count(&info, "master_repl_offset"));
-        let keys =
-            database_sizes(&info).map(|(_, keys)| keys.max(0).unsigned_abs()).fold(0, u64::saturating_add);
-        let reading = Self {
-            probe: Probe::new((before_ms, clock.now_ms()), clock_ms, offset),
-            has_clock: clock_ms > 0,
-            keys: (info_count(&info, "loading") == 0).then_some(keys),
-            replication_id: info_field(&info, "master_replid").unwrap_or_default().trim().to_owned(),
-            is_shutting_down: info_field(&info, "shutdown_in_milliseconds").is_some(),
-        };
-        Ok((reading, info))
+        let status = Status::read(client)?;
+        Ok(Self { probe: Probe::new((before_ms, clock.now_ms()), status.clock_ms, status.offset), status })
     }
 
     /// The lead of the clock, if it is exact enough for a vote on the time.
     pub fn exact_lead_ms(&self) -> Option<i64> {
-        (self.has_clock && self.probe.doubt_ms <= crate::labels::AGREEMENT_MS / 4)
+        (self.status.clock_ms > 0 && self.probe.doubt_ms <= crate::labels::AGREEMENT_MS / 4)
             .then_some(self.probe.lead_ms)
     }
 }

@@ -1,4 +1,5 @@
-//! A thread that reads one primary as a replica would. It writes the snapshot to a local file, so the target cannot slow it.
+//! Dates the stream of one primary, and reports it to the recorder. The shared reader of `shoal-source` gets the bytes.
+//! The snapshot goes to a local file, so the target cannot slow the reader.
 
 use super::dating::{Beginning, Dating};
 use super::placing::Placing;
@@ -8,10 +9,9 @@ use crate::catalog::{Point, TimelineId};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_manager::Access;
 use shoal_protocol::SlotRanges;
-use shoal_protocol::cluster_nodes::parse_nodes;
-use shoal_protocol::info::{info_field, info_number};
-use shoal_source::servers::replication_ids;
-use shoal_source::tap::{self, Download, Greeting, LOOK_TIME, Received, Tap};
+use shoal_source::probe::myself_in;
+use shoal_source::reader::{ANSWER_LIMIT, PIECE_BYTES, Reader, Recipient, Sink};
+use shoal_source::tap::{self, Download, Greeting, LOOK_TIME, Received, ResumePoint};
 use shoal_source::{Error, ErrorKind, Outcome, fail};
 use std::fs::File;
 use std::sync::mpsc::{self, Receiver, SyncSender};
@@ -19,21 +19,16 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::Xxh3;
 
-/// The time for a connection, and for each reply of the handshake.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// The time between two readings of the clock and the number of keys.
 const PROBE_TIME: Duration = Duration::from_millis(500);
 /// The time for which a server without marks is read after it has begun to shut down. Its last changes need a later point.
 const FAREWELL_TIME: Duration = Duration::from_millis(800);
-/// The size from which bytes go to the recorder at once.
-const PIECE_BYTES: usize = 256 * 1024;
 
 pub(super) type ReaderId = u64;
 
 pub(super) enum Report {
-    /// The replication IDs of the primary. The answer is the stream to continue.
+    /// The primary can be read. The answer is the stream to continue.
     Greeted {
-        ids: Vec<String>,
         reading: Reading,
         is_marked: bool,
         answer: SyncSender<Option<Continuation>>,
@@ -75,16 +70,15 @@ pub(super) struct Continuation {
 /// The slots that the cluster names for a primary. Its reader ends when the recorder drops them.
 pub(super) type AssignedSlots = Mutex<Option<SlotRanges>>;
 
+/// The part of a backup that runs in the thread of a reader.
 #[derive(Clone)]
-pub(super) struct Reader {
+pub(super) struct Reporter {
     pub id: ReaderId,
     pub address: Address,
     /// The node that the cluster expects at the address.
     pub node_id: Option<String>,
     pub access: Arc<Access>,
     pub target: Arc<Target>,
-    /// The time for which the primary writes marks after the end of this reader.
-    pub lease_s: u64,
     pub clock: SteadyClock,
     /// The lead of a clock that agrees with most others.
     pub usual_lead_ms: i64,
@@ -92,81 +86,64 @@ pub(super) struct Reader {
     pub reports: SyncSender<(ReaderId, Report)>,
 }
 
-impl Reader {
-    pub fn run(self) {
-        let Err(error) = self.read();
-        // The recorder may have ended.
-        _ = self.report(Report::Ended(error));
-    }
+/// The facts from the time before the stream.
+pub(super) struct Handshake {
+    reading: Reading,
+    continuation: Option<Continuation>,
+}
 
-    fn read(&self) -> Outcome<std::convert::Infallible> {
-        let mut client = self.connect()?;
-        let (reading, info) = Reading::take(&mut client, self.clock)?;
-        if info_field(&info, "role").is_none_or(|role| role.trim() != "master") {
+/// Gives a stream its points, and reports it in pieces.
+pub(super) struct DatingSink {
+    reporter: Reporter,
+    dating: Dating,
+    is_marked: bool,
+    readings: Receiver<Option<Reading>>,
+    /// The bytes since the last report. They go to the recorder at once when they reach [`PIECE_BYTES`].
+    bytes: Vec<u8>,
+    reported_at: Instant,
+    /// The time since which the stream has had all changes of a server that shuts down.
+    shutdown_at: Option<Instant>,
+}
+
+impl Recipient for Reporter {
+    type Handshake = Handshake;
+    type Sink = DatingSink;
+
+    fn inspect(&self, client: &mut Client) -> Outcome<Handshake> {
+        let reading = Reading::take(client, self.clock)?;
+        if !reading.status.is_primary {
             fail!(Server: "it is not a primary");
         }
-        let Some(keys) = reading.keys.filter(|_| !reading.is_shutting_down) else {
-            fail!(Server: "it is loading its data, or shutting down")
-        };
-        self.check_node(&mut client)?;
-        let tap = &mut Tap::greet(
-            client,
-            Greeting { name: "shoal-backup", lease_s: self.lease_s, is_urgent: false },
-        )?;
-        let is_marked = tap.is_marked();
-        let ids = replication_ids(&info);
-        let (answer, answered) = mpsc::sync_channel(1);
-        let probe = reading.probe;
-        self.report(Report::Greeted { ids, reading, is_marked, answer })?;
-        let (offset, earlier) = self.synchronise(tap, answered.recv().map_err(|_| not_needed())?, keys)?;
-        let (is_continued, is_cluster) = (earlier.is_some(), info_number(&info, "cluster_enabled") == 1);
-        let placing = Placing::new(probe, self.usual_lead_ms, earlier);
-        let dating = Dating::new(Beginning { offset, is_continued, is_cluster, is_marked }, placing);
-        let (prober, (sender, readings)) = (self.clone(), mpsc::sync_channel(1));
-        shoal_source::spawn("prober", move || prober.probe(&sender, info_field(&info, "run_id")))?;
-        self.follow(tap, dating, &readings)
-    }
-
-    fn connect(&self) -> Outcome<Client> {
-        Ok(self.access.connect(&self.address, Timeouts::all(ANSWER_LIMIT))?)
-    }
-
-    /// The cluster needs some time to notice that another node has the address of a primary.
-    fn check_node(&self, client: &mut Client) -> Outcome {
-        let Some(id) = &self.node_id else { return Ok(()) };
-        let nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?).unwrap_or_default();
-        if !nodes.iter().any(|node| node.has_flag("myself") && node.id == *id) {
+        if reading.status.is_loading || reading.status.is_shutting_down {
+            fail!(Server: "it is loading its data, or shutting down");
+        }
+        // The cluster needs some time to notice that another node has the address of a primary.
+        if let Some(id) = &self.node_id
+            && myself_in(&client.text(&["CLUSTER", "NODES"])?).id != *id
+        {
             fail!(Server: "another node than {id} has this address now");
         }
-        Ok(())
+        Ok(Handshake { reading, continuation: None })
     }
 
-    /// Runs in a thread of its own, until the reader ends. The stream shows the failures of the server.
-    fn probe(&self, readings: &SyncSender<Option<Reading>>, run_id: Option<&str>) {
-        let mut client = None;
-        loop {
-            let taken = client.take().map_or_else(|| self.connect(), Ok).and_then(|mut connection| {
-                let (reading, info) = Reading::take(&mut connection, self.clock)?;
-                client = Some(connection);
-                // Another process at this address says nothing about the stream.
-                Ok((info_field(&info, "run_id") == run_id).then_some(reading))
-            });
-            if readings.send(taken.ok().flatten()).is_err() {
-                return;
-            }
-            std::thread::sleep(PROBE_TIME);
-        }
+    fn resume_point(&self, handshake: &mut Handshake, is_marked: bool) -> Outcome<Option<ResumePoint>> {
+        let (answer, answered) = mpsc::sync_channel(1);
+        self.report(Report::Greeted { reading: handshake.reading.clone(), is_marked, answer })?;
+        handshake.continuation = answered.recv().map_err(|_| not_needed())?;
+        Ok(handshake.continuation.as_ref().map(|continuation| ResumePoint {
+            replication_id: continuation.replication_id.clone(),
+            offset: continuation.offset,
+        }))
     }
 
-    /// Returns the offset before the stream, and the last point of the timeline that it continues.
-    fn synchronise(
+    fn begin(
         &self,
-        tap: &mut Tap,
-        wish: Option<Continuation>,
-        keys: u64,
-    ) -> Outcome<(u64, Option<(u64, i64)>)> {
-        match (tap.synchronise(wish.as_ref().map(|wish| (wish.replication_id.as_str(), wish.offset)))?, wish)
-        {
+        handshake: Handshake,
+        beginning: tap::Beginning<'_>,
+        is_marked: bool,
+    ) -> Outcome<DatingSink> {
+        let Reading { probe, status } = handshake.reading;
+        let (offset, earlier) = match (beginning, handshake.continuation) {
             (
                 tap::Beginning::Continued(id),
                 Some(Continuation { timeline, replication_id, offset, last }),
@@ -176,17 +153,66 @@ impl Reader {
                     offset,
                     replication_id: id.unwrap_or(replication_id),
                 })?;
-                Ok((offset, Some(last)))
+                (offset, Some(last))
             }
             (tap::Beginning::Continued(_), None) => {
                 unreachable!("the handshake continues only a stream that was asked for")
             }
             (tap::Beginning::Snapshot { replication_id, origin, download }, _) => {
-                self.report(Report::Began { replication_id, origin, keys })?;
+                self.report(Report::Began { replication_id, origin, keys: status.keys })?;
                 self.take_snapshot(self.target.spool_file()?, download)?;
-                Ok((origin, None))
+                (origin, None)
             }
+        };
+        let beginning =
+            Beginning { offset, is_continued: earlier.is_some(), is_cluster: status.is_cluster, is_marked };
+        let dating = Dating::new(beginning, Placing::new(probe, self.usual_lead_ms, earlier));
+        let prober = self.clone();
+        let (sender, readings) = mpsc::sync_channel(1);
+        shoal_source::spawn("prober", move || prober.probe(&sender, status.run_id()))?;
+        Ok(DatingSink {
+            reporter: self.clone(),
+            dating,
+            is_marked,
+            readings,
+            bytes: Vec::new(),
+            reported_at: Instant::now(),
+            shutdown_at: None,
+        })
+    }
+
+    fn end(&self, error: Error) {
+        // The recorder may have ended.
+        _ = self.report(Report::Ended(error));
+    }
+}
+
+impl Reporter {
+    /// Starts a reader. The primary writes marks for `lease_s` after the end of that reader.
+    pub fn start(self, lease_s: u64) -> Outcome {
+        let greeting = Greeting { name: "shoal-backup", lease_s, is_urgent: false };
+        Reader { access: Arc::clone(&self.access), address: self.address.clone(), greeting }.start(self)
+    }
+
+    /// Runs in a thread of its own, until the reader ends. The stream shows the failures of the server.
+    fn probe(&self, readings: &SyncSender<Option<Reading>>, run_id: Option<&str>) {
+        let mut client = None;
+        loop {
+            let taken = client.take().map_or_else(|| self.connect(), Ok).and_then(|mut connection| {
+                let reading = Reading::take(&mut connection, self.clock)?;
+                client = Some(connection);
+                // Another process at this address says nothing about the stream.
+                Ok((reading.status.run_id() == run_id).then_some(reading))
+            });
+            if readings.send(taken.ok().flatten()).is_err() {
+                return;
+            }
+            std::thread::sleep(PROBE_TIME);
         }
+    }
+
+    fn connect(&self) -> Outcome<Client> {
+        Ok(self.access.connect(&self.address, Timeouts::all(ANSWER_LIMIT))?)
     }
 
     fn take_snapshot(&self, mut file: File, download: Download<'_>) -> Outcome {
@@ -199,51 +225,6 @@ impl Reader {
         self.report(Report::Snapshot { file, received, checksum: checksum.digest() })
     }
 
-    fn follow(
-        &self,
-        tap: &mut Tap,
-        mut dating: Dating,
-        readings: &Receiver<Option<Reading>>,
-    ) -> Outcome<std::convert::Infallible> {
-        let (mut buffer, mut bytes) = (vec![0; PIECE_BYTES], Vec::new());
-        let (mut reported_at, mut shutdown_at) = (Instant::now(), None::<Instant>);
-        loop {
-            if let Ok(Some(reading)) = readings.try_recv() {
-                dating.see_probe(reading.probe);
-                let has_all =
-                    reading.is_shutting_down && !tap.is_marked() && dating.offset() >= reading.probe.offset;
-                shutdown_at = has_all.then(|| shutdown_at.unwrap_or_else(Instant::now));
-                self.report(Report::Probed(reading))?;
-            }
-            // Redis waits for each replica that has not confirmed all, and this one never does.
-            if shutdown_at.is_some_and(|at| at.elapsed() >= FAREWELL_TIME) {
-                fail!(Server: "it is shutting down");
-            }
-            let count = tap.receive(&mut buffer)?;
-            let slots = self.slots()?;
-            if count > 0 {
-                dating.see_arrival(self.clock.now_ms(), slots.as_ref());
-                dating.feed(&buffer[..count], self.clock.now_ms())?;
-                bytes.extend_from_slice(&buffer[..count]);
-            }
-            dating.see_clock(self.clock.now_ms(), slots.as_ref());
-            let points = dating.take_points();
-            if !points.is_empty()
-                || bytes.len() >= PIECE_BYTES
-                || !bytes.is_empty() && reported_at.elapsed() >= LOOK_TIME
-            {
-                let start = dating.offset() - bytes.len() as u64;
-                self.report(Report::Stream {
-                    start,
-                    bytes: std::mem::take(&mut bytes),
-                    points,
-                    has_changes: dating.take_activity(),
-                })?;
-                reported_at = Instant::now();
-            }
-        }
-    }
-
     /// Fails when the reader must end.
     fn slots(&self) -> Outcome<Option<SlotRanges>> {
         let assigned_slots = self.assigned_slots.upgrade().ok_or_else(not_needed)?;
@@ -252,6 +233,56 @@ impl Reader {
 
     fn report(&self, report: Report) -> Outcome {
         self.reports.send((self.id, report)).map_err(|_| not_needed())
+    }
+}
+
+impl Sink for DatingSink {
+    fn take(&mut self, bytes: &[u8]) -> Outcome {
+        let slots = self.reporter.slots()?;
+        let clock = self.reporter.clock;
+        if !bytes.is_empty() {
+            self.dating.see_arrival(clock.now_ms(), slots.as_ref());
+            self.dating.feed(bytes, clock.now_ms())?;
+            self.bytes.extend_from_slice(bytes);
+        }
+        self.dating.see_clock(clock.now_ms(), slots.as_ref());
+        self.report_stream()?;
+        self.take_reading()
+    }
+}
+
+impl DatingSink {
+    fn report_stream(&mut self) -> Outcome {
+        let points = self.dating.take_points();
+        let is_due = !points.is_empty()
+            || self.bytes.len() >= PIECE_BYTES
+            || !self.bytes.is_empty() && self.reported_at.elapsed() >= LOOK_TIME;
+        if is_due {
+            self.reporter.report(Report::Stream {
+                start: self.dating.offset() - self.bytes.len() as u64,
+                bytes: std::mem::take(&mut self.bytes),
+                points,
+                has_changes: self.dating.take_activity(),
+            })?;
+            self.reported_at = Instant::now();
+        }
+        Ok(())
+    }
+
+    fn take_reading(&mut self) -> Outcome {
+        if let Ok(Some(reading)) = self.readings.try_recv() {
+            self.dating.see_probe(reading.probe);
+            let has_all = reading.status.is_shutting_down
+                && !self.is_marked
+                && self.dating.offset() >= reading.probe.offset;
+            self.shutdown_at = has_all.then(|| self.shutdown_at.unwrap_or_else(Instant::now));
+            self.reporter.report(Report::Probed(reading))?;
+        }
+        // Redis waits for each replica that has not confirmed all, and this one never does.
+        if self.shutdown_at.is_some_and(|at| at.elapsed() >= FAREWELL_TIME) {
+            fail!(Server: "it is shutting down");
+        }
+        Ok(())
     }
 }
 

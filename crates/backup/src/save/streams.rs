@@ -2,7 +2,7 @@
 
 use super::journal::Journal;
 use super::prober::{Reading, SteadyClock};
-use super::reader::{AssignedSlots, Continuation, Reader, ReaderId, Report};
+use super::reader::{AssignedSlots, Continuation, ReaderId, Report, Reporter};
 use super::uploads::Uploads;
 use super::{Notices, SaveOptions};
 use crate::archive::snapshot_name;
@@ -236,17 +236,20 @@ impl Streams {
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         let address = stream.address.to_string();
         match report {
-            Report::Greeted { ids, reading, is_marked, answer } => {
+            Report::Greeted { reading, is_marked, answer } => {
                 self.see_greeting(&address, &reading, is_marked, journal, notices);
                 // The reader may have ended.
-                _ = answer.send(self.claim(id, &ids, journal));
+                _ = answer.send(self.claim(id, &reading.status.replication_ids(), journal));
             }
             Report::Probed(reading) => {
                 self.clock_leads_ms.extend(reading.exact_lead_ms().map(|lead_ms| (address, lead_ms)));
                 // After a restart, the address has a server with other data.
-                let keys = reading.keys.filter(|_| reading.replication_id == stream.replication_id);
-                if let Some((timeline, keys)) = stream.timeline.zip(keys) {
-                    journal.see_keys(timeline, reading.probe.at_ms, keys);
+                let status = &reading.status;
+                if let Some(timeline) = stream.timeline
+                    && !status.is_loading
+                    && status.replication_id == stream.replication_id
+                {
+                    journal.see_keys(timeline, reading.probe.at_ms, status.keys);
                 }
             }
             Report::Continued { timeline, offset, replication_id }
@@ -335,13 +338,12 @@ impl Streams {
         let Primary { address, slots, node_id } = primary;
         let assigned_slots = Arc::new(Mutex::new(slots));
         self.next_id += 1;
-        let reader = Reader {
+        let reporter = Reporter {
             id: self.next_id,
             address: address.clone(),
             node_id: node_id.clone(),
             access: Arc::clone(&self.servers.access),
             target: Arc::clone(&self.target),
-            lease_s: if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S },
             clock: self.clock,
             usual_lead_ms: labels::shift_ms(journal.catalog(), u64::MAX),
             assigned_slots: Arc::downgrade(&assigned_slots),
@@ -358,7 +360,7 @@ impl Streams {
             replication_id: String::new(),
         };
         self.streams.insert(self.next_id, stream);
-        shoal_source::spawn("reader", move || reader.run())
+        reporter.start(if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S })
     }
 
     /// Finds the timeline that a primary with these IDs can continue, and takes it from the reader of the previous primary.

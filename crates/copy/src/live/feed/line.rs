@@ -1,12 +1,13 @@
 //! One stream of the source, and the primary that has it at present.
 
-use super::probe::{Probe, Reading};
+use super::reading::Reading;
 use super::recorder::Recorder;
 use super::spool::Spool;
 use crate::live::merge::Entry;
 use crate::live::position::Place;
 use shoal_client::Address;
 use shoal_manager::Access;
+use shoal_source::probe::Probe;
 use shoal_source::{ErrorKind, Outcome};
 use std::path::Path;
 use std::sync::Arc;
@@ -96,12 +97,9 @@ impl Line {
     pub fn end(&mut self, access: &Access) -> bool {
         // A primary that has become a replica shows the end of its own stream, until it has the data of another one.
         let final_offset = || {
-            let Reading { entry, served, .. } =
-                Probe::open(access, self.address.as_ref()?, true).ok()?.read().ok()?;
-            let mut ends = served
-                .filter(|_| entry.own.is_empty())
-                .into_iter()
-                .chain([(entry.replication_id, entry.offset)]);
+            let status = Probe::open(access, self.address.as_ref()?, true).ok()?.read().ok()?;
+            let served = if status.node.slots.is_empty() { status.served } else { None };
+            let mut ends = served.into_iter().chain([(status.replication_id, status.offset)]);
             ends.find(|(id, _)| id == self.id()).map(|(_, offset)| offset)
         };
         let is_here = |offset: &u64| *offset <= self.spool.end();
@@ -130,8 +128,9 @@ impl Line {
     /// Takes the answers, if [`Line::ask`] has sent questions.
     pub fn answer(&mut self) -> Outcome {
         let Some((mut probe, address)) = self.probe.take().zip(self.address.clone()) else { return Ok(()) };
-        let reading =
+        let status =
             probe.answer().map_err(|error| error.reworded(|text| format!("Cannot ask {address}: {text}")))?;
+        let reading = Reading::of(status, &address);
         self.probe = Some(probe);
         let is_other = reading.entry.replication_id != self.id();
         if let Some(reason) = reading.obstacle.or(is_other.then_some("it has another stream now")) {

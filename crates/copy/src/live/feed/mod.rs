@@ -6,7 +6,7 @@
 //! ```
 
 mod line;
-mod probe;
+mod reading;
 mod recorder;
 mod snapshots;
 mod spool;

@@ -1,27 +1,25 @@
-//! A thread that writes the snapshot and the stream of one primary to files.
+//! Writes the snapshot and the stream of one primary to files. The shared reader of `shoal-source` gets the bytes.
 
 use super::spool::Spool;
-use shoal_client::{Address, Timeouts};
+use shoal_client::{Address, Client};
 use shoal_manager::Access;
-use shoal_source::tap::{Beginning, Greeting, Received, Tap};
-use shoal_source::{Error, ErrorKind, Outcome, spawn};
+use shoal_source::reader::{Reader, Recipient, Sink};
+use shoal_source::tap::{Beginning, Download, Greeting, Received, ResumePoint};
+use shoal_source::{Error, ErrorKind, Outcome};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, SyncSender, TryRecvError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// The time for a connection, and for each reply of the handshake.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// The time for which a primary writes marks without a reader. A stopped copy can continue within it.
 pub(in crate::live) const LEASE_S: u64 = 24 * 3600;
 /// The time for which a recorder that must stop still takes the bytes that are on their way.
 const FAREWELL_TIME: Duration = Duration::from_millis(200);
-const PIECE_BYTES: usize = 256 * 1024;
 
 pub(super) enum Wish {
-    /// The stream with this ID, after this offset.
-    Continue(String, u64),
+    /// The stream after this point.
+    Continue(ResumePoint),
     /// A snapshot for this file.
     Snapshot { path: PathBuf, is_parsed: bool },
     /// The stream of a primary without keys.
@@ -46,33 +44,46 @@ pub(super) struct Recorder {
     is_wanted: Arc<()>,
 }
 
-/// The other ends of the channels.
-struct Thread {
+/// The part of a recorder that runs in the reader's thread. It has the other ends of the channels.
+struct Recording {
+    address: Address,
+    wish: Wish,
     starts: SyncSender<Start>,
     spools: Receiver<Arc<Spool>>,
     snapshots: SyncSender<Outcome<Received>>,
+    ends: SyncSender<Error>,
     is_wanted: Weak<()>,
+}
+
+/// Appends the stream to a spool.
+struct SpoolSink {
+    spool: Arc<Spool>,
+    is_wanted: Weak<()>,
+    /// The time at which the sink has first seen that it must stop.
+    unwanted_at: Option<Instant>,
 }
 
 impl Recorder {
     pub fn start(access: &Arc<Access>, address: &Address, wish: Wish) -> Outcome<Self> {
-        let (starts, spools) = (mpsc::sync_channel(1), mpsc::sync_channel(1));
-        let (snapshots, ends, is_wanted) = (mpsc::sync_channel(1), mpsc::sync_channel(1), Arc::new(()));
-        let thread = Thread {
-            starts: starts.0,
-            spools: spools.1,
-            snapshots: snapshots.0,
+        // Each channel carries one message.
+        let (start_sender, starts) = mpsc::sync_channel(1);
+        let (spools, spool_receiver) = mpsc::sync_channel(1);
+        let (snapshot_sender, snapshots) = mpsc::sync_channel(1);
+        let (end_sender, ends) = mpsc::sync_channel(1);
+        let is_wanted = Arc::new(());
+        let greeting =
+            Greeting { name: "shoal-copy", lease_s: LEASE_S, is_urgent: matches!(wish, Wish::Empty) };
+        let recording = Recording {
+            address: address.clone(),
+            wish,
+            starts: start_sender,
+            spools: spool_receiver,
+            snapshots: snapshot_sender,
+            ends: end_sender,
             is_wanted: Arc::downgrade(&is_wanted),
         };
-        let (access, address) = (Arc::clone(access), address.clone());
-        spawn("recorder", move || {
-            let error = thread.record(&access, &address, &wish).err().unwrap_or_else(not_wanted);
-            // The owner may have ended.
-            _ = ends.0.send(
-                error.reworded(|text| format!("Cannot read {address}: {}.", text.trim_end_matches('.'))),
-            );
-        })?;
-        Ok(Self { starts: starts.1, spools: spools.0, snapshots: Some(snapshots.1), ends: ends.1, is_wanted })
+        Reader { access: Arc::clone(access), address: address.clone(), greeting }.start(recording)?;
+        Ok(Self { starts, spools, snapshots: Some(snapshots), ends, is_wanted })
     }
 
     /// Waits for the reply to PSYNC.
@@ -99,43 +110,69 @@ impl Recorder {
     }
 }
 
-impl Thread {
-    fn record(&self, access: &Access, address: &Address, wish: &Wish) -> Outcome {
-        let greeting =
-            Greeting { name: "shoal-copy", lease_s: LEASE_S, is_urgent: matches!(wish, Wish::Empty) };
-        let mut tap = Tap::greet(access.connect(address, Timeouts::all(ANSWER_LIMIT))?, greeting)?;
-        let is_marked = tap.is_marked();
-        let resume = if let Wish::Continue(id, offset) = wish { Some((id.as_str(), *offset)) } else { None };
-        let (replication_id, origin, download) = match tap.synchronise(resume)? {
-            Beginning::Continued(id) => (id, None, None),
-            Beginning::Snapshot { replication_id, origin, download } => {
-                (Some(replication_id), Some(origin), Some(download))
-            }
+impl Recipient for Recording {
+    type Handshake = ();
+    type Sink = SpoolSink;
+
+    /// A probe has examined the primary already.
+    fn inspect(&self, _: &mut Client) -> Outcome {
+        Ok(())
+    }
+
+    fn resume_point(&self, (): &mut (), _: bool) -> Outcome<Option<ResumePoint>> {
+        Ok(if let Wish::Continue(point) = &self.wish { Some(point.clone()) } else { None })
+    }
+
+    fn begin(&self, (): (), beginning: Beginning<'_>, is_marked: bool) -> Outcome<SpoolSink> {
+        let (start, download) = match beginning {
+            Beginning::Continued(replication_id) => (Start { replication_id, origin: None, is_marked }, None),
+            Beginning::Snapshot { replication_id, origin, download } => (
+                Start { replication_id: Some(replication_id), origin: Some(origin), is_marked },
+                Some(download),
+            ),
         };
-        self.starts.send(Start { replication_id, origin, is_marked }).map_err(|_| not_wanted())?;
+        self.starts.send(start).map_err(|_| not_wanted())?;
         let spool = self.spools.recv().map_err(|_| not_wanted())?;
         if let Some(download) = download {
-            let (path, is_parsed) = match wish {
-                Wish::Snapshot { path, is_parsed } => (path.as_path(), *is_parsed),
-                Wish::Continue(..) | Wish::Empty => (Path::new("/dev/null"), false),
-            };
-            let check = |_: &[u8]| self.is_wanted.upgrade().map(drop).ok_or_else(not_wanted);
-            let file = File::create(path).map_err(Error::of_spool);
-            let saved = file.and_then(|mut file| download.save(&mut file, is_parsed, check));
+            let saved = self.save(download);
+            // Only the owner of a wanted snapshot waits for this result.
             _ = self.snapshots.send(saved.clone());
             saved?;
         }
-        let (mut piece, mut unwanted_at) = (vec![0; PIECE_BYTES], None);
-        loop {
-            let count = tap.receive(&mut piece)?;
-            spool.append(&piece[..count])?;
-            let is_unwanted = self.is_wanted.strong_count() == 0;
-            if is_unwanted
-                && (count == 0 || unwanted_at.get_or_insert_with(Instant::now).elapsed() >= FAREWELL_TIME)
-            {
-                return Ok(());
-            }
+        Ok(SpoolSink { spool, is_wanted: Weak::clone(&self.is_wanted), unwanted_at: None })
+    }
+
+    fn end(&self, error: Error) {
+        let address = &self.address;
+        // The owner may have ended.
+        _ = self
+            .ends
+            .send(error.reworded(|text| format!("Cannot read {address}: {}.", text.trim_end_matches('.'))));
+    }
+}
+
+impl Recording {
+    fn save(&self, download: Download<'_>) -> Outcome<Received> {
+        let (path, is_parsed) = match &self.wish {
+            Wish::Snapshot { path, is_parsed } => (path.as_path(), *is_parsed),
+            Wish::Continue(_) | Wish::Empty => (Path::new("/dev/null"), false),
+        };
+        let mut file = File::create(path).map_err(Error::of_spool)?;
+        download.save(&mut file, is_parsed, |_| self.is_wanted.upgrade().map(drop).ok_or_else(not_wanted))
+    }
+}
+
+impl Sink for SpoolSink {
+    fn take(&mut self, bytes: &[u8]) -> Outcome {
+        self.spool.append(bytes)?;
+        let is_unwanted = self.is_wanted.strong_count() == 0;
+        if is_unwanted
+            && (bytes.is_empty()
+                || self.unwanted_at.get_or_insert_with(Instant::now).elapsed() >= FAREWELL_TIME)
+        {
+            return Err(not_wanted());
         }
+        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@
 
 use super::Feed;
 use super::line::Line;
-use super::probe::{Probe, Reading};
+use super::reading::Reading;
 use super::recorder::{Recorder, Wish};
 use crate::live::batch::Filter;
 use crate::live::position::{Place, Size, span_key};
@@ -12,6 +12,7 @@ use crate::side::{Shard, Side};
 use shoal_copy_control::Primary;
 use shoal_replication::ReplicationId;
 use shoal_source::head::open_records;
+use shoal_source::probe::Probe;
 use shoal_source::tap::Received;
 use shoal_source::{ErrorKind, Outcome};
 use shoal_spanning::Record;
@@ -47,7 +48,8 @@ impl Snapshots {
         let access = |shard: &Shard| &filter.topology.parts[shard.part].access;
         let read = |shard: &Shard| {
             let mut probe = Probe::open(access(shard), &shard.address, shard.slots.is_some())?;
-            let (is_moving, reading) = (probe.moves_whole_slots()?, probe.read()?);
+            let is_moving = probe.moves_whole_slots()?;
+            let reading = Reading::of(probe.read()?, &shard.address);
             if let Some(reason) = reading.obstacle {
                 return Err(ErrorKind::Server.error(format!("Cannot read {}: {reason}.", shard.address)));
             }

@@ -2,7 +2,7 @@
 
 use super::Mailbox;
 use super::line::Line;
-use super::probe::{Probe, Reading};
+use super::reading::Reading;
 use super::recorder::{Recorder, Wish};
 use crate::live::batch::{Flow, Halt};
 use crate::live::merge::{Round, queue_round};
@@ -10,8 +10,10 @@ use crate::live::position::{Counted, Place};
 use crate::topology::Topology;
 use shoal_client::Address;
 use shoal_protocol::SlotRanges;
+use shoal_source::probe::Probe;
 use shoal_source::servers::{Primary, Servers, SourceView, Surveyor};
 use shoal_source::slots::Holding;
+use shoal_source::tap::ResumePoint;
 use shoal_source::time::uptime_ms;
 use shoal_source::{ErrorKind, Outcome, spawn};
 use std::collections::{BTreeMap, VecDeque};
@@ -170,7 +172,8 @@ impl Watcher {
     fn read(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow {
         let (address, access) = (&primary.address, &self.parts[part].servers.access);
         let read = || Probe::open(access, address, primary.slots.is_some())?.read();
-        let reading = read().map_err(|error| error.reworded(|reason| unreadable(address, reason)))?;
+        let status = read().map_err(|error| error.reworded(|reason| unreadable(address, reason)))?;
+        let reading = Reading::of(status, address);
         if let Some(reason) = reading.obstacle {
             return Err(ErrorKind::Server.error(unreadable(address, reason)).into());
         }
@@ -212,7 +215,8 @@ impl Watcher {
         self.pending.retain(|round| round.entries.get(index).is_none_or(|entry| entry.offset <= offset));
         mailbox.send_cut(index, offset);
         line.spool.cut(offset);
-        let mut recorder = Recorder::start(&access, address, Wish::Continue(line.id().to_owned(), offset))?;
+        let resume_point = ResumePoint { replication_id: line.id().to_owned(), offset };
+        let mut recorder = Recorder::start(&access, address, Wish::Continue(resume_point))?;
         let start = recorder.await_start()?;
         if start.origin.is_some() {
             let cause = match reading.entry.process.replaces(line.last.entry.process) {
@@ -237,7 +241,7 @@ impl Watcher {
         let start = recorder.await_start()?;
         let mut probe = Probe::open(access, &primary.address, true)?;
         let is_importing = !start.is_marked && probe.moves_whole_slots()?;
-        let reading = probe.read()?;
+        let reading = Reading::of(probe.read()?, &primary.address);
         if is_importing || reading.has_open_slots() || !reading.entry.own.is_empty() {
             return Err(ErrorKind::Server.error(format!("{} has just got slots.", primary.address)).into());
         }
