@@ -2,6 +2,8 @@
 
 mod cut;
 mod events;
+mod scanner;
 
 pub use cut::CutEvent;
 pub use events::command_of;
+pub use scanner::{Found, InvalidStream, Scanner};

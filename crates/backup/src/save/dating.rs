@@ -3,13 +3,13 @@
 
 use super::lag::{LAG_MAX_MS, Lag};
 use super::placing::{Placing, Probe};
-use super::scanner::Scanner;
 use crate::catalog::Point;
 use shoal_formats::mark::{STEP_MS, StreamTimestamp};
 use shoal_protocol::{Command, SlotRanges};
 use shoal_replication::LINEAGE_PREFIX;
 use shoal_source::slots::Holding;
-use shoal_source::{Outcome, fail};
+use shoal_source::{ErrorKind, Outcome, fail};
+use shoal_stream::Scanner;
 use std::collections::VecDeque;
 
 /// The maximum number of points that wait for their confirmation. Further ones end the connection.
@@ -118,7 +118,8 @@ impl Dating {
     /// The bytes are not commands, or too many marks are not confirmed.
     pub fn feed(&mut self, mut bytes: &[u8], now_ms: u64) -> Outcome {
         let end = self.offset.saturating_add(bytes.len() as u64);
-        while let Some(found) = self.scanner.next(&mut bytes)? {
+        let invalid = |_| ErrorKind::Server.error("its stream is not made of commands");
+        while let Some(found) = self.scanner.next(&mut bytes).map_err(invalid)? {
             let mark = found.mark.and_then(StreamTimestamp::parse).filter(|_| self.lag.is_none());
             if let Some(record) = found.mark.filter(|text| text.starts_with(LINEAGE_PREFIX.as_bytes())) {
                 if self.lineage.len() >= LINEAGE_RECORDS_MAX {

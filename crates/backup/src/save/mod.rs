@@ -18,7 +18,6 @@ mod placing;
 mod prober;
 mod reader;
 pub(crate) mod retention;
-mod scanner;
 #[cfg(test)]
 mod simulation;
 mod stop;

@@ -2,7 +2,6 @@
 
 use shoal_formats::mark::PREFIX;
 use shoal_replication::LINEAGE_PREFIX;
-use shoal_source::{ErrorKind, Outcome};
 
 /// The maximum length of a line with a count or a length.
 const LINE_MAX_BYTES: usize = 24;
@@ -11,8 +10,9 @@ const NAME_MAX_BYTES: u64 = 256;
 /// The maximum length of a mark. One with every second slot has about 100 KB.
 const MARK_MAX_BYTES: u64 = 512 * 1024;
 
+/// Takes a stream in pieces of any size.
 #[derive(Debug, Default)]
-pub(super) struct Scanner {
+pub struct Scanner {
     line: Vec<u8>,
     /// The words of the present command that have begun, and those that have not.
     words: (u64, u64),
@@ -25,19 +25,23 @@ pub(super) struct Scanner {
 
 /// A whole command.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Found<'a> {
+pub struct Found<'a> {
     /// In capitals. Empty if it is long.
     pub name: &'a [u8],
     /// The argument of an ECHO, if it begins like a mark or like a record of the lineage.
     pub mark: Option<&'a [u8]>,
 }
 
+/// The bytes of a stream are not commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InvalidStream;
+
 impl Scanner {
     /// Takes bytes from the front of `rest`, up to the end of the next command.
     ///
     /// # Errors
     /// The bytes are not commands.
-    pub fn next(&mut self, rest: &mut &[u8]) -> Outcome<Option<Found<'_>>> {
+    pub fn next(&mut self, rest: &mut &[u8]) -> Result<Option<Found<'_>>, InvalidStream> {
         while !rest.is_empty() {
             if self.missing == 0 {
                 self.take_line(rest)?;
@@ -58,16 +62,15 @@ impl Scanner {
         Ok(None)
     }
 
-    fn take_line(&mut self, rest: &mut &[u8]) -> Outcome {
-        let invalid = || ErrorKind::Server.error("its stream is not made of commands");
+    fn take_line(&mut self, rest: &mut &[u8]) -> Result<(), InvalidStream> {
         let end = rest.iter().take(LINE_MAX_BYTES).position(|&byte| byte == b'\n');
         let (taken, later) = rest.split_at(end.map_or(rest.len().min(LINE_MAX_BYTES), |end| end + 1));
         self.line.extend_from_slice(taken);
         *rest = later;
         if end.is_none() {
-            return if self.line.len() < LINE_MAX_BYTES { Ok(()) } else { Err(invalid()) };
+            return if self.line.len() < LINE_MAX_BYTES { Ok(()) } else { Err(InvalidStream) };
         }
-        let (&kind, digits) = self.line.split_first().ok_or_else(invalid)?;
+        let (&kind, digits) = self.line.split_first().ok_or(InvalidStream)?;
         let number =
             str::from_utf8(digits.trim_ascii_end()).ok().and_then(|digits| digits.parse::<u64>().ok());
         self.line.clear();
@@ -85,7 +88,7 @@ impl Scanner {
                 };
                 (self.words, self.missing) = ((begun + 1, left - 1), length.saturating_add(2));
             }
-            _ => return Err(invalid()),
+            _ => return Err(InvalidStream),
         }
         Ok(())
     }
