@@ -5,5 +5,5 @@ mod events;
 mod scanner;
 
 pub use cut::CutEvent;
-pub use events::command_of;
+pub use events::{StreamEvent, command_of};
 pub use scanner::{Found, InvalidStream, Scanner};

@@ -1,7 +1,6 @@
 //! Finds the commands in a replication stream. It keeps only their names and the marks, so a large value needs no memory.
 
-use shoal_formats::mark::PREFIX;
-use shoal_replication::LINEAGE_PREFIX;
+use crate::events::{StreamEvent, has_text};
 
 /// The maximum length of a line with a count or a length.
 const LINE_MAX_BYTES: usize = 24;
@@ -24,12 +23,12 @@ pub struct Scanner {
 }
 
 /// A whole command.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Found<'a> {
     /// In capitals. Empty if it is long.
     pub name: &'a [u8],
-    /// The argument of an ECHO, if it begins like a mark or like a record of the lineage.
-    pub mark: Option<&'a [u8]>,
+    /// The scanner drops arguments. So it gives no number of a database, and the record of a span is another text for it.
+    pub event: StreamEvent<'a>,
 }
 
 /// The bytes of a stream are not commands.
@@ -55,8 +54,9 @@ impl Scanner {
             }
             if self.missing == 0 && self.words.1 == 0 {
                 self.name.make_ascii_uppercase();
-                let mark = self.mark.strip_suffix(b"\r\n").filter(|text| is_record(text));
-                return Ok(Some(Found { name: self.name.trim_ascii_end(), mark }));
+                let name = self.name.trim_ascii_end();
+                let text = self.mark.strip_suffix(b"\r\n").unwrap_or_default();
+                return Ok(Some(Found { name, event: StreamEvent::of_name(name, text) }));
             }
         }
         Ok(None)
@@ -83,7 +83,7 @@ impl Scanner {
             (b'$', Some(length), (begun, left @ 1..)) => {
                 self.is_kept = match begun {
                     0 => length <= NAME_MAX_BYTES,
-                    1 => length <= MARK_MAX_BYTES && self.name.eq_ignore_ascii_case(b"ECHO\r\n"),
+                    1 => length <= MARK_MAX_BYTES && self.name.strip_suffix(b"\r\n").is_some_and(has_text),
                     _ => false,
                 };
                 (self.words, self.missing) = ((begun + 1, left - 1), length.saturating_add(2));
@@ -92,10 +92,6 @@ impl Scanner {
         }
         Ok(())
     }
-}
-
-fn is_record(text: &[u8]) -> bool {
-    [PREFIX, LINEAGE_PREFIX].iter().any(|prefix| text.starts_with(prefix.as_bytes()))
 }
 
 #[cfg(test)]
@@ -107,16 +103,18 @@ mod tests {
     fn pieces_of_any_size_give_the_same_commands() {
         let mut stream = Vec::new();
         encode_request(&["set", "shoal-mark-1 1", "*1\r\n$4\r\nEXEC\r\n"], &mut stream);
-        encode_request(&["ECHO", "shoal-mark-1 2"], &mut stream);
+        encode_request(&["ECHO", "shoal-mark-1 2 all 9 next"], &mut stream);
         encode_request(&["ECHO", ""], &mut stream);
         for size in 1..stream.len() {
             let (mut scanner, mut found) = (Scanner::default(), String::new());
             for mut piece in stream.chunks(size) {
-                while let Some(Found { name, mark }) = scanner.next(&mut piece).unwrap() {
-                    found += &format!("{}({})", name.escape_ascii(), mark.unwrap_or_default().escape_ascii());
+                while let Some(Found { name, event }) = scanner.next(&mut piece).unwrap() {
+                    let mark =
+                        if let StreamEvent::Mark(mark) = event { mark.to_string() } else { String::new() };
+                    found += &format!("{}({mark})", name.escape_ascii());
                 }
             }
-            assert_eq!(found, "SET()ECHO(shoal-mark-1 2)ECHO()");
+            assert_eq!(found, "SET()ECHO(shoal-mark-1 2 all 9 next)ECHO()");
         }
         for mut wrong in [b"+OK\r\n".as_slice(), b"*0\r\n", b"*1\r\n*1\r\n", b"*1\r\n$-1\r\n", &[b'*'; 30]] {
             assert!(Scanner::default().next(&mut wrong).is_err());

@@ -15,7 +15,7 @@ use shoal_source::slots::Holding;
 use shoal_source::{Outcome, head};
 use shoal_spanning::plans::reads_other_keys;
 use shoal_spanning::{Ledger, Record};
-use shoal_stream::{CutEvent, command_of};
+use shoal_stream::{CutEvent, StreamEvent};
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -43,13 +43,22 @@ impl UsedKeys {
         !self.has_all && self.hashes.is_empty()
     }
 
-    fn add(&mut self, command: &Command, request: &Request<'_>) {
+    fn add(&mut self, event: &StreamEvent<'_>, request: &Request<'_>) {
+        match event {
+            StreamEvent::DatabaseSelected(database) => {
+                self.add_database(database.and_then(|index| usize::try_from(index).ok()).unwrap_or(0));
+            }
+            StreamEvent::Flush(command) | StreamEvent::Other(command) => self.add_command(command, request),
+            _ => {}
+        }
+    }
+
+    fn add_command(&mut self, command: &Command, request: &Request<'_>) {
         self.follows_links |= command.categories.contains(Categories::TIMESERIES)
             || matches!(command.id, CommandId::Rename | CommandId::Renamenx);
         self.has_all |= reads_other_keys(command, request);
         keys::for_each(command, request, |key| _ = self.hashes.insert(crc64(key) as u32));
-        let places =
-            if matches!(command.id, CommandId::Select | CommandId::Swapdb) { 1..request.len() } else { 0..0 };
+        let places = if command.id == CommandId::Swapdb { 1..request.len() } else { 0..0 };
         for place in places.chain(keys::target_databases(command, request)) {
             self.add_database(
                 parse_i64(request.argument(place)).and_then(|index| usize::try_from(index).ok()).unwrap_or(0),
@@ -61,9 +70,8 @@ impl UsedKeys {
         let Record::Prepared { changes, .. } = record else { return };
         for step in &changes.steps {
             self.add_database(step.database);
-            command_of(&step.words.request())
-                .into_iter()
-                .for_each(|command| self.add(command, &step.words.request()));
+            let request = step.words.request();
+            self.add(&StreamEvent::of(&request), &request);
         }
     }
 
@@ -102,31 +110,21 @@ pub(super) fn run(timeline: &LocalTimeline, time_ms: u64) -> Outcome<(Vec<Event>
             while let Some(point) = points.next_if(|point| point.offset < offset) {
                 (holding, now_ms) = (point.holding.as_ref().unwrap_or(holding), point.time_ms);
             }
-            let Some(command) = command_of(&request) else { return Ok(()) };
-            used.add(command, &request);
+            let found = StreamEvent::of(&request);
+            used.add(&found, &request);
             let is_near = now_ms.saturating_add(HANDOVER_MS) >= time_ms;
             let mut add = |event| events.push(Event { offset, time_ms: now_ms, event });
-            match command.id {
-                CommandId::Multi => open = Some(events.len()),
-                CommandId::Exec => {
+            match found {
+                StreamEvent::TransactionBegins => open = Some(events.len()),
+                StreamEvent::TransactionEnds => {
                     let first = open.take().unwrap_or(usize::MAX);
                     events.iter_mut().skip(first).for_each(|event| event.offset = offset);
                 }
-                CommandId::Echo => {
-                    let Some(record) = Record::parse(request.argument(1)) else { return Ok(()) };
+                StreamEvent::SpanRecord(record) => {
                     used.add_record(&record);
                     if is_near { add(CutEvent::of(&record)) } else { _ = old.apply(record) }
                 }
-                CommandId::Restore | CommandId::RestoreAsking
-                    if is_near && holding.importing.contains(key_slot(request.argument(1))) =>
-                {
-                    add(CutEvent::Arrived(crc64(request.argument(1))));
-                }
-                CommandId::Del | CommandId::Unlink if is_near => {
-                    let leaving =
-                        request.iter().skip(1).filter(|key| holding.migrating.contains(key_slot(key)));
-                    leaving.for_each(|key| add(CutEvent::Left(crc64(key))));
-                }
+                StreamEvent::Other(command) if is_near => find_moves(command, &request, holding, add),
                 _ => {}
             }
             Ok(())
@@ -137,4 +135,20 @@ pub(super) fn run(timeline: &LocalTimeline, time_ms: u64) -> Outcome<(Vec<Event>
         used.add_series_of(&timeline.snapshot)?;
     }
     Ok((events, used))
+}
+
+/// Passes an event to `add` for each key that arrives or leaves with this command.
+fn find_moves(command: &Command, request: &Request<'_>, holding: &Holding, mut add: impl FnMut(CutEvent)) {
+    match command.id {
+        CommandId::Restore | CommandId::RestoreAsking
+            if holding.importing.contains(key_slot(request.argument(1))) =>
+        {
+            add(CutEvent::Arrived(crc64(request.argument(1))));
+        }
+        CommandId::Del | CommandId::Unlink => {
+            let leaving = request.iter().skip(1).filter(|key| holding.migrating.contains(key_slot(key)));
+            leaving.for_each(|key| add(CutEvent::Left(crc64(key))));
+        }
+        _ => {}
+    }
 }

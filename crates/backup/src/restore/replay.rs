@@ -23,7 +23,7 @@ use shoal_spanning::{Ledger, Record, SpanId};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
 use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
-use shoal_stream::command_of;
+use shoal_stream::{StreamEvent, command_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -192,31 +192,45 @@ impl Replay {
             self.definitions.at(self.database as u64).apply(&Vec::from_iter(request.iter()));
             return Ok(());
         }
-        let command = command_of(&request).ok_or_else(|| {
-            refusal("it belongs to a module, or it needs --rename-command with the words of the server's directive")
-        })?;
-        match command.id {
-            CommandId::Select => {
-                self.database = number(1).ok_or_else(|| refusal("its database is invalid"))?;
+        match StreamEvent::of(&request) {
+            StreamEvent::DatabaseSelected(database) => {
+                let database = database.and_then(|index| usize::try_from(index).ok());
+                self.database = database.ok_or_else(|| refusal("its database is invalid"))?;
             }
-            CommandId::Echo => _ = Record::parse(request.argument(1)).map(|record| self.ledger.apply(record)),
-            _ if command.parent == Some(CommandId::Function) => self.change_libraries(command, request)?,
-            _ if command.has(Properties::SCRIPT) => {
-                return Err(refusal("the server has sent the script instead of its effects"));
+            StreamEvent::SpanRecord(record) => _ = self.ledger.apply(record),
+            StreamEvent::Flush(command) | StreamEvent::Other(command) => {
+                self.take_command(command, request)?;
             }
-            _ if command.flags.contains(Flags::WRITE) || shoal_commands::handler(command.id).is_some() => {
-                let mut meets_dropped = false;
-                keys::for_each(command, &request, |key| {
-                    meets_dropped |= !self.dropped.is_empty() && self.dropped.contains(key_slot(key));
-                });
-                if meets_dropped {
-                    self.delete_dropped()?;
-                }
-                self.execute(command, request, true)?;
+            StreamEvent::Unknown => {
+                return Err(refusal(
+                    "it belongs to a module, or it needs --rename-command with the words of the server's directive",
+                ));
             }
-            _ => {}
+            // A cut never ends within a transaction, so its commands can run one by one.
+            StreamEvent::TransactionBegins | StreamEvent::TransactionEnds => {}
+            StreamEvent::Mark(_) | StreamEvent::LineageRecord(_) | StreamEvent::OtherText => {}
         }
         Ok(())
+    }
+
+    fn take_command(&mut self, command: &Command, request: Request<'_>) -> Outcome {
+        if command.parent == Some(CommandId::Function) {
+            return self.change_libraries(command, request);
+        }
+        if command.has(Properties::SCRIPT) {
+            return Err(refusal("the server has sent the script instead of its effects"));
+        }
+        if !command.flags.contains(Flags::WRITE) && shoal_commands::handler(command.id).is_none() {
+            return Ok(());
+        }
+        let mut meets_dropped = false;
+        keys::for_each(command, &request, |key| {
+            meets_dropped |= !self.dropped.is_empty() && self.dropped.contains(key_slot(key));
+        });
+        if meets_dropped {
+            self.delete_dropped()?;
+        }
+        self.execute(command, request, true)
     }
 
     /// An effect sees expired keys, because the stream has their deletion.

@@ -5,11 +5,10 @@ use super::lag::{LAG_MAX_MS, Lag};
 use super::placing::{Placing, Probe};
 use crate::catalog::Point;
 use shoal_formats::mark::{STEP_MS, StreamTimestamp};
-use shoal_protocol::{Command, SlotRanges};
-use shoal_replication::LINEAGE_PREFIX;
+use shoal_protocol::{CommandId, SlotRanges};
 use shoal_source::slots::Holding;
 use shoal_source::{ErrorKind, Outcome, fail};
-use shoal_stream::Scanner;
+use shoal_stream::{Found, Scanner, StreamEvent};
 use std::collections::VecDeque;
 
 /// The maximum number of points that wait for their confirmation. Further ones end the connection.
@@ -20,6 +19,9 @@ const FLUSHES_MAX: usize = 4;
 const LINEAGE_RECORDS_MAX: usize = 65_536;
 /// The time between two points of a stream without marks and without changes.
 const IDLE_MS: u64 = 500;
+/// The commands of a stream that leave the data as they are.
+const WITHOUT_CHANGES: [CommandId; 4] =
+    [CommandId::Ping, CommandId::Replconf, CommandId::Publish, CommandId::Spublish];
 
 #[derive(Debug)]
 pub(super) struct Dating {
@@ -119,38 +121,56 @@ impl Dating {
     pub fn feed(&mut self, mut bytes: &[u8], now_ms: u64) -> Outcome {
         let end = self.offset.saturating_add(bytes.len() as u64);
         let invalid = |_| ErrorKind::Server.error("its stream is not made of commands");
-        while let Some(found) = self.scanner.next(&mut bytes).map_err(invalid)? {
-            let mark = found.mark.and_then(StreamTimestamp::parse).filter(|_| self.lag.is_none());
-            if let Some(record) = found.mark.filter(|text| text.starts_with(LINEAGE_PREFIX.as_bytes())) {
-                if self.lineage.len() >= LINEAGE_RECORDS_MAX {
-                    fail!(Server: "its stream has too many records of moving slots");
+        while let Some(Found { name, event }) = self.scanner.next(&mut bytes).map_err(invalid)? {
+            let offset = end - bytes.len() as u64;
+            let mut mark = None;
+            let is_change = match event {
+                StreamEvent::TransactionBegins => {
+                    self.is_in_transaction = true;
+                    false
                 }
-                self.lineage.push(String::from_utf8_lossy(record).into_owned());
-            }
-            match found.name {
-                b"MULTI" => self.is_in_transaction = true,
-                b"EXEC" => {
+                StreamEvent::TransactionEnds => {
                     self.is_in_transaction = false;
-                    self.changed = Some(end - bytes.len() as u64);
+                    self.changed = Some(offset);
+                    false
                 }
-                b"PING" | b"REPLCONF" | b"SELECT" | b"PUBLISH" | b"SPUBLISH" => {}
-                _ if mark.is_some() => {}
-                name => {
-                    (self.has_changes, self.is_active) = (true, true);
-                    self.changed = Some(end - bytes.len() as u64);
-                    let is_listed =
-                        matches!(name, b"FLUSHALL" | b"FLUSHDB") && self.flushes.len() < FLUSHES_MAX;
-                    self.flushes.extend(is_listed.then(|| String::from_utf8_lossy(name).into_owned()));
+                StreamEvent::DatabaseSelected(_) => false,
+                StreamEvent::Mark(found) if self.lag.is_none() => {
+                    mark = Some(found);
+                    false
+                }
+                StreamEvent::LineageRecord(record) => {
+                    if self.lineage.len() >= LINEAGE_RECORDS_MAX {
+                        fail!(Server: "its stream has too many records of moving slots");
+                    }
+                    self.lineage.push(String::from_utf8_lossy(record).into_owned());
+                    true
+                }
+                StreamEvent::Flush(_) => {
+                    if self.flushes.len() < FLUSHES_MAX {
+                        self.flushes.push(String::from_utf8_lossy(name).into_owned());
+                    }
+                    true
+                }
+                StreamEvent::Unknown => {
                     // Only the stream of Redis has SFLUSH.
-                    if self.unknown.is_none() && Command::lookup(name).is_none() && name != b"SFLUSH" {
+                    if self.unknown.is_none() && name != b"SFLUSH" {
                         self.unknown = Some(name.escape_ascii().to_string());
                     }
+                    true
                 }
+                StreamEvent::Other(command) => !WITHOUT_CHANGES.contains(&command.id),
+                StreamEvent::Mark(_) | StreamEvent::SpanRecord(_) | StreamEvent::OtherText => true,
+            };
+            if is_change {
+                self.has_changes = true;
+                self.is_active = true;
+                self.changed = Some(offset);
             }
             if self.is_in_transaction {
                 continue;
             }
-            self.boundary = end - bytes.len() as u64;
+            self.boundary = offset;
             if let Some(StreamTimestamp { time_ms, confirmed, is_first, slots, .. }) = mark {
                 self.holding = slots.and_then(Holding::parse).or(self.holding.take());
                 self.confirmed = confirmed.unwrap_or(self.boundary);

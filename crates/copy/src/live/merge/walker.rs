@@ -7,13 +7,12 @@ use crate::live::position::{Counted, Place};
 use shoal_formats::mark::StreamTimestamp;
 use shoal_manager::definitions;
 use shoal_protocol::command::Properties;
-use shoal_protocol::number::parse_i64;
 use shoal_protocol::request::Limits;
 use shoal_protocol::{Command, CommandId, Request, RequestReader, SlotRanges};
 use shoal_source::slots::Holding;
 use shoal_source::{Error, ErrorKind};
 use shoal_spanning::{Record, SlotCommand, Words};
-use shoal_stream::{CutEvent, command_of};
+use shoal_stream::{CutEvent, StreamEvent};
 use std::sync::Arc;
 
 const PIECE_BYTES: usize = 64 * 1024;
@@ -138,26 +137,38 @@ impl Sorter {
             self.unit.steps.extend(self.filter.database(self.database).map(step));
             return Ok(());
         }
-        let Some(command) = command_of(&request) else { return self.see_unknown(request) };
-        match command.id {
-            CommandId::Multi => self.is_in_transaction = true,
-            CommandId::Exec => self.is_in_transaction = false,
-            CommandId::Select => {
-                let number = parse_i64(request.argument(1)).and_then(|number| u64::try_from(number).ok());
-                self.database = number.unwrap_or(u64::MAX);
+        match StreamEvent::of(&request) {
+            StreamEvent::TransactionBegins => self.is_in_transaction = true,
+            StreamEvent::TransactionEnds => self.is_in_transaction = false,
+            StreamEvent::DatabaseSelected(database) => self.database = database.unwrap_or(u64::MAX),
+            StreamEvent::Mark(mark) => self.see_mark(&mark)?,
+            StreamEvent::SpanRecord(record) => {
+                self.unit.event = Some(CutEvent::of(&record));
+                self.unit.branches =
+                    if let Record::Decided { others, .. } = record { others.len() } else { 0 };
             }
-            CommandId::Echo => self.see_echo(request.argument(1))?,
+            StreamEvent::LineageRecord(_) | StreamEvent::OtherText => {}
+            StreamEvent::Flush(command) => self.see_flush(command),
+            StreamEvent::Other(command) => self.see_command(command, request)?,
+            StreamEvent::Unknown => self.see_unknown(request)?,
+        }
+        Ok(())
+    }
+
+    fn see_command(&mut self, command: &'static Command, request: Request<'_>) -> Flow {
+        match command.id {
             CommandId::Swapdb => {
                 return Err(Halt::Lost("the source has swapped two databases".to_owned()));
             }
-            CommandId::Flushall => self.flush(command, Some(0)),
-            CommandId::Flushdb => self.flush(command, self.filter.database(self.database)),
             CommandId::FunctionLoad => {
                 self.unit.steps.push(Step::load_library(request.argument(request.len() - 1)));
             }
             CommandId::FunctionRestore => {
                 self.unit.steps.extend(
-                    is(3, "FLUSH").then(|| Step::of(CommandId::FunctionFlush, 0, &[b"FUNCTION", b"FLUSH"])),
+                    request
+                        .argument(3)
+                        .eq_ignore_ascii_case(b"FLUSH")
+                        .then(|| Step::of(CommandId::FunctionFlush, 0, &[b"FUNCTION", b"FLUSH"])),
                 );
                 self.unit.steps.push(Step::of(
                     command.id,
@@ -210,12 +221,7 @@ impl Sorter {
         Ok(())
     }
 
-    fn see_echo(&mut self, text: &[u8]) -> Flow {
-        if let Some(record) = Record::parse(text) {
-            self.unit.event = Some(CutEvent::of(&record));
-            self.unit.branches = if let Record::Decided { others, .. } = record { others.len() } else { 0 };
-        }
-        let Some(mark) = StreamTimestamp::parse(text) else { return Ok(()) };
+    fn see_mark(&mut self, mark: &StreamTimestamp<'_>) -> Flow {
         self.unit.time_ms = Some(mark.time_ms);
         let Some((old, new)) = self.counted.marked.as_mut().zip(mark.slots.and_then(Holding::parse)) else {
             return Ok(());
@@ -255,7 +261,9 @@ impl Sorter {
         Err(refusal(request, "It belongs to a module, or was renamed").into())
     }
 
-    fn flush(&mut self, command: &'static Command, database: Option<u64>) {
+    fn see_flush(&mut self, command: &'static Command) {
+        let database =
+            if command.id == CommandId::Flushall { Some(0) } else { self.filter.database(self.database) };
         if let Some(database) = database {
             self.unit.steps.push(Step::of(command.id, database, &[command.name.as_bytes(), b"ASYNC"]));
             self.unit.kind = Kind::Flush;
