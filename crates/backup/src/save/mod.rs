@@ -4,8 +4,8 @@
 //!  survey ─▶ the primaries ─▶ Streams ─▶ a reader for each ─▶ Journal ─▶ Uploads ─▶ the target
 //! ```
 //!
-//! `dating`, `placing`, `journal`, `retention`, `upkeep` and `lease` make the decisions. They get the time and the target as
-//! arguments, so `simulation` can run them.
+//! `dating`, `placing`, `journal`, `renewal`, `retention`, `upkeep` and `lease` make the decisions, together with the
+//! assignment of readers in `shoal-stream`. They get the time and the target as arguments, so `simulation` can run them.
 
 mod counts;
 mod dating;
@@ -17,6 +17,7 @@ mod notices;
 mod placing;
 mod prober;
 mod reader;
+mod renewal;
 pub(crate) mod retention;
 #[cfg(test)]
 mod simulation;
@@ -300,7 +301,7 @@ impl Recorder<'_> {
                     return Ok(None);
                 }
                 let is_busy =
-                    self.streams.has_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
+                    renewal::has_open_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
                 if is_busy && !self.notices.has("target") {
                     progress_at = Instant::now();
                 }
@@ -561,6 +562,6 @@ impl Recorder<'_> {
     fn has_own_moment(&self, first_timeline: u64) -> bool {
         let mut own = self.journal.catalog().clone();
         own.timelines.retain(|id, _| *id >= first_timeline);
-        !self.streams.has_snapshots(&self.journal) && periods::newest_ms(&own).is_some()
+        !renewal::has_open_snapshots(&self.journal) && periods::newest_ms(&own).is_some()
     }
 }

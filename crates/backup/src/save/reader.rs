@@ -13,6 +13,7 @@ use shoal_source::probe::myself_in;
 use shoal_source::reader::{ANSWER_LIMIT, PIECE_BYTES, Reader, Recipient, Sink};
 use shoal_source::tap::{self, Download, Greeting, LOOK_TIME, Received, ResumePoint};
 use shoal_source::{Error, ErrorKind, Outcome, fail};
+use shoal_stream::ReaderId;
 use std::fs::File;
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -23,8 +24,6 @@ use xxhash_rust::xxh3::Xxh3;
 const PROBE_TIME: Duration = Duration::from_millis(500);
 /// The time for which a server without marks is read after it has begun to shut down. Its last changes need a later point.
 const FAREWELL_TIME: Duration = Duration::from_millis(800);
-
-pub(super) type ReaderId = u64;
 
 pub(super) enum Report {
     /// The primary can be read. The answer is the stream to continue.

@@ -1,13 +1,14 @@
-//! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one.
+//! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one. [`Assignment`] and
+//! `renewal` decide that. This module carries out their decisions, and passes the reports of the readers to the journal.
 
 use super::journal::Journal;
 use super::prober::{Reading, SteadyClock};
-use super::reader::{AssignedSlots, Continuation, ReaderId, Report, Reporter};
+use super::reader::{AssignedSlots, Continuation, Report, Reporter};
+use super::renewal::{self, ReaderState};
 use super::uploads::Uploads;
 use super::{Notices, SaveOptions};
 use crate::archive::snapshot_name;
 use crate::catalog::{Snapshot, Timeline, TimelineId, UnknownCommand};
-use crate::periods::HANDOVER_MS;
 use crate::{Target, labels};
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
@@ -15,20 +16,19 @@ use shoal_manager::Operator;
 use shoal_source::servers::{Primary, Servers};
 use shoal_source::tap::Received;
 use shoal_source::{Error, ErrorKind, Outcome, size_text, time};
+use shoal_stream::{Action, Assignment, Ending, ReaderId, RetryRules};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The number of reports that can wait for the recorder.
 const REPORTS_MAX: usize = 32;
 /// A longer report without a whole change has a part of a large one, or comes from a reader that is behind.
 const HEARTBEATS_MAX_BYTES: usize = 512;
 /// The time between two readers of a primary. It doubles with each snapshot that fails, so that a primary is not kept busy.
-const RETRY_TIME: Duration = Duration::from_millis(200);
-const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
-/// The greatest age of a snapshot whose stream has a command that a restore does not know.
-const BLOCKED_AGE: Duration = Duration::from_secs(900);
+pub(super) const RETRY_RULES: RetryRules =
+    RetryRules { pause_ms: 200, pause_max_ms: 300_000, memory_ms: None };
 /// The leases of the marks. A follower gets the time for a restart.
 const FOLLOWING_LEASE_S: u64 = 3600;
 const ONCE_LEASE_S: u64 = 5;
@@ -57,11 +57,9 @@ pub(super) struct Streams {
     target: Arc<Target>,
     follows: bool,
     streams: BTreeMap<ReaderId, Stream>,
-    next_id: ReaderId,
+    assignment: Assignment<Address>,
     sender: SyncSender<(ReaderId, Report)>,
     reports: Receiver<(ReaderId, Report)>,
-    /// The time of the next reader of each address, and the pause before it.
-    retries: BTreeMap<String, (Instant, Duration)>,
     clock: SteadyClock,
     /// The time by which the clock of each primary is ahead of the steady time.
     clock_leads_ms: BTreeMap<String, i64>,
@@ -73,6 +71,18 @@ pub(super) struct Streams {
     uploading: BTreeSet<TimelineId>,
     /// The first timeline of this process.
     first_timeline: TimelineId,
+}
+
+impl Stream {
+    fn count_keys(&self, reading: &Reading, journal: &mut Journal) {
+        // After a restart, the address has a server with other data.
+        if let Some(timeline) = self.timeline
+            && !reading.status.is_loading
+            && reading.status.replication_id == self.replication_id
+        {
+            journal.see_keys(timeline, reading.probe.at_ms, reading.status.keys);
+        }
+    }
 }
 
 impl Streams {
@@ -89,10 +99,9 @@ impl Streams {
             target: Arc::clone(target),
             follows: options.follows,
             streams: BTreeMap::new(),
-            next_id: 0,
+            assignment: Assignment::new(RETRY_RULES),
             sender,
             reports,
-            retries: BTreeMap::new(),
             clock,
             clock_leads_ms: BTreeMap::new(),
             lead_errors_ms: BTreeMap::new(),
@@ -111,11 +120,6 @@ impl Streams {
         &self.clock_leads_ms
     }
 
-    /// Whether a snapshot is arriving, or is on its way to the target.
-    pub fn has_snapshots(&self, journal: &Journal) -> bool {
-        journal.catalog().timelines.values().any(|timeline| timeline.snapshot.is_none())
-    }
-
     /// Whether a reader without a fault waits for its snapshot to begin. The primary may be writing another one.
     pub fn is_waiting(&self, notices: &Notices) -> bool {
         self.streams
@@ -125,26 +129,27 @@ impl Streams {
 
     /// Ends the readers of other servers, and starts the missing ones.
     pub fn follow(&mut self, primaries: &[Primary], journal: &mut Journal) -> Outcome {
-        self.end_where(journal, |_, stream| {
-            primaries.iter().all(|primary| primary.address != stream.address)
-        });
         let is_known =
             |address: &String| primaries.iter().any(|primary| primary.address.to_string() == *address);
-        self.retries.retain(|address, _| is_known(address));
         self.clock_leads_ms.retain(|address, _| is_known(address));
         self.lead_errors_ms.retain(|address, _| is_known(address));
+        self.assignment
+            .see_primaries(time::uptime_ms(), primaries.iter().map(|primary| primary.address.clone()));
+        while let Some(action) = self.assignment.next_action(time::uptime_ms()) {
+            match action {
+                Action::Start { reader, index, .. } => {
+                    self.start(reader, primaries[index].clone(), None, journal)?;
+                }
+                Action::End(reader) => self.end_where(journal, |id, _| id == reader),
+            }
+        }
         for primary in primaries {
-            let mut has_reader = false;
             for stream in self.streams.values().filter(|stream| stream.address == primary.address) {
                 stream
                     .assigned_slots
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .clone_from(&primary.slots);
-                has_reader = true;
-            }
-            if !has_reader && self.may_start(&primary.address) {
-                self.start(primary.clone(), None, journal)?;
             }
         }
         Ok(())
@@ -152,45 +157,24 @@ impl Streams {
 
     /// Begins a new snapshot of one shard if its last one is older than `age`. Ends the readers that a new one has replaced.
     pub fn renew(&mut self, age: Duration, journal: &mut Journal) -> Outcome {
-        let timelines = &journal.catalog().timelines;
-        let timeline_of = |stream: &Stream| timelines.get(&stream.timeline?);
-        let is_done = |new: &&Timeline| {
-            let old = new.replaces.and_then(|old| timelines.get(&old)?.usable_ms());
-            new.usable_ms().zip(old).is_some_and(|(new, old)| old.1 >= new.0 + HANDOVER_MS / 2)
-        };
-        let replaced: Vec<_> =
-            self.streams.values().filter_map(timeline_of).filter(is_done).map(|new| new.replaces).collect();
-        let due_ms = |timeline: &Timeline| {
-            let first_ms = timeline.usable_ms()?.0;
-            // A server that writes such commands all the time would gain nothing.
-            let is_blocked = timeline.unknown.as_ref().is_some_and(|unknown| unknown.time_ms > first_ms);
-            Some(first_ms.saturating_add(time::duration_ms(if is_blocked {
-                age.min(BLOCKED_AGE)
-            } else {
-                age
-            })))
-        };
-        let is_alone = |stream: &Stream| {
-            self.streams.values().filter(|other| other.address == stream.address).count() == 1
-        };
-        let is_busy = self.has_snapshots(journal)
-            || self.streams.values().any(|stream| stream.is_renewal && stream.timeline.is_none());
-        let candidates = self
-            .streams
-            .values()
-            .filter(|stream| !is_busy && is_alone(stream) && self.may_start(&stream.address));
-        let due = candidates
-            .filter_map(|stream| Some((due_ms(timeline_of(stream)?)?, stream)))
-            .filter(|(due_ms, _)| *due_ms < journal.now_ms());
-        if let Some((_, stream)) = due.min_by_key(|(due_ms, _)| *due_ms) {
+        let now_ms = time::uptime_ms();
+        let readers = Vec::from_iter(self.streams.iter().map(|(&id, stream)| ReaderState {
+            id,
+            timeline: stream.timeline,
+            is_renewal: stream.is_renewal,
+            may_be_renewed: self.assignment.may_add_beside(now_ms, id),
+        }));
+        let due = renewal::due(&readers, time::duration_ms(age), journal);
+        if let Some(stream) = due.and_then(|id| self.streams.get(&id)) {
             let slots = stream.assigned_slots.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            self.start(
-                Primary { address: stream.address.clone(), slots, node_id: stream.node_id.clone() },
-                stream.timeline,
-                journal,
-            )?;
+            let primary = Primary { address: stream.address.clone(), slots, node_id: stream.node_id.clone() };
+            let id = self.assignment.add_reader(now_ms, primary.address.clone());
+            self.start(id, primary, stream.timeline, journal)?;
         }
-        self.end_where(journal, |_, stream| stream.timeline.is_some() && replaced.contains(&stream.timeline));
+        let replaced = renewal::replaced(&readers, journal);
+        self.end_where(journal, |_, stream| {
+            stream.timeline.is_some_and(|timeline| replaced.contains(&timeline))
+        });
         Ok(())
     }
 
@@ -243,14 +227,7 @@ impl Streams {
             }
             Report::Probed(reading) => {
                 self.clock_leads_ms.extend(reading.exact_lead_ms().map(|lead_ms| (address, lead_ms)));
-                // After a restart, the address has a server with other data.
-                let status = &reading.status;
-                if let Some(timeline) = stream.timeline
-                    && !status.is_loading
-                    && status.replication_id == stream.replication_id
-                {
-                    journal.see_keys(timeline, reading.probe.at_ms, status.keys);
-                }
+                stream.count_keys(&reading, journal);
             }
             Report::Continued { timeline, offset, replication_id }
                 if journal.continue_timeline(timeline, offset)? =>
@@ -297,7 +274,7 @@ impl Streams {
                 let timelines = &journal.catalog().timelines;
                 let is_new = timelines.get(&timeline).is_some_and(|timeline| timeline.times_ms.is_none());
                 if is_new && !points.is_empty() {
-                    self.retries.remove(&address);
+                    self.assignment.see_progress(id);
                 }
                 if let Some(name) = points.iter().find_map(|point| point.unknown.as_ref()) {
                     notices.remark("unknown", &UnknownCommand::warning(&address, name));
@@ -330,16 +307,17 @@ impl Streams {
         Ok(())
     }
 
-    fn may_start(&self, address: &Address) -> bool {
-        self.retries.get(&address.to_string()).is_none_or(|(at, _)| *at <= Instant::now())
-    }
-
-    fn start(&mut self, primary: Primary, renewed: Option<TimelineId>, journal: &Journal) -> Outcome {
+    fn start(
+        &mut self,
+        id: ReaderId,
+        primary: Primary,
+        renewed: Option<TimelineId>,
+        journal: &Journal,
+    ) -> Outcome {
         let Primary { address, slots, node_id } = primary;
         let assigned_slots = Arc::new(Mutex::new(slots));
-        self.next_id += 1;
         let reporter = Reporter {
-            id: self.next_id,
+            id,
             address: address.clone(),
             node_id: node_id.clone(),
             access: Arc::clone(&self.servers.access),
@@ -359,7 +337,7 @@ impl Streams {
             timeline: None,
             replication_id: String::new(),
         };
-        self.streams.insert(self.next_id, stream);
+        self.streams.insert(id, stream);
         reporter.start(if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S })
     }
 
@@ -391,7 +369,7 @@ impl Streams {
     }
 
     fn end_where(&mut self, journal: &mut Journal, is_meant: impl Fn(ReaderId, &Stream) -> bool) {
-        for (_, stream) in self.streams.extract_if(.., |id, stream| is_meant(*id, stream)) {
+        for (reader, stream) in self.streams.extract_if(.., |id, stream| is_meant(*id, stream)) {
             stream.timeline.into_iter().for_each(|id| journal.end_timeline(id));
             let is_useless = |id: &TimelineId| {
                 let timeline = journal.catalog().timelines.get(id);
@@ -401,10 +379,8 @@ impl Streams {
             };
             let useless = stream.timeline.filter(is_useless);
             useless.into_iter().for_each(|id| journal.drop_timeline(id));
-            let (at, pause) =
-                self.retries.entry(stream.address.to_string()).or_insert((Instant::now(), RETRY_TIME));
-            *pause = if useless.is_some() { (*pause * 2).min(RETRY_TIME_MAX) } else { RETRY_TIME };
-            *at = Instant::now() + *pause;
+            let ending = if useless.is_some() { Ending::Wasteful } else { Ending::Usual };
+            self.assignment.see_end(time::uptime_ms(), reader, ending);
         }
     }
 

@@ -10,6 +10,8 @@ use shoal_state_machine::Rng;
 /// The number of keys that the one key represents.
 const KEYS: u64 = 1000;
 const IDLE_MS: u64 = 500;
+/// A survey names a primary this long before it accepts readers again.
+const LOADING_MS: u64 = 2000;
 
 pub(super) struct Primary {
     pub key: &'static str,
@@ -53,6 +55,11 @@ impl Primary {
 
     pub fn id(&self) -> String {
         format!("{:020x}{:020x}", xxhash_rust::xxh3::xxh3_64(self.key.as_bytes()), self.replication_id)
+    }
+
+    /// Whether a survey names it.
+    pub fn is_listed(&self, now_ms: u64) -> bool {
+        now_ms + LOADING_MS >= self.down_until_ms
     }
 
     pub fn clock_ms(&self, now_ms: u64) -> u64 {

@@ -8,18 +8,19 @@ use crate::save::dating::{Beginning, Dating};
 use crate::save::journal::{Job, Journal, Rules};
 use crate::save::lease::{Lease, Process, RENEWAL_MS};
 use crate::save::placing::{Placing, Probe};
+use crate::save::renewal::{self, ReaderState};
 use crate::save::retention::Keep;
+use crate::save::streams::RETRY_RULES;
 use crate::save::upkeep::Upkeep;
 use crate::{Target, labels};
 use shoal_formats::mark::STEP_MS;
 use shoal_source::tap::Contents;
 use shoal_source::{ErrorKind, Outcome, time};
 use shoal_state_machine::Rng;
+use shoal_stream::{Action, Assignment, Ending, ReaderId};
 use std::collections::VecDeque;
 
 const SNAPSHOT_AGE_MS: u64 = 50_000;
-/// The time for which the old timeline continues beside a new one.
-const OVERLAP_MS: u64 = 3000;
 const PROBE_MS: u64 = 500;
 /// The number of bytes that a reader gets in one tick, so a backlog takes time.
 const READ_BYTES: usize = 1500;
@@ -39,12 +40,15 @@ struct Running {
     /// The time by which the steady time is ahead of the true one.
     lead_ms: i64,
     began_ms: u64,
+    /// It names each primary by the index of its shard, and counts the steady time.
+    assignment: Assignment<usize>,
     readers: Vec<Reader>,
     unstored: VecDeque<(String, Vec<u8>)>,
     slow: VecDeque<SlowWork>,
 }
 
 struct Reader {
+    id: ReaderId,
     shard: usize,
     timeline: TimelineId,
     replication_id: String,
@@ -121,46 +125,67 @@ impl Writer {
         let findings = Journal::first_audit(&archive.catalog, Some(KEEP)).run(target)?;
         let began_ms = labels::begin(&mut archive.catalog, own_ms, clocks_ms);
         let rules = Rules { follows: true, batch_ms: 1000, keep: Some(KEEP), writer: self.id };
-        let (readers, unstored, slow) = Default::default();
         let journal = Journal::new(archive, &findings, rules, began_ms).0;
-        Ok(Running { journal, lead_ms: time::lead_ms(began_ms, now_ms), began_ms, readers, unstored, slow })
+        Ok(Running {
+            journal,
+            lead_ms: time::lead_ms(began_ms, now_ms),
+            began_ms,
+            assignment: Assignment::new(RETRY_RULES),
+            readers: Vec::new(),
+            unstored: VecDeque::new(),
+            slow: VecDeque::new(),
+        })
     }
 }
 
 impl Running {
     fn keep_readers(&mut self, now_ms: u64, primaries: &mut [Primary]) -> Outcome {
         let steady_ms = self.journal.now_ms();
-        for (shard, primary) in primaries.iter_mut().enumerate() {
-            let timelines = &self.journal.catalog().timelines;
-            let own: Vec<&Reader> = self.readers.iter().filter(|reader| reader.shard == shard).collect();
-            let usable_ms = |reader: &Reader| timelines.get(&reader.timeline)?.usable_ms();
-            match own[..] {
-                _ if now_ms < primary.down_until_ms => self.end_where(|reader| reader.shard == shard),
-                [] => self.connect(shard, primary, now_ms, None)?,
-                [only]
-                    if usable_ms(only)
-                        .is_some_and(|(first_ms, _)| first_ms + SNAPSHOT_AGE_MS < steady_ms) =>
-                {
-                    self.connect(shard, primary, now_ms, Some(only.timeline))?;
+        // A stopped process can miss the whole time in which a primary is down.
+        self.end_where(|reader| {
+            let primary = &primaries[reader.shard];
+            now_ms < primary.down_until_ms || reader.replication_id != primary.id()
+        });
+        let shards = Vec::from_iter((0..primaries.len()).filter(|shard| primaries[*shard].is_listed(now_ms)));
+        self.assignment.see_primaries(steady_ms, shards.iter().copied());
+        while let Some(action) = self.assignment.next_action(steady_ms) {
+            match action {
+                Action::Start { reader, index, .. } if now_ms < primaries[shards[index]].down_until_ms => {
+                    self.assignment.see_end(steady_ms, reader, Ending::Usual);
                 }
-                [old, new]
-                    if usable_ms(old)
-                        .zip(usable_ms(new))
-                        .is_some_and(|(old, new)| old.1 > new.0 + OVERLAP_MS) =>
-                {
-                    let timeline = old.timeline;
-                    self.end_where(|reader| reader.timeline == timeline);
+                Action::Start { reader, index, .. } => {
+                    self.connect(reader, shards[index], &mut primaries[shards[index]], now_ms, None)?;
                 }
-                _ => {}
+                Action::End(id) => self.end_where(|reader| reader.id == id),
             }
-            // A stopped process can miss the whole time in which a primary is down.
-            self.end_where(|reader| reader.shard == shard && reader.replication_id != primary.id());
         }
+        self.renew(now_ms, primaries)
+    }
+
+    fn renew(&mut self, now_ms: u64, primaries: &mut [Primary]) -> Outcome {
+        let steady_ms = self.journal.now_ms();
+        let states = Vec::from_iter(self.readers.iter().map(|reader| ReaderState {
+            id: reader.id,
+            timeline: Some(reader.timeline),
+            // This matters only before a reader has its timeline, and a simulated one gets that at once.
+            is_renewal: false,
+            may_be_renewed: self.assignment.may_add_beside(steady_ms, reader.id),
+        }));
+        let due = renewal::due(&states, SNAPSHOT_AGE_MS, &self.journal);
+        if let Some(&Reader { shard, timeline, .. }) =
+            self.readers.iter().find(|reader| Some(reader.id) == due)
+        {
+            let id = self.assignment.add_reader(steady_ms, shard);
+            self.connect(id, shard, &mut primaries[shard], now_ms, Some(timeline))?;
+        }
+        let replaced = renewal::replaced(&states, &self.journal);
+        self.end_where(|reader| replaced.contains(&reader.timeline));
         Ok(())
     }
 
     fn connect(
         &mut self,
+        id: ReaderId,
         shard: usize,
         primary: &mut Primary,
         now_ms: u64,
@@ -204,6 +229,7 @@ impl Running {
             Beginning { offset, is_continued: earlier.is_some(), is_cluster: true, is_marked: true };
         let placing = Placing::new(probe, labels::shift_ms(self.journal.catalog(), u64::MAX), earlier);
         self.readers.push(Reader {
+            id,
             shard,
             timeline,
             replication_id,
@@ -226,13 +252,12 @@ impl Running {
             if !bytes.is_empty() {
                 reader.dating.feed(bytes, probe.at_ms)?;
                 reader.dating.take_activity().then(|| self.journal.see_change());
-                self.journal.add_stream(
-                    reader.timeline,
-                    &reader.replication_id,
-                    start,
-                    bytes,
-                    reader.dating.take_points(),
-                )?;
+                let points = reader.dating.take_points();
+                let timeline = self.journal.catalog().timelines.get(&reader.timeline);
+                if !points.is_empty() && timeline.is_some_and(|timeline| timeline.times_ms.is_none()) {
+                    self.assignment.see_progress(reader.id);
+                }
+                self.journal.add_stream(reader.timeline, &reader.replication_id, start, bytes, points)?;
             }
             if now_ms.is_multiple_of(PROBE_MS) {
                 reader.dating.see_probe(probe);
@@ -243,17 +268,19 @@ impl Running {
     }
 
     fn end_where(&mut self, is_meant: impl Fn(&Reader) -> bool) {
-        for Reader { timeline, .. } in self.readers.extract_if(.., |reader| is_meant(reader)) {
+        for Reader { id, timeline, .. } in self.readers.extract_if(.., |reader| is_meant(reader)) {
             self.journal.end_timeline(timeline);
-            if self
+            let is_useless = self
                 .journal
                 .catalog()
                 .timelines
                 .get(&timeline)
-                .is_some_and(|timeline| timeline.times_ms.is_none())
-            {
+                .is_some_and(|timeline| timeline.times_ms.is_none());
+            if is_useless {
                 self.journal.drop_timeline(timeline);
             }
+            let ending = if is_useless { Ending::Wasteful } else { Ending::Usual };
+            self.assignment.see_end(self.journal.now_ms(), id, ending);
         }
     }
 

@@ -9,6 +9,7 @@ use shoal_client::Address;
 use shoal_manager::Access;
 use shoal_source::probe::Probe;
 use shoal_source::{ErrorKind, Outcome};
+use shoal_stream::ReaderId;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,6 +27,8 @@ pub(super) struct Line {
     pub last: Reading,
     /// The primary that has given it.
     pub address: Option<Address>,
+    /// The number of the recorder in the assignment of its part. It stays until the watcher has reported the recorder's end.
+    pub reader: Option<ReaderId>,
     /// The end of the stream when the primary was first seen without slots. `None` while it has some.
     idle_from: Option<u64>,
     recorder: Option<Recorder>,
@@ -50,6 +53,7 @@ impl Line {
             spool: Arc::new(Spool::new(directory, place.offset)),
             last: Reading { entry, ..Reading::default() },
             address: None,
+            reader: None,
             idle_from: (place.held.is_empty() && place.arriving.is_empty()).then_some(place.offset),
             recorder: None,
             probe: None,

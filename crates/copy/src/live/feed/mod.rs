@@ -14,6 +14,8 @@ mod watcher;
 
 pub(super) use recorder::LEASE_S;
 pub(super) use snapshots::Snapshots;
+#[cfg(test)]
+pub(super) use watcher::RETRY_RULES;
 
 use super::batch::{Batch, Filter, Flow, Halt, Supply};
 use super::merge::{Merger, Round, queue_round};

@@ -1,4 +1,5 @@
-//! A thread that keeps a recorder on each primary of the source, and makes the rounds.
+//! A thread that keeps a recorder on each primary of the source, and makes the rounds. [`Assignment`] decides
+//! when a primary is tried. The watcher finds the line that this primary continues.
 
 use super::Mailbox;
 use super::line::Line;
@@ -15,12 +16,13 @@ use shoal_source::servers::{Primary, Servers, SourceView, Surveyor};
 use shoal_source::slots::Holding;
 use shoal_source::tap::ResumePoint;
 use shoal_source::time::uptime_ms;
-use shoal_source::{ErrorKind, Outcome, spawn};
+use shoal_source::{Error, ErrorKind, Outcome, spawn};
+use shoal_stream::{Action, Assignment, Ending, ReaderId, RetryRules};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The time between two rounds, usually and in a hurry.
 const ROUND_TIME: Duration = Duration::from_millis(50);
@@ -28,10 +30,11 @@ const HURRIED_ROUND_TIME: Duration = Duration::from_millis(5);
 /// The time between two surveys of a part while something changes, and the number of such steps otherwise.
 const SURVEY_STEP: Duration = Duration::from_millis(100);
 const CALM_SURVEY_STEPS: u32 = 10;
-/// The time between two attempts to read a primary.
-const RETRY_TIME: Duration = Duration::from_millis(100);
 /// The time in which a primary with another stream may still give way to a replica with the known one.
-const STRANGER_TIME: Duration = Duration::from_secs(5);
+const STRANGER_MS: u64 = 5000;
+/// The time between two attempts to read a primary. It does not grow, because the copy stands still meanwhile.
+pub(in crate::live) const RETRY_RULES: RetryRules =
+    RetryRules { pause_ms: 100, pause_max_ms: 100, memory_ms: Some(STRANGER_MS) };
 
 pub(super) struct Watcher {
     parts: Vec<Arc<Part>>,
@@ -41,16 +44,16 @@ pub(super) struct Watcher {
     slots: SlotRanges,
     /// The rounds that wait for their bytes.
     pending: VecDeque<Round>,
-    /// The primaries without a line, by their addresses.
-    attempts: BTreeMap<String, Attempts>,
+    /// One for each part.
+    readers: Vec<PartReaders>,
     mailbox: Weak<Mailbox>,
 }
 
-/// The attempts to read one primary.
-struct Attempts {
-    first: Instant,
-    last: Instant,
-    result: Outcome,
+/// The readers of the primaries of one part.
+struct PartReaders {
+    assignment: Assignment<Address>,
+    /// The error of each primary whose last attempt has failed, by its address.
+    failures: BTreeMap<String, Error>,
 }
 
 /// A thread of its own surveys each part, because a server that is cut off holds up a survey.
@@ -64,20 +67,26 @@ impl Watcher {
     pub fn new(
         topology: &Topology,
         directory: &Path,
-        lines: Vec<Line>,
+        mut lines: Vec<Line>,
         mailbox: &Arc<Mailbox>,
     ) -> Outcome<Self> {
         let mut slots = SlotRanges::default();
         lines.iter().for_each(|line| slots.add(&line.last.entry.own));
         let parts = topology.parts.iter().map(Part::start).collect::<Outcome<_>>()?;
-        let (pending, attempts) = Default::default();
+        let new_readers =
+            |_| PartReaders { assignment: Assignment::new(RETRY_RULES), failures: BTreeMap::new() };
+        let mut readers = Vec::from_iter(topology.parts.iter().map(new_readers));
+        for line in lines.iter_mut().filter(|line| line.is_attached()) {
+            let assignment = &mut readers[line.part].assignment;
+            line.reader = line.address.clone().map(|address| assignment.add_reader(uptime_ms(), address));
+        }
         Ok(Self {
             parts,
             directory: directory.to_owned(),
             lines,
             slots,
-            pending,
-            attempts,
+            pending: VecDeque::new(),
+            readers,
             mailbox: Arc::downgrade(mailbox),
         })
     }
@@ -135,37 +144,62 @@ impl Watcher {
 
     /// Gives each primary of a view its line.
     fn follow(&mut self, part: usize, view: &SourceView, mailbox: &Mailbox) -> Flow {
-        for line in self.lines.iter_mut().filter(|line| line.part == part) {
-            if view.primaries.iter().all(|primary| !line.is_at(&primary.address)) {
-                line.detach();
-            }
+        self.report_detached(part);
+        let assignment = &mut self.readers[part].assignment;
+        // These readers have lasted since the previous look.
+        for reader in self.lines.iter().filter(|line| line.part == part).filter_map(|line| line.reader) {
+            assignment.see_progress(reader);
         }
-        let mut trouble = None;
-        for primary in &view.primaries {
-            let (name, now) = (primary.address.to_string(), Instant::now());
-            if self.lines.iter().any(|line| line.part == part && line.is_at(&primary.address)) {
-                self.attempts.remove(&name);
-                continue;
-            }
-            let earlier =
-                self.attempts.remove(&name).filter(|earlier| earlier.last.elapsed() < STRANGER_TIME);
-            let attempts = match earlier {
-                Some(earlier) if earlier.last.elapsed() < RETRY_TIME => earlier,
-                earlier => {
-                    let first = earlier.map_or(now, |earlier| earlier.first);
-                    let result = match self.read(part, primary, first.elapsed() >= STRANGER_TIME, mailbox) {
-                        Ok(()) => Ok(()),
-                        Err(Halt::Failed(error)) => Err(error),
+        assignment.see_primaries(uptime_ms(), view.primaries.iter().map(|primary| primary.address.clone()));
+        while let Some(action) = self.readers[part].assignment.next_action(uptime_ms()) {
+            match action {
+                Action::Start { reader, index, tried_ms } => {
+                    let primary = &view.primaries[index];
+                    let failure = match self.read(part, primary, tried_ms >= STRANGER_MS, mailbox) {
+                        Ok(()) => None,
+                        Err(Halt::Failed(error)) => Some(error),
                         Err(halt) => return Err(halt),
                     };
-                    Attempts { first, last: Instant::now(), result }
+                    self.report_attempt(part, reader, &primary.address, failure);
                 }
-            };
-            trouble = trouble.or(attempts.result.clone().err());
-            self.attempts.insert(name, attempts);
+                Action::End(reader) => {
+                    let is_meant = |line: &&mut Line| line.part == part && line.reader == Some(reader);
+                    self.lines.iter_mut().filter(is_meant).for_each(Line::detach);
+                }
+            }
         }
-        self.attempts.retain(|_, attempts| attempts.last.elapsed() < STRANGER_TIME);
-        trouble.map_or(Ok(()), |error| Err(error.into()))
+        let names = || view.primaries.iter().map(|primary| primary.address.to_string());
+        let failures = &mut self.readers[part].failures;
+        failures.retain(|failed, _| names().any(|name| name == *failed));
+        names().find_map(|name| failures.get(&name)).map_or(Ok(()), |error| Err(error.clone().into()))
+    }
+
+    /// Tells the assignment about the lines that have lost their recorders.
+    fn report_detached(&mut self, part: usize) {
+        for line in self.lines.iter_mut().filter(|line| line.part == part && !line.is_attached()) {
+            if let Some(reader) = line.reader.take() {
+                self.readers[part].assignment.see_end(uptime_ms(), reader, Ending::Urgent);
+            }
+        }
+    }
+
+    /// An attempt can take the line of another primary. It can also leave its own primary without a line, and not fail.
+    fn report_attempt(&mut self, part: usize, reader: ReaderId, address: &Address, failure: Option<Error>) {
+        self.report_detached(part);
+        let PartReaders { assignment, failures } = &mut self.readers[part];
+        match self.lines.iter_mut().find(|line| line.part == part && line.is_at(address)) {
+            Some(line) => {
+                if let Some(earlier) = line.reader.replace(reader) {
+                    assignment.see_end(uptime_ms(), earlier, Ending::Urgent);
+                }
+                assignment.see_start(uptime_ms(), reader);
+            }
+            None => assignment.see_end(uptime_ms(), reader, Ending::Usual),
+        }
+        match failure {
+            Some(error) => failures.insert(address.to_string(), error),
+            None => failures.remove(&address.to_string()),
+        };
     }
 
     /// Reads a primary without a line. It gets one, unless new snapshots are needed.

@@ -1,11 +1,14 @@
-//! Runs the merger against a model of a source. A seed chooses writes, spans, moving slots, failovers, and kills of the copy.
+//! Runs the merger and the assignment of readers against a model of a source. A seed chooses writes, spans, moving slots,
+//! failovers, broken connections, and kills of the copy.
 //!
 //! `SHOAL_COPY_SEEDS=0..500 cargo test -p shoal-copy simulation` runs more seeds.
 
+mod readers;
 mod source;
 
 use super::fuzz::whole_filter;
 use super::*;
+use readers::Readers;
 use shoal_state_machine::Rng;
 use source::{Data, Source, apply, sum};
 
@@ -17,6 +20,7 @@ struct World {
     source: Source,
     now_ms: u64,
     merger: Option<Merger>,
+    readers: Readers,
     /// The destination, with its position as JSON.
     data: Data,
     position: String,
@@ -51,6 +55,7 @@ impl World {
         let snapshots = Some((0, Vec::new()));
         Self {
             rng,
+            readers: Readers::new(source.shard_count()),
             source,
             now_ms,
             merger,
@@ -97,7 +102,7 @@ impl World {
                 );
             }
             8..16 if self.snapshots.is_some() => self.take_snapshot(),
-            8..16 => self.probe(),
+            8..16 => self.probe(has_faults),
             16 if has_faults && self.rng.chance(1, 15) && self.snapshots.is_none() => {
                 (self.merger, self.probing) = (None, None);
             }
@@ -106,6 +111,7 @@ impl World {
             _ => {}
         }
         if let Some((index, offset)) = self.source.take_failover() {
+            self.readers.fail_over(index);
             self.probing = None;
             let position: Position = serde_json::from_str(&self.position).unwrap_or_default();
             let is_behind = position.streams.get(index).is_none_or(|place| place.offset <= offset);
@@ -151,10 +157,16 @@ impl World {
             .enumerate()
             .for_each(|(index, place)| merger.add_stream(place, self.source.tape(index)));
         self.merger = Some(merger);
+        self.readers = Readers::new(self.source.shard_count());
     }
 
-    fn probe(&mut self) {
+    fn probe(&mut self, has_faults: bool) {
         let (Some(merger), count) = (&mut self.merger, self.source.shard_count()) else { return };
+        self.readers.follow(self.now_ms, has_faults, &mut self.rng);
+        if !self.readers.are_complete() {
+            self.probing = None;
+            return;
+        }
         let new = || {
             (
                 Round { at_ms: self.now_ms, entries: vec![Entry::default(); count], ..Round::default() },
