@@ -1,4 +1,5 @@
 //! Finds the primaries of a source, and reads them as a replica would. `shoal backup` and `shoal copy` use it.
+//! The pure crate `shoal-stream` decides when a reader starts, and what the commands of its stream mean.
 //!
 //! | modules | concern |
 //! |---|---|
