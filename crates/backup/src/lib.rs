@@ -15,7 +15,8 @@
 //! | `catalog`, `object` | the stored format |
 //! | `target`, `source` | directories and S3; the source that each timeline belongs to |
 //!
-//! `shoal-source` finds and reads the primaries, and has the errors. Messages go to the operator of `shoal-manager`.
+//! `shoal-source` finds and reads the primaries, and has the errors. Messages go to the operator of
+//! `shoal-manager`.
 
 mod archive;
 mod audit;

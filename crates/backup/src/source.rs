@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 /// The number of a source in its catalog.
 pub(crate) type SourceId = u64;
 
-/// A server that has started from an old snapshot of another one is a copy, and not its successor. The catalog shows that
-/// if it has later changes of the other one.
+/// A server that has started from an old snapshot of another one is a copy, and not its successor. The
+/// catalog shows that if it has later changes of the other one.
 pub(crate) fn unless_copy(fingerprint: &Fingerprint, catalog: &Catalog) -> Fingerprint {
     let is_copy = fingerprint.parent().is_some_and(|(id, offset)| {
         catalog.timelines.values().any(|timeline| timeline.replication_id == id && timeline.end >= offset)

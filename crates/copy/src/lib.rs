@@ -7,7 +7,8 @@
 //! | `topology`, `pool` | the parts of a side, and the part that has a key; the file of a proxy as such parts |
 //! | `side`, `links` | the present primaries of a side, and requests that follow its failovers and moving slots |
 //!
-//! `shoal-source` finds and reads the primaries, and has the errors. `shoal-stream` assigns the readers, and interprets their streams.
+//! `shoal-source` finds and reads the primaries, and has the errors. `shoal-stream` assigns the readers, and
+//! interprets their streams.
 
 mod choice;
 pub mod compare;

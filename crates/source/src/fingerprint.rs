@@ -7,13 +7,14 @@ use shoal_protocol::info::{info_count, info_field};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// The digests of facts about a source. Its servers change one at a time, so one common fact shows the same source.
+/// The digests of facts about a source. Its servers change one at a time, so one common fact shows the same
+/// source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Fingerprint {
     facts: BTreeSet<u64>,
-    /// The ID of the stream from which that of a server has branched off, and the offset of that. It is not stored, because
-    /// the server of that stream may still run.
+    /// The ID of the stream from which that of a server has branched off, and the offset of that. It is not
+    /// stored, because the server of that stream may still run.
     #[serde(skip)]
     parent: Option<(String, u64)>,
 }

@@ -1,10 +1,11 @@
-//! Finds the primaries of a source, and reads them as a replica would. `shoal backup` and `shoal copy` use it.
-//! The pure crate `shoal-stream` decides when a reader starts, and what the commands of its stream mean.
+//! Finds the primaries of a source, and reads them as a replica would. `shoal backup` and `shoal copy` use
+//! it. The pure crate `shoal-stream` decides when a reader starts, and what the commands of its stream mean.
 //!
 //! | modules | concern |
 //! |---|---|
 //! | `servers`, `fingerprint` | the primaries behind an address; the identity of a source |
-//! | `reader`, `tap`, `head` | the thread that reads a primary; its connection; the part of a snapshot before its keys |
+//! | `reader`, `tap` | the thread that reads a primary; its connection |
+//! | `head` | the part of a snapshot before its keys |
 //! | `probe` | the state of a primary, from INFO and CLUSTER NODES |
 //! | `slots` | the slots of a primary at one point of its stream |
 //! | `error`, `scratch`, `time` | the errors of both tools; temporary files; times as users write them |

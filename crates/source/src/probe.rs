@@ -1,5 +1,5 @@
-//! Asks a primary for its state, with INFO and CLUSTER NODES. A stream has no room for questions, so this needs a
-//! second connection.
+//! Asks a primary for its state, with INFO and CLUSTER NODES. A stream has no room for questions, so this
+//! needs a second connection.
 
 use crate::{Error, ErrorKind, Outcome};
 use shoal_client::{Address, Client, Timeouts};

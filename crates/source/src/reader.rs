@@ -1,7 +1,8 @@
-//! The thread that reads one primary as a replica would. It only moves bytes, and its [`Recipient`] makes all decisions.
+//! The thread that reads one primary as a replica would. It only moves bytes, and its [`Recipient`] makes all
+//! decisions.
 //!
 //! ```text
-//!  connect ─▶ inspect ─▶ REPLCONF ─▶ resume_point ─▶ PSYNC ─▶ begin, with any snapshot ─▶ Sink::take, repeatedly
+//!  connect ─▶ inspect ─▶ REPLCONF ─▶ resume_point ─▶ PSYNC ─▶ begin: snapshot ─▶ Sink::take: stream
 //! ```
 //!
 //! The first error of any step closes the connection, and goes to [`Recipient::end`].
@@ -44,7 +45,8 @@ pub trait Recipient: Send + 'static {
     /// The reader is no longer needed.
     fn resume_point(&self, handshake: &mut Self::Handshake, is_marked: bool) -> Outcome<Option<ResumePoint>>;
 
-    /// Takes the reply to PSYNC. It must save a snapshot that the reply announces, because the stream follows that.
+    /// Takes the reply to PSYNC. It must save a snapshot that the reply announces, because the stream follows
+    /// that.
     ///
     /// # Errors
     /// The snapshot cannot be saved, or the reader is no longer needed.

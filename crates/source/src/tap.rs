@@ -1,4 +1,5 @@
-//! A connection that reads a primary as a replica would, but never confirms anything. Only `reader` drives it.
+//! A connection that reads a primary as a replica would, but never confirms anything. Only `reader` drives
+//! it.
 
 use crate::{Error, ErrorKind, Outcome, fail};
 use shoal_client::{Client, ClientError};

@@ -6,8 +6,9 @@
 //!                                     └─▶ see_start, see_progress, see_end
 //! ```
 //!
-//! Readers start only after a survey, because an old list can name a server that has lost its role. The machine decides
-//! on one primary at a time. So the caller can carry out an action and report its result before it asks for the next one.
+//! Readers start only after a survey, because an old list can name a server that has lost its role. The
+//! machine decides on one primary at a time. So the caller can carry out an action and report its result
+//! before it asks for the next one.
 //!
 //! All times are milliseconds of one monotonic clock.
 
@@ -23,8 +24,8 @@ pub struct RetryRules {
     pub pause_ms: u64,
     /// The limit for a pause that [`Ending::Wasteful`] doubles.
     pub pause_max_ms: u64,
-    /// The attempts on a server are forgotten this long after the last one. With `None`, they are forgotten when the
-    /// server is no longer a primary.
+    /// The attempts on a server are forgotten this long after the last one. With `None`, they are forgotten
+    /// when the server is no longer a primary.
     pub memory_ms: Option<u64>,
 }
 
@@ -36,7 +37,8 @@ pub enum Action {
         reader: ReaderId,
         /// The place of its primary in the last survey.
         index: usize,
-        /// The time since the first attempt on this primary that has made no progress. It is 0 for the first attempt.
+        /// The time since the first attempt on this primary that has made no progress. It is 0 for the first
+        /// attempt.
         tried_ms: u64,
     },
     /// End this reader. The machine has forgotten it already.
@@ -48,7 +50,8 @@ pub enum Action {
 pub enum Ending {
     /// The next reader waits for the usual pause.
     Usual,
-    /// The primary has worked for nothing, for example on a snapshot. The pause doubles, so that it is not kept busy.
+    /// The primary has worked for nothing, for example on a snapshot. The pause doubles, so that it is not
+    /// kept busy.
     Wasteful,
     /// No new pause begins, because the stream is needed again at once.
     Urgent,
@@ -58,7 +61,8 @@ pub enum Ending {
 #[derive(Debug)]
 pub struct Assignment<P> {
     rules: RetryRules,
-    /// The primaries of the last survey, and the number of those that [`Assignment::next_action`] has examined.
+    /// The primaries of the last survey, and the number of those that [`Assignment::next_action`] has
+    /// examined.
     primaries: Vec<P>,
     examined: usize,
     readers: BTreeMap<ReaderId, Reader<P>>,
@@ -99,7 +103,8 @@ impl<P: Clone + PartialEq> Assignment<P> {
         }
     }
 
-    /// Takes the result of a survey. The caller then calls [`Assignment::next_action`] until that returns `None`.
+    /// Takes the result of a survey. The caller then calls [`Assignment::next_action`] until that returns
+    /// `None`.
     pub fn see_primaries(&mut self, now_ms: u64, primaries: impl IntoIterator<Item = P>) {
         self.primaries.clear();
         self.primaries.extend(primaries);
@@ -137,14 +142,16 @@ impl<P: Clone + PartialEq> Assignment<P> {
         self.last_id
     }
 
-    /// Whether a second reader may start beside this one. A primary has at most two, and its pauses also hold for them.
+    /// Whether a second reader may start beside this one. A primary has at most two, and its pauses also hold
+    /// for them.
     pub fn may_add_beside(&self, now_ms: u64, reader: ReaderId) -> bool {
         self.readers.get(&reader).is_some_and(|reader| {
             self.readers_of(&reader.primary).count() == 1 && !self.is_pausing(now_ms, &reader.primary)
         })
     }
 
-    /// The reader has got its stream. The usual pause begins now, so that [`Ending::Urgent`] cannot cause a busy loop.
+    /// The reader has got its stream. The usual pause begins now, so that [`Ending::Urgent`] cannot cause a
+    /// busy loop.
     pub fn see_start(&mut self, now_ms: u64, reader: ReaderId) {
         self.begin_pause(now_ms, reader, Ending::Usual);
     }
@@ -270,7 +277,7 @@ mod tests {
         for (break_ms, tried_ms) in [(4999, 11_999), (5000, 0)] {
             let assignment = &mut Assignment::new(FORGETTING);
             survey(assignment, 0, "a");
-            // A slow attempt is no break.
+            // A slow attempt does not count as a break.
             assignment.see_end(7000, 1, Ending::Usual);
             assert_eq!(survey(assignment, 7000 + break_ms, "a"), [start(2, 0, tried_ms)]);
         }

@@ -1,8 +1,8 @@
-//! The meaning of the commands in a replication stream. Only this file interprets MULTI, EXEC, SELECT and ECHO for
-//! backups, restores and copies.
+//! The meaning of the commands in a replication stream. Only this file interprets MULTI, EXEC, SELECT and
+//! ECHO for backups, restores and copies.
 //!
-//! A primary of Shoal puts its own records into the stream as the argument of an ECHO, because every replica can run
-//! that command. Each kind of record has its own prefix.
+//! A primary of Shoal puts its own records into the stream as the argument of an ECHO, because every replica
+//! can run that command. Each kind of record has its own prefix.
 
 use shoal_formats::mark::{self, StreamTimestamp};
 use shoal_protocol::number::parse_i64;
@@ -41,8 +41,8 @@ impl<'a> StreamEvent<'a> {
         command_of(request).map_or(Self::Unknown, |command| Self::of_command(command, request.argument(1)))
     }
 
-    /// Interprets a command of which only the name is known, and the first argument if [`has_text`] asks for that.
-    /// Other texts than marks and records of the lineage are not parsed.
+    /// Interprets a command of which only the name is known, and the first argument if [`has_text`] asks for
+    /// that. Other texts than marks and records of the lineage are not parsed.
     pub(crate) fn of_name(name: &[u8], text: &'a [u8]) -> Self {
         let is_needed =
             [mark::PREFIX, LINEAGE_PREFIX].iter().any(|prefix| text.starts_with(prefix.as_bytes()));

@@ -1,10 +1,11 @@
-//! The decisions that `shoal backup` and `shoal copy` share when they read a source. The crate is pure: `shoal-source` has
-//! the threads and the sockets.
+//! The decisions that `shoal backup` and `shoal copy` share when they read a source. The crate is pure:
+//! `shoal-source` has the threads and the sockets.
 //!
 //! | modules | concern |
 //! |---|---|
 //! | `assignment` | the machine that keeps a reader on each primary, and the pauses between attempts |
-//! | `events`, `scanner` | the meaning of a stream's commands; the search for them without keeping their arguments |
+//! | `events` | the meaning of a stream's commands |
+//! | `scanner` | the search for these commands without keeping their arguments |
 //! | `cut` | the events that tie the streams of two shards together |
 
 mod assignment;

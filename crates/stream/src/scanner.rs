@@ -27,7 +27,8 @@ pub struct Scanner {
 pub struct Found<'a> {
     /// In capitals. Empty if it is long.
     pub name: &'a [u8],
-    /// The scanner drops arguments. So it gives no number of a database, and the record of a span is another text for it.
+    /// The scanner drops arguments. So it gives no number of a database, and the record of a span is another
+    /// text for it.
     pub event: StreamEvent<'a>,
 }
 

@@ -4,8 +4,9 @@
 //!  survey ─▶ the primaries ─▶ Streams ─▶ a reader for each ─▶ Journal ─▶ Uploads ─▶ the target
 //! ```
 //!
-//! `dating`, `placing`, `journal`, `renewal`, `retention`, `upkeep` and `lease` make the decisions, together with the
-//! assignment of readers in `shoal-stream`. They get the time and the target as arguments, so `simulation` can run them.
+//! `dating`, `placing`, `journal`, `renewal`, `retention`, `upkeep` and `lease` make the decisions, together
+//! with the assignment of readers in `shoal-stream`. They get the time and the target as arguments, so
+//! `simulation` can run them.
 
 mod counts;
 mod dating;

@@ -1,5 +1,5 @@
-//! Dates the stream of one primary, and reports it to the recorder. The shared reader of `shoal-source` gets the bytes.
-//! The snapshot goes to a local file, so the target cannot slow the reader.
+//! Dates the stream of one primary, and reports it to the recorder. The shared reader of `shoal-source` gets
+//! the bytes. The snapshot goes to a local file, so the target cannot slow the reader.
 
 use super::dating::{Beginning, Dating};
 use super::placing::Placing;

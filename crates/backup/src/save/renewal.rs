@@ -19,7 +19,8 @@ pub(super) struct ReaderState {
     pub may_be_renewed: bool,
 }
 
-/// The reader whose snapshot is most overdue, if one is older than `age_ms`. Only one shard takes a snapshot at a time.
+/// The reader whose snapshot is most overdue, if one is older than `age_ms`. Only one shard takes a snapshot
+/// at a time.
 pub(super) fn due(readers: &[ReaderState], age_ms: u64, journal: &Journal) -> Option<ReaderId> {
     if has_open_snapshots(journal)
         || readers.iter().any(|reader| reader.is_renewal && reader.timeline.is_none())

@@ -1,5 +1,6 @@
-//! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one. [`Assignment`] and
-//! `renewal` decide that. This module carries out their decisions, and passes the reports of the readers to the journal.
+//! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one.
+//! [`Assignment`] and `renewal` decide that. This module carries out their decisions, and passes the reports
+//! of the readers to the journal.
 
 use super::journal::Journal;
 use super::prober::{Reading, SteadyClock};

@@ -2,7 +2,7 @@
 //! doubled, and a store that fails or loses objects. Each restore must be right, or refuse.
 //!
 //! ```text
-//!  Primary ─▶ Writer: the shipped Assignment, Dating, Journal, Upkeep, Lease ─▶ MemoryStore ─▶ the shipped restore ─▶ checks
+//!  Primary ─▶ Writer: the shipped decisions ─▶ MemoryStore ─▶ the shipped restore ─▶ checks
 //! ```
 //!
 //! `SHOAL_BACKUP_SEEDS=0..500 cargo test -p shoal-backup simulation` runs other seeds. A failure prints its seed and its events.

@@ -27,7 +27,8 @@ pub(super) struct Line {
     pub last: Reading,
     /// The primary that has given it.
     pub address: Option<Address>,
-    /// The number of the recorder in the assignment of its part. It stays until the watcher has reported the recorder's end.
+    /// The number of the recorder in the assignment of its part. It stays until the watcher has reported the
+    /// recorder's end.
     pub reader: Option<ReaderId>,
     /// The end of the stream when the primary was first seen without slots. `None` while it has some.
     idle_from: Option<u64>,

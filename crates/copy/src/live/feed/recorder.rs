@@ -1,4 +1,5 @@
-//! Writes the snapshot and the stream of one primary to files. The shared reader of `shoal-source` gets the bytes.
+//! Writes the snapshot and the stream of one primary to files. The shared reader of `shoal-source` gets the
+//! bytes.
 
 use super::spool::Spool;
 use shoal_client::{Address, Client};

@@ -32,7 +32,8 @@ const SURVEY_STEP: Duration = Duration::from_millis(100);
 const CALM_SURVEY_STEPS: u32 = 10;
 /// The time in which a primary with another stream may still give way to a replica with the known one.
 const STRANGER_MS: u64 = 5000;
-/// The time between two attempts to read a primary. It does not grow, because the copy stands still meanwhile.
+/// The time between two attempts to read a primary. It does not grow, because the copy cannot continue
+/// meanwhile.
 pub(in crate::live) const RETRY_RULES: RetryRules =
     RetryRules { pause_ms: 100, pause_max_ms: 100, memory_ms: Some(STRANGER_MS) };
 
@@ -183,7 +184,8 @@ impl Watcher {
         }
     }
 
-    /// An attempt can take the line of another primary. It can also leave its own primary without a line, and not fail.
+    /// An attempt can take the line of another primary. It can also leave its own primary without a line, and
+    /// not fail.
     fn report_attempt(&mut self, part: usize, reader: ReaderId, address: &Address, failure: Option<Error>) {
         self.report_detached(part);
         let PartReaders { assignment, failures } = &mut self.readers[part];

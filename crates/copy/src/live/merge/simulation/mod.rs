@@ -1,5 +1,5 @@
-//! Runs the merger and the assignment of readers against a model of a source. A seed chooses writes, spans, moving slots,
-//! failovers, broken connections, and kills of the copy.
+//! Runs the merger and the assignment of readers against a model of a source. A seed chooses writes, spans,
+//! moving slots, failovers, broken connections, and kills of the copy.
 //!
 //! `SHOAL_COPY_SEEDS=0..500 cargo test -p shoal-copy simulation` runs more seeds.
 

@@ -1,4 +1,5 @@
-//! Runs the shipped assignment of readers as the watcher does. Connections break, attempts fail, and primaries change.
+//! Runs the shipped assignment of readers as the watcher does. Connections break, attempts fail, and
+//! primaries change.
 
 use crate::live::feed::RETRY_RULES;
 use shoal_state_machine::Rng;
