@@ -87,7 +87,7 @@ impl TakenSlots {
             );
             match persistence.set_slots_aside(below, &taken, &reason) {
                 Ok(name) => {
-                    below.warn(&format!("{reason} The file {name} keeps them. `shoal restore` reads it."))
+                    below.warn(&format!("{reason} The file {name} keeps them. `shoal restore` reads it."));
                 }
                 Err(error) => {
                     below.warn(&format!(
