@@ -5,13 +5,13 @@ use super::batch::{Filter, Flow, Halt, Supply};
 use super::destination::record_of;
 use super::feed::{Feed, Snapshots};
 use super::follower::Follower;
-use super::look::Look;
+use super::look::{self, Look};
 use super::mail::Inbox;
 use super::notices::{Troubles, tell, warn};
 use super::position::Position;
 use super::scanning::{self, Scanning};
 use super::writer::{RETRY_PAUSE, RETRY_TIME, Writer, can_pass};
-use super::{ADDRESSES_MAX, CopyOptions, End, first, plan, returning, switch};
+use super::{ADDRESSES_MAX, CopyOptions, End, first, libraries, plan, returning, switch};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
 use shoal_copy_control::{Action, Admission, Control, Held, Observation, Permit, Settings};
@@ -106,6 +106,9 @@ impl<'a> Driver<'a> {
                 self.product.supply = Some(Box::new(feed));
             }
             Action::Look => {
+                if self.options.scans || self.writer.destination.is_foreign() {
+                    look::begin_streams(&mut self.source)?;
+                }
                 self.product.look = Look::with_lineages(&mut self.source)?;
                 return Ok(Continue(Observation::Primaries(self.product.look.primaries.clone())));
             }
@@ -170,8 +173,9 @@ impl<'a> Driver<'a> {
         self.require_separate_sides()?;
         let keys = self.writer.persist(|destination| plan::key_count(&mut destination.side))?;
         let Some(start) = self.become_writer(keys)? else { return Ok(Break(End::Done)) };
+        let is_empty = keys == 0 && !self.has_copied_libraries()?;
         let position = &self.writer.position;
-        let held = if keys == 0 {
+        let held = if is_empty {
             Held::Nothing
         } else if position.source.is_empty() {
             Held::GivenUp
@@ -184,6 +188,14 @@ impl<'a> Driver<'a> {
             can_resume: start == Start::Resume,
             takes_snapshots,
         })))
+    }
+
+    fn has_copied_libraries(&mut self) -> Outcome<bool> {
+        if self.writer.position.source.is_empty() {
+            return Ok(false);
+        }
+        let names = libraries::names(&mut self.writer.destination.side)?;
+        Ok(!names.is_subset(&self.writer.position.own_libraries))
     }
 
     fn require_separate_sides(&mut self) -> Outcome {
@@ -322,7 +334,9 @@ fn apply_batches(
     inbox: &mut Inbox,
     is_endless: bool,
 ) -> Flow<Option<End>> {
-    let (topology, began_ms, mut look_ms) = (&filter.topology, uptime_ms(), 0);
+    let topology = &filter.topology;
+    let began_ms = uptime_ms();
+    let mut look_ms = 0;
     while is_endless || !follower.has_reached(began_ms) {
         if uptime_ms() >= look_ms {
             look_ms = uptime_ms() + LOOK_MS;
@@ -334,7 +348,9 @@ fn apply_batches(
             }
         }
         follower.step()?;
-        if let Some(request) = inbox.take(&follower.writer.stored.status.request).filter(|_| is_endless)
+        let request = inbox.take(&follower.writer.stored.status.request);
+        if is_endless
+            && let Some(request) = request
             && let Some(end) = switch::run(follower, filter, request)?
         {
             return Ok(Some(end));

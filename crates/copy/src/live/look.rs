@@ -1,5 +1,6 @@
 //! Asks the primaries of the source how far their streams are, and where their data come from.
 
+use super::feed::LEASE_S;
 use super::position::{Place, Position, Process, Size};
 use crate::links::Link;
 use crate::side::{Shard, Side};
@@ -78,4 +79,14 @@ impl Look {
         self.points.push(place.at(id.to_owned(), info_count(&info, "master_repl_offset")));
         Ok(())
     }
+}
+
+/// Lets the primaries that run Shoal count the offsets of their streams, as PSYNC would. Only then their lineages can prove a
+/// clean restart. Other servers refuse the command.
+pub(super) fn begin_streams(source: &mut Side) -> Outcome {
+    for shard in source.serving() {
+        source
+            .at(&shard, |link| Ok(link.client.call(&["DESTINATION", "ORIGIN", &LEASE_S.to_string()])?))?;
+    }
+    Ok(())
 }

@@ -104,7 +104,8 @@ fn list(
     if position.streams.is_empty() {
         return Err(Halt::Lost("the copy had no place in the streams".to_owned()));
     }
-    let (mut feed, began_ms) = (Feed::resume(filter, spool, &position.streams, true)?, uptime_ms());
+    let mut feed = Feed::resume(filter, spool, &position.streams, true)?;
+    let began_ms = uptime_ms();
     let (mut count, mut database, mut changed_at) = (0, None, Instant::now());
     while changed_at.elapsed() < READING_LIMIT {
         let batch = feed.next(&mut Position::default())?;

@@ -9,6 +9,7 @@ use shoal_manager::definitions;
 use shoal_protocol::command::Properties;
 use shoal_protocol::request::Limits;
 use shoal_protocol::{Command, CommandId, Request, RequestReader, SlotRanges};
+use shoal_replication::LineageRecord;
 use shoal_source::slots::Holding;
 use shoal_source::{Error, ErrorKind};
 use shoal_spanning::{Record, SlotCommand, Words};
@@ -147,7 +148,15 @@ impl Sorter {
                 self.unit.branches =
                     if let Record::Decided { others, .. } = record { others.len() } else { 0 };
             }
-            StreamEvent::LineageRecord(_) | StreamEvent::OtherText => {}
+            StreamEvent::LineageRecord(text) => {
+                // The deletions that follow do not count, so the destination would keep these keys unnoticed.
+                if let Some(LineageRecord::Taken { .. }) = LineageRecord::parse(text) {
+                    return Err(Halt::Lost(
+                        "slots have left a shard of the source without their keys".to_owned(),
+                    ));
+                }
+            }
+            StreamEvent::OtherText => {}
             StreamEvent::Flush(command) => self.see_flush(command),
             StreamEvent::Other(command) => self.see_command(command, request)?,
             StreamEvent::Unknown => self.see_unknown(request)?,

@@ -124,3 +124,50 @@ fn moved_slots_and_clean_restarts_need_no_file() {
     copy.wait_for("new snapshots", || copy.snapshots() == 2 && call(&destination, "GET a") == "2");
     assert_eq!(destination.info("persistence", "set_aside_files"), None, "{}", copy.log());
 }
+
+#[test]
+fn a_scan_continues_after_a_clean_restart() {
+    let mut source = Server::shoal("save 9000 1");
+    let destination = Server::shoal("");
+    call(&source, "SET a old");
+    let mut copy = Copy::follow(&format!("{} {} --scan", source.address(), destination.address()));
+    copy.restart(|| {
+        source.stop();
+        source.start();
+        call(&source, "SET a new");
+    });
+    copy.wait_for("the new value", || call(&destination, "GET a") == "new");
+    assert_eq!(destination.info("persistence", "set_aside_files"), None, "{}", copy.log());
+}
+
+#[test]
+fn functions_without_keys_are_set_aside() {
+    let mut source = Server::shoal(SOURCE_LINES);
+    let destination = Server::shoal("");
+    let library = "#!lua name=shop\nredis.register_function('one', function() return 1 end)";
+    source.connect().call(&["FUNCTION", "LOAD", library]);
+    let copy = Copy::follow(&format!("{} {}", source.address(), destination.address()));
+    source.kill();
+    source.start();
+    copy.wait_for("the file", || copy.log().contains("has set its data aside"));
+    let file = std::fs::read(destination.path("dump.rdb.before-sync")).unwrap();
+    assert!(String::from_utf8_lossy(&file).contains("name=shop"));
+}
+
+#[test]
+fn the_keys_of_a_slot_that_leaves_without_them_can_be_restored() {
+    let (source, _destination, copy) = two_shards("");
+    let nodes = &source.cluster.nodes;
+    call(&nodes[1], "SET d 1");
+    let [taker, owner] = [0, 1].map(|index| call(&nodes[index], "CLUSTER MYID"));
+    call(&nodes[0], &format!("CLUSTER SETSLOT 15495 IMPORTING {owner}; CLUSTER SETSLOT 15495 NODE {taker}"));
+    copy.wait_for("the warning", || copy.log().contains("without their keys"));
+    let file = nodes[1].info("persistence", "set_aside0").unwrap();
+    assert!(file.starts_with("file=dump.rdb.before-sync,keys=1,"), "{file}");
+    assert_eq!(call(&nodes[0], "EXISTS a"), "0");
+    let mut restore = Command::new(SHOAL);
+    restore.arg("restore").arg(nodes[1].path("dump.rdb.before-sync")).arg(source.address());
+    let output = restore.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(call(&nodes[0], "GET a"), "1");
+}
