@@ -79,29 +79,32 @@ pub(crate) fn timelines_at(catalog: &Catalog, time_ms: u64) -> Vec<(TimelineId, 
     usable().filter(|(id, _)| !replaced.contains(id)).map(|(&id, timeline)| (id, timeline)).collect()
 }
 
+/// It only subtracts slots, because a union of the many ranges of a reshard costs far more.
 fn is_complete(catalog: &Catalog, time_ms: u64) -> bool {
     let timelines = timelines_at(catalog, time_ms);
-    let mut covered = catalog.unserved_at(time_ms);
-    let (mut left, mut coming) = (SlotRanges::default(), SlotRanges::default());
-    for (_, timeline) in &timelines {
-        slots_at(&timeline.owned, time_ms).into_iter().for_each(|slots| covered.add(slots));
+    let mut missing = SlotRanges::all().minus(&catalog.unserved_at(time_ms));
+    for slots in timelines.iter().filter_map(|(_, timeline)| slots_at(&timeline.owned, time_ms)) {
+        missing = missing.minus(slots);
     }
-    if covered == SlotRanges::all() {
+    if missing.is_empty() {
         return !timelines.is_empty();
     }
     // A slot that one timeline has given up, and another one gets soon, is on its way.
+    let mut not_left = missing.clone();
+    let mut not_coming = missing;
     for (_, timeline) in &timelines {
         let index_at = |time_ms| timeline.owned.partition_point(|dated| dated.time_ms <= time_ms);
-        let (first, now) =
-            (index_at(time_ms.saturating_sub(HANDOVER_MS)).saturating_sub(1), index_at(time_ms));
+        let first = index_at(time_ms.saturating_sub(HANDOVER_MS)).saturating_sub(1);
+        let now = index_at(time_ms);
         let end = index_at(time_ms.saturating_add(HANDOVER_MS));
-        timeline.owned.get(first..now).into_iter().flatten().for_each(|dated| left.add(&dated.slots));
-        timeline.owned.get(now..end).into_iter().flatten().for_each(|dated| coming.add(&dated.slots));
+        for dated in timeline.owned.get(first..now).unwrap_or_default() {
+            not_left = not_left.minus(&dated.slots);
+        }
+        for dated in timeline.owned.get(now..end).unwrap_or_default() {
+            not_coming = not_coming.minus(&dated.slots);
+        }
     }
-    !coming.is_empty()
-        && SlotRanges::all()
-            .iter()
-            .all(|slot| covered.contains(slot) || left.contains(slot) && coming.contains(slot))
+    not_left.is_empty() && not_coming.is_empty()
 }
 
 #[cfg(test)]

@@ -182,8 +182,12 @@ impl Heir {
         if let Some(id) = timeline.stream_id() {
             lineage.end_stream(id, timeline.end);
         }
-        let mut slots = timeline.holding.importing.clone();
-        timeline.owned.iter().for_each(|dated| slots.add(&dated.slots));
+        // After a reshard, a subtraction costs far less than a union.
+        let mut others = SlotRanges::all().minus(&timeline.holding.importing);
+        for dated in &timeline.owned {
+            others = others.minus(&dated.slots);
+        }
+        let slots = SlotRanges::all().minus(&others);
         Some(Self { slots, lineage, last_ms })
     }
 }

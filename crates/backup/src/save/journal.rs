@@ -473,7 +473,7 @@ impl Journal {
         if is_catalog_due {
             self.write_catalog()?;
         }
-        if self.catalog.is_followed && now_ms >= self.audit_due_ms {
+        if self.catalog.is_followed && self.auditing.is_none() && now_ms >= self.audit_due_ms {
             self.begin_audit(self.plan().obsolete.into_keys().collect());
         }
         if let Some(numbers) = self.due_pack() {
