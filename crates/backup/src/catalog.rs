@@ -139,7 +139,7 @@ pub(crate) struct Timeline {
     /// The history of the data before the present stream, as far as earlier timelines need it. Earlier releases have stored none.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "lineage_text")]
     pub lineage: Option<Lineage>,
-    /// The snapshot has the right checksum, but a form that this release cannot parse. So it justifies no removal.
+    /// The snapshot has the right checksum, but justifies no removal. This release cannot parse it, or a copy was filling its server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unread_snapshot: bool,
     /// The offset of the last change of data. Earlier releases have stored none.
@@ -153,6 +153,8 @@ pub(crate) struct Timeline {
     pub keys_before_gain: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub departures: Vec<Departure>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abandoned_imports: Vec<AbandonedImport>,
     /// A later timeline has provably contained this one, and may be removed by now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_settled: bool,
@@ -181,6 +183,14 @@ pub(crate) struct Departure {
     pub offset: u64,
     #[serde(with = "text")]
     pub slots: SlotRanges,
+}
+
+/// An import key by key has ended without its slots. No later time restores the keys that it has brought.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AbandonedImport {
+    /// The last time at which these keys count.
+    pub time_ms: u64,
+    pub departure: Departure,
 }
 
 /// The commands of a stream have removed most keys in a short time.
@@ -484,6 +494,17 @@ impl Timeline {
         }
     }
 
+    /// Records the imports that end here, and have not brought their slots.
+    fn see_imports(&mut self, holding: &Holding, time_ms: u64, offset: u64) {
+        let slots = self.holding.importing.minus(&holding.importing).minus(&holding.own);
+        if !slots.is_empty() {
+            let departure =
+                Departure { replication_id: self.replication_id.clone(), gained: offset, offset, slots };
+            self.abandoned_imports
+                .push(AbandonedImport { time_ms: time_ms.saturating_sub(STEP_MS), departure });
+        }
+    }
+
     fn apply(&mut self, point: &Point) {
         self.lead_ms = point.lead_ms.unwrap_or(self.lead_ms);
         let previous_ms = self.times_ms.map(|(_, last)| last);
@@ -499,6 +520,7 @@ impl Timeline {
         }
         if let Some(holding) = &point.holding {
             self.see_slots(&holding.own, point.offset);
+            self.see_imports(holding, time_ms, point.offset);
             if self.owned.last().is_none_or(|dated| dated.slots != holding.own) {
                 self.owned.push(Dated { time_ms, slots: holding.own.clone() });
             }

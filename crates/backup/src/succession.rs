@@ -1,6 +1,6 @@
 //! Finds out whether later timelines contain the data of an earlier one. `--keep` removes a timeline only with such a proof.
 //!
-//! A timeline leaves data behind at its end, and each time that slots leave it. Each of these places is a [`DataPoint`], and any
+//! A timeline leaves data behind at its end, when slots leave it, and when it abandons an import. Each of these places is a [`DataPoint`], and any
 //! timeline that reaches a later time can contain it.
 
 use crate::catalog::{Catalog, Departure, Timeline, TimelineId};
@@ -40,6 +40,15 @@ pub(crate) struct Succession<'a> {
     heirs_by_stream: BTreeMap<ReplicationId, BTreeSet<TimelineId>>,
 }
 
+/// Data that a timeline leaves behind, and that need a successor.
+struct Legacy {
+    points: Vec<DataPoint>,
+    /// Only a timeline that reaches beyond this time can be the successor.
+    after_ms: u64,
+    /// No later time of the timeline has these data.
+    last_ms: u64,
+}
+
 /// A timeline as the successor of others.
 struct Heir {
     /// All slots that it has had, and those that it is importing.
@@ -54,8 +63,8 @@ pub(crate) fn record_contents(catalog: &mut Catalog, id: TimelineId, contents: O
     let Some(timeline) = catalog.timelines.get_mut(&id) else { return };
     timeline.changed = Some(timeline.origin);
     timeline.last_gain = Some((timeline.replication_id.clone(), timeline.origin));
-    timeline.has_unread_snapshot = contents.is_none();
-    if let Some(Contents { keys, mut lineage }) = contents {
+    timeline.has_unread_snapshot = contents.as_ref().is_none_or(|contents| contents.is_partial);
+    if let Some(Contents { keys, mut lineage, .. }) = contents {
         lineage.retain_streams(|stream| open_streams.contains(&stream));
         timeline.keys = Some((keys, keys));
         timeline.lineage = Some(lineage);
@@ -83,22 +92,21 @@ impl<'a> Succession<'a> {
         if timeline.is_settled {
             return Fate::Settled;
         }
-        let departures = Vec::from_iter(timeline.departures.iter().map(Departure::point));
-        let end = Vec::from_iter(timeline.end_point());
-        match self.judge(id, timeline, &departures, 0) {
-            Fate::Contained(_) => self.judge(id, timeline, &end, timeline.last_ms()),
-            fate => fate,
+        for legacy in Legacy::before_end(timeline) {
+            match self.judge(id, timeline, &legacy) {
+                Fate::Contained(_) => {}
+                fate => return fate,
+            }
         }
+        self.judge(id, timeline, &Legacy::at_end(timeline))
     }
 
-    /// The breaks of all timelines. A timeline can have one for its departed slots, and one for its end.
+    /// The breaks of all timelines. A timeline can have one for each of its legacies.
     pub fn breaks(&self) -> Vec<Break> {
         let mut breaks = Vec::new();
         for (&id, timeline) in self.catalog.timelines.iter().filter(|(_, timeline)| !timeline.is_settled) {
-            let departures = Vec::from_iter(timeline.departures.iter().map(Departure::point));
-            let end = Vec::from_iter(timeline.end_point());
-            for (points, after_ms) in [(departures, 0), (end, timeline.last_ms())] {
-                if let Fate::Broken(found) = self.judge(id, timeline, &points, after_ms) {
+            for legacy in Legacy::all(timeline) {
+                if let Fate::Broken(found) = self.judge(id, timeline, &legacy) {
                     breaks.push(found);
                 }
             }
@@ -111,18 +119,20 @@ impl<'a> Succession<'a> {
         let mut streams = BTreeSet::new();
         for (&id, timeline) in &self.catalog.timelines {
             if matches!(self.fate(id, timeline), Fate::Newest | Fate::Broken(_)) {
-                let points = timeline.departures.iter().map(Departure::point).chain(timeline.end_point());
+                let points = Legacy::all(timeline).flat_map(|legacy| legacy.points);
                 streams.extend(points.filter_map(|point| point.id));
             }
         }
         streams
     }
 
-    /// Compares points of a timeline with the other timelines that reach beyond `after_ms`.
-    fn judge(&self, id: TimelineId, timeline: &Timeline, points: &[DataPoint], after_ms: u64) -> Fate {
+    /// Compares a legacy of a timeline with the other timelines.
+    fn judge(&self, id: TimelineId, timeline: &Timeline, legacy: &Legacy) -> Fate {
+        let points = &legacy.points;
+        let last_ms_with = |slots: &SlotRanges| legacy.last_ms.min(timeline.last_ms_with(slots));
         let verdict = |heirs: &BTreeSet<TimelineId>| {
             let heirs = heirs.iter().filter(|other| **other != id).filter_map(|other| self.heirs.get(other));
-            let later = heirs.filter(|heir| heir.last_ms > after_ms);
+            let later = heirs.filter(|heir| heir.last_ms > legacy.after_ms);
             let successors = later.map(|heir| Successor { slots: &heir.slots, lineage: &heir.lineage });
             compare(points, &Vec::from_iter(successors))
         };
@@ -133,7 +143,7 @@ impl<'a> Succession<'a> {
             Verdict::Lacks(slots) | Verdict::Unknown(slots) => slots,
         };
         // The state that follows tells "lacks" from "unknown".
-        let Some(next_ms) = self.next_state_ms(id, timeline.last_ms_with(&open), &open) else {
+        let Some(next_ms) = self.next_state_ms(id, last_ms_with(&open), &open) else {
             return Fate::Newest;
         };
         let next = periods::timelines_at(self.catalog, next_ms);
@@ -144,7 +154,7 @@ impl<'a> Succession<'a> {
             Verdict::Lacks(slots) => (slots, !is_unread),
             Verdict::Unknown(slots) => (slots, false),
         };
-        Fate::Broken(Break { timeline: id, time_ms: timeline.last_ms_with(&slots), slots, is_certain })
+        Fate::Broken(Break { timeline: id, time_ms: last_ms_with(&slots), slots, is_certain })
     }
 
     /// A later time that can be restored, and that shows what has become of these slots. A handover needs a moment for that.
@@ -160,6 +170,27 @@ impl<'a> Succession<'a> {
         first_after(time_ms)
             .filter(has_new_snapshot)
             .or_else(|| first_after(time_ms.saturating_add(HANDOVER_MS)))
+    }
+}
+
+impl Legacy {
+    fn all(timeline: &Timeline) -> impl Iterator<Item = Self> {
+        Self::before_end(timeline).chain([Self::at_end(timeline)])
+    }
+
+    /// The slots that have left, and each abandoned import.
+    fn before_end(timeline: &Timeline) -> impl Iterator<Item = Self> {
+        let points = timeline.departures.iter().map(Departure::point).collect();
+        let imports = timeline.abandoned_imports.iter().map(|import| Self {
+            points: vec![import.departure.point()],
+            after_ms: import.time_ms,
+            last_ms: import.time_ms,
+        });
+        [Self { points, after_ms: 0, last_ms: u64::MAX }].into_iter().chain(imports)
+    }
+
+    fn at_end(timeline: &Timeline) -> Self {
+        Self { points: Vec::from_iter(timeline.end_point()), after_ms: timeline.last_ms(), last_ms: u64::MAX }
     }
 }
 
@@ -230,6 +261,37 @@ pub(crate) mod tests {
         assert_eq!(after(Timeline { lineage: None, ..descendant(3000, 2, &[]) }), [(0, 1900, false)]);
         let unread = Timeline { has_unread_snapshot: true, ..descendant(3000, 1, &[]) };
         assert_eq!(after(unread), [(0, 1900, false)]);
+    }
+
+    #[test]
+    fn the_last_time_of_an_abandoned_import_stays() {
+        let shard = |first_ms, stream, slots| Timeline {
+            owned: timeline(&[(first_ms, slots)], 0).owned,
+            times_ms: Some((first_ms, first_ms)),
+            ..descendant(first_ms, stream, &[])
+        };
+        let mut catalog = catalog([shard(1000, 1, "0-9"), shard(1000, 2, "10-16383")]);
+        let point = |time_ms| Point { time_ms, offset: 200, ..Point::default() };
+        let holding = |time_ms, importing| Point {
+            holding: Holding::parse(["10-16383", importing, ""]),
+            ..point(time_ms)
+        };
+        for (id, points) in
+            [(0, vec![point(60_000)]), (1, vec![holding(2000, "5"), holding(3000, ""), point(60_000)])]
+        {
+            let replication_id = stream_id(id + 1).to_string();
+            catalog.apply(0, &Chunk { timeline: id, replication_id, points, ..Chunk::default() });
+        }
+        assert_eq!(breaks(&catalog), [(1, 2900, true)]);
+    }
+
+    #[test]
+    fn a_snapshot_of_a_partial_copy_contains_nothing() {
+        let mut catalog = catalog([descendant(1000, 1, &[]), descendant(3000, 1, &[])]);
+        for (is_partial, expected) in [(false, vec![]), (true, vec![(0, 1900, false)])] {
+            record_contents(&mut catalog, 1, Some(Contents { keys: 9, is_partial, ..Contents::default() }));
+            assert_eq!(breaks(&catalog), expected);
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use crate::{Error, ErrorKind, Outcome, fail};
 use shoal_client::{Client, ClientError};
+use shoal_formats::destination::{AUX as COPY_AUX, CopyRecord, CopyState};
 use shoal_formats::rdb::{RdbChecksum, RdbEvent, RdbReader};
 use shoal_manager::snapshot::{Answer, Receiver};
 use shoal_replication::{Handshake, Lineage, ReplicationId, Resume};
@@ -75,6 +76,8 @@ pub struct Contents {
     pub keys: u64,
     /// It lacks the stream of the snapshot itself.
     pub lineage: Lineage,
+    /// The server is the destination of a copy that is still filling it.
+    pub is_partial: bool,
 }
 
 /// Parses a snapshot while it arrives.
@@ -193,7 +196,7 @@ impl SnapshotParser {
     /// `lineage` counts unless the snapshot has its own.
     pub fn new(lineage: Lineage) -> Self {
         let reader = Some(RdbReader::new(true).with_foreign_modules());
-        Self { reader, contents: Contents { keys: 0, lineage }, is_complete: false }
+        Self { reader, contents: Contents { lineage, ..Contents::default() }, is_complete: false }
     }
 
     pub fn feed(&mut self, bytes: &[u8]) {
@@ -205,6 +208,11 @@ impl SnapshotParser {
                 Ok(Some(RdbEvent::Entry(_) | RdbEvent::Open(_))) => self.contents.keys += 1,
                 Ok(Some(RdbEvent::Aux { name, value })) if name == LINEAGE_AUX.as_bytes() => {
                     self.contents.lineage = Lineage::parse(value).unwrap_or_default();
+                }
+                Ok(Some(RdbEvent::Aux { name, value })) if name == COPY_AUX.as_bytes() => {
+                    let record = CopyRecord::parse(value);
+                    self.contents.is_partial =
+                        record.is_some_and(|record| record.state == CopyState::Copying);
                 }
                 Ok(Some(RdbEvent::End { .. })) => {
                     self.is_complete = true;

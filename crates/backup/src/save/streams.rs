@@ -15,7 +15,7 @@ use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
 use shoal_manager::Operator;
 use shoal_source::servers::{Primary, Servers};
-use shoal_source::tap::Received;
+use shoal_source::tap::{Contents, Received};
 use shoal_source::{Error, ErrorKind, Outcome, size_text, time};
 use shoal_stream::{Action, Assignment, Ending, ReaderId, RetryRules};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,7 @@ const LEAD_ERROR_MAX_MS: i64 = 500;
 const ARRIVALS_APART_MS: u64 = 500;
 const UNREAD_SNAPSHOT: &str =
     "sends snapshots that this release cannot parse. They are stored, but `shoal restore` cannot read them.";
+const PARTIAL_SNAPSHOT: &str = "is the destination of a copy, and lacks keys until that has filled it. So its snapshot replaces no older one.";
 
 struct Stream {
     address: Address,
@@ -255,9 +256,7 @@ impl Streams {
             }
             Report::Snapshot { file, received: Received { bytes, contents }, checksum } => {
                 let Some(timeline) = stream.timeline else { return Ok(()) };
-                if contents.is_none() {
-                    notices.remark("unread", &format!("{address} {UNREAD_SNAPSHOT}"));
-                }
+                remark_on(contents.as_ref(), &address, notices);
                 journal.see_contents(timeline, contents);
                 notices.end(&address);
                 self.uploading.insert(timeline);
@@ -411,5 +410,16 @@ impl Streams {
     fn marks_apart_ms(&self) -> u64 {
         let leads = || self.lead_errors_ms.values();
         leads().max().zip(leads().min()).map_or(0, |(most, least)| most.abs_diff(*least))
+    }
+}
+
+/// Warns about a snapshot that cannot justify a removal.
+fn remark_on(contents: Option<&Contents>, address: &str, notices: &mut Notices) {
+    match contents {
+        None => notices.remark("unread", &format!("{address} {UNREAD_SNAPSHOT}")),
+        Some(contents) if contents.is_partial => {
+            notices.remark("partial", &format!("{address} {PARTIAL_SNAPSHOT}"));
+        }
+        Some(_) => {}
     }
 }

@@ -219,7 +219,8 @@ impl Running {
                     keys,
                     ..Timeline::default()
                 })?;
-                let contents = Contents { keys: primary.keys(), lineage: primary.lineage.clone() };
+                let contents =
+                    Contents { keys: primary.keys(), lineage: primary.lineage.clone(), is_partial: false };
                 self.journal.see_contents(timeline, Some(contents));
                 self.slow.push_back(SlowWork::Snapshot(timeline, primary.snapshot()));
                 (timeline, origin, None)

@@ -31,7 +31,11 @@ impl Backups {
                 offset: snapshot.offset,
                 slots: snapshot.slots,
                 importing: snapshot.importing,
-                contents: Some(Contents { keys: snapshot.keys, lineage: snapshot.lineage }),
+                contents: Some(Contents {
+                    keys: snapshot.keys,
+                    lineage: snapshot.lineage,
+                    is_partial: false,
+                }),
             };
             self.timelines.insert(self.rehearsal.add(self.time_ms, shard), snapshot.writes);
         }
