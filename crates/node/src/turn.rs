@@ -56,7 +56,10 @@ impl Service for Node {
         }
         let is_holding = self.replication.quorum.holding().is_some();
         self.cluster.forwarding.iter_mut().for_each(|forwarding| forwarding.work(below, is_holding));
-        self.cluster.migrations.drop_keys(below);
+        // A planned failover needs a stream that has ended.
+        if !below.pauses().awaits_replica() {
+            self.cluster.migrations.drop_keys(below);
+        }
         self.long_reads.work(below);
         below.continue_snapshot();
         self.defragmentation.watch_writers(below);
@@ -110,7 +113,7 @@ impl Service for Node {
             || self.base.snapshots().has_work()
             || self.long_reads.has_work(&self.base)
             || self.replication.primary.can_read_spool(&self.base)
-            || self.cluster.migrations.imports.has_keys_to_drop()
+            || self.cluster.migrations.imports.has_keys_to_drop() && !self.base.pauses().awaits_replica()
             || self.has_piece_to_load()
             || !self.base.changes().aof.is_empty()
             || self.base.core().clients.has_pending()

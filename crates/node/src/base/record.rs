@@ -5,6 +5,7 @@ use crate::clients::{Own, reborrow};
 use crate::key_observers::{Audience, KeyObservers, publish_events};
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::{Command, OutputBuffer, Reply, Request};
+use shoal_replication::LineageRecord;
 use shoal_server_core::{ClientKind, ReplyMode, Session, TrackingSummary, UNCHECKED_OUTPUT_BYTES};
 use shoal_state_machine::Now;
 use shoal_store::context::Effects;
@@ -224,8 +225,9 @@ impl Base {
             .as_ref()
             .is_some_and(|(_, session)| matches!(cause, Cause::Command(..)) && self.makes_own_keys(session))
         {
-            if self.effects.dirty > 0 {
+            if self.effects.dirty > 0 && !self.changes.stream.lineage.has_own_writes() {
                 self.changes.stream.lineage.set_own_writes(true);
+                self.changes.add_own(0, ["ECHO", &LineageRecord::Writable.to_string()]);
             }
             for place in &self.effects.changed_keys {
                 if self.dataset.expiry_ms(place.0, &place.1).is_some() {

@@ -1,7 +1,7 @@
 //! Lets the lineage of a slot follow its keys to another shard.
 //!
 //! ```text
-//!  former owner:  the slot leaves ─▶ record "departed"
+//!  former owner:  the slot leaves ─▶ record "departed", or "released" if a copy of its keys stays behind
 //!                 it leaves after a migration ──────── its lineage, on the bus ──┐
 //!  new owner:     the slot arrives after an import ─▶ record "imported" ─▶ record "inherited"
 //!                 the slot arrives in another way ──▶ record "assigned"
@@ -43,12 +43,13 @@ impl Handovers {
             *self = Self::default();
             return;
         }
+        if !Arc::ptr_eq(&old.migrating, &view.migrating) || !view.importing.is_empty() {
+            end_interrupted_histories(below, old, view);
+        }
         if !Arc::ptr_eq(&old.owners, &view.owners) {
             hand_over(below, migrations, old, view);
             self.take_over(below, migrations, old, view);
-        }
-        if !Arc::ptr_eq(&old.owners, &view.owners) || !old.migrating.is_empty() {
-            end_histories(below, old, view);
+            end_histories(below, migrations, old, view);
         }
         let is_whole = |slot: &u16| {
             self.whole_imports.contains(*slot)
@@ -118,11 +119,9 @@ impl Handovers {
 fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
     let mut slots_by_owner = BTreeMap::<NodeId, SlotRanges>::new();
     for slot in own_slots(old).minus(&own_slots(view)).iter() {
-        let is_emptied = old.migrating.contains_key(&slot) && below.keys().slot_len(slot) == 0;
-        if (is_emptied || migrations.exports.contains(slot))
-            && let Some(owner) = view.owners.get(slot).and_then(|key| view.node(key))
-            && !is_in_own_shard(old, owner.key)
-        {
+        let Some(owner) = view.owners.get(slot).and_then(|key| view.node(key)) else { continue };
+        let is_emptied = old.migrating.get(&slot) == Some(&owner.key) && below.keys().slot_len(slot) == 0;
+        if (is_emptied || migrations.exports.has_delivered(slot, view)) && !is_in_own_shard(old, owner.key) {
             slots_by_owner.entry(owner.id).or_default().insert(slot);
         }
     }
@@ -132,23 +131,45 @@ fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, 
     }
 }
 
-/// Records the slots that have left the shard, and those whose migration has ended without moving them. MIGRATE may have taken
-/// keys of these.
-fn end_histories(below: &mut Below<'_>, old: &ClusterView, view: &ClusterView) {
+/// Records the slots that have left the shard.
+fn end_histories(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
     let own = own_slots(view);
     let has_left = |slot: &u16| view.owners.get(*slot).is_none_or(|owner| !is_in_own_shard(old, owner));
-    let is_abandoned = |slot: &u16| own.contains(*slot) && !view.migrating.contains_key(slot);
-    let mut slots: SlotRanges = own_slots(old).minus(&own).iter().filter(has_left).collect();
-    slots.extend(old.migrating.keys().copied().filter(is_abandoned));
-    if slots.is_empty() || !has_history(below) {
-        return;
+    let left: SlotRanges = own_slots(old).minus(&own).iter().filter(has_left).collect();
+    let released: SlotRanges =
+        left.iter().filter(|slot| migrations.exports.has_delivered(*slot, view)).collect();
+    let departed = left.minus(&released);
+    let offset = below.stream().offset();
+    let mut records = Vec::new();
+    if !departed.is_empty() && has_history(below) {
+        records.push(LineageRecord::Departed { offset, slots: departed });
     }
-    let departed = LineageRecord::Departed { offset: below.stream().offset(), slots };
-    if own.is_empty() {
-        // This node may be about to follow a successor, whose stream must continue its own.
-        below.stream_mut().lineage.apply(&departed);
-    } else {
-        record(below, &departed);
+    if !released.is_empty() {
+        records.push(LineageRecord::Released { offset, slots: released });
+    }
+    for change in &records {
+        if own.is_empty() {
+            // This node may be about to follow a successor, whose stream must continue its own.
+            below.stream_mut().lineage.apply(change);
+        } else {
+            record(below, change);
+        }
+    }
+}
+
+/// Records the own slots whose migration has ended or has got another target, because MIGRATE may have taken keys to the former
+/// one. A released slot gets such a record when it is imported again, because its new keys exist only here.
+fn end_interrupted_histories(below: &mut Below<'_>, old: &ClusterView, view: &ClusterView) {
+    let mut slots = SlotRanges::default();
+    for (&slot, target) in old.migrating.iter() {
+        if view.owns(slot) && view.migrating.get(&slot) != Some(target) {
+            slots.insert(slot);
+        }
+    }
+    let released = below.stream().lineage.released();
+    slots.extend(view.importing.keys().copied().filter(|slot| released.contains(*slot)));
+    if !slots.is_empty() && has_history(below) {
+        record(below, &LineageRecord::Departed { offset: below.stream().offset(), slots });
     }
 }
 

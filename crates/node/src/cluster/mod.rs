@@ -45,7 +45,7 @@ use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{
     ClusterCommand, ClusterConfig, ClusterView, CommandResult, KeyMove, MachineMessage, NodeMessage,
-    NodeOrder, NodeStatus, PrimaryLink, SlotRanges, SlotSet,
+    NodeOrder, NodeStatus, SlotRanges, SlotSet,
 };
 use shoal_config::Config;
 use shoal_protocol::slot::{SLOT_COUNT, key_slot};
@@ -360,8 +360,6 @@ impl ClusterState {
         if let Some(old) = below.set_view(Arc::clone(&view)) {
             self.events.record(below.now, &old, &view);
             self.handovers.see_view(below, &self.migrations, &old, &view);
-            let follows_primary = matches!(replication.status(below).primary_link, PrimaryLink::Up { .. });
-            self.taken_slots.see_view(&self.migrations, follows_primary, &old, &view);
             self.leftovers.see_view(below, &mut self.migrations, &old, &view);
             if let Some(stats) = self.slot_stats.as_mut().filter(|_| !Arc::ptr_eq(&old.owners, &view.owners))
             {
@@ -443,6 +441,16 @@ impl ClusterState {
                 }
             }
         }
+    }
+
+    /// Sets the keys aside that an import of these slots would delete. Returns false if they must stay.
+    pub fn protect_old_keys(
+        &mut self,
+        below: &mut Below<'_>,
+        persistence: &mut Persistence,
+        slots: &SlotRanges,
+    ) -> bool {
+        self.taken_slots.protect(below, persistence, &mut self.migrations, slots)
     }
 
     /// Tries again to save keys that wait for their deletion.

@@ -1,61 +1,38 @@
-//! Sets keys aside before this node deletes them, if no migration has brought them to the new owner of their slot.
+//! Sets keys aside before this node deletes them, if no migration has brought them to the owner of their slot.
 //!
-//! An operator can give a slot to another shard without its keys, for example while this shard is down. The keys here are then
-//! the last copy. If they cannot be saved, they stay hidden until a later attempt succeeds.
+//! An operator can give a slot to another shard without its keys, or abandon an import. The keys here are then the last copy.
+//! They may be deleted only after the lineage has *released* their slot, which an export or a file causes. The lineage reaches
+//! the replicas and the files, so that also holds after a failover or a restart. Keys that cannot be saved stay hidden.
 
 use super::handovers::record;
 use super::slot_migration::Migrations;
 use crate::base::Below;
 use crate::persistence::Persistence;
-use shoal_cluster::{ClusterView, SlotRanges};
+use shoal_cluster::SlotRanges;
 use shoal_replication::LineageRecord;
 use shoal_state_machine::{Monotonic, record_situation};
-use std::sync::Arc;
 
-/// The time between two attempts to save the data. The server waits during each.
+/// The time between two attempts to save the keys. The server waits during each.
 const RETRY_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
 pub(super) struct TakenSlots {
-    /// The foreign slots whose keys may be deleted, because their new owner or a file has them.
-    saved: SlotRanges,
     /// `None` unless the last attempt has failed.
     retry_at: Option<Monotonic>,
 }
 
 impl TakenSlots {
-    /// Must run before the migrations see the new view. `follows_primary` is true for a replica whose link is up. Its primary
-    /// then protects the keys.
-    pub fn see_view(
-        &mut self,
-        migrations: &Migrations,
-        follows_primary: bool,
-        old: &ClusterView,
-        view: &ClusterView,
-    ) {
-        if !Arc::ptr_eq(&old.owners, &view.owners) {
-            let own = view.shard_slots();
-            let departed = old.shard_slots().minus(&own);
-            self.saved = self.saved.minus(&own);
-            self.saved
-                .extend(departed.iter().filter(|slot| follows_primary || migrations.exports.contains(*slot)));
-        }
-        if !view.importing.is_empty() {
-            self.saved = self.saved.minus(&view.importing.keys().copied().collect());
-        }
-    }
-
-    /// Must run before a primary deletes the keys of foreign slots among these.
+    /// Must run before a primary deletes the keys of foreign slots among these. Returns false if they must stay.
     pub fn protect(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
         migrations: &mut Migrations,
         slots: &SlotRanges,
-    ) {
-        let taken = self.with_last_copy(below, migrations, slots);
+    ) -> bool {
+        let taken = with_last_copy(below, migrations, slots);
         if taken.is_empty() {
-            return;
+            return true;
         }
         record_situation("a primary has keys of a slot that has left without them", || true);
         record(below, &LineageRecord::Taken { offset: below.stream().offset(), slots: taken.clone() });
@@ -63,6 +40,7 @@ impl TakenSlots {
         if self.retry_at.is_none() {
             self.save(below, persistence, migrations);
         }
+        self.retry_at.is_none()
     }
 
     /// Repeats an attempt that has failed.
@@ -78,11 +56,11 @@ impl TakenSlots {
     }
 
     fn save(&mut self, below: &mut Below<'_>, persistence: &mut Persistence, migrations: &mut Migrations) {
-        let taken = self.with_last_copy(below, migrations, &SlotRanges::all());
+        let taken = with_last_copy(below, migrations, &SlotRanges::all());
         if !taken.is_empty() && below.config().set_aside_files_max > 0 {
             let keys: usize = taken.iter().map(|slot| below.keys().slot_len(slot)).sum();
             let reason = format!(
-                "Nothing shows that the new owners have the {keys} keys that this node had in the slots {}.",
+                "Nothing shows that other shards have the {keys} keys that this node had in the slots {}.",
                 taken.with_spaces()
             );
             match persistence.set_slots_aside(below, &taken, &reason) {
@@ -98,23 +76,26 @@ impl TakenSlots {
                 }
             }
         }
-        self.saved.add(&taken);
+        if !taken.is_empty() {
+            record(below, &LineageRecord::Released { offset: below.stream().offset(), slots: taken });
+        }
         migrations.imports.release(below);
     }
+}
 
-    /// The slots of other shards whose keys may exist only here. A successor in the same shard has the keys as a replica.
-    fn with_last_copy(&self, below: &Below<'_>, migrations: &Migrations, slots: &SlotRanges) -> SlotRanges {
-        let Some(view) = below.view() else { return SlotRanges::default() };
-        if below.is_replica() {
-            return SlotRanges::default();
-        }
-        let shard = view.my_facts().map(|myself| myself.shard_id);
-        let is_endangered = |slot: &u16| {
-            view.route(*slot).owner.is_some_and(|owner| Some(owner.shard_id) != shard)
-                && below.keys().slot_len(*slot) > 0
-                && !view.importing.contains_key(slot)
-                && !migrations.imports.contains(*slot)
-        };
-        slots.minus(&self.saved).iter().filter(is_endangered).collect()
+/// The slots of other shards whose keys may exist only here. A successor in the same shard has the keys as a replica.
+fn with_last_copy(below: &Below<'_>, migrations: &Migrations, slots: &SlotRanges) -> SlotRanges {
+    let Some(view) = below.view() else { return SlotRanges::default() };
+    if below.is_replica() {
+        return SlotRanges::default();
     }
+    let shard = view.my_facts().map(|myself| myself.shard_id);
+    let is_endangered = |slot: &u16| {
+        view.route(*slot).owner.is_some_and(|owner| Some(owner.shard_id) != shard)
+            && below.keys().slot_len(*slot) > 0
+            && !view.importing.contains_key(slot)
+            && !migrations.imports.contains(*slot)
+            && !migrations.imports.is_dropping(*slot)
+    };
+    slots.minus(below.stream().lineage.released()).iter().filter(is_endangered).collect()
 }

@@ -3,6 +3,8 @@
 use super::debug_layout::{listpack, quicklist, quicklist_remarks};
 use super::debug_tables;
 use super::replay::replay_all;
+use crate::base::Event;
+use crate::change_log::StreamLog;
 use crate::context::{NodeContext, NodeHandler};
 use crate::host::Crash;
 use crate::key_observers::Watchers;
@@ -11,7 +13,7 @@ use crate::persistence::load_again;
 use shoal_cluster::ClusterCommand;
 use shoal_protocol::number::parse_f64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors};
-use shoal_replication::ReplicationId;
+use shoal_replication::{Lineage, ReplicationId};
 use shoal_store::digest::{keyspace_digest, value_digest};
 use shoal_store::populate::Populate;
 use shoal_store::table::Item;
@@ -324,6 +326,14 @@ fn reload(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Outcom
         return Err(RELOAD_FAILED);
     }
     cluster.migrations.read_changes(below);
+    // The file can be older than the stream, which then no longer describes the data.
+    if !save && !below.is_replica() {
+        if below.stream().has_backlog() {
+            below.change_history(StreamLog::begin_history);
+            below.raise(Event::HistoryChanged);
+        }
+        below.stream_mut().lineage = Lineage::default();
+    }
     below.dataset_mut().count_saved(u64::MAX);
     below.warn("DB reloaded by DEBUG RELOAD");
     context.reply_ok()

@@ -317,6 +317,10 @@ fn establish(context: &mut NodeContext<'_>, mut arguments: Arguments<'_>) -> Out
     if !context.node.cluster.migrations.has_room(1) {
         return Err(error("Too many slot migrations are running"));
     }
+    let Parts { below, persistence, cluster, .. } = &mut context.parts();
+    if !cluster.protect_old_keys(below, persistence, &parsed.slots) {
+        return Err(error("The target node has older keys in these slots, and cannot set them aside"));
+    }
     context.reply().ok();
     let own = (context.handle, &mut *context.session);
     let Parts { below, cluster, .. } = &mut context.node.parts(context.now, context.host);

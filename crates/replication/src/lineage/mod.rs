@@ -38,6 +38,8 @@ pub struct Lineage {
     complete: SlotRanges,
     /// Clients of a writable replica have changed the data, so these differ from the stream.
     has_own_writes: bool,
+    /// The slots of other shards whose remaining keys exist elsewhere too.
+    released: SlotRanges,
 }
 
 /// For these slots, the data contain all that a stream had at each offset from `first` to `last`.
@@ -79,7 +81,12 @@ impl Lineage {
 
     /// Whether it has no streams and no moves.
     pub fn is_blank(&self) -> bool {
-        self.ancestors.is_empty() && self.moves.is_empty() && !self.has_own_writes
+        self.ancestors.is_empty() && self.moves.is_empty() && self.released.is_empty() && !self.has_own_writes
+    }
+
+    /// The slots whose keys may be deleted after they have left the shard.
+    pub fn released(&self) -> &SlotRanges {
+        &self.released
     }
 
     pub fn has_own_writes(&self) -> bool {
@@ -151,6 +158,11 @@ impl Lineage {
             LineageRecord::Departed { offset, slots } | LineageRecord::Taken { offset, slots } => {
                 self.forget_slots(slots, *offset);
             }
+            LineageRecord::Released { offset, slots } => {
+                self.forget_slots(slots, *offset);
+                self.released.add(slots);
+            }
+            LineageRecord::Writable => self.has_own_writes = true,
             LineageRecord::Imported { offset, slots } => {
                 self.forget_ancestors(slots);
                 // The present stream has an earlier state only of slots that have left it. So a reshard needs no further moves.
@@ -179,6 +191,7 @@ impl Lineage {
     }
 
     fn forget_ancestors(&mut self, slots: &SlotRanges) {
+        self.released = self.released.minus(slots);
         self.complete = self.complete.minus(slots);
         self.ancestors.retain_mut(|ancestor| {
             ancestor.slots = ancestor.slots.minus(slots);

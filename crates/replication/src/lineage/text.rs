@@ -1,9 +1,9 @@
 //! The texts of a lineage and of its changes. Both are in files, so `docs/development/lineage.md` describes them as a format.
 //!
 //! ```text
-//! complete=SLOTS [writable] [move=FIRST:SLOTS …] [stream=ID:FIRST:LAST:AGE:SLOTS …]
+//! complete=SLOTS [writable] [released=SLOTS] [move=FIRST:SLOTS …] [stream=ID:FIRST:LAST:AGE:SLOTS …]
 //! shoal-lineage-1 whole LINEAGE | inherited LINEAGE | assigned OFFSET SLOTS | imported OFFSET SLOTS
-//!               | departed OFFSET SLOTS | taken OFFSET SLOTS
+//!               | departed OFFSET SLOTS | taken OFFSET SLOTS | released OFFSET SLOTS | writable
 //! ```
 
 use super::{ANCESTORS_MAX, Ancestor, Lineage, MOVES_MAX, Move};
@@ -29,6 +29,10 @@ pub enum LineageRecord {
     Departed { offset: u64, slots: SlotRanges },
     /// The shard deletes keys of foreign slots, and nothing shows that their new owner has them.
     Taken { offset: u64, slots: SlotRanges },
+    /// Slots have left the shard, and their new owner or a file has their keys. So each member may delete these.
+    Released { offset: u64, slots: SlotRanges },
+    /// A client has written to this replica. Only its append-only file has this record.
+    Writable,
     /// The history that the former owner of slots has handed over.
     Inherited(Lineage),
 }
@@ -45,6 +49,7 @@ impl Lineage {
             match word.split_once('=').unwrap_or((word, "")) {
                 ("complete", slots) => lineage.complete = parse_slots(slots)?,
                 ("writable", _) => lineage.has_own_writes = true,
+                ("released", slots) => lineage.released = parse_slots(slots)?,
                 ("move", value) => {
                     let (first, slots) = value.split_once(':')?;
                     lineage.moves.push(Move { first: first.parse().ok()?, slots: parse_slots(slots)? });
@@ -62,7 +67,7 @@ impl LineageRecord {
     /// Returns `None` if the bytes are not such a record.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = str::from_utf8(bytes.strip_prefix(LINEAGE_PREFIX.as_bytes())?).ok()?;
-        let (kind, rest) = text.split_once(' ')?;
+        let (kind, rest) = text.split_once(' ').unwrap_or((text, ""));
         let change = || {
             let (offset, slots) = rest.split_once(' ')?;
             Some((offset.parse().ok()?, parse_slots(slots)?))
@@ -73,6 +78,8 @@ impl LineageRecord {
             "assigned" => change().map(|(offset, slots)| Self::Assigned { offset, slots }),
             "imported" => change().map(|(offset, slots)| Self::Imported { offset, slots }),
             "departed" => change().map(|(offset, slots)| Self::Departed { offset, slots }),
+            "released" => change().map(|(offset, slots)| Self::Released { offset, slots }),
+            "writable" => Some(Self::Writable),
             "taken" => change().map(|(offset, slots)| Self::Taken { offset, slots }),
             _ => None,
         }
@@ -84,6 +91,9 @@ impl fmt::Display for Lineage {
         write!(formatter, "complete={}", self.complete.with_commas())?;
         if self.has_own_writes {
             formatter.write_str(" writable")?;
+        }
+        if !self.released.is_empty() {
+            write!(formatter, " released={}", self.released.with_commas())?;
         }
         for Move { first, slots } in &self.moves {
             write!(formatter, " move={first}:{}", slots.with_commas())?;
@@ -107,6 +117,10 @@ impl fmt::Display for LineageRecord {
             Self::Departed { offset, slots } => {
                 write!(formatter, "departed {offset} {}", slots.with_commas())
             }
+            Self::Released { offset, slots } => {
+                write!(formatter, "released {offset} {}", slots.with_commas())
+            }
+            Self::Writable => formatter.write_str("writable"),
             Self::Taken { offset, slots } => write!(formatter, "taken {offset} {}", slots.with_commas()),
             Self::Imported { offset, slots } => {
                 write!(formatter, "imported {offset} {}", slots.with_commas())

@@ -258,6 +258,15 @@ impl ExportJob {
         self.is_over_limit = true;
     }
 
+    /// Whether the target has confirmed all keys of this slot, and its shard owns the slot.
+    pub fn has_delivered(&self, slot: u16, view: &ClusterView) -> bool {
+        let is_granted = matches!(self.machine.state(), ExportState::Granted { .. });
+        let shards = view.route(slot).owner.zip(view.node_by_name(self.target.as_bytes()));
+        is_granted
+            && self.facts.set.contains(slot)
+            && shards.is_some_and(|(owner, target)| owner.shard_id == target.shard_id)
+    }
+
     /// Whether a cancellation would end the export.
     pub fn can_be_cancelled(&self) -> bool {
         !matches!(self.machine.state(), ExportState::Granted { .. } | ExportState::Ended(_))

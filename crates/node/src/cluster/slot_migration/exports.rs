@@ -4,7 +4,7 @@ use super::export_job::ExportJob;
 use super::facts::Archive;
 use crate::base::{Base, Below, Hold};
 use shoal_cluster::slot_migration::{ExportInput, JobName};
-use shoal_cluster::{ClusterCommand, SlotRanges, SlotSet};
+use shoal_cluster::{ClusterCommand, ClusterView, SlotRanges, SlotSet};
 use shoal_server_core::Handle;
 use shoal_state_machine::Monotonic;
 
@@ -40,6 +40,11 @@ impl Exports {
 
     pub fn contains(&self, slot: u16) -> bool {
         self.jobs.iter().any(|job| job.facts().set.contains(slot))
+    }
+
+    /// Whether the present owner of a slot has got all its keys from this node.
+    pub fn has_delivered(&self, slot: u16, view: &ClusterView) -> bool {
+        self.jobs.iter().any(|job| job.has_delivered(slot, view))
     }
 
     /// The slots that this node may grant, or has granted without a known result.

@@ -60,6 +60,11 @@ impl Imports {
         self.contains(slot) || self.spared.slots().contains(slot)
     }
 
+    /// Whether the deletion of a slot's keys has begun.
+    pub fn is_dropping(&self, slot: u16) -> bool {
+        self.drops.contains_any(&SlotRanges::one(slot))
+    }
+
     /// Whether the keys of a foreign slot stay for a replica, which may still claim the slot.
     pub fn keeps(&self, slot: u16) -> bool {
         self.drops.is_kept(slot)

@@ -76,14 +76,30 @@ pub(super) fn keep_old_dataset(
     Ok(())
 }
 
-/// Compares the dataset with the new one. In a cluster, the slots that other shards own do not count.
+/// The slots with keys that the new dataset must contain. A primary that continues this stream protects the keys of foreign
+/// slots itself. So these count only if no other slot can show that it continues the stream.
+fn compared_slots(below: &Below<'_>) -> SlotRanges {
+    let Some(view) = below.view() else { return SlotRanges::all() };
+    let unreleased = SlotRanges::all().minus(below.stream().lineage.released());
+    let own = view.shard_slots();
+    let has_keys = |slot: &u16| below.keys().slot_len(*slot) > 0;
+    let is_own = |slot: &u16| own.contains(*slot) || view.owners.get(*slot).is_none();
+    let slots: SlotRanges = SlotRanges::all().iter().filter(is_own).filter(has_keys).collect();
+    if !slots.is_empty() {
+        return slots;
+    }
+    // The source of an atomic migration still has all keys.
+    let is_copy = |slot: u16| {
+        let mut ranges = below.dataset().imports().iter().flat_map(|(_, ranges)| ranges);
+        ranges.any(|&(first, last)| (first..=last).contains(&slot))
+    };
+    unreleased.iter().filter(has_keys).filter(|slot| !is_copy(*slot)).collect()
+}
+
+/// Compares the dataset with the new one.
 fn judge(below: &Below<'_>, guard: &Guard, new: &NewData) -> Verdict {
     let stream = below.stream();
-    let slots = below.view().map_or_else(SlotRanges::all, |view| {
-        let own = view.shard_slots();
-        let counts = |slot: &u16| own.contains(*slot) || view.owners.get(*slot).is_none();
-        SlotRanges::all().iter().filter(|slot| counts(slot) && below.keys().slot_len(*slot) > 0).collect()
-    });
+    let slots = compared_slots(below);
     let mut point = DataPoint::at(stream.has_backlog().then(|| stream.id()), stream.offset(), slots.clone());
     point.changed = stream.last_change();
     if let Some(from) = guard.common_end()

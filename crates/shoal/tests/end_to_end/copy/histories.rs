@@ -171,3 +171,49 @@ fn the_keys_of_a_slot_that_leaves_without_them_can_be_restored() {
     assert!(output.status.success(), "{output:?}");
     assert_eq!(call(&nodes[0], "GET a"), "1");
 }
+
+/// Moves the key `a` from the second shard to the first one, and abandons the migration.
+fn orphan_a(nodes: &[Server]) {
+    let [importer, owner] = [0, 1].map(|index| call(&nodes[index], "CLUSTER MYID"));
+    call(&nodes[0], &format!("CLUSTER SETSLOT 15495 IMPORTING {owner}"));
+    call(&nodes[1], &format!("CLUSTER SETSLOT 15495 MIGRATING {importer}"));
+    assert_eq!(call(&nodes[1], &format!("MIGRATE 127.0.0.1 {} a 0 9000", nodes[0].port())), "OK");
+    for node in nodes {
+        assert_eq!(call(node, "CLUSTER SETSLOT 15495 STABLE"), "OK");
+    }
+}
+
+#[test]
+fn an_import_sets_the_keys_of_an_abandoned_one_aside() {
+    let source = Forwarded::start(2, 0, "");
+    let nodes = &source.cluster.nodes;
+    call(&nodes[1], "SET a 1");
+    orphan_a(nodes);
+    move_slot_of_a(&nodes[1], &nodes[0]);
+    let file = nodes[0].info("persistence", "set_aside0").unwrap();
+    assert!(file.starts_with("file=dump.rdb.before-sync,keys=1,"), "{file}");
+    assert_eq!(nodes[1].info("persistence", "set_aside0"), None);
+}
+
+#[test]
+fn a_migration_that_changes_its_target_proves_nothing() {
+    let source = Forwarded::start(3, 0, SOURCE_LINES);
+    let destination = Server::shoal("");
+    let nodes = &source.cluster.nodes;
+    call(&nodes[2], "SET a 1; SET d 1");
+    call(&nodes[0], "MSET b 1 {b}2 1 {b}3 1");
+    let mut copy = Copy::follow(&format!("{} {} --scan", source.address(), destination.address()));
+    let ids = [0, 1, 2].map(|index| call(&nodes[index], "CLUSTER MYID"));
+    copy.restart(|| {
+        for target in [0, 1] {
+            call(&nodes[target], &format!("CLUSTER SETSLOT 15495 IMPORTING {}", ids[2]));
+            call(&nodes[2], &format!("CLUSTER SETSLOT 15495 MIGRATING {}", ids[target]));
+            call(&nodes[2], &format!("MIGRATE 127.0.0.1 {} a 0 9000", nodes[target].port()));
+        }
+        call(&nodes[0], "CLUSTER SETSLOT 15495 STABLE");
+        for index in [1, 2, 0] {
+            call(&nodes[index], &format!("CLUSTER SETSLOT 15495 NODE {}", ids[1]));
+        }
+    });
+    copy.wait_for("the file", || copy.log().contains("has set its data aside"));
+}

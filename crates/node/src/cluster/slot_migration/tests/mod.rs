@@ -605,3 +605,13 @@ fn keys_of_a_slot_that_leaves_without_them_stay_until_they_are_saved() {
     assert_eq!(source.host.received_snapshot.kept_files, 1);
     assert_eq!(source.node.keyspace().len(), 0);
 }
+
+#[test]
+fn an_export_that_has_not_ended_releases_no_keys() {
+    let mut source = Pair::new().source;
+    source.run("SET {a}key value");
+    let target = view(SOURCE, SOURCE).node(TARGET).unwrap().id;
+    source.check(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {target}"), "+OK");
+    show(&mut source, view(SOURCE, TARGET), vec![NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) }]);
+    assert_eq!(source.host.received_snapshot.kept_files, 1);
+}
