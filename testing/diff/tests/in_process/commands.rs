@@ -130,8 +130,9 @@ fn fill(word: &str, rng: &mut Rng) -> Vec<u8> {
         "nonsense",
         "9999999999",
     ];
+    // No time to live may end during the test, because the two sides read their clocks at different moments.
     const INTEGERS: &[&str] = &[
-        "1000",
+        "2000000",
         "5000000",
         "0",
         "-1",
