@@ -148,6 +148,32 @@ fn a_backup_keeps_the_state_that_it_has_set_aside() {
 }
 
 #[test]
+fn a_server_remembers_released_slots_and_its_own_writes() {
+    let mut exporter = server(&source("stored/format-26/released"), "");
+    exporter.start();
+    let lineage = exporter.info("lineage", "lineage").unwrap();
+    assert!(lineage.contains(" released=11298 "), "{lineage}");
+    let lines = format!("appendonly yes\nreplicaof 127.0.0.1 {}", exporter.port());
+    exporter.stop();
+    let mut replica = server(&source("stored/format-26/writable"), &lines);
+    replica.start();
+    let lineage = replica.info("lineage", "lineage").unwrap();
+    assert!(lineage.contains(" writable"), "{lineage}");
+}
+
+#[test]
+fn a_backup_keeps_the_keys_of_an_abandoned_import() {
+    let server = Server::shoal("");
+    let backup = source("stored/format-26/backup");
+    let run =
+        |words: &[&str]| crate::support::driver::text(&Command::new(SHOAL).args(words).output().unwrap());
+    let list = run(&["backup", "list", backup.to_str().unwrap()]);
+    assert!(list.contains("2027-01-03T15:00:36.000Z  3 keys, because"), "{list}");
+    run(&["restore", backup.to_str().unwrap(), &server.address(), "--at", "2027-01-03T15:00:36.000Z"]);
+    assert_eq!(server.call(&["GET", "a"]), "1");
+}
+
+#[test]
 fn a_forgotten_catalogue_stays_forgotten() {
     let mut server = server(&source("stored/format-22/forgotten"), "appendonly yes");
     server.start();
