@@ -133,6 +133,11 @@ fn a_read_waits_for_the_election_of_a_primary_that_inherits_a_migrating_slot() {
 }
 
 #[test]
+fn a_target_that_returns_with_an_old_directory_loses_no_write() {
+    check_seed("a primary returns with a nodes.conf from before its claim", 14_000_301);
+}
+
+#[test]
 fn sentinels_wait_for_the_data_of_the_group_while_replicas_hold_those_of_a_stranger() {
     check_seed("a replica restarts with the data of a stranger", 10_001_796);
 }
