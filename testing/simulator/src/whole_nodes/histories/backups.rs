@@ -2,6 +2,7 @@
 
 use super::source::{Snapshot, Source, Writes};
 use shoal_backup::rehearsal::{Rehearsal, ShardSnapshot};
+use shoal_replication::Lineage;
 use shoal_source::tap::Contents;
 use std::collections::BTreeMap;
 
@@ -25,17 +26,14 @@ impl Backups {
     pub fn store(&mut self, source: &mut Source, snapshots: Vec<Snapshot>) -> Result<(), String> {
         self.time_ms += INTERVAL_MS;
         for snapshot in snapshots {
+            let lineage = stored_lineage(&snapshot).ok_or("a lineage cannot be read")?;
             let shard = ShardSnapshot {
                 address: format!("n{}", snapshot.node),
                 replication_id: snapshot.id.to_string(),
                 offset: snapshot.offset,
                 slots: snapshot.slots,
                 importing: snapshot.importing,
-                contents: Some(Contents {
-                    keys: snapshot.keys,
-                    lineage: snapshot.lineage,
-                    is_partial: false,
-                }),
+                contents: Some(Contents { keys: snapshot.keys, lineage, is_partial: false }),
             };
             self.timelines.insert(self.rehearsal.add(self.time_ms, shard), snapshot.writes);
         }
@@ -61,4 +59,19 @@ impl Backups {
     pub fn complaint(&self) -> Option<String> {
         self.rehearsal.set_aside().pop()
     }
+}
+
+/// The lineage as the file of a snapshot has it. INFO shows the present stream as ancestors, but a file has only its moves.
+fn stored_lineage(snapshot: &Snapshot) -> Option<Lineage> {
+    let present = format!("stream={}:", snapshot.id);
+    let mut words = Vec::new();
+    for word in snapshot.lineage.to_string().split(' ') {
+        let fields = Vec::from_iter(word.strip_prefix(&present).unwrap_or_default().split(':'));
+        match fields[..] {
+            ["0", _, "0", _] => {}
+            [first, _, "0", slots] => words.push(format!("move={first}:{slots}")),
+            _ => words.push(word.to_owned()),
+        }
+    }
+    Lineage::parse(words.join(" ").as_bytes())
 }
