@@ -253,7 +253,8 @@ fn add_arrivals(operator: &Operator, staged: &[Staged], arrivals: &[Option<PathB
     for (shard, arrived) in
         staged.iter().zip(arrivals).filter_map(|(shard, arrived)| Some((shard, arrived.as_ref()?)))
     {
-        let (head, joined) = (head::read(&shard.path)?, shard.path.with_extension("joined"));
+        let head = head::read(&shard.path)?;
+        let joined = shard.path.with_extension("joined");
         let mut outputs = [copy::to_file(&joined, head.version, &head.libraries, &head.definitions)?];
         copy::keys(operator, &shard.path, &mut outputs, |database, _| Some((0, database)))?;
         copy::keys(operator, arrived, &mut outputs, |database, key| {
