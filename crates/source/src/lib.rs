@@ -3,7 +3,8 @@
 //!
 //! | modules | concern |
 //! |---|---|
-//! | `servers`, `fingerprint` | the primaries behind an address; the identity of a source |
+//! | `servers`, `view` | the survey of the primaries behind an address; the meaning of its replies |
+//! | `fingerprint` | the identity of a source |
 //! | `reader`, `tap` | the thread that reads a primary; its connection |
 //! | `head` | the part of a snapshot before its keys |
 //! | `probe` | the state of a primary, from INFO and CLUSTER NODES |
@@ -20,6 +21,7 @@ pub mod servers;
 pub mod slots;
 pub mod tap;
 pub mod time;
+pub mod view;
 
 pub use error::{Error, ErrorKind, Outcome};
 pub use fingerprint::Fingerprint;

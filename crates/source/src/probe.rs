@@ -139,7 +139,8 @@ impl Status {
         info_field(&self.info, "run_id")
     }
 
-    fn parse(info: String, nodes: &str) -> Self {
+    /// Interprets the replies to INFO and to CLUSTER NODES. The second one can be empty.
+    pub fn parse(info: String, nodes: &str) -> Self {
         let text = |name| info_field(&info, name).unwrap_or_default().trim();
         let is_durable = info_field(&info, "durability").is_some_and(|level| level.trim() != "async");
         let served = info_field(&info, "served_stream").and_then(|list| {

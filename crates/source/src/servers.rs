@@ -1,22 +1,18 @@
 //! Finds the primaries behind an address: those of a cluster, that of a Sentinel group, or that of one server.
 
+use crate::view::{Answer, Primary, Sender, Settings, SourceView, ViewFilter, tcp_address};
 use crate::{Error, ErrorKind, Fingerprint, Outcome, fail};
-use serde::{Deserialize, Serialize};
 use shoal_client::{Address, Client, ClientError, Timeouts};
 use shoal_manager::Access;
 use shoal_manager::entrance::{needs_host_names, pool_of, use_host_names};
-use shoal_protocol::SlotRanges;
 use shoal_protocol::cluster_nodes::{Node, parse_nodes};
 use shoal_protocol::info::{info_field, info_number, numbered_fields, property};
 use shoal_protocol::value::Value;
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The time for a connection, and for each reply. Another server is asked after it.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
-/// The number of views after which one of other servers, or with an older epoch, counts. The cluster may be a new one.
-const DOUBTED_VIEWS_MAX: u32 = 40;
 /// The maximum number of replicas on the way to a primary.
 const CHAIN_MAX: usize = 8;
 
@@ -38,51 +34,6 @@ struct Learned {
     fingerprint: Option<Fingerprint>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Primary {
-    pub address: Address,
-    /// `None` outside a cluster.
-    pub slots: Option<SlotRanges>,
-    pub node_id: Option<String>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SourceView {
-    pub primaries: Vec<Primary>,
-    /// The servers without slots that the cluster or the Sentinel knows, also the failed ones.
-    pub reserves: Vec<Address>,
-    /// The slots without an owner.
-    pub unserved: SlotRanges,
-    /// The addresses of failed primaries with slots.
-    pub failed: Vec<String>,
-    pub settings: Option<Settings>,
-    pub is_proxy: bool,
-    /// The server of the user is a replica outside a cluster.
-    pub is_replica: bool,
-    /// It also lacks the link to its primary.
-    pub is_cut_off: bool,
-    pub fingerprint: Fingerprint,
-    /// The node that has answered, if it belongs to a cluster.
-    pub node: Option<Address>,
-    epoch: u64,
-}
-
-/// The shared settings of a cluster. A backup stores them in this form.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settings {
-    /// Names and values.
-    pub directives: BTreeMap<String, String>,
-    /// The lines of ACL LIST.
-    pub users: Vec<String>,
-}
-
-/// The answer of one server.
-struct View {
-    survey: SourceView,
-    /// The other servers that can answer.
-    peers: Vec<Address>,
-}
-
 /// Asks one server after another, because each can fail or be cut off.
 pub struct Surveyor {
     servers: Servers,
@@ -91,9 +42,7 @@ pub struct Surveyor {
     reads_settings: bool,
     /// The digest of the last shared settings, and these.
     settings: Option<(String, Settings)>,
-    /// The fingerprint and the epoch of the last survey.
-    last: Option<(Fingerprint, u64)>,
-    doubted_views: u32,
+    filter: ViewFilter,
     /// The first node that answers decides this.
     needs_host_names: Option<bool>,
 }
@@ -118,12 +67,6 @@ impl Servers {
     }
 }
 
-impl Primary {
-    fn alone(address: Address) -> Self {
-        Self { address, slots: None, node_id: None }
-    }
-}
-
 impl Surveyor {
     pub fn new(servers: Servers) -> Self {
         let Learned { peers, fingerprint } = servers.learned().clone();
@@ -132,8 +75,7 @@ impl Surveyor {
             servers,
             reads_settings: true,
             settings: None,
-            last: fingerprint.filter(|_| !peers.is_empty()).map(|fingerprint| (fingerprint, 0)),
-            doubted_views: 0,
+            filter: ViewFilter::new(if peers.is_empty() { None } else { fingerprint }),
             needs_host_names: None,
         };
         surveyor.learn(peers);
@@ -152,7 +94,7 @@ impl Surveyor {
         for _ in 0..self.known.len() {
             let address = self.known[0].clone();
             self.known.rotate_left(1);
-            match self.ask(&address).and_then(|view| self.accept(&address, view)) {
+            match self.ask(&address).and_then(|answer| self.accept(&address, answer)) {
                 Ok(survey) => return Ok(survey),
                 Err(error) => {
                     _ = first_error
@@ -175,28 +117,17 @@ impl Surveyor {
         shoal_client::wait_for("an answer", limit, ask).unwrap_or_else(|_| self.survey())
     }
 
-    /// Only the address of the user can lead to a new cluster, and only while the old one is silent.
-    fn accept(&mut self, address: &Address, View { survey, peers }: View) -> Outcome<SourceView> {
-        if let Some((fingerprint, epoch)) = &self.last {
-            self.doubted_views = self.doubted_views.saturating_add(1);
-            let has_waited = self.doubted_views > DOUBTED_VIEWS_MAX.max(self.known.len() as u32);
-            let may_differ = has_waited && *address == self.servers.address;
-            if !fingerprint.matches(&survey.fingerprint) && !may_differ {
-                fail!(Server: "it belongs to another cluster or group now.");
-            }
-            if survey.epoch < *epoch && !has_waited {
-                fail!(Server: "it has an old view of the cluster.");
-            }
-        }
-        self.last = Some((survey.fingerprint.clone(), survey.epoch));
-        self.doubted_views = 0;
+    fn accept(&mut self, address: &Address, answer: Answer) -> Outcome<SourceView> {
+        let Answer { view, peers } = answer;
+        let sender = if *address == self.servers.address { Sender::NamedByUser } else { Sender::Peer };
+        self.filter.accept(&view, sender, self.known.len())?;
         *self.servers.learned() =
-            Learned { peers: peers.clone(), fingerprint: Some(survey.fingerprint.clone()) };
+            Learned { peers: peers.clone(), fingerprint: Some(view.fingerprint.clone()) };
         self.learn(peers);
-        Ok(survey)
+        Ok(view)
     }
 
-    fn ask(&mut self, address: &Address) -> Outcome<View> {
+    fn ask(&mut self, address: &Address) -> Outcome<Answer> {
         let describe = |error: ClientError| match error.is_timeout() {
             true => {
                 ErrorKind::Busy.error(format!("it does not reply within {} seconds.", ANSWER_LIMIT.as_secs()))
@@ -223,7 +154,7 @@ impl Surveyor {
         }
     }
 
-    fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<View> {
+    fn ask_node(&mut self, client: &mut Client, address: &Address, info: &str) -> Outcome<Answer> {
         let mut nodes = parse_nodes(&client.text(&["CLUSTER", "NODES"])?)
             .ok_or_else(|| ErrorKind::Server.error("its list of nodes is invalid"))?;
         let is_hidden = |node: &Node| {
@@ -232,58 +163,13 @@ impl Surveyor {
         if *self.needs_host_names.get_or_insert_with(|| nodes.iter().any(is_hidden)) {
             use_host_names(&mut nodes);
         }
-        // A node learns its own address from the others.
-        let address_of = |node: &Node| match address {
-            _ if !node.host.is_empty() => Address::Tcp { host: node.host.clone(), port: node.port },
-            own => own.clone(),
-        };
-        let has_address =
-            |node: &&Node| node.has_flag("myself") || !node.host.is_empty() && !node.has_flag("handshake");
-        let is_alive = |node: &&Node| has_address(node) && !node.has_flag("fail");
-        let primaries = || nodes.iter().filter(|node| !node.is_replica());
-        let slots_of = |node: &Node| SlotRanges::from_iter(node.slots.iter().copied());
-        let primary = |node: &Node| Primary {
-            address: address_of(node),
-            slots: Some(slots_of(node)),
-            node_id: Some(node.id.clone()),
-        };
-        let mut served = SlotRanges::default();
-        primaries().for_each(|node| served.add(&slots_of(node)));
-        if served.is_empty() {
-            fail!(Server: "its cluster has no slots yet.");
-        }
-        let mut fingerprint = Fingerprint::default();
-        for node in nodes.iter().filter(has_address) {
-            fingerprint.add_node(
-                &node.id,
-                &node.address(),
-                info_field(info, "cluster_name").unwrap_or_default(),
-            );
-        }
-        let survey = SourceView {
-            fingerprint,
-            primaries: primaries().filter(is_alive).map(primary).collect(),
-            reserves: nodes
-                .iter()
-                .filter(|node| has_address(node) && node.slots.is_empty())
-                .map(address_of)
-                .collect(),
-            unserved: SlotRanges::all().minus(&served),
-            failed: primaries()
-                .filter(|node| !is_alive(node) && !node.slots.is_empty())
-                .map(Node::address)
-                .collect(),
-            settings: self.shared_settings(client, info)?,
-            is_proxy: false,
-            is_replica: false,
-            is_cut_off: false,
-            node: Some(address.clone()),
-            epoch: nodes.iter().map(|node| node.epoch).max().unwrap_or(0),
-        };
-        Ok(View { survey, peers: nodes.iter().filter(is_alive).map(address_of).collect() })
+        let cluster_name = info_field(info, "cluster_name").unwrap_or_default();
+        let mut answer = Answer::of_cluster(&nodes, address, cluster_name)?;
+        answer.view.settings = self.shared_settings(client, info)?;
+        Ok(answer)
     }
 
-    fn ask_sentinel(&mut self, client: &mut Client, info: &str) -> Outcome<View> {
+    fn ask_sentinel(&mut self, client: &mut Client, info: &str) -> Outcome<Answer> {
         let names: Vec<&str> =
             numbered_fields(info, "master").filter_map(|(_, list)| property(list, ',', "name")).collect();
         let name = match (self.servers.group.as_deref(), names.as_slice()) {
@@ -292,37 +178,16 @@ impl Surveyor {
             (_, []) => fail!(Refused: "this Sentinel watches no group."),
             _ => fail!(Refused: "--group must name one of its groups: {}.", names.join(", ")),
         };
-        let text = |server: &Value, field| Some(server.field(field)?.as_text()?.into_owned());
-        let address_of = |server: &Value| address(&text(server, "ip")?, &text(server, "port")?);
-        let (primary, others) =
-            (client.run(&["SENTINEL", "MASTER", &name])?, client.run(&["SENTINEL", "SENTINELS", &name])?);
-        let others = others.as_elements().unwrap_or_default();
+        let primary = client.run(&["SENTINEL", "MASTER", &name])?;
+        let sentinels = client.run(&["SENTINEL", "SENTINELS", &name])?;
         let replicas = client.call(&["SENTINEL", "REPLICAS", &name])?;
-        // Redis lists a backup or a copy as a replica with the port 0.
-        let has_port = |server: &&Value| text(server, "port").is_some_and(|port| port != "0");
-        let reserves = Vec::from_iter(
-            replicas.as_elements().into_iter().flatten().filter(has_port).filter_map(address_of),
-        );
-        let mut fingerprint = Fingerprint::default();
-        for server in reserves.iter().chain(&address_of(&primary)) {
-            fingerprint.add_server(&server.to_string());
-        }
-        for id in others.iter().filter_map(|other| text(other, "runid")) {
-            fingerprint.add_id(&format!("{id} watches {name}"));
-        }
+        let answer = Answer::of_group(&name, &primary, &sentinels, &replicas);
         self.servers.group = Some(name);
-        let survey = SourceView {
-            fingerprint,
-            primaries: Vec::from_iter(address_of(&primary).map(Primary::alone)),
-            reserves,
-            epoch: text(&primary, "config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0),
-            ..SourceView::default()
-        };
-        Ok(View { survey, peers: others.iter().filter_map(address_of).collect() })
+        Ok(answer)
     }
 
     /// A replica leads to its primary.
-    fn ask_server(&self, own: &Address, info: &str) -> Outcome<View> {
+    fn ask_server(&self, own: &Address, info: &str) -> Outcome<Answer> {
         if self.servers.group.is_some() {
             fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
@@ -339,14 +204,15 @@ impl Surveyor {
         fingerprint.add_server(&address.to_string());
         fingerprint.add_stream(answer.as_deref().unwrap_or(info));
         // A silent primary shows nothing new. The replica may get its role, or it may be a stranger that wakes up.
-        if let Some((last, _)) =
-            self.last.as_ref().filter(|(last, _)| is_silent && last.matches(&fingerprint))
+        if is_silent
+            && let Some(last) = self.filter.fingerprint()
+            && last.matches(&fingerprint)
         {
             fingerprint = last.clone();
         }
         let is_cut_off = info_field(info, "master_link_status").is_some_and(|status| status.trim() != "up");
         let is_replica = primary_in(info).is_some();
-        let survey = SourceView {
+        let view = SourceView {
             primaries: vec![Primary::alone(address)],
             is_proxy: pool_of(info).is_some(),
             is_replica,
@@ -354,7 +220,7 @@ impl Surveyor {
             fingerprint,
             ..SourceView::default()
         };
-        Ok(View { survey, peers: Vec::new() })
+        Ok(Answer { view, peers: Vec::new() })
     }
 
     /// The address of the user always stays, because its name can lead to new servers.
@@ -396,9 +262,5 @@ impl Surveyor {
 const SETTINGS_DIGEST: &str = "shared_settings_digest";
 
 fn primary_in(info: &str) -> Option<Address> {
-    address(info_field(info, "master_host")?.trim(), info_field(info, "master_port")?.trim())
-}
-
-fn address(host: &str, port: &str) -> Option<Address> {
-    Some(Address::Tcp { host: host.to_owned(), port: port.parse().ok()? })
+    tcp_address(info_field(info, "master_host")?.trim(), info_field(info, "master_port")?.trim())
 }

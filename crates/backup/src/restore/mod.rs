@@ -29,7 +29,8 @@ use shoal_manager::restore::{Destination, Look, MayEvict, Restored, snapshots_in
 use shoal_manager::{Access, Context, Operator};
 use shoal_protocol::SlotRanges;
 use shoal_source::scratch::Scratch;
-use shoal_source::servers::{Servers, Settings, Surveyor};
+use shoal_source::servers::{Servers, Surveyor};
+use shoal_source::view::Settings;
 use shoal_source::{Error, ErrorKind, Outcome, count_text, fail, head, size_text, time};
 use stage::Selection;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,8 @@
 use shoal_client::Timeouts;
 use shoal_manager::entrance::address_of;
 use shoal_protocol::info::info_count;
-use shoal_source::servers::{Servers, Settings};
+use shoal_source::servers::Servers;
+use shoal_source::view::Settings;
 use shoal_source::{Outcome, fail, size_text};
 use std::time::Duration;
 
