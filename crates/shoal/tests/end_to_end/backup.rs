@@ -1,8 +1,8 @@
 //! `shoal backup` and `shoal restore`.
 
 mod destinations;
+mod faults_of_sources_and_targets;
 mod histories;
-mod mistakes;
 mod modules;
 mod sources;
 mod targets;

@@ -1,11 +1,11 @@
 //! `shoal copy`.
 
 mod changes;
+mod closed_source;
+mod faults_of_both_sides;
 mod gate;
 mod histories;
-mod leftovers;
 mod load;
-mod mistakes;
 mod modules;
 mod moves;
 mod restarts;

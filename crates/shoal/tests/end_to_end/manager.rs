@@ -1,7 +1,6 @@
 //! The scenarios of the cluster manager. Each scenario is written once and runs with three combinations: `redis-cli` 7.0 on
 //! Shoal nodes, our manager on Shoal nodes, and our manager on Redis nodes.
 
-mod again;
 mod contents;
 mod create;
 mod faults;
@@ -12,3 +11,4 @@ mod own;
 mod places;
 mod resharding;
 mod schema;
+mod unfinished_operations;
