@@ -637,12 +637,11 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn a_disk_that_is_full_is_reported() {
         let mut files = AofFiles::new(Arc::new(SystemDisk), PathBuf::from("/dev"), String::new());
         for policy in [AppendFsync::No, AppendFsync::Always] {
-            if files.open("full", false).is_err() {
-                return;
-            }
+            files.open("full", false).unwrap();
             let health = files.append(b"text", policy);
             assert!(health.error.is_some_and(|error| error.contains("No space left")));
             files.close();

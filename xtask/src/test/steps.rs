@@ -136,7 +136,11 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         can_run: has_root,
-        ..step("namespaces", "tests with networks of their own", Work::Ignored(Tests::Long, &[AS_ROOT]))
+        ..step(
+            "namespaces",
+            "tests as root, most with networks of their own",
+            Work::Ignored(Tests::Long, &[AS_ROOT]),
+        )
     },
     step("dashboard", "its queries, in a Prometheus that watches a cluster", Work::Verbs(&["dashboard"])),
     step("chart", "the rendered Helm chart, and the alert rules", Work::Tree(kubernetes::chart::check)),

@@ -86,10 +86,11 @@ fn missing_protection_stops_the_start() {
     }
 }
 
-/// The configuration file of the installed package, if there is one, loads without changes.
+/// The configuration file of Debian's package loads without changes. Other users cannot read it.
 #[test]
-fn the_installed_file_starts_the_server() {
-    let Ok(text) = fs::read_to_string("/etc/redis/redis.conf") else { return };
+#[ignore = "needs Redis"]
+fn the_installed_file_starts_the_server_as_root() {
+    let text = fs::read_to_string("/etc/redis/redis.conf").unwrap();
     let mut server = Setup::shoal().prepare();
     let changed = [
         ("port ", format!("port {}", server.port())),
