@@ -647,9 +647,12 @@ impl ClusterMachine {
     /// Makes this node a replica of `primary`.
     fn follow(&mut self, primary: NodeKey) {
         if primary != self.state.myself() {
-            self.election.record_follow(&self.state, primary);
+            let paused_offset = self.hand_over.offset_for(primary);
+            // A primary also hands over when it has lost its data.
+            let has_own_data = self.health.restart_stage() != RestartStage::Comparing;
+            self.election.record_follow(&self.state, primary, paused_offset.is_some() && has_own_data);
             self.key_moves.record_follow(&self.state, primary);
-            self.health.record_follow(&self.state, primary, self.hand_over.offset_for(primary));
+            self.health.record_follow(&self.state, primary, paused_offset);
             self.hand_over.record_follow(&mut self.state);
             let effect = slots::follow(&mut self.state, primary);
             self.carry_out(effect);

@@ -4,7 +4,8 @@
 //!
 //! - A replica whose link was down before the crash of its primary waits for node-timeout.
 //! - A replica without data, or with those of another node (`neverInStep`), starts none unless
-//!   `cluster-replica-validity-factor` is 0, as in Redis.
+//!   `cluster-replica-validity-factor` is 0, as in Redis. A former primary that has paused its writes for its
+//!   successor has the data of that successor.
 //! - A replica that had lost its link long before the [last sighting](super::sightings) of its primary starts none.
 //! - A replica with `replica-priority 0` has the flag `nofailover` and starts none. CLUSTER FAILOVER still promotes it.
 //!
@@ -22,7 +23,7 @@ use crate::nodes_conf::NodesConf;
 use crate::tables::Node;
 use crate::view::NodeKey;
 use crate::{LogLevel, MachineMessage, NodeStatus, PrimaryLink};
-use shoal_state_machine::{Monotonic, Rng};
+use shoal_state_machine::{Monotonic, Rng, record_situation};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The minimum delay before a replica asks for votes. In this time all nodes learn about the failure.
@@ -64,6 +65,8 @@ pub(super) struct Election {
     pub obstacle: Option<&'static str>,
     /// Whether this replica does not have the data of its primary. It has received none since it began to follow this primary.
     never_synced: bool,
+    /// The time at which this node has handed its slots over to its present primary. Both had the same data then.
+    handed_over_at: Option<Monotonic>,
     /// Whether the executor has said that this node is not a member of a durable shard.
     is_outsider: bool,
     /// The time of the last status of the executor.
@@ -167,6 +170,9 @@ impl Election {
             self.obstacle = Some(reason);
             return Vec::from_iter(self.log_cannot_failover(state, reason));
         }
+        record_situation("a successor fails before the former primary has a link to it", || {
+            !is_manual && self.handed_over_at.is_some() && !status.has_caught_up && status.members <= 1
+        });
         let now = state.now();
         let timeout_ms = (state.config().node_timeout_ms * 2).max(MIN_ELECTION_TIMEOUT_MS);
         let age_ms = self.phase.begins().map(|at| now.ms_since(at));
@@ -261,11 +267,14 @@ impl Election {
         self.is_outsider = !is_member;
     }
 
-    /// Records that this node is about to follow `primary`.
-    pub fn record_follow(&mut self, state: &State, primary: NodeKey) {
-        let is_same_shard = state.is_of_my_shard(primary);
-        self.never_synced |=
-            state.my_primary() != Some(primary) && !(state.config().is_durable && is_same_shard);
+    /// Records that this node is about to follow `primary`. With `has_handed_over`, it has paused its writes for
+    /// that node, which got all its data.
+    pub fn record_follow(&mut self, state: &State, primary: NodeKey, has_handed_over: bool) {
+        if state.my_primary() != Some(primary) {
+            let is_member = state.config().is_durable && state.is_of_my_shard(primary);
+            self.never_synced |= !is_member && !has_handed_over;
+            self.handed_over_at = has_handed_over.then(|| state.now());
+        }
         (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
         self.sightings.record_follow();
         self.replacement = Replacement::default();
@@ -505,7 +514,9 @@ impl Election {
             PrimaryLink::Up { last_interaction_ms } => last_interaction_ms,
             PrimaryLink::Down { since_ms } => since_ms,
         };
-        reported_ms.saturating_add(state.ms_since(self.status_at))
+        let silence_ms = reported_ms.saturating_add(state.ms_since(self.status_at));
+        // A link that was never up counts from the start of the process.
+        self.handed_over_at.map_or(silence_ms, |at| silence_ms.min(state.ms_since(at)))
     }
 
     fn schedule(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus, is_manual: bool) {
