@@ -369,8 +369,9 @@ directives! {
     /// server. `auto` means yes while Shoal's Sentinels watch the replica. `REPLICAOF` makes the replica follow again. In a
     /// cluster, `no` limits the time that an empty primary waits for its replicas.
     replica_protect_data: ProtectData = ProtectData::Auto, "replica-protect-data", Kind::Choice(ProtectData::WORDS), [NEWER];
-    /// The number of files in which a replica or the destination of a copy keeps data that it replaces without proof that
-    /// their successor contains them. `0` sets nothing aside, which suits a cache.
+    /// The number of files for data that may exist nowhere else. A replica or the destination of a copy
+    /// writes one before it replaces such data, and a primary for a slot that has left without its keys.
+    /// `0` sets nothing aside, which suits a cache.
     set_aside_files_max: u32 = 3, "set-aside-files", integer(0, 100), [NEWER];
     /// Whether a replica refuses writes.
     replica_read_only: bool = true, "replica-read-only" / "slave-read-only", Kind::Bool, [];

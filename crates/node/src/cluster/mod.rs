@@ -355,6 +355,7 @@ impl ClusterState {
         view: Arc<ClusterView>,
         orders: Vec<NodeOrder>,
     ) {
+        self.taken_slots.protect_from_view(below, persistence, &mut self.migrations, &view);
         self.count_slots(below.config());
         self.router.see_view(&view);
         if let Some(old) = below.set_view(Arc::clone(&view)) {

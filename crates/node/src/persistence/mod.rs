@@ -14,6 +14,7 @@ pub use refusal::FileRefusal;
 use crate::base::{Base, Below};
 use config_file::ConfigFile;
 use saves::Saves;
+pub(crate) use set_aside::AtLimit;
 use set_aside::{SavedFile, SetAside};
 use shoal_config::Config;
 use shoal_protocol::{ErrorReply, SlotRanges, errors};
@@ -87,7 +88,11 @@ impl Persistence {
         below: &mut Below<'_>,
         slots: &SlotRanges,
         reason: &str,
+        at_limit: AtLimit,
     ) -> Result<String, String> {
+        if at_limit == AtLimit::Wait {
+            self.set_aside.check_room(below)?;
+        }
         let mut context = below.snapshot_context();
         context.options.only_slots = Some(slots.as_slice().to_vec());
         // These fields describe the whole dataset, which the file does not have.

@@ -17,6 +17,15 @@ pub(crate) struct SetAside {
     files: Option<Vec<KeptFile>>,
 }
 
+/// What happens to further data when the server has as many files as `set-aside-files` allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AtLimit {
+    /// The data stay in memory.
+    Wait,
+    /// The smallest earlier file gives way.
+    Displace,
+}
+
 /// A snapshot that was just written.
 pub(super) struct SavedFile {
     pub name: String,
@@ -39,6 +48,18 @@ impl SetAside {
     pub fn find(&mut self, below: &mut Below<'_>, tag: u64) -> Option<String> {
         let newest = self.existing(below).last()?;
         (newest.tag == tag).then(|| newest.name.clone())
+    }
+
+    /// # Errors
+    /// A further file would displace an earlier one.
+    pub(super) fn check_room(&mut self, below: &mut Below<'_>) -> Result<(), String> {
+        let files_max = below.config().set_aside_files_max;
+        if self.existing(below).len() < files_max as usize {
+            return Ok(());
+        }
+        Err(format!(
+            "'set-aside-files' is {files_max}, so raise it, or delete a file that you no longer need"
+        ))
     }
 
     /// Renames a saved file, and adds it to the index. Returns the new name.

@@ -2,6 +2,8 @@
 
 use crate::host::SnapshotFile;
 
+const KEPT_NAME: &str = "dump.rdb.before-sync";
+
 #[derive(Debug, Default)]
 pub struct TestReceivedSnapshot {
     /// The bytes of the unfinished file.
@@ -11,6 +13,8 @@ pub struct TestReceivedSnapshot {
     pub error: Option<String>,
     /// The number of times that data were set aside.
     pub kept_files: usize,
+    /// The size of the newest file that is set aside. With `None`, the user deletes each file at once.
+    pub kept_bytes: Option<u64>,
 }
 
 impl SnapshotFile for TestReceivedSnapshot {
@@ -31,12 +35,11 @@ impl SnapshotFile for TestReceivedSnapshot {
 
     fn keep_old(&mut self, _: &str) -> Result<String, String> {
         self.kept_files += 1;
-        Ok("dump.rdb.before-sync".to_owned())
+        Ok(KEPT_NAME.to_owned())
     }
 
-    /// The tests store no kept files.
-    fn kept_size(&mut self, _: &str) -> Result<Option<u64>, String> {
-        Ok(None)
+    fn kept_size(&mut self, name: &str) -> Result<Option<u64>, String> {
+        Ok(if name == KEPT_NAME { self.kept_bytes } else { None })
     }
 
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<usize, String> {

@@ -606,6 +606,42 @@ fn keys_of_a_slot_that_leaves_without_them_stay_until_they_are_saved() {
     assert_eq!(source.node.keyspace().len(), 0);
 }
 
+/// Returns a source whose only file is in use, and that has then lost a slot with one key.
+fn source_without_room_for_a_lost_slot() -> Fixture {
+    let mut source = Pair::new().source;
+    source.check("CONFIG SET set-aside-files 1", "+OK");
+    for _ in 0..2 {
+        show(&mut source, view(SOURCE, SOURCE), Vec::new());
+        source.check("SET {a}key value", "+OK");
+        let order = NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) };
+        show(&mut source, view(SOURCE, TARGET), vec![order]);
+        Pair::drop_keys(&mut source);
+        source.host.received_snapshot.kept_bytes = Some(100);
+    }
+    assert_eq!(source.host.received_snapshot.kept_files, 1);
+    assert_eq!(source.node.keyspace().len(), 1);
+    assert!(source.host.has_logged("They stay hidden until they can be saved: 'set-aside-files' is 1"));
+    source
+}
+
+#[test]
+fn keys_of_a_lost_slot_wait_until_the_user_makes_room_for_a_file() {
+    let mut source = source_without_room_for_a_lost_slot();
+    source.host.received_snapshot.kept_bytes = None;
+    source.advance_ms(6000);
+    Pair::drop_keys(&mut source);
+    assert_eq!(source.host.received_snapshot.kept_files, 2);
+    assert_eq!(source.node.keyspace().len(), 0);
+}
+
+#[test]
+fn waiting_keys_are_saved_before_their_slot_is_used_again() {
+    let mut source = source_without_room_for_a_lost_slot();
+    show(&mut source, view(SOURCE, SOURCE), Vec::new());
+    assert_eq!(source.host.received_snapshot.kept_files, 2);
+    assert!(!source.host.has_logged("their unsaved old keys are deleted"));
+}
+
 #[test]
 fn an_export_that_has_not_ended_releases_no_keys() {
     let mut source = Pair::new().source;
