@@ -99,11 +99,11 @@ pub fn judge(held: &Held, primaries: &[Primary]) -> Ruling {
         (None, Some(proof)) => return Ruling::Replace(Permit(Basis::Contained(proof))),
         (doubt, _) => doubt.unwrap_or(Doubt::Unknown),
     };
-    match fall_of_keys(origins, primaries) {
-        Some(fall) => Ruling::Keep(format!("{} {fall}", doubt.text())),
-        None if doubt > Doubt::SmallLoss => Ruling::Keep(doubt.text().to_owned()),
-        None => Ruling::SetAside(doubt.text().to_owned()),
+    let mut text = doubt.text().to_owned();
+    if let Some(fall) = fall_of_keys(origins, primaries) {
+        text = format!("{text} {fall}");
     }
+    if doubt > Doubt::SmallLoss { Ruling::Keep(text) } else { Ruling::SetAside(text) }
 }
 
 impl Origin {
@@ -164,7 +164,8 @@ impl Doubt {
     }
 }
 
-/// Describes a fall to less than half of the keys. After slots have moved, only the sums can show it.
+/// Describes a fall to less than half of the keys. After slots have moved, only the sums can show it. The
+/// text only warns the user, and changes no ruling.
 fn fall_of_keys(origins: &[Origin], primaries: &[Primary]) -> Option<String> {
     let sum_before = origins.iter().filter_map(|origin| origin.keys).fold(0, u64::saturating_add);
     let sum_now = primaries.iter().map(|primary| primary.keys).fold(0, u64::saturating_add);
@@ -232,7 +233,10 @@ pub(crate) mod tests {
                 Primary { has_past: false, ..unknown() },
                 "Keep(\"A primary of the source has restarted, and may",
             ),
-            (Primary { keys: 49, ..unknown() }, "Keep(\"Nothing shows"),
+            (
+                Primary { keys: 49, ..unknown() },
+                "SetAside(\"Nothing shows that the source still has all writes that were copied. The source had 100",
+            ),
         ] {
             let ruling = format!("{:?}", judge(&Held::Data(vec![origin()]), std::slice::from_ref(&primary)));
             assert!(ruling.starts_with(expected), "{primary:?}: {ruling}");

@@ -5,8 +5,10 @@
 
 mod control;
 mod judge;
+mod retries;
 mod switch;
 
 pub use control::{Action, Admission, Control, Observation, Settings};
 pub use judge::{Held, Origin, Permit, Primary, Ruling, judge};
+pub use retries::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 pub use switch::{Switch, SwitchPlan, SwitchStep};

@@ -3,16 +3,13 @@
 use crate::links::{Link, Links};
 use crate::topology::Topology;
 use shoal_client::{Address, is_passing, redirection_in};
+use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 use shoal_protocol::SlotRanges;
 use shoal_protocol::slot::key_slot;
 use shoal_source::servers::Surveyor;
-use shoal_source::{Error, ErrorKind, Fingerprint, Outcome, slots};
+use shoal_source::{Error, ErrorKind, Fingerprint, Outcome, slots, time};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
-
-/// The time for which requests are repeated. A failover takes less.
-const RETRY_TIME: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+use std::time::Duration;
 
 /// The primary of a part, or of some slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +143,7 @@ impl Side {
             (Vec::new(), Vec::new(), Vec::new(), None);
         let mut unserved = SlotRanges::default();
         for (part, (surveyor, servers)) in self.surveyors.iter_mut().zip(&self.topology.parts).enumerate() {
-            let view = surveyor.first_survey(RETRY_TIME)?;
+            let view = surveyor.first_survey(Duration::from_millis(RETRY_LIMIT_MS))?;
             if view.is_proxy {
                 let text = format!("{} is a proxy. Name its configuration file instead.", servers.address);
                 return Err(ErrorKind::Refused.error(text));
@@ -192,17 +189,19 @@ impl Side {
 
     /// Repeats work while it fails for a reason that can pass. Each repetition knows the present primaries.
     pub fn persist<T>(&mut self, mut work: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
-        let (mut failed_at, mut surveyed) = (None, Ok(()));
+        let mut retries = Retries::default();
+        let mut surveyed = Ok(());
         loop {
             let error = match surveyed.and_then(|()| work(self)) {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
             let can_pass = matches!(error.kind, ErrorKind::Server | ErrorKind::Busy);
-            if !can_pass || failed_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME {
+            let fault = if can_pass { Fault::Passing } else { Fault::Final };
+            if !retries.see_failure(time::uptime_ms(), fault, Some(RETRY_LIMIT_MS)) {
                 return Err(error);
             }
-            std::thread::sleep(RETRY_PAUSE);
+            std::thread::sleep(Duration::from_millis(RETRY_PAUSE_MS));
             self.retries += 1;
             surveyed = self.survey();
         }

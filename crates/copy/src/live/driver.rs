@@ -14,7 +14,7 @@ use super::writer::{RETRY_PAUSE, RETRY_TIME, Writer, can_pass};
 use super::{ADDRESSES_MAX, CopyOptions, End, first, libraries, plan, returning, switch};
 use crate::compare::hidden_expiry;
 use crate::side::Side;
-use shoal_copy_control::{Action, Admission, Control, Held, Observation, Permit, Settings};
+use shoal_copy_control::{Action, Admission, Control, Fault, Held, Observation, Permit, Settings};
 use shoal_formats::destination::CopyState;
 use shoal_manager::Operator;
 use shoal_source::servers::Servers;
@@ -24,8 +24,6 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::time::Duration;
 
-/// The time for which another writer may still be known. The destination forgets a silent one sooner.
-const TAKEN_LIMIT: Duration = Duration::from_secs(12);
 /// The time between two looks at the addresses of the source.
 const LOOK_MS: u64 = 1000;
 const WEAKER: &str = "The keys are read with SCAN and keyspace events. That is weaker than PSYNC: transactions do not arrive whole, and \
@@ -144,13 +142,14 @@ impl<'a> Driver<'a> {
             }
             Halt::Failed(error) => error,
         };
-        let limit = match error.kind {
-            ErrorKind::Taken => Some(TAKEN_LIMIT),
-            _ if can_pass(&error) => self.writer.retry_time,
-            _ => return Err(error),
+        let fault = if error.kind == ErrorKind::Taken {
+            Fault::Taken
+        } else if can_pass(&error) {
+            Fault::Passing
+        } else {
+            Fault::Final
         };
-        let duration = self.troubles.see(&error.to_string());
-        if limit.is_some_and(|limit| duration >= limit) {
+        if !self.troubles.see(&error.to_string(), fault, self.writer.retry_time) {
             return Err(error);
         }
         std::thread::sleep(RETRY_PAUSE);

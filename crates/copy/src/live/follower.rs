@@ -4,6 +4,7 @@ use super::batch::{Flow, Step, Supply};
 use super::notices::{Troubles, seconds_text, tell};
 use super::writer::Writer;
 use crate::choice::Key;
+use shoal_copy_control::Fault;
 use shoal_formats::destination::CopyState;
 use shoal_protocol::CommandId;
 use shoal_source::ErrorKind;
@@ -90,8 +91,7 @@ impl<'a> Follower<'a> {
             self.troubles.end();
             return Ok(());
         };
-        let duration = self.troubles.see(&trouble);
-        if self.writer.retry_time.is_some_and(|limit| duration >= limit) {
+        if !self.troubles.see(&trouble, Fault::Passing, self.writer.retry_time) {
             return Err(ErrorKind::Server.error(trouble).into());
         }
         Ok(())

@@ -1,20 +1,22 @@
 //! Lines for the output of a copy, which runs for long.
 
+use shoal_copy_control::{Fault, Retries};
 use shoal_manager::Operator;
 use shoal_source::time;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A shorter trouble is not shown.
-const QUIET_TIME: Duration = Duration::from_secs(1);
+const QUIET_MS: u64 = 1000;
 /// The least time between two lines about a trouble, and the time after which the same line is repeated.
-const CHANGE_TIME: Duration = Duration::from_secs(5);
-const REPETITION_TIME: Duration = Duration::from_secs(60);
+const CHANGE_MS: u64 = 5000;
+const REPETITION_MS: u64 = 60_000;
 
-/// Shows the troubles of one kind, without filling the output.
+/// Passes the failures of one kind of work to [`Retries`], and shows them without filling the output.
 pub(super) struct Troubles {
     operator: Operator,
-    since: Option<Instant>,
-    shown: Option<(String, Instant)>,
+    retries: Retries,
+    /// The last line, and its uptime.
+    shown: Option<(String, u64)>,
 }
 
 /// Prints a line with its time.
@@ -33,25 +35,30 @@ pub(super) fn seconds_text(duration_ms: u64) -> String {
 
 impl Troubles {
     pub fn new(operator: &Operator) -> Self {
-        Self { operator: operator.clone(), since: None, shown: None }
+        Self { operator: operator.clone(), retries: Retries::default(), shown: None }
     }
 
-    /// Returns for how long there has been trouble.
-    pub fn see(&mut self, text: &str) -> Duration {
-        let duration = self.since.get_or_insert_with(Instant::now).elapsed();
-        let is_due = |(shown, at): &(String, Instant)| {
-            at.elapsed() >= if shown == text { REPETITION_TIME } else { CHANGE_TIME }
-        };
-        if duration >= QUIET_TIME && self.shown.as_ref().is_none_or(is_due) {
-            warn(&self.operator, &format!("{}. Trying again.", text.trim_end_matches('.')));
-            self.shown = Some((text.to_owned(), Instant::now()));
+    /// Returns whether the work must be repeated. `limit` is the time for which a passing fault may last.
+    pub fn see(&mut self, text: &str, fault: Fault, limit: Option<Duration>) -> bool {
+        let now_ms = time::uptime_ms();
+        if !self.retries.see_failure(now_ms, fault, limit.map(time::duration_ms)) {
+            return false;
         }
-        duration
+        let is_due = |(shown, shown_ms): &(String, u64)| {
+            now_ms >= shown_ms + if shown == text { REPETITION_MS } else { CHANGE_MS }
+        };
+        if self.retries.failing_ms(now_ms) >= QUIET_MS && self.shown.as_ref().is_none_or(is_due) {
+            warn(&self.operator, &format!("{}. Trying again.", text.trim_end_matches('.')));
+            self.shown = Some((text.to_owned(), now_ms));
+        }
+        true
     }
 
     pub fn end(&mut self) {
-        if let Some((since, _)) = self.since.take().zip(self.shown.take()) {
-            tell(&self.operator, &format!("The copy continues after {} seconds.", since.elapsed().as_secs()));
+        if self.shown.take().is_some() {
+            let seconds = self.retries.failing_ms(time::uptime_ms()) / 1000;
+            tell(&self.operator, &format!("The copy continues after {seconds} seconds."));
         }
+        self.retries.see_success();
     }
 }

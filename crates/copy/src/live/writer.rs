@@ -6,6 +6,7 @@ use super::fence::Fence;
 use super::notices::{Troubles, warn};
 use super::position::Position;
 use crate::side::Side;
+use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS};
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
@@ -13,10 +14,8 @@ use shoal_source::time::uptime_ms;
 use shoal_source::{Error, ErrorKind, Outcome};
 use std::time::Duration;
 
-/// The time between two attempts.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The time for which a command that must end waits for a server. A failover takes less.
-pub(super) const RETRY_TIME: Duration = Duration::from_secs(60);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(RETRY_PAUSE_MS);
+pub(super) const RETRY_TIME: Duration = Duration::from_millis(RETRY_LIMIT_MS);
 
 pub(super) struct Writer {
     pub operator: Operator,
@@ -158,8 +157,7 @@ impl Writer {
             match work(&mut self.destination) {
                 Err(error) if can_pass(&error) => {
                     let error = error.reworded(|text| format!("Cannot write to {}: {text}", self.name()));
-                    let duration = self.troubles.see(&error.to_string());
-                    if self.retry_time.is_some_and(|limit| duration >= limit) {
+                    if !self.troubles.see(&error.to_string(), Fault::Passing, self.retry_time) {
                         return Err(error);
                     }
                     std::thread::sleep(RETRY_PAUSE);
