@@ -8,10 +8,12 @@ use crate::restore::{directory_of_manager, replay_check};
 use crate::{Target, batches, bridges, flushes, losses};
 use serde_json::{Value as Json, json};
 use shoal_formats::mark::STEP_MS;
-use shoal_formats::rdb::{RdbEvent, RdbReader};
+use shoal_formats::rdb::RdbEvent;
 use shoal_manager::operator::Unit;
 use shoal_manager::restore::{read_events, snapshots_in};
 use shoal_manager::{Operator, Progress};
+use shoal_replication::Lineage;
+use shoal_source::tap::SnapshotParser;
 use shoal_source::{Error, ErrorKind, Outcome, count_text, fail, size_text, time};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -297,25 +299,27 @@ fn verify_parts(operator: &Operator, target: &Target, catalog: &Catalog) -> Outc
 
 fn verify_snapshot(target: &Target, snapshot: &Snapshot, progress: &Progress) -> Outcome {
     let invalid = |reason: &str| target.damage(&snapshot.name, format!("is not a valid snapshot: {reason}"));
-    let mut reader = RdbReader::new(true).with_foreign_modules();
-    let mut result = None;
+    let mut parser = SnapshotParser::new(Lineage::default());
     archive::read_snapshot(target, snapshot, |piece| {
         progress.advance(piece.len() as u64);
-        result.is_none().then(|| reader.feed(piece));
-        while result.is_none() {
-            result = match reader.next() {
-                Ok(None) => break,
-                Ok(Some(RdbEvent::End { .. })) => Some(Ok(())),
-                Ok(Some(RdbEvent::Open(open))) if open.is_foreign() => {
-                    Some(Err(module_key(&format!("{target}/{}", snapshot.name), open.key)))
-                }
-                Ok(Some(_)) => None,
-                Err(error) => Some(Err(invalid(&error.to_string()))),
-            };
-        }
+        parser.feed(piece);
         Ok(())
     })?;
-    result.unwrap_or_else(|| Err(invalid("it ends too early")))
+    if let Some(error) = parser.error() {
+        return Err(invalid(&error.to_string()));
+    }
+    let contents = parser.finish().ok_or_else(|| invalid("it ends too early"))?;
+    if let Some(key) = &contents.foreign_key {
+        return Err(module_key(&format!("{target}/{}", snapshot.name), key));
+    }
+    // The snapshots of earlier releases have no digests.
+    let different = contents.stored_digests.map(|stored| stored.differences(&contents.digests));
+    match different {
+        Some(slots) if !slots.is_empty() => {
+            Err(invalid(&format!("it had other keys when it arrived, in the slots {}", slots.with_commas())))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn module_key(place: &str, key: &[u8]) -> Error {

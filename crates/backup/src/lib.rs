@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `save`, `restore`, `inspect`, `for_manager` | the commands |
 //! | `periods`, `labels`, `flushes`, `losses` | the times that a catalog can restore, their names by the clocks, and mistakes in them |
-//! | `succession`, `rehearsal` | whether later timelines provably contain an earlier one; these decisions for the simulator |
+//! | `succession` | whether later timelines provably contain an earlier one |
 //! | `archive`, `batches`, `audit` | the objects of a target, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |
 //! | `target`, `source` | directories and S3; the source that each timeline belongs to |
@@ -30,8 +30,6 @@ mod labels;
 mod losses;
 mod object;
 mod periods;
-#[cfg(feature = "testing")]
-pub mod rehearsal;
 pub mod restore;
 pub mod save;
 mod source;

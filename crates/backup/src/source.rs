@@ -1,15 +1,40 @@
 //! Assigns the timelines of a catalog to their sources, which it recognises by their fingerprints.
+//!
+//! A source only protects timelines, because `--keep` leaves those of other sources alone. Within one source,
+//! only [`crate::succession`] can permit a removal.
 
+use crate::Target;
 use crate::catalog::{Catalog, Timeline};
+use shoal_manager::Operator;
 use shoal_source::Fingerprint;
+use shoal_source::view::SourceView;
 use std::collections::BTreeSet;
 
 /// The number of a source in its catalog.
 pub(crate) type SourceId = u64;
 
+/// Chooses the source for a process that starts with this view, and warns if the target has others.
+pub(crate) fn choose_at_start(
+    catalog: &mut Catalog,
+    view: &SourceView,
+    target: &Target,
+    operator: &Operator,
+) {
+    let fingerprint = unless_copy(&view.fingerprint, catalog);
+    choose(catalog, &fingerprint, |timeline| {
+        view.primaries.iter().any(|primary| primary.address.to_string() == timeline.address)
+    });
+    if let Some(other) = catalog.timelines.values().rfind(|timeline| timeline.source != catalog.source) {
+        operator.warn(&format!(
+            "{target} has backups of other servers, such as {}. --keep leaves them. Give each cluster its own target.",
+            other.address
+        ));
+    }
+}
+
 /// A server that has started from an old snapshot of another one is a copy, and not its successor. The
 /// catalog shows that if it has later changes of the other one.
-pub(crate) fn unless_copy(fingerprint: &Fingerprint, catalog: &Catalog) -> Fingerprint {
+fn unless_copy(fingerprint: &Fingerprint, catalog: &Catalog) -> Fingerprint {
     let is_copy = fingerprint.parent().is_some_and(|(id, offset)| {
         catalog.timelines.values().any(|timeline| timeline.replication_id == id && timeline.end >= offset)
     });

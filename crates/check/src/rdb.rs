@@ -227,7 +227,11 @@ fn take(
                 report.remarks.push((u64::MAX, text));
             }
         }
-        RdbEvent::Aux { name, value } => remark(format!("AUX FIELD {} = '{}'", plain(name), plain(value))),
+        RdbEvent::Aux { name, value } => {
+            // Binary data can follow a zero byte. Redis does not print them either.
+            let text = value.split(|byte| *byte == 0).next().unwrap_or_default();
+            remark(format!("AUX FIELD {} = '{}'", plain(name), plain(text)));
+        }
         RdbEvent::SelectDatabase(index) => remark(format!("Selecting DB ID {index}")),
         RdbEvent::ModuleAux { module_id, .. } => remark(format!("MODULE AUX for: {}", module_id.name())),
         RdbEvent::Open(head) if head.is_foreign() => count_key(report, head.notes.expiry_ms, now_ms),

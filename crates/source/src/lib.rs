@@ -6,11 +6,12 @@
 //! | `servers`, `view` | the survey of the primaries behind an address; the meaning of its replies |
 //! | `fingerprint` | the identity of a source |
 //! | `reader`, `tap` | the thread that reads a primary; its connection |
-//! | `head` | the part of a snapshot before its keys |
+//! | `head`, `digests` | the part of a snapshot before its keys; the keys of each slot in it |
 //! | `probe` | the state of a primary, from INFO and CLUSTER NODES |
 //! | `slots` | the slots of a primary at one point of its stream |
 //! | `error`, `scratch`, `time` | the errors of both tools; temporary files; times as users write them |
 
+pub mod digests;
 mod error;
 mod fingerprint;
 pub mod head;

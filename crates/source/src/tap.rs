@@ -1,10 +1,11 @@
 //! A connection that reads a primary as a replica would, but never confirms anything. Only `reader` drives
 //! it.
 
+use crate::digests::{self, SlotDigests};
 use crate::{Error, ErrorKind, Outcome, fail};
 use shoal_client::{Client, ClientError};
 use shoal_formats::destination::{AUX as COPY_AUX, CopyRecord, CopyState};
-use shoal_formats::rdb::{RdbChecksum, RdbEvent, RdbReader};
+use shoal_formats::rdb::{RdbChecksum, RdbEntry, RdbError, RdbEvent, RdbOpen, RdbReader};
 use shoal_manager::snapshot::{Answer, Receiver};
 use shoal_replication::{Handshake, Lineage, ReplicationId, Resume};
 use shoal_store::snapshot::LINEAGE_AUX;
@@ -73,7 +74,14 @@ pub struct Received {
 /// The facts that only a whole, valid snapshot gives.
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
+    /// The version of the RDB format.
+    pub version: u16,
     pub keys: u64,
+    pub digests: SlotDigests,
+    /// The digests that the file itself has. Only the snapshots of a backup have them.
+    pub stored_digests: Option<SlotDigests>,
+    /// The first key of a module that Shoal lacks.
+    pub foreign_key: Option<Vec<u8>>,
     /// It lacks the stream of the snapshot itself.
     pub lineage: Lineage,
     /// The server is the destination of a copy that is still filling it.
@@ -85,7 +93,10 @@ pub struct SnapshotParser {
     /// `None` after the end, and after an error.
     reader: Option<RdbReader>,
     contents: Contents,
-    is_complete: bool,
+    /// The database of the next key.
+    database: u64,
+    /// `None` before the end of the file.
+    result: Option<Result<(), RdbError>>,
 }
 
 impl Tap {
@@ -196,37 +207,59 @@ impl SnapshotParser {
     /// `lineage` counts unless the snapshot has its own.
     pub fn new(lineage: Lineage) -> Self {
         let reader = Some(RdbReader::new(true).with_foreign_modules());
-        Self { reader, contents: Contents { lineage, ..Contents::default() }, is_complete: false }
+        Self { reader, contents: Contents { lineage, ..Contents::default() }, database: 0, result: None }
     }
 
     pub fn feed(&mut self, bytes: &[u8]) {
         let Some(reader) = &mut self.reader else { return };
         reader.feed(bytes);
-        loop {
+        while self.result.is_none() {
             match reader.next() {
                 Ok(None) => return,
-                Ok(Some(RdbEvent::Entry(_) | RdbEvent::Open(_))) => self.contents.keys += 1,
-                Ok(Some(RdbEvent::Aux { name, value })) if name == LINEAGE_AUX.as_bytes() => {
-                    self.contents.lineage = Lineage::parse(value).unwrap_or_default();
-                }
-                Ok(Some(RdbEvent::Aux { name, value })) if name == COPY_AUX.as_bytes() => {
-                    let record = CopyRecord::parse(value);
-                    self.contents.is_partial =
-                        record.is_some_and(|record| record.state == CopyState::Copying);
-                }
-                Ok(Some(RdbEvent::End { .. })) => {
-                    self.is_complete = true;
-                    break;
-                }
-                Ok(Some(_)) => {}
-                Err(_) => break,
+                Ok(Some(RdbEvent::End { .. })) => self.result = Some(Ok(())),
+                Ok(Some(RdbEvent::SelectDatabase(index))) => self.database = index,
+                Ok(Some(event)) => self.contents.see(self.database, &event),
+                Err(error) => self.result = Some(Err(error)),
             }
         }
         self.reader = None;
     }
 
+    /// The reason why the bytes so far cannot be parsed.
+    pub fn error(&self) -> Option<&RdbError> {
+        self.result.as_ref()?.as_ref().err()
+    }
+
     /// Returns `None` if the bytes were not a whole snapshot that this release can read.
     pub fn finish(self) -> Option<Contents> {
-        self.is_complete.then_some(self.contents)
+        matches!(self.result, Some(Ok(()))).then_some(self.contents)
+    }
+}
+
+impl Contents {
+    fn see(&mut self, database: u64, event: &RdbEvent<'_>) {
+        if let RdbEvent::Open(open) = event
+            && open.is_foreign()
+        {
+            self.foreign_key.get_or_insert_with(|| open.key.to_vec());
+        }
+        match *event {
+            RdbEvent::Begin { version } => self.version = version,
+            RdbEvent::Entry(RdbEntry { key, notes, .. }) | RdbEvent::Open(RdbOpen { key, notes, .. }) => {
+                self.keys += 1;
+                self.digests.add(database, key, notes.expiry_ms);
+            }
+            RdbEvent::Aux { name, value } if name == LINEAGE_AUX.as_bytes() => {
+                self.lineage = Lineage::parse(value).unwrap_or_default();
+            }
+            RdbEvent::Aux { name, value } if name == COPY_AUX.as_bytes() => {
+                let record = CopyRecord::parse(value);
+                self.is_partial = record.is_some_and(|record| record.state == CopyState::Copying);
+            }
+            RdbEvent::Aux { name, value } if name == digests::AUX.as_bytes() => {
+                self.stored_digests = SlotDigests::decode(value);
+            }
+            _ => {}
+        }
     }
 }

@@ -2,37 +2,39 @@
 
 use super::journal::Journal;
 use shoal_source::{ErrorKind, Outcome};
-use std::time::{Duration, Instant};
 
 /// A stream without data for this time has no more. Its primary may have stopped first, or lost its majority.
-const SILENCE_LIMIT: Duration = Duration::from_secs(3);
+const SILENCE_LIMIT_MS: u64 = 3000;
 /// The time for streams that are behind. Supervisors kill a process some seconds later.
-const READING_LIMIT: Duration = Duration::from_secs(20);
+const READING_LIMIT_MS: u64 = 20_000;
 
+/// All times are steady times.
 pub(super) struct Stop {
-    began_at: Instant,
-    /// The time of the signal, by the steady clock.
-    time_ms: u64,
-    /// The last result of [`Journal::offsets_before`], and the time of its last change.
-    offsets: (u64, Instant),
+    signal_ms: u64,
+    /// The last result of [`Journal::offsets_before`].
+    offsets: u64,
+    offsets_changed_ms: u64,
 }
 
 impl Stop {
-    pub fn new(time_ms: u64) -> Self {
-        Self { began_at: Instant::now(), time_ms, offsets: (0, Instant::now()) }
+    pub fn new(signal_ms: u64) -> Self {
+        Self { signal_ms, offsets: 0, offsets_changed_ms: signal_ms }
     }
 
     /// Returns `None` while the follower must read further, and an error if writes are left.
     pub fn review(&mut self, journal: &Journal) -> Option<Outcome> {
-        let offsets = journal.offsets_before(self.time_ms);
-        if offsets != self.offsets.0 {
-            self.offsets = (offsets, Instant::now());
+        let now_ms = journal.now_ms();
+        let offsets = journal.offsets_before(self.signal_ms);
+        if offsets != self.offsets {
+            self.offsets = offsets;
+            self.offsets_changed_ms = now_ms;
         }
-        if journal.newest_ms() >= Some(self.time_ms) || self.offsets.1.elapsed() > SILENCE_LIMIT {
+        let is_silent = now_ms > self.offsets_changed_ms + SILENCE_LIMIT_MS;
+        if journal.newest_ms() >= Some(self.signal_ms) || is_silent {
             return Some(Ok(()));
         }
         let text =
             "The backup was behind its primaries, and has not stored the last writes before the signal.";
-        (self.began_at.elapsed() > READING_LIMIT).then(|| Err(ErrorKind::Interrupted.error(text)))
+        (now_ms > self.signal_ms + READING_LIMIT_MS).then(|| Err(ErrorKind::Interrupted.error(text)))
     }
 }

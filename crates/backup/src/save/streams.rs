@@ -1,36 +1,28 @@
 //! Keeps one reader on each primary, and a second one while a new snapshot replaces the old one.
-//! [`Assignment`] and `renewal` decide that. This module carries out their decisions, and passes the reports
-//! of the readers to the journal.
+//! [`Assignment`] and `renewal` decide that. This module turns their decisions into [`ReaderOrder`]s, and
+//! passes the reports of the readers to the journal.
 
 use super::journal::Journal;
-use super::prober::{Reading, SteadyClock};
-use super::reader::{AssignedSlots, Continuation, Report, Reporter};
+use super::notices::Notices;
+use super::prober::Reading;
 use super::renewal::{self, ReaderState};
-use super::uploads::Uploads;
-use super::{Notices, SaveOptions};
+use super::reports::{ArrivedSnapshot, Continuation, Report};
 use crate::archive::snapshot_name;
 use crate::catalog::{Snapshot, Timeline, TimelineId, UnknownCommand};
-use crate::{Target, labels};
+use crate::labels;
 use shoal_client::Address;
 use shoal_formats::mark::STEP_MS;
-use shoal_manager::Operator;
-use shoal_source::servers::Servers;
-use shoal_source::tap::{Contents, Received};
+use shoal_protocol::SlotRanges;
+use shoal_source::tap::Contents;
 use shoal_source::view::Primary;
-use shoal_source::{Error, ErrorKind, Outcome, size_text, time};
+use shoal_source::{Error, ErrorKind, Outcome, size_text};
 use shoal_stream::{Action, Assignment, Ending, ReaderId, RetryRules};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::mpsc::{self, Receiver, SyncSender};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-/// The number of reports that can wait for the recorder.
-const REPORTS_MAX: usize = 32;
 /// A longer report without a whole change has a part of a large one, or comes from a reader that is behind.
 const HEARTBEATS_MAX_BYTES: usize = 512;
 /// The time between two readers of a primary. It doubles with each snapshot that fails, so that a primary is not kept busy.
-pub(super) const RETRY_RULES: RetryRules =
-    RetryRules { pause_ms: 200, pause_max_ms: 300_000, memory_ms: None };
+const RETRY_RULES: RetryRules = RetryRules { pause_ms: 200, pause_max_ms: 300_000, memory_ms: None };
 /// The leases of the marks. A follower gets the time for a restart.
 const FOLLOWING_LEASE_S: u64 = 3600;
 const ONCE_LEASE_S: u64 = 5;
@@ -42,10 +34,23 @@ const UNREAD_SNAPSHOT: &str =
     "sends snapshots that this release cannot parse. They are stored, but `shoal restore` cannot read them.";
 const PARTIAL_SNAPSHOT: &str = "is the destination of a copy, and lacks keys until that has filled it. So its snapshot replaces no older one.";
 
+/// A change of the readers, which the caller must carry out.
+pub(super) enum ReaderOrder {
+    Start {
+        id: ReaderId,
+        primary: Primary,
+        /// The lead of a clock that agrees with most others.
+        usual_lead_ms: i64,
+        /// The time for which the primary writes marks after the end of the reader.
+        lease_s: u64,
+    },
+    /// The cluster now names these slots for the reader's primary.
+    AssignSlots(ReaderId, Option<SlotRanges>),
+    End(ReaderId),
+}
+
 struct Stream {
-    address: Address,
-    node_id: Option<String>,
-    assigned_slots: Arc<AssignedSlots>,
+    primary: Primary,
     /// The timeline that a new snapshot would replace.
     earlier: Option<TimelineId>,
     /// It takes a snapshot in any case, beside the reader of the earlier timeline.
@@ -55,15 +60,12 @@ struct Stream {
 }
 
 pub(super) struct Streams {
-    servers: Servers,
-    operator: Operator,
-    target: Arc<Target>,
     follows: bool,
     streams: BTreeMap<ReaderId, Stream>,
+    /// It counts the steady time.
     assignment: Assignment<Address>,
-    sender: SyncSender<(ReaderId, Report)>,
-    reports: Receiver<(ReaderId, Report)>,
-    clock: SteadyClock,
+    /// The caller takes them after each input.
+    orders: Vec<ReaderOrder>,
     /// The time by which the clock of each primary is ahead of the steady time.
     clock_leads_ms: BTreeMap<String, i64>,
     /// The part of each lead that its marks keep.
@@ -89,29 +91,22 @@ impl Stream {
 }
 
 impl Streams {
-    pub fn new(
-        options: &SaveOptions,
-        target: &Arc<Target>,
-        first_timeline: TimelineId,
-        clock: SteadyClock,
-    ) -> Self {
-        let (sender, reports) = mpsc::sync_channel(REPORTS_MAX);
+    pub fn new(follows: bool, first_timeline: TimelineId) -> Self {
         Self {
-            servers: options.servers.clone(),
-            operator: options.operator.clone(),
-            target: Arc::clone(target),
-            follows: options.follows,
+            follows,
             streams: BTreeMap::new(),
             assignment: Assignment::new(RETRY_RULES),
-            sender,
-            reports,
-            clock,
+            orders: Vec::new(),
             clock_leads_ms: BTreeMap::new(),
             lead_errors_ms: BTreeMap::new(),
             has_unmarked: false,
             uploading: BTreeSet::new(),
             first_timeline,
         }
+    }
+
+    pub fn take_orders(&mut self) -> Vec<ReaderOrder> {
+        std::mem::take(&mut self.orders)
     }
 
     /// The number of readers that have their timeline.
@@ -127,58 +122,54 @@ impl Streams {
     pub fn is_waiting(&self, notices: &Notices) -> bool {
         self.streams
             .values()
-            .any(|stream| stream.timeline.is_none() && !notices.has(&stream.address.to_string()))
+            .any(|stream| stream.timeline.is_none() && !notices.has(&stream.primary.address.to_string()))
     }
 
     /// Ends the readers of other servers, and starts the missing ones.
-    pub fn follow(&mut self, primaries: &[Primary], journal: &mut Journal) -> Outcome {
+    pub fn follow(&mut self, primaries: &[Primary], journal: &mut Journal) {
         let is_known =
             |address: &String| primaries.iter().any(|primary| primary.address.to_string() == *address);
         self.clock_leads_ms.retain(|address, _| is_known(address));
         self.lead_errors_ms.retain(|address, _| is_known(address));
-        self.assignment
-            .see_primaries(time::uptime_ms(), primaries.iter().map(|primary| primary.address.clone()));
-        while let Some(action) = self.assignment.next_action(time::uptime_ms()) {
+        let now_ms = journal.now_ms();
+        self.assignment.see_primaries(now_ms, primaries.iter().map(|primary| primary.address.clone()));
+        while let Some(action) = self.assignment.next_action(now_ms) {
             match action {
                 Action::Start { reader, index, .. } => {
-                    self.start(reader, primaries[index].clone(), None, journal)?;
+                    self.start(reader, primaries[index].clone(), None, journal)
                 }
                 Action::End(reader) => self.end_where(journal, |id, _| id == reader),
             }
         }
-        for primary in primaries {
-            for stream in self.streams.values().filter(|stream| stream.address == primary.address) {
-                stream
-                    .assigned_slots
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .clone_from(&primary.slots);
+        for (id, stream) in &mut self.streams {
+            if let Some(primary) = primaries.iter().rfind(|primary| primary.address == stream.primary.address)
+                && primary.slots != stream.primary.slots
+            {
+                stream.primary.slots.clone_from(&primary.slots);
+                self.orders.push(ReaderOrder::AssignSlots(*id, primary.slots.clone()));
             }
         }
-        Ok(())
     }
 
-    /// Begins a new snapshot of one shard if its last one is older than `age`. Ends the readers that a new one has replaced.
-    pub fn renew(&mut self, age: Duration, journal: &mut Journal) -> Outcome {
-        let now_ms = time::uptime_ms();
+    /// Begins a new snapshot of one shard if its last one is older than `age_ms`. Ends the readers that a new
+    /// one has replaced.
+    pub fn renew(&mut self, age_ms: u64, journal: &mut Journal) {
+        let now_ms = journal.now_ms();
         let readers = Vec::from_iter(self.streams.iter().map(|(&id, stream)| ReaderState {
             id,
             timeline: stream.timeline,
             is_renewal: stream.is_renewal,
             may_be_renewed: self.assignment.may_add_beside(now_ms, id),
         }));
-        let due = renewal::due(&readers, time::duration_ms(age), journal);
+        let due = renewal::due(&readers, age_ms, journal);
         if let Some(stream) = due.and_then(|id| self.streams.get(&id)) {
-            let slots = stream.assigned_slots.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            let primary = Primary { address: stream.address.clone(), slots, node_id: stream.node_id.clone() };
-            let id = self.assignment.add_reader(now_ms, primary.address.clone());
-            self.start(id, primary, stream.timeline, journal)?;
+            let id = self.assignment.add_reader(now_ms, stream.primary.address.clone());
+            self.start(id, stream.primary.clone(), stream.timeline, journal);
         }
         let replaced = renewal::replaced(&readers, journal);
         self.end_where(journal, |_, stream| {
             stream.timeline.is_some_and(|timeline| replaced.contains(&timeline))
         });
-        Ok(())
     }
 
     pub fn end_all(&mut self, journal: &mut Journal) {
@@ -187,47 +178,79 @@ impl Streams {
 
     pub fn end_timelines(&mut self, timelines: &[TimelineId], journal: &mut Journal) {
         self.end_where(journal, |_, stream| {
-            stream
-                .timeline
-                .or(stream.earlier.filter(|_| !stream.is_renewal))
-                .is_some_and(|timeline| timelines.contains(&timeline))
+            let continued = if stream.is_renewal { None } else { stream.earlier };
+            stream.timeline.or(continued).is_some_and(|timeline| timelines.contains(&timeline))
         });
     }
 
-    pub fn snapshot_stored(&mut self, id: TimelineId, snapshot: Snapshot, journal: &mut Journal) {
+    pub fn snapshot_stored(
+        &mut self,
+        id: TimelineId,
+        snapshot: Snapshot,
+        journal: &mut Journal,
+        notices: &Notices,
+    ) {
         self.uploading.remove(&id);
         if let Some(timeline) = journal.catalog().timelines.get(&id) {
-            self.operator.print(&format!(
-                "{} Stored a snapshot of {}: {}.",
-                time::show(time::now_ms()),
+            notices.print(&format!(
+                "Stored a snapshot of {}: {}.",
                 timeline.address,
                 size_text(snapshot.bytes)
             ));
         }
         let addresses: BTreeSet<String> =
-            self.streams.values().map(|stream| stream.address.to_string()).collect();
+            self.streams.values().map(|stream| stream.primary.address.to_string()).collect();
         let is_unmarked_cluster = addresses.len() > 1 && self.has_unmarked;
         let apart_ms = self.marks_apart_ms().max(if is_unmarked_cluster { ARRIVALS_APART_MS } else { 0 });
         journal.set_snapshot(id, snapshot, apart_ms + STEP_MS);
     }
 
-    /// Takes one report, or waits for it this long.
-    pub fn receive(
+    /// A reader has reached its primary. Returns the stream that it must ask for, or `None` for a snapshot.
+    pub fn see_greeting(
         &mut self,
-        limit: Duration,
+        id: ReaderId,
+        reading: &Reading,
+        is_marked: bool,
         journal: &mut Journal,
-        uploads: &mut Uploads,
+        notices: &mut Notices,
+    ) -> Option<Continuation> {
+        let address = self.streams.get(&id)?.primary.address.to_string();
+        self.see_clock(&address, reading, is_marked, journal, notices);
+        self.claim(id, &reading.status.replication_ids(), journal)
+    }
+
+    /// Returns the timeline and the object that the caller must store, unless the reader has ended.
+    pub fn see_snapshot(
+        &mut self,
+        id: ReaderId,
+        arrived: ArrivedSnapshot,
+        journal: &mut Journal,
+        notices: &mut Notices,
+    ) -> Option<(TimelineId, Snapshot)> {
+        let stream = self.streams.get(&id)?;
+        let timeline = stream.timeline?;
+        let address = stream.primary.address.to_string();
+        let ArrivedSnapshot { bytes, checksum, contents } = arrived;
+        remark_on(contents.as_ref(), &address, notices);
+        journal.see_contents(timeline, contents);
+        notices.end(&address);
+        self.uploading.insert(timeline);
+        let name = snapshot_name(timeline, labels::clock_ms(journal.catalog(), journal.now_ms()));
+        Some((timeline, Snapshot { name, bytes, checksum }))
+    }
+
+    /// # Errors
+    /// A reader has failed, and another attempt is of no use.
+    pub fn see_report(
+        &mut self,
+        id: ReaderId,
+        report: Report,
+        journal: &mut Journal,
         notices: &mut Notices,
     ) -> Outcome {
-        let Ok((id, report)) = self.reports.recv_timeout(limit) else { return Ok(()) };
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
-        let address = stream.address.to_string();
+        let address = stream.primary.address.to_string();
         match report {
-            Report::Greeted { reading, is_marked, answer } => {
-                self.see_greeting(&address, &reading, is_marked, journal, notices);
-                // The reader may have ended.
-                _ = answer.send(self.claim(id, &reading.status.replication_ids(), journal));
-            }
             Report::Probed(reading) => {
                 self.clock_leads_ms.extend(reading.exact_lead_ms().map(|lead_ms| (address, lead_ms)));
                 stream.count_keys(&reading, journal);
@@ -235,34 +258,24 @@ impl Streams {
             Report::Continued { timeline, offset, replication_id }
                 if journal.continue_timeline(timeline, offset)? =>
             {
-                (stream.timeline, stream.replication_id) = (Some(timeline), replication_id);
+                stream.timeline = Some(timeline);
+                stream.replication_id = replication_id;
                 notices.end(&address);
-                let now = time::show(time::now_ms());
-                self.operator.print(&format!("{now} Continuing with the changes of {address}."));
+                notices.print(&format!("Continuing with the changes of {address}."));
             }
             Report::Continued { .. } => self.end_where(journal, |other, _| other == id),
             Report::Began { replication_id, origin, keys } => {
                 stream.replication_id.clone_from(&replication_id);
-                let (replaces, keys) = (stream.earlier, Some((keys, keys)));
                 let timeline = Timeline {
                     address,
-                    replaces,
+                    replaces: stream.earlier,
                     origin,
                     end: origin,
                     replication_id,
-                    keys,
+                    keys: Some((keys, keys)),
                     ..Timeline::default()
                 };
                 stream.timeline = Some(journal.add_timeline(timeline)?);
-            }
-            Report::Snapshot { file, received: Received { bytes, contents }, checksum } => {
-                let Some(timeline) = stream.timeline else { return Ok(()) };
-                remark_on(contents.as_ref(), &address, notices);
-                journal.see_contents(timeline, contents);
-                notices.end(&address);
-                self.uploading.insert(timeline);
-                let name = snapshot_name(timeline, labels::clock_ms(journal.catalog(), journal.now_ms()));
-                uploads.add_snapshot(timeline, Snapshot { name, bytes, checksum }, file);
             }
             Report::Stream { start, bytes, points, has_changes } => {
                 let Some(timeline) = stream.timeline else { return Ok(()) };
@@ -308,44 +321,27 @@ impl Streams {
         Ok(())
     }
 
-    fn start(
-        &mut self,
-        id: ReaderId,
-        primary: Primary,
-        renewed: Option<TimelineId>,
-        journal: &Journal,
-    ) -> Outcome {
-        let Primary { address, slots, node_id } = primary;
-        let assigned_slots = Arc::new(Mutex::new(slots));
-        let reporter = Reporter {
+    fn start(&mut self, id: ReaderId, primary: Primary, renewed: Option<TimelineId>, journal: &Journal) {
+        self.orders.push(ReaderOrder::Start {
             id,
-            address: address.clone(),
-            node_id: node_id.clone(),
-            access: Arc::clone(&self.servers.access),
-            target: Arc::clone(&self.target),
-            clock: self.clock,
+            primary: primary.clone(),
             usual_lead_ms: labels::shift_ms(journal.catalog(), u64::MAX),
-            assigned_slots: Arc::downgrade(&assigned_slots),
-            reports: self.sender.clone(),
-        };
-        let is_renewal = renewed.is_some();
+            lease_s: if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S },
+        });
         let stream = Stream {
-            address,
-            node_id,
-            assigned_slots,
+            primary,
             earlier: renewed,
-            is_renewal,
+            is_renewal: renewed.is_some(),
             timeline: None,
             replication_id: String::new(),
         };
         self.streams.insert(id, stream);
-        reporter.start(if self.follows { FOLLOWING_LEASE_S } else { ONCE_LEASE_S })
     }
 
     /// Finds the timeline that a primary with these IDs can continue, and takes it from the reader of the previous primary.
     fn claim(&mut self, id: ReaderId, ids: &[String], journal: &mut Journal) -> Option<Continuation> {
         let stream = self.streams.get_mut(&id).filter(|stream| !stream.is_renewal)?;
-        let address = stream.address.to_string();
+        let address = stream.primary.address.to_string();
         let catalog = journal.catalog();
         let same = journal.timeline_to_continue(ids);
         let of_address = || {
@@ -381,11 +377,12 @@ impl Streams {
             let useless = stream.timeline.filter(is_useless);
             useless.into_iter().for_each(|id| journal.drop_timeline(id));
             let ending = if useless.is_some() { Ending::Wasteful } else { Ending::Usual };
-            self.assignment.see_end(time::uptime_ms(), reader, ending);
+            self.assignment.see_end(journal.now_ms(), reader, ending);
+            self.orders.push(ReaderOrder::End(reader));
         }
     }
 
-    fn see_greeting(
+    fn see_clock(
         &mut self,
         address: &str,
         reading: &Reading,

@@ -3,8 +3,9 @@
 
 use super::history::History;
 use super::journal::Job;
+use super::recorder::{Backlog, News};
 use super::tenure::Gate;
-use super::upkeep::{Upkeep, Upkept};
+use super::upkeep::Upkeep;
 use crate::Target;
 use crate::archive::CATALOGS;
 use crate::catalog::{Snapshot, TimelineId};
@@ -21,17 +22,6 @@ const SPOOL_MAX_BYTES: u64 = 1024 * 1024 * 1024;
 /// The same for their number. It is that of about a day.
 const WAITING_MAX: usize = 100_000;
 const RETRY_TIME: Duration = Duration::from_secs(1);
-
-pub(super) enum News {
-    /// The next batch or catalog is stored.
-    Stored,
-    Snapshot(TimelineId, Snapshot),
-    Upkept(Upkept),
-    /// The thread tries again.
-    Failed(Error),
-    /// Another process writes to the target, or a temporary file is lost.
-    Ended(Error),
-}
 
 enum Content {
     /// Its place in the spool, and its size.
@@ -121,19 +111,14 @@ impl Uploads {
         Some(news)
     }
 
-    /// The number of batches and catalogs that are not stored yet.
-    pub fn waiting(&self) -> usize {
-        self.waiting
-    }
-
-    pub fn is_idle(&self) -> bool {
-        self.waiting == 0 && self.slow_tasks == 0
-    }
-
-    /// The spool is emptied only as a whole, so this holds until all batches are stored.
-    pub fn is_full(&self) -> bool {
-        self.waiting > 0 && (self.spool_bytes >= SPOOL_MAX_BYTES || self.has_full_disk)
-            || self.waiting >= WAITING_MAX
+    pub fn backlog(&self) -> Backlog {
+        // The spool is emptied only as a whole, so it stays full until all batches are stored.
+        let has_no_room = self.waiting > 0 && (self.spool_bytes >= SPOOL_MAX_BYTES || self.has_full_disk);
+        Backlog {
+            objects: self.waiting,
+            slow_jobs: self.slow_tasks,
+            is_full: has_no_room || self.waiting >= WAITING_MAX,
+        }
     }
 }
 

@@ -98,6 +98,12 @@ impl Caller {
         }
     }
 
+    pub fn close_all(&mut self, network: &mut Network) {
+        for connection in std::mem::take(&mut self.connections).into_values() {
+            network.close(connection.socket);
+        }
+    }
+
     pub fn close(&mut self, network: &mut Network, node: usize) {
         if let Some(Connection { socket, .. }) = self.connections.remove(&node) {
             network.close(socket);

@@ -83,6 +83,12 @@ const NUMBERS_OF_HISTORIES: &[&str] = &[
     "copies that stop",
     "copies that set data aside",
     "finished switches",
+    "following backups",
+    "single backups",
+    "killed backups",
+    "ended readers of backups",
+    "restored writes",
+    "refused restores",
     "removed timelines",
     "backups that set data aside",
 ];

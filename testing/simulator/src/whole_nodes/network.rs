@@ -28,6 +28,8 @@ pub(super) enum Actor {
     Executor(usize),
     Client(usize),
     Operator,
+    /// A program beside the cluster, such as a backup.
+    Tool,
 }
 
 impl Actor {
@@ -36,7 +38,7 @@ impl Actor {
         match self {
             Self::Bus(node) | Self::Executor(node) => node,
             Self::Client(client) => FIRST_CLIENT_PLACE + client,
-            Self::Faults | Self::Operator => usize::MAX,
+            Self::Faults | Self::Operator | Self::Tool => usize::MAX,
         }
     }
 }

@@ -5,6 +5,7 @@ use shoal_formats::mark::StreamTimestamp;
 use shoal_formats::rdb::{EntryNotes, RdbString, RdbValue, RdbWriter, VERSION};
 use shoal_protocol::value::encode_request;
 use shoal_replication::{Lineage, ReplicationId};
+use shoal_source::probe::Status;
 use shoal_state_machine::Rng;
 
 /// The number of keys that the one key represents.
@@ -64,6 +65,18 @@ impl Primary {
 
     pub fn clock_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_add_signed(self.clock_error_ms)
+    }
+
+    /// Its reply to INFO.
+    pub fn status(&self, now_ms: u64) -> Status {
+        let info = format!(
+            "role:master cluster_enabled:1 server_time_usec:{} master_replid:{} master_repl_offset:{} db0:keys={}",
+            self.clock_ms(now_ms) * 1000,
+            self.id(),
+            self.stream.len(),
+            self.keys()
+        );
+        Status::parse(info.replace(' ', "\r\n"), "")
     }
 
     /// A shard without its key gets no writes, so its last good state stays the only one.

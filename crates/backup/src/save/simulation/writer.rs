@@ -1,30 +1,24 @@
-//! One process of `shoal backup --follow`. It replaces only the threads and the sockets.
+//! One process of `shoal backup --follow` with its lease. It connects a [`Rehearsal`] to the modelled primaries.
 
 use super::primary::Primary;
 use super::{ERROR_MS, KEEP_MS};
-use crate::archive::{Archive, snapshot_name};
-use crate::catalog::{Snapshot, Timeline, TimelineId};
-use crate::save::dating::{Beginning, Dating};
-use crate::save::journal::{Job, Journal, Rules};
+use crate::Target;
+use crate::archive::Archive;
 use crate::save::lease::{Lease, Process, RENEWAL_MS};
-use crate::save::placing::{Placing, Probe};
-use crate::save::renewal::{self, ReaderState};
-use crate::save::retention::Keep;
-use crate::save::streams::RETRY_RULES;
-use crate::save::upkeep::Upkeep;
-use crate::{Target, labels};
-use shoal_formats::mark::STEP_MS;
+use crate::save::rehearsal::{Clocks, Connection, Options, Rehearsal, TimedStatus};
+use shoal_client::Address;
+use shoal_manager::Operator;
 use shoal_source::tap::Contents;
-use shoal_source::{ErrorKind, Outcome, time};
+use shoal_source::view::{self, SourceView};
+use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_state_machine::Rng;
-use shoal_stream::{Action, Assignment, Ending, ReaderId};
-use std::collections::VecDeque;
+use shoal_stream::ReaderId;
+use std::collections::BTreeMap;
 
 const SNAPSHOT_AGE_MS: u64 = 50_000;
 const PROBE_MS: u64 = 500;
 /// The number of bytes that a reader gets in one tick, so a backlog takes time.
 const READ_BYTES: usize = 1500;
-const KEEP: Keep = Keep { time_ms: KEEP_MS, states_max: 3 };
 
 pub(super) struct Writer {
     pub stopped_until_ms: u64,
@@ -36,28 +30,15 @@ pub(super) struct Writer {
 }
 
 struct Running {
-    journal: Journal,
-    /// The time by which the steady time is ahead of the true one.
-    lead_ms: i64,
+    rehearsal: Rehearsal,
     began_ms: u64,
-    /// It names each primary by the index of its shard, and counts the steady time.
-    assignment: Assignment<usize>,
-    readers: Vec<Reader>,
-    unstored: VecDeque<(String, Vec<u8>)>,
-    slow: VecDeque<SlowWork>,
+    readers: BTreeMap<ReaderId, Reader>,
 }
 
 struct Reader {
-    id: ReaderId,
     shard: usize,
-    timeline: TimelineId,
     replication_id: String,
-    dating: Dating,
-}
-
-enum SlowWork {
-    Snapshot(TimelineId, Vec<u8>),
-    Upkeep(Upkeep),
+    offset: usize,
 }
 
 impl Writer {
@@ -73,12 +54,11 @@ impl Writer {
         }
     }
 
-    /// The newest true time that this process has stored. The times of an earlier one can reach into its first moments.
+    /// The newest true time that this process has stored. The times of an earlier one can reach into its
+    /// first moments.
     pub fn stored_ms(&self) -> Option<u64> {
         let running = self.running.as_ref()?;
-        let stored_ms =
-            running.journal.stored_ms().filter(|stored_ms| *stored_ms >= running.began_ms + ERROR_MS)?;
-        Some(stored_ms.saturating_add_signed(-running.lead_ms))
+        running.rehearsal.stored_ms().filter(|stored_ms| *stored_ms >= running.began_ms + ERROR_MS)
     }
 
     pub fn release(self, target: &Target) {
@@ -103,220 +83,125 @@ impl Writer {
                 _ => now_ms + 500,
             };
         }
-        let (may_write, own_ms) =
-            (now_ms < self.lease.valid_until_ms(), now_ms.saturating_add_signed(own_error_ms));
-        let clocks_ms: Vec<u64> = primaries.iter().map(|primary| primary.clock_ms(now_ms)).collect();
+        let may_write = now_ms < self.lease.valid_until_ms();
+        let wall_ms = now_ms.saturating_add_signed(own_error_ms);
         if self.running.is_none() && may_write {
-            self.running = Some(self.start(now_ms, own_ms, &clocks_ms, target)?);
+            self.running = Some(self.start(now_ms, wall_ms, primaries, target)?);
         }
         let Some(running) = &mut self.running else { return Ok(()) };
-        let steady_ms = now_ms.saturating_add_signed(running.lead_ms);
-        running.journal.tick(steady_ms)?;
-        let leads_ms = clocks_ms.iter().map(|clock_ms| time::lead_ms(*clock_ms, steady_ms));
-        running.journal.see_clocks(time::lead_ms(own_ms, steady_ms), leads_ms);
-        running.keep_readers(now_ms, primaries)?;
-        running.read(now_ms, primaries)?;
-        running.work(target, may_write, self.rng.chance(1, 4))
+        running.rehearsal.tick(now_ms, wall_ms, false)?;
+        running.rehearsal.see_survey(Ok(survey(now_ms, primaries)));
+        running.keep_readers(now_ms, primaries);
+        running.read(now_ms, primaries);
+        if may_write {
+            running.rehearsal.store_next(target);
+            if self.rng.chance(1, 4) {
+                running.rehearsal.do_slow_job(target);
+            }
+        }
+        Ok(())
     }
 
-    fn start(&mut self, now_ms: u64, own_ms: u64, clocks_ms: &[u64], target: &Target) -> Outcome<Running> {
-        let mut archive = Archive::open(target)?;
-        self.lease.set_predecessor(archive.catalog.writer);
-        let findings = Journal::first_audit(&archive.catalog, Some(KEEP)).run(target)?;
-        let began_ms = labels::begin(&mut archive.catalog, own_ms, clocks_ms);
-        let rules = Rules { follows: true, batch_ms: 1000, keep: Some(KEEP), writer: self.id };
-        let journal = Journal::new(archive, &findings, rules, began_ms).0;
-        Ok(Running {
-            journal,
-            lead_ms: time::lead_ms(began_ms, now_ms),
-            began_ms,
-            assignment: Assignment::new(RETRY_RULES),
-            readers: Vec::new(),
-            unstored: VecDeque::new(),
-            slow: VecDeque::new(),
-        })
+    fn start(
+        &mut self,
+        now_ms: u64,
+        wall_ms: u64,
+        primaries: &[Primary],
+        target: &Target,
+    ) -> Outcome<Running> {
+        self.lease.set_predecessor(Archive::open(target)?.catalog.writer);
+        let options = Options {
+            operator: Operator::default(),
+            follows: true,
+            keep_ms: KEEP_MS,
+            set_aside_max: 3,
+            snapshot_age_ms: SNAPSHOT_AGE_MS,
+            writer: self.id,
+        };
+        let primaries_ms = primaries.iter().map(|primary| primary.clock_ms(now_ms)).collect();
+        let clocks = Clocks { now_ms, wall_ms, primaries_ms };
+        let rehearsal = Rehearsal::start(options, target, survey(now_ms, primaries), &clocks)?;
+        Ok(Running { rehearsal, began_ms: now_ms, readers: BTreeMap::new() })
     }
 }
 
 impl Running {
-    fn keep_readers(&mut self, now_ms: u64, primaries: &mut [Primary]) -> Outcome {
-        let steady_ms = self.journal.now_ms();
-        // A stopped process can miss the whole time in which a primary is down.
-        self.end_where(|reader| {
-            let primary = &primaries[reader.shard];
-            now_ms < primary.down_until_ms || reader.replication_id != primary.id()
-        });
-        let shards = Vec::from_iter((0..primaries.len()).filter(|shard| primaries[*shard].is_listed(now_ms)));
-        self.assignment.see_primaries(steady_ms, shards.iter().copied());
-        while let Some(action) = self.assignment.next_action(steady_ms) {
-            match action {
-                Action::Start { reader, index, .. } if now_ms < primaries[shards[index]].down_until_ms => {
-                    self.assignment.see_end(steady_ms, reader, Ending::Usual);
+    fn keep_readers(&mut self, now_ms: u64, primaries: &mut [Primary]) {
+        for connection in self.rehearsal.take_connections() {
+            match connection {
+                Connection::Open { id, address, .. } => {
+                    let shard = (0..primaries.len()).find(|shard| address_of(*shard) == address).unwrap();
+                    if let Err(error) = self.connect(id, shard, &mut primaries[shard], now_ms) {
+                        self.rehearsal.end_reader(id, error);
+                    }
                 }
-                Action::Start { reader, index, .. } => {
-                    self.connect(reader, shards[index], &mut primaries[shards[index]], now_ms, None)?;
-                }
-                Action::End(id) => self.end_where(|reader| reader.id == id),
+                Connection::Close(id) => _ = self.readers.remove(&id),
             }
         }
-        self.renew(now_ms, primaries)
     }
 
-    fn renew(&mut self, now_ms: u64, primaries: &mut [Primary]) -> Outcome {
-        let steady_ms = self.journal.now_ms();
-        let states = Vec::from_iter(self.readers.iter().map(|reader| ReaderState {
-            id: reader.id,
-            timeline: Some(reader.timeline),
-            // This matters only before a reader has its timeline, and a simulated one gets that at once.
-            is_renewal: false,
-            may_be_renewed: self.assignment.may_add_beside(steady_ms, reader.id),
-        }));
-        let due = renewal::due(&states, SNAPSHOT_AGE_MS, &self.journal);
-        if let Some(&Reader { shard, timeline, .. }) =
-            self.readers.iter().find(|reader| Some(reader.id) == due)
-        {
-            let id = self.assignment.add_reader(steady_ms, shard);
-            self.connect(id, shard, &mut primaries[shard], now_ms, Some(timeline))?;
+    fn connect(&mut self, id: ReaderId, shard: usize, primary: &mut Primary, now_ms: u64) -> Outcome {
+        if now_ms < primary.down_until_ms {
+            fail!(Server: "it is down");
         }
-        let replaced = renewal::replaced(&states, &self.journal);
-        self.end_where(|reader| replaced.contains(&reader.timeline));
-        Ok(())
-    }
-
-    fn connect(
-        &mut self,
-        id: ReaderId,
-        shard: usize,
-        primary: &mut Primary,
-        now_ms: u64,
-        renewed: Option<TimelineId>,
-    ) -> Outcome {
-        let (probe, replication_id) = (self.probe(primary, now_ms), primary.id());
-        let found = self
-            .journal
-            .timeline_to_continue(std::slice::from_ref(&replication_id))
-            .filter(|_| renewed.is_none());
-        let (timeline, offset, earlier) = match found.map(|(id, timeline)| {
-            (id, timeline.end, timeline.times_ms.map(|times| (times.1, timeline.lead_ms)))
-        }) {
-            Some(found) => {
-                assert!(self.journal.continue_timeline(found.0, found.1)?);
-                found
+        let replication_id = primary.id();
+        let offset = match self.rehearsal.greet(id, status_of(primary, now_ms))? {
+            Some(point) => {
+                self.rehearsal.continue_stream(id, None)?;
+                point.offset as usize
             }
             None => {
-                let (address, origin, keys) =
-                    (primary.key.to_owned(), probe.offset, Some((primary.keys(), primary.keys())));
-                let mut timelines = self.journal.catalog().timelines.iter();
-                let replaces = renewed.or(timelines
-                    .rfind(|(_, timeline)| timeline.address == address && timeline.times_ms.is_some())
-                    .map(|(id, _)| *id));
-                let timeline = self.journal.add_timeline(Timeline {
-                    address,
-                    replaces,
-                    origin,
-                    end: origin,
-                    replication_id: primary.id(),
-                    keys,
-                    ..Timeline::default()
-                })?;
-                let contents =
-                    Contents { keys: primary.keys(), lineage: primary.lineage.clone(), is_partial: false };
-                self.journal.see_contents(timeline, Some(contents));
-                self.slow.push_back(SlowWork::Snapshot(timeline, primary.snapshot()));
-                (timeline, origin, None)
+                self.rehearsal.begin_snapshot(id, primary.id(), primary.stream.len() as u64)?;
+                let contents = Contents {
+                    keys: primary.keys(),
+                    lineage: primary.lineage.clone(),
+                    ..Contents::default()
+                };
+                self.rehearsal.end_snapshot(id, primary.snapshot(), Some(contents))?;
+                primary.stream.len()
             }
         };
-        let beginning =
-            Beginning { offset, is_continued: earlier.is_some(), is_cluster: true, is_marked: true };
-        let placing = Placing::new(probe, labels::shift_ms(self.journal.catalog(), u64::MAX), earlier);
-        self.readers.push(Reader {
-            id,
-            shard,
-            timeline,
-            replication_id,
-            dating: Dating::new(beginning, placing),
-        });
+        self.readers.insert(id, Reader { shard, replication_id, offset });
         Ok(())
     }
 
-    fn probe(&self, primary: &Primary, now_ms: u64) -> Probe {
-        let steady_ms = self.journal.now_ms();
-        Probe::new((steady_ms, steady_ms), primary.clock_ms(now_ms), primary.stream.len() as u64)
+    fn read(&mut self, now_ms: u64, primaries: &[Primary]) {
+        for (&id, reader) in &mut self.readers {
+            if let Err(error) = reader.read(id, &mut self.rehearsal, &primaries[reader.shard], now_ms) {
+                self.rehearsal.end_reader(id, error);
+            }
+        }
     }
+}
 
-    fn read(&mut self, now_ms: u64, primaries: &[Primary]) -> Outcome {
-        for index in 0..self.readers.len() {
-            let primary = &primaries[self.readers[index].shard];
-            let (probe, reader) = (self.probe(primary, now_ms), &mut self.readers[index]);
-            let start = reader.dating.offset();
-            let bytes = primary.stream[start as usize..].chunks(READ_BYTES).next().unwrap_or_default();
-            if !bytes.is_empty() {
-                reader.dating.feed(bytes, probe.at_ms)?;
-                reader.dating.take_activity().then(|| self.journal.see_change());
-                let points = reader.dating.take_points();
-                let timeline = self.journal.catalog().timelines.get(&reader.timeline);
-                if !points.is_empty() && timeline.is_some_and(|timeline| timeline.times_ms.is_none()) {
-                    self.assignment.see_progress(reader.id);
-                }
-                self.journal.add_stream(reader.timeline, &reader.replication_id, start, bytes, points)?;
-            }
-            if now_ms.is_multiple_of(PROBE_MS) {
-                reader.dating.see_probe(probe);
-                self.journal.see_keys(reader.timeline, probe.at_ms, primary.keys());
-            }
+impl Reader {
+    fn read(&mut self, id: ReaderId, rehearsal: &mut Rehearsal, primary: &Primary, now_ms: u64) -> Outcome {
+        // A stopped process can miss the whole time in which a primary is down.
+        if now_ms < primary.down_until_ms || self.replication_id != primary.id() {
+            fail!(Server: "the connection has ended");
+        }
+        let bytes = primary.stream[self.offset..].chunks(READ_BYTES).next().unwrap_or_default();
+        self.offset += bytes.len();
+        rehearsal.take_stream(id, bytes, now_ms)?;
+        if now_ms.is_multiple_of(PROBE_MS) {
+            rehearsal.see_probe(id, status_of(primary, now_ms))?;
         }
         Ok(())
     }
+}
 
-    fn end_where(&mut self, is_meant: impl Fn(&Reader) -> bool) {
-        for Reader { id, timeline, .. } in self.readers.extract_if(.., |reader| is_meant(reader)) {
-            self.journal.end_timeline(timeline);
-            let is_useless = self
-                .journal
-                .catalog()
-                .timelines
-                .get(&timeline)
-                .is_some_and(|timeline| timeline.times_ms.is_none());
-            if is_useless {
-                self.journal.drop_timeline(timeline);
-            }
-            let ending = if is_useless { Ending::Wasteful } else { Ending::Usual };
-            self.assignment.see_end(self.journal.now_ms(), id, ending);
-        }
-    }
+fn address_of(shard: usize) -> Address {
+    Address::Tcp { host: "shard".to_owned(), port: shard as u16 + 1 }
+}
 
-    fn work(&mut self, target: &Target, may_write: bool, does_slow_work: bool) -> Outcome {
-        for job in self.journal.take_jobs() {
-            match job {
-                Job::Store(name, bytes) => self.unstored.push_back((name, bytes)),
-                Job::Upkeep(upkeep) => self.slow.push_back(SlowWork::Upkeep(upkeep)),
-            }
-        }
-        if may_write
-            && self.unstored.pop_front_if(|(name, bytes)| target.write(name, bytes).is_ok()).is_some()
-        {
-            self.journal.see_stored();
-        }
-        match self.slow.pop_front_if(|_| may_write && does_slow_work) {
-            Some(SlowWork::Snapshot(timeline, bytes)) => {
-                let name = snapshot_name(timeline, 0);
-                if target.replace(&name, &bytes).is_err() {
-                    self.slow.push_front(SlowWork::Snapshot(timeline, bytes));
-                    return Ok(());
-                }
-                let snapshot = Snapshot {
-                    name,
-                    bytes: bytes.len() as u64,
-                    checksum: xxhash_rust::xxh3::xxh3_64(&bytes),
-                };
-                self.journal.set_snapshot(timeline, snapshot, STEP_MS);
-            }
-            Some(SlowWork::Upkeep(upkeep)) => {
-                let (harmed, _) = self.journal.see_upkept(upkeep.run(target))?;
-                self.end_where(|reader| harmed.contains(&reader.timeline));
-            }
-            None => {}
-        }
-        Ok(())
-    }
+fn survey(now_ms: u64, primaries: &[Primary]) -> SourceView {
+    let listed = (0..primaries.len()).filter(|shard| primaries[*shard].is_listed(now_ms));
+    let mut view = SourceView::default();
+    view.primaries = listed.map(|shard| view::Primary::alone(address_of(shard))).collect();
+    view.fingerprint.add_id("cluster");
+    view
+}
+
+fn status_of(primary: &Primary, now_ms: u64) -> TimedStatus {
+    TimedStatus { status: primary.status(now_ms), asked_ms: now_ms, answered_ms: now_ms }
 }

@@ -37,12 +37,16 @@ const BUSY_TURNS_MAX: u32 = 20_000;
 /// The shortest time between two checks of the verdict of `shoal status`. Each check asks all nodes for INFO, which is slow.
 const VERDICT_INTERVAL_US: u64 = 700_000;
 
+/// The work of [`Actor::Tool`].
+pub(super) type Tool = Box<dyn FnMut(&mut Network, &mut Journal)>;
+
 pub(super) struct Cluster {
     pub network: Network,
     pub names: Names,
     pub journal: Journal,
     pub clients: Clients,
     pub settings: Settings,
+    pub tool: Option<Tool>,
     /// The first nodes, the spare nodes, and the Sentinels.
     members: Vec<Member>,
     schedule: Queue<Event>,
@@ -109,6 +113,7 @@ impl Cluster {
             journal,
             clients,
             settings,
+            tool: None,
             members: Vec::new(),
             schedule: Queue::new(),
             takeovers: BTreeSet::new(),
@@ -227,6 +232,11 @@ impl Cluster {
                 Actor::Bus(node) => self.run_bus(node),
                 Actor::Executor(node) => self.run_executor(node),
                 Actor::Client(client) => self.clients.run(client, &mut self.network, &mut self.journal),
+                Actor::Tool => {
+                    if let Some(tool) = &mut self.tool {
+                        tool(&mut self.network, &mut self.journal);
+                    }
+                }
                 Actor::Operator => {}
             }
         }

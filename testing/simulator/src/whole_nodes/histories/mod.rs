@@ -1,14 +1,16 @@
-//! Runs the decisions of `shoal copy` and of `shoal backup --keep` against whole nodes whose data suffer random events.
+//! Runs the machines of `shoal copy` and of `shoal backup` against whole nodes whose data suffer random events.
 //!
-//! The machines and the lineages are the shipped ones. A model replaces the transfers: it reads all keys of a primary together with
-//! its lineage. Each write has a unique number, so data are sets of numbers. The rules are:
+//! The machines and the lineages are the shipped ones. A backup also gets the real snapshots and streams. For
+//! a copy, a model replaces the transfers: it reads all keys of a primary together with its lineage. Each
+//! write has a unique number, so data are sets of numbers. The rules are:
 //!
 //! 1. A tool deletes a write only if its successor has it, if a client has flushed it, or if it is set aside. The same holds for
 //!    a primary that loses a slot.
-//! 2. After ordinary events, no tool or node stops or sets anything aside.
+//! 2. After ordinary events, no tool or node stops or sets anything aside, and the newest backup has all
+//!    writes.
 //! 3. At most one side of a switch takes writes. After a switch that has failed, that is the source.
 
-mod backups;
+mod backup;
 mod events;
 mod import;
 mod source;
@@ -23,7 +25,7 @@ use super::history::Promise;
 use super::journal::Journal;
 use super::plan::{Contents, Plan, Settings, Topology, Values};
 use crate::report::{Failure, Report};
-use backups::Backups;
+use backup::Backups;
 use events::Event;
 use shoal_state_machine::Rng;
 use source::Source;
@@ -47,9 +49,12 @@ pub(crate) fn run(seed: u64, is_ordinary: bool, keeps_log: bool) -> Result<Repor
     let standby = Standby::new(&mut rng);
     let clients = Clients::new(&settings);
     let cluster = Cluster::new(settings, clients, Journal::of_histories(keeps_log), rng);
-    let mut world = World { source: Source::new(cluster), standby, backups: Backups::default(), is_ordinary };
+    let mut source = Source::new(cluster);
+    let backups = Backups::new(&mut source, is_ordinary);
+    let mut world = World { source, standby, backups, is_ordinary };
     let result = world.run();
     let cluster = &mut world.source.cluster;
+    world.backups.count(&mut cluster.journal);
     let result = cluster.journal.check().and(result);
     cluster.journal.take_report().conclude(seed, cluster.network.now_us(), result)
 }
@@ -88,8 +93,13 @@ impl World {
             } else if event == Event::LostShard || self.source.settle().is_err() {
                 // The operator would have to repair the source first.
                 self.standby.run(&mut self.source, 2 * ACTIONS_MAX)?;
-                return self.backups.take(&mut self.source);
+                return self.backups.catch_up(&mut self.source).map(drop);
             }
+        }
+        if self.is_ordinary {
+            self.backups.check_recovery(&mut self.source)?;
+        } else {
+            self.backups.catch_up(&mut self.source)?;
         }
         self.run_tools()?;
         switch::run(&mut self.source)
@@ -98,9 +108,7 @@ impl World {
     fn run_tools(&mut self) -> Result<(), String> {
         let actions = self.source.rng().index(ACTIONS_MAX);
         self.standby.run(&mut self.source, actions)?;
-        if self.source.rng().chance(1, 2) {
-            self.backups.take(&mut self.source)?;
-        }
+        self.backups.step(&mut self.source)?;
         let cluster = &self.source.cluster;
         let keeper = cluster.nodes().find(|node| cluster.kept_files(*node) > 0);
         let of_node = keeper.map(|node| format!("n{node} has set data aside"));

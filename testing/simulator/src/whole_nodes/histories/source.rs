@@ -36,7 +36,6 @@ pub(super) struct Source {
 pub(super) struct Snapshot {
     pub node: usize,
     pub slots: SlotRanges,
-    pub importing: SlotRanges,
     pub id: ReplicationId,
     pub offset: u64,
     pub lineage: Lineage,
@@ -167,7 +166,6 @@ impl Source {
         Ok(Snapshot {
             node,
             slots: slots.clone(),
-            importing: SlotRanges::default(),
             id: ReplicationId::parse(field("master_replid")).ok_or_else(invalid)?,
             offset: info_count(&info, "master_repl_offset"),
             lineage: Lineage::parse(field("lineage")).ok_or_else(invalid)?,

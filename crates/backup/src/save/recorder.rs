@@ -1,0 +1,497 @@
+//! The control of one backup process. It has no thread, socket or clock, so the simulator runs it too.
+//!
+//! ```text
+//!  surveys, reports of readers, news of uploads, the time ─▶ Recorder ─▶ orders for readers, jobs for the target
+//!
+//!  Recording ─┬─ a single backup has its moment, or the credentials stay refused ─┬─▶ Closing ─▶ the end
+//!             └─ a signal ─▶ Stopping: reads the writes up to the signal ─────────┘
+//! ```
+
+use super::journal::{Job, Journal, Rules, StateNews};
+use super::notices::Notices;
+use super::prober::{Now, Reading};
+use super::renewal;
+use super::reports::{ArrivedSnapshot, Continuation, Report};
+use super::stop::Stop;
+use super::streams::{ReaderOrder, Streams};
+use super::upkeep::Upkept;
+use crate::archive::Archive;
+use crate::audit::Findings;
+use crate::catalog::{Catalog, Snapshot, TimelineId};
+use crate::{labels, losses, periods};
+use shoal_manager::Operator;
+use shoal_source::view::SourceView;
+use shoal_source::{Error, ErrorKind, Outcome, fail, time};
+use shoal_stream::ReaderId;
+use std::time::Duration;
+
+/// A single backup fails after a fault has lasted this long.
+pub(super) const FAULT_LIMIT_MS: u64 = 30_000;
+/// The time between two checks of the age of the timelines.
+const REVIEW_MS: u64 = 1000;
+/// The time for which the credentials must be refused before [`Settings::exits_on_refusal`] ends a follower.
+const REFUSAL_LIMIT_MS: u64 = 20_000;
+/// The time that a stopped follower waits for the target.
+const LAST_UPLOADS_LIMIT_MS: u64 = 20_000;
+
+pub(super) struct Settings {
+    pub rules: Rules,
+    /// The address that the user has named.
+    pub address: String,
+    pub operator: Operator,
+    /// See [`super::SaveOptions`].
+    pub exits_on_refusal: bool,
+    pub snapshot_age_ms: u64,
+}
+
+/// The result of a job.
+pub(super) enum News {
+    /// The next batch or catalog is stored.
+    Stored,
+    Snapshot(TimelineId, Snapshot),
+    Upkept(Upkept),
+    /// The job is tried again.
+    Failed(Error),
+    /// Another process writes to the target, or a temporary file is lost.
+    Ended(Error),
+}
+
+/// The jobs that the caller has taken, and whose news it has not passed on yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backlog {
+    /// The number of batches and catalogs.
+    pub objects: usize,
+    /// The number of snapshots, audits, merges and cleanings.
+    pub slow_jobs: usize,
+    /// The streams must pause, because there is no room for further batches.
+    pub is_full: bool,
+}
+
+pub(super) struct Recorder {
+    settings: Settings,
+    phase: Phase,
+    journal: Journal,
+    streams: Streams,
+    notices: Notices,
+    /// The jobs that the caller has not taken yet.
+    jobs: Vec<Job>,
+    /// The first timeline of this process.
+    first_timeline: TimelineId,
+    /// The steady times of the last progress, and of the last check of the timelines' age.
+    progress_ms: u64,
+    reviewed_ms: u64,
+    /// The time of a follower's start, until it has announced that the target can restore this time.
+    unannounced_ms: Option<u64>,
+    /// The target has taken an object, or is getting room. Before that, an error is probably one of its
+    /// address or its permissions.
+    can_write: bool,
+    /// The new timelines that were not compared with the earlier ones yet.
+    unchecked_timelines: Vec<TimelineId>,
+    /// The oldest time that could be restored before the last cleaning.
+    oldest_ms: Option<u64>,
+}
+
+enum Phase {
+    Recording,
+    Stopping(Stop),
+    /// The readers have ended, and the last jobs are open. The value is the error with which the process ends.
+    Closing(Option<Error>),
+}
+
+impl Recorder {
+    /// `findings` are those of [`Journal::first_audit`]. The steady time is the result of [`labels::begin`].
+    pub fn new(settings: Settings, archive: Archive, findings: &Findings, now: Now) -> Self {
+        let follows = settings.rules.follows;
+        let first_timeline = archive.catalog.next_timeline;
+        let oldest_ms = periods::of(&archive.catalog).first().map(|oldest| oldest.0);
+        let (journal, faults) = Journal::new(archive, findings, settings.rules, now.steady_ms);
+        for fault in faults {
+            settings.operator.warn(&format!("{fault} The backup continues without it."));
+        }
+        Self {
+            phase: Phase::Recording,
+            journal,
+            streams: Streams::new(follows, first_timeline),
+            notices: Notices::new(settings.operator.clone(), now),
+            jobs: Vec::new(),
+            first_timeline,
+            progress_ms: now.steady_ms,
+            reviewed_ms: now.steady_ms,
+            unannounced_ms: follows.then_some(now.steady_ms),
+            can_write: false,
+            unchecked_timelines: Vec::new(),
+            oldest_ms,
+            settings,
+        }
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        self.journal.catalog()
+    }
+
+    /// The newest steady time that the target can restore.
+    pub fn stored_ms(&self) -> Option<u64> {
+        self.journal.stored_ms()
+    }
+
+    pub fn stream_count(&self) -> usize {
+        self.streams.count()
+    }
+
+    pub fn fault_count(&self) -> usize {
+        self.notices.count()
+    }
+
+    /// Whether only the last jobs are left.
+    pub fn is_closing(&self) -> bool {
+        matches!(self.phase, Phase::Closing(_))
+    }
+
+    /// The caller must take the orders after each input.
+    pub fn take_reader_orders(&mut self) -> Vec<ReaderOrder> {
+        self.streams.take_orders()
+    }
+
+    /// The caller must take the jobs after each [`Recorder::tick`].
+    pub fn take_jobs(&mut self) -> Vec<Job> {
+        std::mem::take(&mut self.jobs)
+    }
+
+    /// See [`Streams::see_greeting`].
+    pub fn see_greeting(&mut self, id: ReaderId, reading: &Reading, is_marked: bool) -> Option<Continuation> {
+        self.streams.see_greeting(id, reading, is_marked, &mut self.journal, &mut self.notices)
+    }
+
+    /// See [`Streams::see_snapshot`]. [`News::Snapshot`] must follow.
+    pub fn see_snapshot(&mut self, id: ReaderId, arrived: ArrivedSnapshot) -> Option<(TimelineId, Snapshot)> {
+        self.streams.see_snapshot(id, arrived, &mut self.journal, &mut self.notices)
+    }
+
+    /// # Errors
+    /// The process must end.
+    pub fn see_report(&mut self, id: ReaderId, report: Report) -> Outcome {
+        self.streams.see_report(id, report, &mut self.journal, &mut self.notices)
+    }
+
+    pub fn see_survey(&mut self, survey: Outcome<SourceView>, backlog: Backlog) {
+        if self.is_closing() {
+            return;
+        }
+        self.notices.set("survey", survey.as_ref().err());
+        let pause = backlog
+            .is_full
+            .then(|| ErrorKind::Target.error("Too many batches wait for the target, so the streams pause."));
+        self.notices.set("spool", pause.as_ref());
+        if backlog.is_full {
+            self.streams.end_all(&mut self.journal);
+        } else if let Ok(view) = survey {
+            self.follow(&view);
+        }
+    }
+
+    /// # Errors
+    /// The process must end.
+    pub fn see_news(&mut self, news: News) -> Outcome {
+        match news {
+            News::Stored => {
+                self.can_write = true;
+                if self.is_closing() && !self.settings.rules.follows {
+                    self.progress_ms = self.journal.now_ms();
+                }
+                self.journal.see_stored();
+                if self.notices.end("target") {
+                    self.notices.print("The target takes writes again.");
+                }
+            }
+            News::Snapshot(timeline, snapshot) => {
+                self.streams.snapshot_stored(timeline, snapshot, &mut self.journal, &self.notices);
+                self.unchecked_timelines.push(timeline);
+            }
+            News::Upkept(upkept) => self.see_upkept(upkept)?,
+            News::Failed(error) => {
+                self.can_write |= error.kind == ErrorKind::Full && self.journal.make_room();
+                if !self.can_write && error.kind != ErrorKind::Busy {
+                    return Err(self.final_error(error));
+                }
+                self.notices.begin("target", &error);
+            }
+            News::Ended(error) => return Err(self.final_error(error)),
+        }
+        Ok(())
+    }
+
+    /// Sets the time, and continues the present phase. At the end of the backup, it returns the newest time
+    /// that the target can restore, by the clocks. `must_stop` says that the user has sent a signal.
+    ///
+    /// # Errors
+    /// The process must end.
+    pub fn tick(&mut self, now: Now, backlog: Backlog, must_stop: bool) -> Outcome<Option<u64>> {
+        self.notices.set_time(now);
+        if self.is_closing() {
+            self.advance_journal(now.steady_ms)?;
+            return match self.finish(backlog) {
+                Ok(None) => Ok(None),
+                Ok(newest_ms) => self.planned_error().map_or(Ok(newest_ms), Err),
+                Err(error) => Err(self.final_error(error)),
+            };
+        }
+        self.check_clocks(now);
+        self.check_new_timelines();
+        self.advance_journal(now.steady_ms)?;
+        self.announce();
+        match (self.settings.rules.follows, must_stop) {
+            (true, true) => self.review_stop()?,
+            (true, false) => self.review_follower()?,
+            (false, true) => {
+                fail!(Interrupted: "The backup was interrupted. Earlier backups in its target stay whole.")
+            }
+            (false, false) => self.review_single()?,
+        }
+        Ok(None)
+    }
+
+    fn review_single(&mut self) -> Outcome {
+        if self.has_own_moment() {
+            return self.close(None);
+        }
+        let now_ms = self.journal.now_ms();
+        let is_busy = renewal::has_open_snapshots(&self.journal) || self.streams.is_waiting(&self.notices);
+        if is_busy && !self.notices.has("target") {
+            self.progress_ms = now_ms;
+        }
+        if now_ms > self.progress_ms + FAULT_LIMIT_MS {
+            let no_moment = || ErrorKind::Server.error("The primaries confirm no moment for all slots.");
+            return Err(self.notices.oldest().cloned().unwrap_or_else(no_moment));
+        }
+        Ok(())
+    }
+
+    fn review_follower(&mut self) -> Outcome {
+        if self.settings.exits_on_refusal
+            && let Some(refusal) = self.notices.lasting_refusal(REFUSAL_LIMIT_MS)
+        {
+            let advice =
+                "The backup ends, because only a new process reads new passwords, keys and certificates.";
+            return self.close(Some(refusal.clone().reworded(|text| format!("{text}\n{advice}"))));
+        }
+        let now_ms = self.journal.now_ms();
+        if now_ms >= self.reviewed_ms + REVIEW_MS {
+            self.reviewed_ms = now_ms;
+            self.streams.renew(self.settings.snapshot_age_ms, &mut self.journal);
+        }
+        Ok(())
+    }
+
+    fn review_stop(&mut self) -> Outcome {
+        if matches!(self.phase, Phase::Recording) {
+            self.phase = Phase::Stopping(Stop::new(self.journal.now_ms()));
+        }
+        if let Phase::Stopping(stop) = &mut self.phase
+            && let Some(end) = stop.review(&self.journal)
+        {
+            return self.close(end.err());
+        }
+        Ok(())
+    }
+
+    /// Ends the readers, and queues the last jobs.
+    fn close(&mut self, error: Option<Error>) -> Outcome {
+        self.phase = Phase::Closing(error);
+        self.progress_ms = self.journal.now_ms();
+        self.streams.end_all(&mut self.journal);
+        self.check_new_timelines();
+        self.journal.close()?;
+        if self.notices.has("target") {
+            let text = "Waiting for the target to take the last batches. Another signal ends the wait.";
+            self.settings.operator.warn(text);
+        }
+        self.advance_journal(self.journal.now_ms())
+    }
+
+    /// Returns `None` while the last jobs are worth waiting for.
+    fn finish(&self, backlog: Backlog) -> Outcome<Option<u64>> {
+        let is_idle = self.jobs.is_empty() && backlog.objects == 0 && backlog.slow_jobs == 0;
+        if !is_idle {
+            if self.journal.now_ms() < self.progress_ms + LAST_UPLOADS_LIMIT_MS {
+                return Ok(None);
+            }
+            if backlog.objects > 0 {
+                fail!(Target: "The target has not taken the last {} batches.", backlog.objects);
+            }
+            // A follower was told to stop, so it leaves the slow jobs to the next process.
+            if !self.settings.rules.follows || !self.jobs.is_empty() {
+                return Ok(None);
+            }
+        }
+        let Some(newest_ms) = self.journal.newest_ms() else {
+            fail!(Server: "The backup has ended before it could restore a time.")
+        };
+        Ok(Some(labels::clock_ms(self.journal.catalog(), newest_ms)))
+    }
+
+    /// The error because of which the process has begun to close.
+    fn planned_error(&self) -> Option<Error> {
+        match &self.phase {
+            Phase::Closing(error) => error.clone(),
+            Phase::Recording | Phase::Stopping(_) => None,
+        }
+    }
+
+    /// The reason for closing matters more than an error on the way.
+    fn final_error(&self, error: Error) -> Error {
+        self.planned_error().unwrap_or(error)
+    }
+
+    fn advance_journal(&mut self, now_ms: u64) -> Outcome {
+        self.journal.tick(now_ms)?;
+        for news in self.journal.take_news() {
+            self.report_state(&news);
+        }
+        self.jobs.extend(self.journal.take_jobs());
+        Ok(())
+    }
+
+    fn announce(&mut self) {
+        if let Some(stored_ms) = self.journal.stored_ms()
+            && self.unannounced_ms.take_if(|began_ms| stored_ms >= *began_ms).is_some()
+        {
+            let newest = labels::show(self.journal.catalog(), stored_ms);
+            self.settings
+                .operator
+                .print(&format!("{newest} Following all shards. The target can restore this time."));
+        }
+    }
+
+    fn follow(&mut self, view: &SourceView) {
+        let failed = view
+            .failed
+            .first()
+            .map(|address| ErrorKind::Server.error(format!("The primary {address} has failed.")));
+        self.notices.set("failed", failed.as_ref());
+        let is_primary =
+            |subject: &str| view.primaries.iter().any(|primary| primary.address.to_string() == subject);
+        self.notices.keep_servers(is_primary);
+        if self.journal.see_source(&view.fingerprint) {
+            self.streams.end_all(&mut self.journal);
+            self.notices.warn(&format!(
+                "{} leads to other servers than before. Saving those; --keep leaves the earlier backups.",
+                self.settings.address
+            ));
+        }
+        self.journal.see_cluster(&view.unserved, view.settings.as_ref());
+        self.streams.follow(&view.primaries, &mut self.journal);
+    }
+
+    fn see_upkept(&mut self, upkept: Upkept) -> Outcome {
+        let (subject, fault) = upkept.fault();
+        self.notices.set(subject, fault);
+        if matches!(upkept, Upkept::Cleaned(_)) {
+            self.report_removal();
+        }
+        let (harmed, faults) = self.journal.see_upkept(upkept)?;
+        if let Some(fault) = faults.first() {
+            self.notices.warn(&format!(
+                "The target has lost snapshots or changes. {fault} Reading the primaries again."
+            ));
+        }
+        self.streams.end_timelines(&harmed, &mut self.journal);
+        Ok(())
+    }
+
+    fn report_state(&self, news: &StateNews) {
+        let (StateNews::SetAside(state) | StateNews::GivenUp(state)) = news;
+        let time = labels::show(self.journal.catalog(), state.time_ms);
+        let subject = format!("The state of {time}, with {},", shoal_source::count_text(state.keys, "key"));
+        let text = match news {
+            StateNews::SetAside(_) => {
+                format!(
+                    "{subject} is set aside, because {}. `shoal restore --at {time}` brings it back.",
+                    state.reason()
+                )
+            }
+            StateNews::GivenUp(_) => format!(
+                "{subject} is deleted, although {}. --set-aside keeps only the {} largest of such states.",
+                state.reason(),
+                self.settings.rules.keep.map_or(0, |keep| keep.states_max)
+            ),
+        };
+        self.notices.warn(&text);
+    }
+
+    /// Spells out the unit, because `m` can be mistaken for months.
+    fn report_removal(&mut self) {
+        let catalog = self.journal.catalog();
+        let oldest_ms = periods::of(catalog).first().map(|oldest| oldest.0);
+        let earlier_ms = std::mem::replace(&mut self.oldest_ms, oldest_ms);
+        if let Some(keep) = self.settings.rules.keep
+            && let Some(oldest_ms) = oldest_ms
+            && earlier_ms.is_some_and(|earlier_ms| oldest_ms > earlier_ms)
+        {
+            self.notices.print(&format!(
+                "Deleted the times before {}, because --keep is {}.",
+                labels::show(catalog, oldest_ms),
+                time::in_words(Duration::from_millis(keep.time_ms))
+            ));
+        }
+    }
+
+    fn check_clocks(&mut self, now: Now) {
+        let own_lead_ms = time::lead_ms(now.wall_ms, now.steady_ms);
+        let leads_ms = self.streams.clock_leads_ms();
+        if let Some(step_ms) = self.journal.see_clocks(own_lead_ms, leads_ms.values().copied()) {
+            let step_s = step_ms / 1000;
+            self.notices
+                .warn(&format!("The clocks have stepped by {step_s} s. Later changes get the new times."));
+        }
+        let shift_ms = labels::shift_ms(self.journal.catalog(), u64::MAX);
+        let mut clocks = leads_ms
+            .iter()
+            .map(|(address, lead_ms)| (address.as_str(), *lead_ms))
+            .chain([("this machine", own_lead_ms)]);
+        match clocks.find(|(_, lead_ms)| lead_ms.abs_diff(shift_ms) > labels::AGREEMENT_MS) {
+            Some(_) if self.notices.has("clocks") => {}
+            Some((name, lead_ms)) => {
+                let apart_s = lead_ms.saturating_sub(shift_ms) as f64 / 1000.0;
+                let text = format!(
+                    "The clock of {name} differs by {apart_s:+.0} s from the times of the backup. Synchronise the clocks."
+                );
+                self.notices.begin("clocks", &ErrorKind::Server.error(text));
+            }
+            None => _ = self.notices.end("clocks"),
+        }
+    }
+
+    /// Tells when a new timeline lacks the keys of the one before it.
+    fn check_new_timelines(&mut self) {
+        let catalog = self.journal.catalog();
+        if self.unchecked_timelines.is_empty() {
+            return;
+        }
+        // A break shows only when a time with the new timeline can be restored.
+        let newest_ms = self.journal.newest_ms();
+        let is_ready = |id: &mut TimelineId| {
+            let is_restorable = |(first_ms, _)| Some(first_ms) <= newest_ms;
+            catalog.timelines.get(id).is_none_or(|timeline| timeline.usable_ms().is_some_and(is_restorable))
+        };
+        for id in self.unchecked_timelines.extract_if(.., is_ready) {
+            for loss in losses::of(catalog, &periods::of(catalog))
+                .iter()
+                .filter(|loss| loss.timelines.is_some_and(|[_, timeline]| timeline == id))
+            {
+                let before = labels::show(catalog, loss.times_ms.0);
+                self.notices.warn(&format!(
+                    "{} are lost: {}. The last time that has them is {before}.",
+                    if loss.keys.is_some() { "Keys" } else { "Writes" },
+                    loss.text()
+                ));
+            }
+        }
+    }
+
+    /// Whether the timelines of this process restore a time.
+    fn has_own_moment(&self) -> bool {
+        let mut own = self.journal.catalog().clone();
+        own.timelines.retain(|id, _| *id >= self.first_timeline);
+        !renewal::has_open_snapshots(&self.journal) && periods::newest_ms(&own).is_some()
+    }
+}

@@ -1,0 +1,84 @@
+//! Restores from the target, and checks that each write that was once restorable still is.
+
+use crate::whole_nodes::histories::source::Writes;
+use crate::whole_nodes::keys::numbers_in;
+use shoal_backup::save::rehearsal::Storage;
+use shoal_protocol::value::Value as Reply;
+use shoal_state_machine::{Monotonic, Now};
+use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
+use shoal_store::{Collection as _, Hasher, Keyspace, Layout, StoreOptions, Text, Value};
+
+/// No run uses more databases.
+const DATABASES: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Restores {
+    /// The writes that a restore has returned at any earlier check.
+    saved: Writes,
+    /// The times that have had writes which the newest one lacks. They are tried first.
+    witnesses_ms: Vec<u64>,
+}
+
+impl Restores {
+    /// Returns the writes of the newest time, or the reason why that cannot be restored.
+    pub fn newest(&mut self, storage: &Storage) -> Result<Writes, String> {
+        let Some(time_ms) = storage.newest_ms() else { return Ok(Writes::new()) };
+        let writes = restore(storage, time_ms, false)?;
+        self.saved.extend(&writes);
+        Ok(writes)
+    }
+
+    /// Looks for the saved writes that are neither in `newest` nor `flushed`.
+    pub fn check(&mut self, storage: &Storage, newest: &Writes, flushed: &Writes) -> Result<(), String> {
+        let mut missing = &(&self.saved - newest) - flushed;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let times_ms = storage.times_ms();
+        let mut witnesses_ms = std::mem::take(&mut self.witnesses_ms);
+        witnesses_ms.retain(|time_ms| times_ms.contains(time_ms));
+        // The last time before a gap is the most likely one to have lost writes.
+        let before_gaps = times_ms.windows(2).filter(|pair| pair[0] - pair[1] > 100).map(|pair| pair[1]);
+        for time_ms in witnesses_ms.into_iter().chain(before_gaps).chain(times_ms.iter().copied()) {
+            let writes = restore(storage, time_ms, true).unwrap_or_default();
+            if !missing.is_disjoint(&writes) {
+                missing = &missing - &writes;
+                self.witnesses_ms.push(time_ms);
+            }
+            if missing.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(format!("the backup deletes the last copy of the writes {missing:?}"))
+    }
+}
+
+fn restore(storage: &Storage, time_ms: u64, is_partial: bool) -> Result<Writes, String> {
+    let files = storage
+        .restore(time_ms, is_partial)
+        .map_err(|error| format!("the restore of {time_ms} fails: {error}"))?;
+    let hasher = Hasher::new(1, 2);
+    let options =
+        LoadOptions::new(Now::new(Monotonic(0), 0), BuildOptions::new(&StoreOptions::default(), hasher));
+    let mut keys = Keyspace::new(DATABASES, Layout::Single, hasher);
+    for file in files {
+        Loader::new(options)
+            .feed(&mut keys, &file)
+            .map_err(|error| format!("a restored file is wrong: {error}"))?;
+    }
+    let mut writes = Writes::new();
+    let mut add = |text: Text<'_>| {
+        let reply = text.with_bytes(|bytes| Reply::Bulk(bytes.into()));
+        writes.extend(numbers_in(&reply).unwrap_or_default());
+    };
+    for database in keys.databases() {
+        database.for_each(|entry| match entry.value() {
+            Value::String(text) => add(text),
+            Value::List(list) => (0..list.len()).for_each(|index| _ = list.get(index, &mut add)),
+            _ => {}
+        });
+    }
+    // The operator's probes write this number.
+    writes.remove(&0);
+    Ok(writes)
+}
