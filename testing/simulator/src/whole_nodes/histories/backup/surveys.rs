@@ -114,7 +114,7 @@ impl Surveys {
 }
 
 pub(super) fn address_of(node: usize) -> Address {
-    Address::Tcp { host: address(node).to_string(), port: PORT }
+    Address::Tcp { host: address(node).to_string(), port: PORT.into() }
 }
 
 pub(super) fn node_of(address: &Address) -> Option<usize> {
