@@ -156,7 +156,8 @@ pub(crate) fn read_snapshot(
     snapshot: &Snapshot,
     mut take: impl FnMut(&[u8]) -> Outcome,
 ) -> Outcome {
-    let (mut bytes, mut checksum) = (0, Xxh3::new());
+    let mut bytes = 0;
+    let mut checksum = Xxh3::new();
     target.read_pieces(&snapshot.name, |piece| {
         bytes += piece.len() as u64;
         checksum.update(piece);

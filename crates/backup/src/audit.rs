@@ -280,7 +280,8 @@ fn last_whole(
     let ranges: Vec<Range<u64>> = timeline.batches().map(|range| range.start..range.end.min(lost)).collect();
     for mut range in ranges.into_iter().rev() {
         while !range.is_empty() {
-            let (first, mut last) = (range.start.max(range.end.saturating_sub(SEARCH_BATCHES)), None);
+            let first = range.start.max(range.end.saturating_sub(SEARCH_BATCHES));
+            let mut last = None;
             batches::for_each(target, first..range.end, |number, found| {
                 let Ok((batch, _)) = found.and_then(|found| found.decode()) else {
                     return Ok(ControlFlow::Break(()));

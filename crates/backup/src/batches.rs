@@ -74,7 +74,8 @@ pub(crate) fn for_each(
     numbers: Range<u64>,
     mut take: impl FnMut(u64, Outcome<Found<'_>>) -> Flow,
 ) -> Outcome {
-    let (mut next, end) = (numbers.start, numbers.end);
+    let mut next = numbers.start;
+    let end = numbers.end;
     let mut known = if numbers.is_empty() { Vec::new() } else { packs(target, next)? };
     while next < end {
         let pack = known.iter().find(|pack| pack.end > next).cloned().unwrap_or(end..end);
@@ -113,7 +114,8 @@ pub(crate) fn for_each(
 
 /// Writes the first of these batches as a pack. The caller deletes them.
 pub(crate) fn merge(target: &Target, numbers: Range<u64>) -> Outcome<Merged> {
-    let (mut file, mut size) = (target.spool_file()?, 0);
+    let mut file = target.spool_file()?;
+    let mut size = 0;
     let mut merged = Merged { end: numbers.start, is_lost: false };
     for_each(target, numbers.clone(), |number, found| {
         let Ok(Found { bytes, .. }) = found.and_then(|found| found.decode().map(|_| found)) else {
@@ -122,7 +124,8 @@ pub(crate) fn merge(target: &Target, numbers: Range<u64>) -> Outcome<Merged> {
         };
         let length = (bytes.len() as u32).to_le_bytes();
         file.write_all(&length).and_then(|()| file.write_all(bytes)).map_err(Error::of_spool)?;
-        (merged.end, size) = (number + 1, size + bytes.len());
+        merged.end = number + 1;
+        size += bytes.len();
         Ok(if size < PACK_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     if merged.end > numbers.start {
@@ -161,7 +164,9 @@ fn read_pack(
     wanted: Range<u64>,
     take: &mut impl FnMut(u64, Outcome<Found<'_>>) -> Flow,
 ) -> Flow {
-    let (name, mut number, mut buffer) = (pack_name(pack), pack.start, Vec::new());
+    let name = pack_name(pack);
+    let mut number = pack.start;
+    let mut buffer = Vec::new();
     let mut taken = Ok(ControlFlow::Continue(()));
     let read = target.read_pieces(&name, |piece| {
         buffer.extend_from_slice(piece);
@@ -175,7 +180,8 @@ fn read_pack(
             if wanted.contains(&number) {
                 taken = take(number, Ok(Found { target, name: &name, number, bytes }));
             }
-            (number, rest) = (number + 1, tail);
+            number += 1;
+            rest = tail;
             if number >= wanted.end || !matches!(taken, Ok(ControlFlow::Continue(()))) {
                 return Ok(ControlFlow::Break(()));
             }

@@ -346,8 +346,8 @@ impl Catalog {
         let (&id, newest) = self.timelines.iter().rfind(|(_, timeline)| fits(timeline))?;
         let earlier = newest.replaces.and_then(|id| Some((id, self.timelines.get(&id)?)));
         let is_better = |(_, earlier): &(TimelineId, &Timeline)| {
-            let (last_ms, newest_ms) =
-                (earlier.times_ms.map_or(0, |times| times.1), newest.times_ms.map_or(0, |times| times.1));
+            let last_ms = earlier.times_ms.map_or(0, |times| times.1);
+            let newest_ms = newest.times_ms.map_or(0, |times| times.1);
             let has_gap =
                 earlier.usable_ms().is_some_and(|old| newest.usable_ms().is_none_or(|new| old.1 < new.0));
             fits(earlier) && has_gap && newest_ms.saturating_sub(last_ms) <= periods::HANDOVER_MS
@@ -462,7 +462,9 @@ impl Timeline {
     pub fn cut(&mut self, batch: u64, chunk: &Chunk) {
         let (Some(point), Some((first_ms, _))) = (chunk.points.last(), self.times_ms) else { return };
         let last_ms = point.time_ms.max(first_ms);
-        (self.last_batch, self.end, self.times_ms) = (batch, point.offset, Some((first_ms, last_ms)));
+        self.last_batch = batch;
+        self.end = point.offset;
+        self.times_ms = Some((first_ms, last_ms));
         self.replication_id.clone_from(&chunk.replication_id);
         self.skipped.retain(|skipped| skipped.start < batch);
         self.owned.retain(|dated| dated.time_ms <= last_ms);

@@ -27,7 +27,8 @@ pub fn backup(command: &Backup, context: &Context) -> shoal_manager::Outcome<i32
 /// # Errors
 /// Those of the manager's command.
 pub fn restore(command: &Restore, context: &Context) -> shoal_manager::Outcome<i32> {
-    let (directory, operator) = (&command.directory, &context.operator);
+    let directory = &command.directory;
+    let operator = &context.operator;
     let has_catalogs = directory.join(crate::archive::CATALOGS.0).exists();
     if directory.join(NODES_FILE).exists() || !has_catalogs {
         if has_catalogs {

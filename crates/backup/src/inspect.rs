@@ -45,7 +45,8 @@ pub fn list(operator: &Operator, target: &Target, is_json: bool) -> Outcome {
     }
     let (catalog, faults) = check(target, |catalog| bridges::audit(target, catalog))?;
     let periods = periods::of(&catalog);
-    let (spans, mistakes) = (labels::spans(&catalog, &periods), mistakes(&catalog, &periods));
+    let spans = labels::spans(&catalog, &periods);
+    let mistakes = mistakes(&catalog, &periods);
     if is_json {
         operator.print(&format!("{:#}", as_json(&catalog, &spans, &mistakes, &faults)));
     } else {
@@ -158,7 +159,8 @@ fn as_json(catalog: &Catalog, spans: &[Span], mistakes: &[Mistake], faults: &[Er
         let mut fields =
             json!({"command": command, "at": time::show(at_ms), "at_ms": at_ms, "primaries": primaries});
         if let Some((before, after)) = keys {
-            (fields["keys_before"], fields["keys_after"]) = (json!(before), json!(after));
+            fields["keys_before"] = json!(before);
+            fields["keys_after"] = json!(after);
         }
         fields
     };

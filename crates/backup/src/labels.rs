@@ -53,7 +53,8 @@ pub(crate) fn spans(catalog: &Catalog, periods: &[Period]) -> Vec<Span> {
 
 /// Returns the steady time at which a new writer continues. The other arguments are the present times of the clocks.
 pub(crate) fn begin(catalog: &mut Catalog, own_ms: u64, primaries_ms: &[u64]) -> u64 {
-    let (shift_ms, last_ms) = (shift_ms(catalog, u64::MAX), catalog.last_ms().unwrap_or(0));
+    let shift_ms = shift_ms(catalog, u64::MAX);
+    let last_ms = catalog.last_ms().unwrap_or(0);
     let last_ms = last_ms.max(catalog.labels.last().map_or(0, |label| label.since_ms));
     let steady = |clock_ms: u64| clock_ms.saturating_add_signed(shift_ms.saturating_neg());
     let is_possible = |clock_ms: u64| steady(clock_ms).saturating_add(AGREEMENT_MS) >= last_ms;

@@ -58,7 +58,8 @@ pub(crate) fn decode<T: DeserializeOwned>(number: u64, bytes: &[u8]) -> Outcome<
     if own_number != number {
         return Err(damaged(&format!("it has the content of number {own_number}")));
     }
-    let (parsed, head_bytes) = (serde_json::from_slice(head), head.len());
+    let parsed = serde_json::from_slice(head);
+    let head_bytes = head.len();
     plain.drain(..12 + head_bytes);
     Ok((parsed.map_err(|error| damaged(&error.to_string()))?, plain))
 }

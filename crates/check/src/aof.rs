@@ -136,7 +136,8 @@ fn usage(invoked: &str) -> i32 {
 }
 
 fn check(report: &mut Report, file: &OsStr, repair: Repair) -> Result<(), Aborted> {
-    let (path, name) = (Path::new(file), file.to_string_lossy().into_owned());
+    let path = Path::new(file);
+    let name = file.to_string_lossy().into_owned();
     let kind = find_kind(report, path)?;
     let mut checker = single::Checker::new(repair);
     if kind == Kind::Manifest {
@@ -214,7 +215,8 @@ fn read_manifest(report: &mut Report, path: &Path) -> Result<Manifest, Aborted> 
     let mut text = Vec::new();
     File::open(path).and_then(|file| file.take(MANIFEST_MAX_BYTES).read_to_end(&mut text)).map_err(
         |error| {
-            let (name, reason) = (path.display(), error_text(&error));
+            let name = path.display();
+            let reason = error_text(&error);
             report
                 .abort(&format!("Fatal error: can't open the AOF manifest file {name} for reading: {reason}"))
         },

@@ -147,7 +147,8 @@ mod tests {
         let mut now_ms = 1;
         for _ in 0..20_000 {
             now_ms += rng.below(20);
-            let (now, reporter) = (Monotonic::from_ms(now_ms), rng.below(200) as u32);
+            let now = Monotonic::from_ms(now_ms);
+            let reporter = rng.below(200) as u32;
             let age_ms = |at: Option<&u64>| at.map_or(u64::MAX, |at| now_ms - at);
             let known_ms = age_ms(model.get(&reporter));
             if rng.chance(4, 5) {

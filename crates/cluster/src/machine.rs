@@ -484,7 +484,8 @@ impl ClusterMachine {
         match body {
             Body::Fail { node } => failure::on_fail(state, header.sender, *node),
             Body::Publish(publication) | Body::PublishShard(publication) => {
-                let (publication, sharded) = (publication.clone(), matches!(body, Body::PublishShard(_)));
+                let publication = publication.clone();
+                let sharded = matches!(body, Body::PublishShard(_));
                 state.tell_executor(MachineMessage::DeliverPublish { publication, sharded });
             }
             Body::Sealed(_) | Body::Coordination(_) | Body::Handover(_) => {
@@ -523,7 +524,8 @@ impl ClusterMachine {
 
     /// Answers PING and MEET, and continues a handshake. Returns the sender, if it is another node of this cluster.
     fn greet(&mut self, link: LinkId, sender: Option<NodeKey>, message: &Message) -> Option<NodeKey> {
-        let (state, header) = (&mut self.state, &message.header);
+        let state = &mut self.state;
+        let header = &message.header;
         if !matches!(message.body, Body::Pong(_)) {
             let is_meet = matches!(message.body, Body::Meet(_));
             self.links.record_own_address(state, link, sender.is_some(), is_meet);
@@ -550,7 +552,8 @@ impl ClusterMachine {
 
     /// Handles the header of PING, PONG or MEET.
     fn learn_about_sender(&mut self, link: LinkId, sender: NodeKey, message: &Message) {
-        let (state, header) = (&mut self.state, &message.header);
+        let state = &mut self.state;
+        let header = &message.header;
         match (&message.body, link.is_accepted()) {
             (Body::Ping(_) | Body::Pong(_), true) => self.links.update_address(state, link, sender, header),
             (Body::Pong(_), false) => {
@@ -702,7 +705,8 @@ impl ClusterMachine {
     }
 
     fn send_gossip(&mut self, link: LinkId, body: fn(messages::Gossip) -> Body, entries: Vec<GossipEntry>) {
-        let (state, target) = (&self.state, self.links.node(link));
+        let state = &self.state;
+        let target = self.links.node(link);
         let mut extensions = self.gossip.extensions_for(state, &mut self.rng, target);
         self.identity.sign(&mut extensions, target.and_then(|key| state.node(key)));
         if let Some(key) = target
@@ -765,7 +769,8 @@ impl ClusterMachine {
     }
 
     fn view(&self, version: u64) -> ClusterView {
-        let (state, counts) = (&self.state, self.links.counts());
+        let state = &self.state;
+        let counts = self.links.counts();
         let offset = self.health.status().replication_offset;
         let mut nodes: Vec<_> =
             state.nodes().iter().map(|(key, node)| views::node_facts(state, key, node, offset)).collect();

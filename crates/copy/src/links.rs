@@ -89,7 +89,9 @@ impl Link {
     /// Returns the bytes of the next reply.
     pub fn receive_encoded(&mut self) -> Outcome<Vec<u8>> {
         self.client.flush()?;
-        let (mut reply, mut scanner, mut end) = (Vec::new(), ReplyScanner::default(), Ok(None));
+        let mut reply = Vec::new();
+        let mut scanner = ReplyScanner::default();
+        let mut end = Ok(None);
         while end == Ok(None) {
             self.client.receive_part(|bytes| {
                 let earlier = reply.len();

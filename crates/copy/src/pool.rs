@@ -41,7 +41,8 @@ impl Topology {
     /// # Errors
     /// The file is invalid, or its pool puts keys on random servers.
     pub fn of_pool(file: &Path, name: Option<&str>, access: &Access) -> Outcome<Self> {
-        let (pool, in_file) = (&read_pool(file, name)?, |text: &str| refusal(file, text));
+        let pool = &read_pool(file, name)?;
+        let in_file = |text: &str| refusal(file, text);
         if pool.tls.servers && !access.uses_tls() {
             return Err(in_file("its servers use TLS. Give the options for TLS of this side."));
         }
@@ -55,7 +56,9 @@ impl Topology {
             number => Databases::Only(number.into()),
         };
         let placement = Arc::new(if parts.len() == 1 { Placement::Whole } else { placement });
-        let (path, name, access) = (file.to_owned(), name.map(str::to_owned), access.clone());
+        let path = file.to_owned();
+        let name = name.map(str::to_owned);
+        let access = access.clone();
         let origin = PoolFile { path, name, access, servers: describe(pool) };
         Ok(Self {
             name: file.display().to_string(),

@@ -87,7 +87,8 @@ impl Scan {
         if let Some(shard) = open.iter().find(is_new) {
             return Ok(Some((*shard).clone()));
         }
-        (self.passes, self.begun) = (self.passes + 1, Vec::new());
+        self.passes += 1;
+        self.begun = Vec::new();
         if self.passes > PASSES_MAX && !open.is_empty() {
             let name = &side.topology.name;
             return Err(ErrorKind::Refused

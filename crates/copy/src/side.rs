@@ -139,8 +139,10 @@ impl Side {
 
     /// Asks for the present primaries. If one of them has failed, the side still knows the others.
     pub fn survey(&mut self) -> Outcome {
-        let (mut shards, mut reserves, mut fingerprints, mut failed) =
-            (Vec::new(), Vec::new(), Vec::new(), None);
+        let mut shards = Vec::new();
+        let mut reserves = Vec::new();
+        let mut fingerprints = Vec::new();
+        let mut failed = None;
         let mut unserved = SlotRanges::default();
         for (part, (surveyor, servers)) in self.surveyors.iter_mut().zip(&self.topology.parts).enumerate() {
             let view = surveyor.first_survey(Duration::from_millis(RETRY_LIMIT_MS))?;
@@ -167,7 +169,9 @@ impl Side {
         }
         self.unserved = unserved;
         shards.sort_by_key(|shard| (shard.part, shard.slots.as_ref().map(SlotRanges::first)));
-        (self.shards, self.reserves, self.fingerprints) = (shards, reserves, fingerprints);
+        self.shards = shards;
+        self.reserves = reserves;
+        self.fingerprints = fingerprints;
         failed.map_or(Ok(()), |address| {
             Err(ErrorKind::Server.error(format!("The primary {address} has failed.")))
         })
@@ -253,7 +257,8 @@ impl Side {
     }
 
     fn owner_of(&self, key: &[u8]) -> Outcome<&Shard> {
-        let (part, slot) = (self.topology.part_of(key), key_slot(key));
+        let part = self.topology.part_of(key);
+        let slot = key_slot(key);
         let owns = |shard: &&Shard| {
             shard.part == part && shard.slots.as_ref().is_none_or(|slots| slots.contains(slot))
         };
@@ -279,7 +284,8 @@ fn exchange<Q: Question>(
         link.client.queue(&Vec::from_iter(command.split(' ').map(str::as_bytes).chain([keys[key.index]])));
     }
     let host = if let Address::Tcp { host, .. } = address { host.as_str() } else { "" };
-    let (mut further, mut passing) = (Vec::new(), None);
+    let mut further = Vec::new();
+    let mut passing = None;
     for key in open {
         let mut replies = Vec::new();
         for _ in question.commands() {

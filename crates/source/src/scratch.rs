@@ -34,7 +34,8 @@ impl Scratch {
             let mut builder = tempfile::Builder::new();
             let directory =
                 builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)?;
-            let (path, signal) = (directory.path().to_owned(), Arc::new(AtomicUsize::new(0)));
+            let path = directory.path().to_owned();
+            let signal = Arc::new(AtomicUsize::new(0));
             // The file gets its name after its lock, so no other process takes a new directory for an abandoned one.
             let owner = File::create(path.join("new"))?;
             if owner.try_lock().is_ok() {

@@ -191,12 +191,15 @@ impl Surveyor {
         if self.servers.group.is_some() {
             fail!(Refused: "it is not a Sentinel, so it has no --group.");
         }
-        let (mut address, mut answer, mut next) = (own.clone(), Some(info.to_owned()), primary_in(info));
+        let mut address = own.clone();
+        let mut answer = Some(info.to_owned());
+        let mut next = primary_in(info);
         for _ in 0..CHAIN_MAX {
             let Some(primary) = next.take() else { break };
             let client = self.servers.access.connect(&primary, Timeouts::all(ANSWER_LIMIT));
             answer = client.ok().and_then(|mut client| client.text(&["INFO", "replication"]).ok());
-            (address, next) = (primary, answer.as_deref().and_then(primary_in));
+            address = primary;
+            next = answer.as_deref().and_then(primary_in);
         }
         let is_silent = answer.is_none();
         // A wrong REPLICAOF gives the address of the user other data. So only the primary counts.

@@ -150,7 +150,8 @@ impl Tap {
     /// # Errors
     /// The connection has ended, or is silent for too long.
     pub fn receive(&mut self, buffer: &mut [u8]) -> Outcome<usize> {
-        let (now, is_first) = (Instant::now(), self.times.is_none());
+        let now = Instant::now();
+        let is_first = self.times.is_none();
         let (heard_at, acknowledged_at) = self.times.get_or_insert((now, now));
         if is_first {
             self.client.set_reply_timeout(Some(LOOK_TIME)).map_err(ClientError::from)?;

@@ -49,7 +49,8 @@ impl Scanner {
             }
             let (taken, later) =
                 rest.split_at(rest.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX)));
-            (*rest, self.missing) = (later, self.missing - taken.len() as u64);
+            *rest = later;
+            self.missing -= taken.len() as u64;
             if self.is_kept {
                 if self.words.0 == 1 { &mut self.name } else { &mut self.mark }.extend_from_slice(taken);
             }
@@ -87,7 +88,8 @@ impl Scanner {
                     1 => length <= MARK_MAX_BYTES && self.name.strip_suffix(b"\r\n").is_some_and(has_text),
                     _ => false,
                 };
-                (self.words, self.missing) = ((begun + 1, left - 1), length.saturating_add(2));
+                self.words = (begun + 1, left - 1);
+                self.missing = length.saturating_add(2);
             }
             _ => return Err(InvalidStream),
         }
@@ -107,7 +109,8 @@ mod tests {
         encode_request(&["ECHO", "shoal-mark-1 2 all 9 next"], &mut stream);
         encode_request(&["ECHO", ""], &mut stream);
         for size in 1..stream.len() {
-            let (mut scanner, mut found) = (Scanner::default(), String::new());
+            let mut scanner = Scanner::default();
+            let mut found = String::new();
             for mut piece in stream.chunks(size) {
                 while let Some(Found { name, event }) = scanner.next(&mut piece).unwrap() {
                     let mark =

@@ -59,7 +59,8 @@ pub(crate) fn choose(catalog: &Catalog, wish: Wish) -> Outcome<Choice> {
     if let Some(&(_, last_ms)) =
         any.last().filter(|last| wish.time_ms.is_none() && last.1 > time_ms.saturating_add(HANDOVER_MS))
     {
-        let (all, some) = (labels::show(catalog, time_ms), labels::show(catalog, last_ms));
+        let all = labels::show(catalog, time_ms);
+        let some = labels::show(catalog, last_ms);
         warnings.push(format!(
             "The backup has all shards only up to {all}, but some up to {some}. --partial restores these."
         ));

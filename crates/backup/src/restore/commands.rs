@@ -18,7 +18,9 @@ pub(super) fn for_each(
 ) -> Outcome {
     let mut file =
         File::open(&timeline.stream).map_err(Error::of_spool)?.take(end.saturating_sub(timeline.origin));
-    let (mut reader, mut piece, mut offset) = (RequestReader::new(), vec![0; PIECE_BYTES], timeline.origin);
+    let mut reader = RequestReader::new();
+    let mut piece = vec![0; PIECE_BYTES];
+    let mut offset = timeline.origin;
     let invalid = |offset| {
         ErrorKind::Damaged.error(format!("The stored stream has no valid command at the offset {offset}."))
     };

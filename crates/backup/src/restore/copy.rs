@@ -20,7 +20,8 @@ pub(super) fn keys(
     outputs: &mut [Output<'_>],
     mut route: impl FnMut(u64, &[u8]) -> Option<(usize, u64)>,
 ) -> Outcome {
-    let (mut database, mut chosen) = (0, None);
+    let mut database = 0;
+    let mut chosen = None;
     read_events(path, Some(("Replaying", operator)), |event| {
         let key = match event {
             RdbEvent::Entry(entry) => Some(entry.key),

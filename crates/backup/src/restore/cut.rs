@@ -58,7 +58,8 @@ pub(super) fn choose(timelines: &[History<'_>], time_ms: u64, unserved: &SlotRan
         let mut has_advanced = false;
         for &((timeline, offset), (other, needed)) in &needs {
             if offsets[timeline] >= offset && offsets[other] < needed {
-                (offsets[other], has_advanced) = (needed, true);
+                offsets[other] = needed;
+                has_advanced = true;
             }
         }
         if !has_advanced {

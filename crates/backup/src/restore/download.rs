@@ -227,7 +227,8 @@ impl LocalTimeline {
             && sure_ms < time_ms
             && time_ms <= self.last_ms
         {
-            let (from, to) = (time::show(self.last_ms), time::show(point.time_ms));
+            let from = time::show(self.last_ms);
+            let to = time::show(point.time_ms);
             fail!(
                 Refused: "The clock of a primary went back from {from} to {to}, and an earlier release has stored these times. \
                  They cannot be restored. Choose a time before the error of the clock, or take a new backup."

@@ -93,14 +93,18 @@ impl UsedKeys {
 
 /// Returns the events near this time, and the older records that are still open.
 pub(super) fn run(timeline: &LocalTimeline, time_ms: u64) -> Outcome<(Vec<Event>, UsedKeys)> {
-    let (mut events, mut used, mut old) = (Vec::<Event>::new(), UsedKeys::default(), Ledger::default());
+    let mut events = Vec::<Event>::new();
+    let mut used = UsedKeys::default();
+    let mut old = Ledger::default();
     used.add_database(0);
     for record in head::read(&timeline.snapshot)?.records {
         used.add_record(&record);
         old.apply(record);
     }
-    let (mut points, no_slots) = (timeline.points.iter().peekable(), Holding::default());
-    let (mut holding, mut now_ms) = (&no_slots, 0);
+    let mut points = timeline.points.iter().peekable();
+    let no_slots = Holding::default();
+    let mut holding = &no_slots;
+    let mut now_ms = 0;
     // The first event of the open transaction.
     let mut open = None;
     commands::for_each(
@@ -108,7 +112,8 @@ pub(super) fn run(timeline: &LocalTimeline, time_ms: u64) -> Outcome<(Vec<Event>
         timeline.points.last().map_or(timeline.origin, |point| point.offset),
         |offset, request| {
             while let Some(point) = points.next_if(|point| point.offset < offset) {
-                (holding, now_ms) = (point.holding.as_ref().unwrap_or(holding), point.time_ms);
+                holding = point.holding.as_ref().unwrap_or(holding);
+                now_ms = point.time_ms;
             }
             let found = StreamEvent::of(&request);
             used.add(&found, &request);

@@ -79,8 +79,8 @@ impl Replay {
         time_ms: u64,
     ) -> Outcome<Self> {
         let random = |number: u8| RandomState::new().hash_one(number);
-        let (hasher, now) =
-            (Hasher::new(random(0), random(1)), Now::new(Monotonic(0), time_ms.saturating_mul(1000)));
+        let hasher = Hasher::new(random(0), random(1));
+        let now = Now::new(Monotonic(0), time_ms.saturating_mul(1000));
         let rdb_version = head.version.max(VERSION);
         let options = StoreOptions {
             rdb_version,
@@ -271,7 +271,8 @@ impl Replay {
             // The handler has checked both.
             CommandId::Swapdb => {
                 self.rest.origins.swap(database(1), database(2));
-                let (one, other) = (database(1) as u64, database(2) as u64);
+                let one = database(1) as u64;
+                let other = database(2) as u64;
                 let moved =
                     [(other, self.definitions.0.remove(&one)), (one, self.definitions.0.remove(&other))];
                 self.definitions.0.extend(moved.into_iter().filter_map(|(place, own)| Some((place, own?))));
@@ -304,7 +305,8 @@ impl Replay {
 
     /// Redis and Valkey delete whole slots. A search for their keys is slow, so it waits until a slot is used again.
     fn delete_dropped(&mut self) -> Outcome {
-        let (dropped, selected) = (std::mem::take(&mut self.dropped), self.database);
+        let dropped = std::mem::take(&mut self.dropped);
+        let selected = self.database;
         for database in (0..self.keys.database_count()).filter(|_| !dropped.is_empty()) {
             self.database = database;
             self.execute(CommandId::Keys.row(), OwnedRequest::new(["KEYS", "*"]).as_request(), true)?;

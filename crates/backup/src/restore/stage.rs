@@ -76,7 +76,8 @@ pub(crate) fn at(
     let timelines = periods::timelines_at(catalog, time_ms);
     let mut local = download::timelines(operator, target, catalog, &timelines, time_ms, scratch)?;
     local.iter_mut().for_each(|timeline| timeline.renamed = selection.renamed.to_vec());
-    let (mut histories, mut used) = (Vec::new(), Vec::new());
+    let mut histories = Vec::new();
+    let mut used = Vec::new();
     for timeline in &local {
         let (events, keys) = first_pass::run(timeline, time_ms)?;
         histories.push(History { points: &timeline.points, events });
@@ -88,7 +89,8 @@ pub(crate) fn at(
     // Any shard has all libraries, but not at the same moment. Two versions of one must not meet.
     let mut libraries = Vec::new();
     let mut strays = BTreeSet::new();
-    let (mut staged, mut arrivals) = (Vec::new(), Vec::new());
+    let mut staged = Vec::new();
+    let mut arrivals = Vec::new();
     for (index, ((id, timeline), used)) in timelines.iter().zip(used).enumerate() {
         let path = scratch.join(format!("{id}.rdb"));
         let shard = Shard { timeline: &local[index], used, cut: &cut, index, clock_ms, selection };
@@ -142,7 +144,8 @@ pub(super) fn move_into(operator: &Operator, files: &mut [PathBuf], into: u64, s
 
 /// Names the patterns and the database that have selected no key of these files. They are probably mistyped.
 pub(super) fn warn_of_misses(operator: &Operator, files: &[PathBuf], selection: Selection<'_>) -> Outcome {
-    let (mut missed, mut is_empty) = (selection.patterns.to_vec(), true);
+    let mut missed = selection.patterns.to_vec();
+    let mut is_empty = true;
     for file in files.iter().filter(|_| !selection.patterns.is_empty() || selection.database.is_some()) {
         copy::names(operator, file, |_, key| {
             is_empty = false;
@@ -187,7 +190,8 @@ impl Shard<'_> {
         strays: &mut BTreeSet<Vec<u8>>,
     ) -> Outcome<Option<PathBuf>> {
         let Self { timeline, used, cut, .. } = self;
-        let (changed, arrived) = (path.with_extension("changed"), path.with_extension("arrived"));
+        let changed = path.with_extension("changed");
+        let arrived = path.with_extension("arrived");
         let head = head::read(&timeline.snapshot)?;
         let version = head.version;
         let mut replay = Replay::new(operator, timeline, head, used, self.clock_ms)?;

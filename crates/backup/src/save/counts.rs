@@ -38,7 +38,8 @@ impl Counts {
             // The same fall continues. A queue that fills and empties quickly gets one entry in each window.
             let continues = peak <= fall.keys.1 && keys < fall.keys.1.div_ceil(2);
             if continues {
-                (fall.times_ms.1, fall.keys.1) = (time_ms, keys);
+                fall.times_ms.1 = time_ms;
+                fall.keys.1 = keys;
                 self.0.clear();
             }
             return continues;
@@ -70,7 +71,8 @@ mod tests {
     use super::*;
 
     fn falls(step_ms: u64, numbers: &[u64]) -> Vec<Fall> {
-        let (mut counts, mut falls) = (Counts::default(), Vec::new());
+        let mut counts = Counts::default();
+        let mut falls = Vec::new();
         (0..).zip(numbers).for_each(|(index, keys)| _ = counts.add(index * step_ms, *keys, &mut falls));
         falls
     }

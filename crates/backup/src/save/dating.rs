@@ -326,8 +326,8 @@ mod tests {
 
     #[test]
     fn any_key_of_a_node_without_marks_may_be_moving() {
-        let (dating, own) =
-            (&mut new(Beginning { is_cluster: true, ..UNMARKED }), SlotRanges::from_iter([7]));
+        let dating = &mut new(Beginning { is_cluster: true, ..UNMARKED });
+        let own = SlotRanges::from_iter([7]);
         dating.see_probe(Probe { offset: 1000, ..Probe::default() });
         dating.see_clock(100, Some(&own));
         let holding = dating.take_points().pop().unwrap().holding.unwrap();

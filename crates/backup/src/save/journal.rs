@@ -138,13 +138,16 @@ impl Journal {
     pub fn new(archive: Archive, findings: &Findings, rules: Rules, now_ms: u64) -> (Self, Vec<Error>) {
         let Archive { mut catalog, next_catalog, next_batch, next_unmerged, mut faults } = archive;
         catalog.timelines.retain(|_, timeline| timeline.snapshot.is_some() && timeline.times_ms.is_some());
-        let (unread, last_ms) = (catalog.next_batch..next_batch, catalog.last_ms().unwrap_or(0));
+        let unread = catalog.next_batch..next_batch;
+        let last_ms = catalog.last_ms().unwrap_or(0);
         let is_recent =
             |timeline: &Timeline| timeline.times_ms.is_some_and(|times| last_ms - times.1 <= SILENCE_MAX_MS);
         for (&id, timeline) in
             catalog.timelines.iter().filter(|(_, timeline)| !unread.is_empty() && is_recent(timeline))
         {
-            let (timeline, batch, unread) = (timeline.clone(), Some(unread.start), unread.clone());
+            let timeline = timeline.clone();
+            let batch = Some(unread.start);
+            let unread = unread.clone();
             catalog.harmed.push(Harmed {
                 id,
                 timeline,
@@ -161,7 +164,9 @@ impl Journal {
             let harmed = catalog.harmed.iter_mut().map(|harmed| &mut harmed.timeline);
             catalog.timelines.values_mut().chain(harmed).for_each(|timeline| timeline.replication_id.clear());
         }
-        (catalog.next_batch, catalog.is_followed, catalog.writer) = (next_batch, rules.follows, rules.writer);
+        catalog.next_batch = next_batch;
+        catalog.is_followed = rules.follows;
+        catalog.writer = rules.writer;
         let mut journal = Self {
             rules,
             now_ms,
@@ -233,7 +238,8 @@ impl Journal {
     /// The catalog must name a timeline before a batch does.
     pub fn add_timeline(&mut self, timeline: Timeline) -> Outcome<TimelineId> {
         self.seal()?;
-        let (id, batch) = (self.catalog.next_timeline, self.catalog.next_batch);
+        let id = self.catalog.next_timeline;
+        let batch = self.catalog.next_batch;
         self.catalog.next_timeline += 1;
         let earlier = timeline
             .replaces
@@ -299,9 +305,11 @@ impl Journal {
 
     pub fn set_snapshot(&mut self, id: TimelineId, snapshot: Snapshot, margin_ms: u64) {
         if let Some(timeline) = self.catalog.timelines.get_mut(&id) {
-            (timeline.snapshot, timeline.margin_ms) = (Some(snapshot), margin_ms);
+            timeline.snapshot = Some(snapshot);
+            timeline.margin_ms = margin_ms;
         }
-        (self.is_changed, self.must_clean) = (true, true);
+        self.is_changed = true;
+        self.must_clean = true;
     }
 
     /// Returns whether these are other servers than before.
@@ -442,10 +450,11 @@ impl Journal {
             Upkept::Cleaned(_) => {}
             Upkept::Merged(Err(_), _) => self.merge_due_ms = Some(self.now_ms + AUDIT_MS.1),
             Upkept::Merged(Ok(merged), _) => {
-                (self.next_unmerged, self.merge_due_ms) =
-                    (self.next_unmerged.max(merged.end), Some(self.now_ms));
+                self.next_unmerged = self.next_unmerged.max(merged.end);
+                self.merge_due_ms = Some(self.now_ms);
                 if merged.is_lost {
-                    (self.damaged, self.audit_due_ms) = (Some(merged.end), self.now_ms);
+                    self.damaged = Some(merged.end);
+                    self.audit_due_ms = self.now_ms;
                 }
             }
             Upkept::Audited(findings) => {
@@ -485,7 +494,8 @@ impl Journal {
 
     /// Queues all that remains. [`Journal::tick`] must follow until all jobs are done.
     pub fn close(&mut self) -> Outcome {
-        (self.catalog.is_followed, self.is_changed) = (false, true);
+        self.catalog.is_followed = false;
+        self.is_changed = true;
         let mut plan = self.plan();
         let obsolete: BTreeSet<TimelineId> = std::mem::take(&mut plan.obsolete).into_keys().collect();
         self.carry_out(plan);
@@ -503,7 +513,8 @@ impl Journal {
 
     fn forget_old_harms(&mut self) {
         if self.rules.keep.is_some_and(|keep| retention::forget_old_harms(&mut self.catalog, keep.time_ms)) {
-            (self.is_changed, self.must_clean) = (true, true);
+            self.is_changed = true;
+            self.must_clean = true;
         }
     }
 
@@ -522,7 +533,8 @@ impl Journal {
         if !obsolete.is_empty() {
             assert!(obsolete.keys().all(|id| !self.live.contains_key(id)), "a timeline with a reader stays");
             retention::remove(&mut self.catalog, &obsolete);
-            (self.is_changed, self.must_clean) = (true, true);
+            self.is_changed = true;
+            self.must_clean = true;
         }
     }
 
@@ -631,7 +643,8 @@ impl Journal {
 
     fn write_catalog(&mut self) -> Outcome {
         assert!(self.chunks.is_empty(), "a catalog describes no open batch");
-        let (number, catalog) = (self.next_catalog, &self.catalog);
+        let number = self.next_catalog;
+        let catalog = &self.catalog;
         let must_clean = std::mem::take(&mut self.must_clean)
             || number % CATALOGS_PER_CLEANING == CATALOGS_PER_CLEANING - 1;
         let needed = must_clean.then(|| {
@@ -649,13 +662,16 @@ impl Journal {
         });
         needed.iter().for_each(|needed| needed.assert_keeps(catalog));
         let bytes = object::encode(number, catalog, &[])?;
-        (self.next_catalog, self.catalogued, self.is_changed) = (number + 1, catalog.next_batch, false);
+        self.next_catalog = number + 1;
+        self.catalogued = catalog.next_batch;
+        self.is_changed = false;
         self.store(CATALOGS.name(number), bytes, self.newest_ms(), needed);
         Ok(())
     }
 
     fn store(&mut self, name: String, bytes: Vec<u8>, newest_ms: Option<u64>, needed: Option<Needed>) {
-        let (next_batch, next_catalog) = (self.catalog.next_batch, self.next_catalog);
+        let next_batch = self.catalog.next_batch;
+        let next_catalog = self.next_catalog;
         self.unstored.push_back(Unstored { newest_ms, next_batch, next_catalog, needed });
         self.jobs.push(Job::Store(name, bytes));
     }

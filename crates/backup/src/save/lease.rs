@@ -111,7 +111,9 @@ impl Lease {
         clock: impl Fn() -> u64,
         has_ended: impl Fn(&Process) -> bool,
     ) -> Outcome<bool> {
-        let (mut earlier, mut dead, own_name) = (self.seen.clone(), Vec::new(), self.name());
+        let mut earlier = self.seen.clone();
+        let mut dead = Vec::new();
+        let own_name = self.name();
         let mut seen = BTreeMap::new();
         let is_other = |name: &String| *name != own_name && name.len() == own_name.len();
         for name in target.list(FOLDER, None)?.into_iter().filter(is_other) {
@@ -172,7 +174,9 @@ mod tests {
     #[test]
     fn a_newcomer_is_refused_while_the_holder_lives() {
         let directory = tempfile::tempdir().unwrap();
-        let (target, mut holder, mut newcomer) = (&Target::at(directory.path()), lease(2), lease(1));
+        let target = &Target::at(directory.path());
+        let mut holder = lease(2);
+        let mut newcomer = lease(1);
         assert_eq!([renew(&mut holder, target, 0), renew(&mut newcomer, target, 0)], [Ok(true), Ok(false)]);
         assert_eq!(renew(&mut holder, target, RENEWAL_MS), Ok(true));
         assert_eq!(renew(&mut newcomer, target, RENEWAL_MS), Err(ErrorKind::Taken));
@@ -184,7 +188,9 @@ mod tests {
     #[test]
     fn a_silent_holder_is_replaced_and_cannot_return() {
         let directory = tempfile::tempdir().unwrap();
-        let (target, mut old, mut new) = (&Target::at(directory.path()), lease(1), lease(2));
+        let target = &Target::at(directory.path());
+        let mut old = lease(1);
+        let mut new = lease(2);
         assert_eq!(renew(&mut old, target, 0), Ok(true));
         old.set_predecessor(0);
         assert_eq!(

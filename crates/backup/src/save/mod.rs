@@ -214,7 +214,8 @@ fn begin_clock(options: &SaveOptions, survey: &SourceView, catalog: &mut Catalog
             .ok()
     });
     let leads_ms: Vec<i64> = leads_ms.collect();
-    let (uptime_ms, own_ms) = (time::uptime_ms(), time::now_ms());
+    let uptime_ms = time::uptime_ms();
+    let own_ms = time::now_ms();
     let primaries_ms: Vec<u64> =
         leads_ms.iter().map(|lead_ms| uptime_ms.saturating_add_signed(*lead_ms)).collect();
     SteadyClock { lead_ms: time::lead_ms(labels::begin(catalog, own_ms, &primaries_ms), uptime_ms) }

@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn only_a_present_refusal_that_stops_the_saving_lasts() {
-        let (notices, refusal) = (&mut Notices::default(), Error::of_reply("WRONGPASS"));
+        let notices = &mut Notices::default();
+        let refusal = Error::of_reply("WRONGPASS");
         notices.begin("cleaning", &refusal);
         notices.begin("h:1", &refusal);
         notices.begin("h:1", &Error::of_reply("LOADING"));

@@ -78,7 +78,8 @@ impl Placing {
         let mark_ms = point.time_ms;
         // The clock may have stepped again since the probe.
         let fits = |probe: &Probe| {
-            let (time_ms, error_ms) = (steady(mark_ms, probe.lead_ms), TOLERANCE_MS + probe.doubt_ms);
+            let time_ms = steady(mark_ms, probe.lead_ms);
+            let error_ms = TOLERANCE_MS + probe.doubt_ms;
             time_ms.saturating_add(error_ms) >= probe.at_ms && time_ms <= now_ms + error_ms
         };
         let probe = self.probe.take_if(|probe| point.offset > probe.offset).filter(fits);

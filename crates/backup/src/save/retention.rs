@@ -188,7 +188,8 @@ fn states(catalog: &Catalog) -> Vec<State> {
 
 /// The oldest time that must stay, or `None` if all must.
 fn oldest_ms(periods: &[Period], keep_ms: u64) -> Option<u64> {
-    let (mut left_ms, mut next_ms) = (keep_ms, periods.last()?.1);
+    let mut left_ms = keep_ms;
+    let mut next_ms = periods.last()?.1;
     for &(first, last) in periods.iter().rev() {
         let gap_ms = (next_ms - last).min(keep_ms.div_ceil(GAP_DIVISOR));
         if last < next_ms && left_ms <= gap_ms {
@@ -198,7 +199,8 @@ fn oldest_ms(periods: &[Period], keep_ms: u64) -> Option<u64> {
         if last - first >= left_ms {
             return Some(last - left_ms);
         }
-        (left_ms, next_ms) = (left_ms - (last - first), first);
+        left_ms -= last - first;
+        next_ms = first;
     }
     None
 }

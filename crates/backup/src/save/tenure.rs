@@ -40,15 +40,17 @@ impl Tenure {
     /// # Errors
     /// Another process writes to the target, or the target cannot be used.
     pub fn win(target: &Arc<Target>, must_stop: &AtomicBool, operator: &Operator) -> Outcome<Self> {
-        let (writer, own) = (RandomState::new().hash_one(0).max(1), own_process());
+        let writer = RandomState::new().hash_one(0).max(1);
+        let own = own_process();
         let tenure = Self { writer, gate: Arc::default(), lease: Arc::default(), target: Arc::clone(target) };
         if target.lock()? {
             tenure.gate.open_until_ms.store(u64::MAX, Ordering::SeqCst);
             return Ok(tenure);
         }
         *lock(&tenure.lease) = Some(Lease::new(writer, own.clone()));
-        let (lease, gate, own_target) =
-            (Arc::clone(&tenure.lease), Arc::clone(&tenure.gate), Arc::clone(target));
+        let lease = Arc::clone(&tenure.lease);
+        let gate = Arc::clone(&tenure.gate);
+        let own_target = Arc::clone(target);
         let renew = move || {
             let mut lease = lock(&lease);
             let Some(lease) = lease.as_mut() else { fail!(Interrupted: "The backup has ended.") };

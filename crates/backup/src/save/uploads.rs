@@ -51,11 +51,14 @@ pub(super) struct Uploads {
 impl Uploads {
     pub fn start(target: &Arc<Target>, gate: &Arc<Gate>, history: History) -> Outcome<Self> {
         let spool = Arc::new(target.spool_file()?);
-        let ((queue, queued), (slow_queue, slow_queued)) = (mpsc::channel(), mpsc::channel());
+        let (queue, queued) = mpsc::channel();
+        let (slow_queue, slow_queued) = mpsc::channel();
         let (sender, news) = mpsc::channel();
         let worker =
             || Worker { target: Arc::clone(target), gate: Arc::clone(gate), history, news: sender.clone() };
-        let (ordered, slow, own_spool) = (worker(), worker(), Arc::clone(&spool));
+        let ordered = worker();
+        let slow = worker();
+        let own_spool = Arc::clone(&spool);
         shoal_source::spawn("upload", move || _ = ordered.store_in_order(&queued, &own_spool))?;
         shoal_source::spawn("upload-slow", move || _ = slow.do_slow_work(&slow_queued))?;
         Ok(Self {
@@ -81,7 +84,8 @@ impl Uploads {
         };
         if self.waiting == 0 && (self.spool_bytes > 0 || self.has_full_disk) {
             self.spool.set_len(0).map_err(Error::of_spool)?;
-            (self.spool_bytes, self.has_full_disk) = (0, false);
+            self.spool_bytes = 0;
+            self.has_full_disk = false;
         }
         let content = match self.spool.write_all_at(&bytes, self.spool_bytes) {
             Ok(()) => Content::Spooled(self.spool_bytes, bytes.len()),

@@ -197,7 +197,8 @@ impl Checker {
         let line = source.line(NUMBER_LINE_MAX_BYTES)?;
         let first = *line.first().ok_or(Stop::End)?;
         if first != prefix {
-            let (wanted, found) = (char::from(prefix), char::from(first));
+            let wanted = char::from(prefix);
+            let found = char::from(first);
             return Err(self.complain(&format!("Expected prefix '{wanted}', got: '{found}'")));
         }
         let (number, rest) = leading_number(&line[1..]);
@@ -241,7 +242,8 @@ impl Checker {
         size: u64,
         sound_bytes: u64,
     ) -> Result<Finding, Aborted> {
-        let (name, bad_bytes) = (target.name, size.saturating_sub(sound_bytes));
+        let name = target.name;
+        let bad_bytes = size.saturating_sub(sound_bytes);
         let note = |report: &mut Report, status: &str| {
             report.files.push(self.to_json(name, size, sound_bytes, status));
         };

@@ -172,7 +172,8 @@ impl Coordinator {
         let reports =
             || running_nodes(turn.view).filter_map(|node| Some((node, self.reports.report(node.id)?)));
         if let Some((node, report)) = reports().find(|(_, report)| report.line != turn.settings.line) {
-            let (one, other) = (report.line.describe(), turn.settings.line.describe());
+            let one = report.line.describe();
+            let other = turn.settings.line.describe();
             return Some(format!(
                 "{} wants {one}, but {} wants {other}.",
                 address_of(node),

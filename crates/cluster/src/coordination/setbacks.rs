@@ -33,7 +33,8 @@ impl Setbacks {
     pub fn record(&mut self, now: Monotonic, node: NodeId, setback: Setback) {
         if self.entries.len() < ENTRIES_MAX {
             let (count, at) = self.entries.entry((node, setback)).or_default();
-            (*count, *at) = (count.saturating_add(1), now);
+            *count = count.saturating_add(1);
+            *at = now;
         }
     }
 
@@ -63,7 +64,8 @@ mod tests {
 
     #[test]
     fn each_further_setback_doubles_the_rest_until_the_node_is_forgiven() {
-        let (mut setbacks, mut now) = (Setbacks::default(), Monotonic(0));
+        let mut setbacks = Setbacks::default();
+        let mut now = Monotonic(0);
         let node = NodeId::PROBE;
         for (pause_s, rest_s) in [(0, 0), (1, 20), (1, 40), (639, 80), (680, 0)] {
             now = now.plus_ms(pause_s * 1000);

@@ -134,7 +134,8 @@ impl Announcements {
 
     /// Returns a header with the saved and confirmed facts about this node. The other parts add theirs.
     pub fn header(&self, state: &State) -> Header {
-        let (image, ports) = (self.image.clone(), state.config().announced_ports());
+        let image = self.image.clone();
+        let ports = state.config().announced_ports();
         Header {
             sender: image.id,
             current_epoch: state.saved_epoch(),
@@ -174,7 +175,8 @@ impl Announcements {
     /// Starts a save of `contents` if one is due, and updates the announced facts. Returns the actions whose state is saved and
     /// in force.
     pub fn settle(&mut self, state: &mut State, contents: impl FnOnce(&State) -> NodesConf) -> Vec<Action> {
-        let (image, fence) = (self_image(state), self.views.fence());
+        let image = self_image(state);
+        let fence = self.views.fence();
         if self.image == image {
             self.next_image = None;
         } else if self.next_image.as_ref().is_none_or(|(next, ..)| *next != image) {
@@ -257,7 +259,8 @@ impl Announcements {
         if self.in_flight.is_some() || state.changes() == self.saved_change || is_resting {
             return None;
         }
-        let (promise, interval_ms) = (promise(state), state.nodes().len() as u64 / SAVED_NODES_PER_MS);
+        let promise = promise(state);
+        let interval_ms = state.nodes().len() as u64 / SAVED_NODES_PER_MS;
         let is_fresh = self.saved_at.is_some_and(|at| state.ms_since(at) < interval_ms);
         let is_request = |action: &Action| matches!(action, Action::Reply { save: Save::Requested, .. });
         let is_durable = state.actions().iter().any(is_request)
@@ -301,7 +304,9 @@ pub(super) fn apply_config(state: &mut State, config: Arc<ClusterConfig>) {
         && me.client == config.announce_client;
     me.flags = flags;
     me.host = host;
-    (me.port, me.other_port, me.bus_port) = (ports.port, ports.other_port, ports.bus_port);
+    me.port = ports.port;
+    me.other_port = ports.other_port;
+    me.bus_port = ports.bus_port;
     me.hostname = config.announce_hostname.clone();
     me.human_name = config.announce_human_name.clone();
     me.zone = config.zone.clone();
@@ -315,7 +320,8 @@ pub(super) fn apply_config(state: &mut State, config: Arc<ClusterConfig>) {
 }
 
 fn self_image(state: &State) -> SelfImage {
-    let (me, primary) = (state.me(), state.my_primary_node());
+    let me = state.me();
+    let primary = state.my_primary_node();
     let slots = primary.map_or_else(|| state.slots().announced(state.nodes()), |node| node.slots().clone());
     let config_epoch = primary.unwrap_or(me).config_epoch;
     let primary = primary.map(|primary| primary.id);

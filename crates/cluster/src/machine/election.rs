@@ -275,14 +275,19 @@ impl Election {
             self.never_synced |= !is_member && !has_handed_over;
             self.handed_over_at = has_handed_over.then(|| state.now());
         }
-        (self.phase, self.manual, self.replaced) = (Phase::Idle, None, None);
+        self.phase = Phase::Idle;
+        self.manual = None;
+        self.replaced = None;
         self.sightings.record_follow();
         self.replacement = Replacement::default();
     }
 
     /// Records that this node is a primary now.
     pub fn record_promotion(&mut self, replaced: Option<NodeKey>) {
-        (self.phase, self.manual, self.never_synced, self.replaced) = (Phase::Idle, None, false, replaced);
+        self.phase = Phase::Idle;
+        self.manual = None;
+        self.never_synced = false;
+        self.replaced = replaced;
         self.replacement = Replacement::default();
     }
 
@@ -442,7 +447,8 @@ impl Election {
             &mut self.manual
             && status.replication_offset >= *offset
         {
-            (*can_start, self.phase) = (true, Phase::Idle);
+            *can_start = true;
+            self.phase = Phase::Idle;
             state.log(
                 LogLevel::Warning,
                 "All master replication stream processed, manual failover can start.",
@@ -547,7 +553,8 @@ impl Election {
     /// Plans another attempt soon. Votes of this epoch went to replicas of other primaries that failed at the same time.
     fn retry(&mut self, state: &mut State, rng: &mut Rng, status: &NodeStatus) {
         self.quick_retries += 1;
-        let (rank, shards_before) = (ranking::rank(state, status), u64::MAX);
+        let rank = ranking::rank(state, status);
+        let shards_before = u64::MAX;
         // Start after all replicas that still wait for their first attempt. An attempt between two of them would take the epoch
         // of one. Replicas that try again keep their order.
         let turns = ranking::failed_shards(state, |_| true) + ranking::failed_shards_before(state);
@@ -613,7 +620,8 @@ impl Election {
             return Vec::new();
         };
         *ask_again_at = now.plus_ms(now.ms_since(*asked_at).max(ASK_AGAIN_MS));
-        let (at, epoch) = (*ask_again_at, *epoch);
+        let at = *ask_again_at;
+        let epoch = *epoch;
         let voters = state.nodes().voters().map(|(key, _)| key);
         let missing: Vec<NodeKey> = voters.filter(|key| !votes.contains(key)).collect();
         state.timers().set(Timer::Election, at);

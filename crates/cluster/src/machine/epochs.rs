@@ -53,7 +53,8 @@ pub(super) fn resolve_collision(state: &mut State, sender: NodeKey, header: &Hea
     {
         return;
     }
-    let (id, epoch) = (node.id, state.next_epoch());
+    let id = node.id;
+    let epoch = state.next_epoch();
     state.me_mut().config_epoch = epoch;
     let text = format!("WARNING: configEpoch collision with node {id}. configEpoch set to {epoch}");
     state.log(LogLevel::Verbose, text);

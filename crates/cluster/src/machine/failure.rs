@@ -193,7 +193,8 @@ pub(super) fn learn_report(
         false => !node.failure_reports.is_empty(),
     };
     state.node(about).filter(is_news).filter(|_| about != state.myself())?;
-    let (now, validity_ms) = (state.now(), report_validity_ms(state));
+    let now = state.now();
+    let validity_ms = report_validity_ms(state);
     let reports = &mut state.node_mut(about)?.failure_reports;
     // A repeated report cannot create a new majority.
     if is_failing && reports.insert(reporter, now, validity_ms) {
@@ -258,7 +259,8 @@ fn report_validity_ms(state: &State) -> u64 {
 
 /// Returns the number of primaries that report a node as unreachable, without old reports.
 fn failure_reports(state: &mut State, about: NodeKey) -> usize {
-    let (now, validity_ms) = (state.now(), report_validity_ms(state));
+    let now = state.now();
+    let validity_ms = report_validity_ms(state);
     let Some(node) = state.node_mut(about) else { return 0 };
     node.failure_reports.drop_old(now, validity_ms);
     node.failure_reports.len()
@@ -282,7 +284,8 @@ fn mark_failed_if_agreed(state: &mut State, about: NodeKey) -> Option<Effect> {
 
 /// Marks a node as failed after the decision of a majority. Returns its name.
 fn flag_failed(state: &mut State, key: NodeKey) -> Option<NodeId> {
-    let (now, timeout_ms) = (state.now(), state.config().node_timeout_ms);
+    let now = state.now();
+    let timeout_ms = state.config().node_timeout_ms;
     state.nodes_mut().set_suspected(key, false);
     let node = state.node_mut(key)?;
     node.flags.set(NodeFlags::FAILED);
@@ -343,7 +346,8 @@ mod tests {
 
     #[test]
     fn a_suspicion_goes_to_the_voters_and_to_the_replicas_of_the_node() {
-        let (mut state, mut detector) = (state(0), FailureDetector::default());
+        let mut state = state(0);
+        let mut detector = FailureDetector::default();
         assert_eq!(detector.suspect(&mut state, ABOUT), None);
         let pongs = [1, 5].map(|node| Effect::Pong(crate::LinkId::outgoing(node)));
         assert_eq!(detector.spread_suspicions(&mut state, &mut Rng::new(1)), pongs);

@@ -84,7 +84,8 @@ pub fn just_cut_off(replication_offset: u64) -> NodeStatus {
 pub fn state(me: u32) -> State {
     let mut state = State::new(START, &mut Rng::new(1), Arc::new(config()), Some(&saved(me)));
     for (key, node) in state.nodes_mut().iter_mut().filter(|(key, _)| key.0 != me) {
-        (node.link, node.is_link_open) = (Some(LinkId::outgoing(key.0.into())), true);
+        node.link = Some(LinkId::outgoing(key.0.into()));
+        node.is_link_open = true;
         node.capabilities.set(crate::tables::Capability::Shoal, true);
     }
     state

@@ -196,7 +196,8 @@ impl Gossip {
     }
 
     pub fn forget_on_request(&mut self, state: &mut State, id: NodeId, seconds: u64) -> Option<Effect> {
-        let (myself, shard) = (state.myself(), state.nodes().my_shard());
+        let myself = state.myself();
+        let shard = state.nodes().my_shard();
         let key = state.nodes().find(&id).filter(|&key| ![myself, shard].contains(&key))?;
         state.log(LogLevel::Notice, format!("Forgetting node {id}, as another node was told to."));
         // The seconds are rounded up, so a renewal could prolong the time without end.
@@ -240,7 +241,8 @@ pub(super) fn seen_from_here<'a>(
 /// Handles an entry about a known node. Returns the link to the old address, if the node has a new one.
 pub(super) fn learn_entry(state: &mut State, key: NodeKey, entry: &GossipEntry) -> Option<LinkId> {
     let is_failing = entry.flags.has(FAILING);
-    let (now, myself) = (state.now(), state.myself());
+    let now = state.now();
+    let myself = state.myself();
     let unix_now_ms = state.unix_ms(Some(now));
     let node = state.node_mut(key)?;
     // Without an unanswered ping and without failure reports, pongs that other nodes received make pings of this node
@@ -348,7 +350,8 @@ pub(super) fn begin_handshake(
     {
         return None;
     }
-    let (id, shard_id) = (NodeId::random(rng), NodeId::random(rng));
+    let id = NodeId::random(rng);
+    let shard_id = NodeId::random(rng);
     let mut node = Node::new(id, shard_id, flags | NodeFlags::HANDSHAKE, state.now());
     node.set_address(host, ports);
     state.changed();
@@ -387,7 +390,8 @@ mod tests {
 
     #[test]
     fn a_forgotten_node_is_not_added_for_a_minute() {
-        let (mut state, mut gossip) = (state(0), Gossip::default());
+        let mut state = state(0);
+        let mut gossip = Gossip::default();
         gossip.forget(&state, id(6));
         for (after_ms, known) in [(state.config().forget_ms - 1, 6), (1, 7)] {
             pass(&mut state, after_ms);

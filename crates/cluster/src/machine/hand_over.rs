@@ -187,7 +187,8 @@ mod tests {
 
     #[test]
     fn a_pause_lasts_as_long_as_the_directive_says() {
-        let (mut state, mut hand_over) = (state(0), HandOver::default());
+        let mut state = state(0);
+        let mut hand_over = HandOver::default();
         state.replace_config(crate::ClusterConfig { manual_failover_timeout_ms: 9000, ..config() }.into());
         hand_over.on_request(&mut state, NodeKey(3));
         for (after_ms, is_pausing) in [(9000, true), (1, false)] {
@@ -214,8 +215,9 @@ mod tests {
         for (key, is_durable, is_unfit) in [(3, true, false), (4, true, true), (5, false, false)] {
             state.nodes_mut().set_primary(NodeKey(key), Some(NodeKey(0)));
             let node = state.node_mut(NodeKey(key)).unwrap();
-            (node.is_durable, node.is_unfit, node.replication_offset) =
-                (Some(is_durable), is_unfit, key.into());
+            node.is_durable = Some(is_durable);
+            node.is_unfit = is_unfit;
+            node.replication_offset = key.into();
         }
         for heir in [3, 4] {
             assert_eq!(HandOver::default().ask_best(&mut state), Some(Effect::Ping(NodeKey(heir))));
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn only_the_last_pause_for_an_own_replica_counts() {
-        let (mut state, mut hand_over) = (state(0), HandOver::default());
+        let mut state = state(0);
+        let mut hand_over = HandOver::default();
         [3, 3, 4].into_iter().for_each(|replica| hand_over.on_request(&mut state, NodeKey(replica)));
         assert_eq!(
             [1, 3, 2].map(|ticket| hand_over.on_paused(ticket, 0)),

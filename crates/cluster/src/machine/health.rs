@@ -73,7 +73,8 @@ impl Health {
         self.update_restart_stage(state);
         if state.exclusion().is_some() {
             // The delay of a primary begins when it can receive news.
-            (self.is_ok, self.first_check) = (false, None);
+            self.is_ok = false;
+            self.first_check = None;
             return;
         }
         let now = state.now();
@@ -216,7 +217,8 @@ mod tests {
 
     #[test]
     fn a_primary_serves_only_after_its_delay_and_in_a_majority() {
-        let (mut state, mut health) = (state(0), Health::default());
+        let mut state = state(0);
+        let mut health = Health::default();
         for (after_ms, suspected, is_ok) in [(0, 3, false), (WRITABLE_DELAY_MS, 1, true), (0, 2, false)] {
             pass(&mut state, after_ms);
             state.nodes_mut().set_suspected(NodeKey(suspected), true);

@@ -150,7 +150,8 @@ impl Links {
         let Some(node) = state.node(key) else { return };
         let link = self.begin_link(state, Some(key), node.host.to_shared(), node.bus_port);
         let Some(node) = state.node_mut(key) else { return };
-        (node.link, node.is_link_open) = (Some(link), false);
+        node.link = Some(link);
+        node.is_link_open = false;
         node.connected_at = Some(now);
         // The node sends the ping when the link opens. The timeout starts now, so that it also covers an unreachable peer.
         node.ping_sent.get_or_insert(now);
@@ -255,7 +256,8 @@ impl Links {
             self.close(state, link);
             return false;
         }
-        let (number, filter) = (body.type_number(), state.config().drop_packet_filter);
+        let number = body.type_number();
+        let filter = state.config().drop_packet_filter;
         if let Some(count) = self.counts.received.get_mut(usize::from(number)) {
             *count += 1;
         }
@@ -317,7 +319,8 @@ impl Links {
             state.changed();
             return Peer::Introduced(key);
         }
-        let (id, was_lost) = (node.id, node.flags.has(NodeFlags::NO_ADDRESS));
+        let id = node.id;
+        let was_lost = node.flags.has(NodeFlags::NO_ADDRESS);
         if id != header.sender {
             self.close(state, link);
             if let Some(node) = state.node_mut(key).filter(|_| !was_lost) {
@@ -380,7 +383,8 @@ impl Links {
 
     /// Records the time of a ping. Returns whether this node may send it.
     pub fn begin_ping(&self, state: &mut State, link: LinkId) -> bool {
-        let (now, may_send) = (state.now(), !state.is_silent());
+        let now = state.now();
+        let may_send = !state.is_silent();
         if let Some(node) = self.node(link).filter(|_| may_send).and_then(|key| state.node_mut(key)) {
             // If an earlier ping has no answer yet, its time stays.
             node.ping_sent.get_or_insert(now);
@@ -481,7 +485,8 @@ impl Links {
         self.probes.remove(&id);
         if let Some(node) = link.node.and_then(|key| state.node_mut(key)) {
             if node.link == Some(id) {
-                (node.link, node.is_link_open) = (None, false);
+                node.link = None;
+                node.is_link_open = false;
             }
             if node.accepted_link == Some(id) {
                 node.accepted_link = None;
@@ -500,7 +505,8 @@ impl Links {
             return;
         }
         node.connected_at = Some(now);
-        let (host, bus_port) = (node.host.clone(), node.bus_port);
+        let host = node.host.clone();
+        let bus_port = node.bus_port;
         // A known node at this address would close the working link of this node for the new one.
         let is_taken = state
             .nodes()
@@ -587,7 +593,8 @@ mod tests {
 
     #[test]
     fn a_new_link_of_a_node_closes_its_old_one() {
-        let (mut state, mut links) = (state(0), Links::default());
+        let mut state = state(0);
+        let mut links = Links::default();
         for link in [1, 2].map(LinkId::accepted) {
             links.on_accepted(&mut state, link, "10.0.0.1".into(), "10.0.0.0".into());
             assert_eq!(links.identify(&mut state, link, &header(1)), Some(NodeKey(1)));

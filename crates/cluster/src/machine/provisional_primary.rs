@@ -52,7 +52,8 @@ impl ProvisionalPrimary {
             return Vec::from_iter(decide_to_follow(state, SHARD_IS_EMPTY, successor));
         }
         let Some(primary) = state.my_primary() else { return Vec::new() };
-        let (myself, before) = (state.myself(), state.provisional_primary());
+        let myself = state.myself();
+        let before = state.provisional_primary();
         let is_standing = |(key, node): &(NodeKey, &Node)| match *key == myself {
             true => before == Some(myself),
             false => node.is_provisional && node.is_up() && (before.is_some() || wish != Wish::None),

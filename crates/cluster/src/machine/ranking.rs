@@ -29,7 +29,8 @@ pub(super) fn record_unfit(state: &mut State, unfit: &[NodeId]) {
 pub(super) fn rank(state: &State, status: &NodeStatus) -> u64 {
     let Some(primary) = state.my_primary() else { return 0 };
     let by_priority = are_siblings_shoal(state);
-    let (mine, my_offset) = (own_standing(state, status), status.replication_offset);
+    let mine = own_standing(state, status);
+    let my_offset = status.replication_offset;
     let is_before = |node: &Node| {
         if by_priority { standing(state, node) < mine } else { node.replication_offset > my_offset }
     };

@@ -193,7 +193,8 @@ impl RestartCheck {
         if !self.has_served && is_cut_off(state) {
             self.started_at = state.now();
         }
-        let (age_ms, is_empty) = (state.ms_since(self.started_at), !status.has_keys_of_shard);
+        let age_ms = state.ms_since(self.started_at);
+        let is_empty = !status.has_keys_of_shard;
         let replicas =
             || state.nodes().replicas_of(state.myself()).filter(|(_, node)| counts(state, node, is_empty));
         // An empty primary waits for a replica that is known to hold the keys, even if it is down now.

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 /// Returns the tables of nodes.conf, or those of a new node.
 pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> (NodeTable, SlotTable) {
-    let (mut nodes, mut slots) = (NodeTable::new(rng.clone().fork().next_u64()), SlotTable::default());
+    let mut nodes = NodeTable::new(rng.clone().fork().next_u64());
+    let mut slots = SlotTable::default();
     if let Some(saved) = saved {
         for line in &saved.nodes {
             let mut node = loaded_node(rng, now, line);
@@ -39,7 +40,8 @@ pub(super) fn load(now: Monotonic, rng: &mut Rng, saved: Option<&NodesConf>) -> 
     }
     // The parser refuses a file in which no node is marked as this one. A value from another source leads to a new node.
     if saved.and_then(NodesConf::myself).is_none() {
-        let (id, shard_id) = (NodeId::random(rng), NodeId::random(rng));
+        let id = NodeId::random(rng);
+        let shard_id = NodeId::random(rng);
         nodes.add(Node::new(id, shard_id, NodeFlags::MYSELF | NodeFlags::PRIMARY, now));
     }
     (nodes, slots)

@@ -29,7 +29,8 @@ impl ClusterMachine {
         header: &Header,
         extensions: &Extensions,
     ) {
-        let (state, status) = (&mut self.state, self.health.status());
+        let state = &mut self.state;
+        let status = self.health.status();
         state.record_ratification(extensions.last_ratification);
         if let Some(request) = &extensions.ratification {
             let is_leader = self.election.is_leader(state, status) && self.announcements.is_current();

@@ -354,7 +354,9 @@ impl SlotClaims {
 
     /// Ends agreements that cannot succeed any more. Either their time is over, or other nodes own the slots to take back.
     fn end_agreements(&mut self, state: &mut State) {
-        let (now, is_replica, own) = (state.now(), state.me().is_replica(), state.me().slots());
+        let now = state.now();
+        let is_replica = state.me().is_replica();
+        let own = state.me().slots();
         let mut lost = Vec::new();
         self.claims.retain_mut(|agreement| {
             let Purpose::Reclaim { slots } = &agreement.purpose else {
@@ -377,7 +379,8 @@ impl SlotClaims {
         let epoch = state.current_epoch().max(state.last_vote_epoch()).max(agreement.above).saturating_add(1);
         // A primary that has sent nothing since this node started may be able to vote, so this node waits for its vote. Without
         // any votes, another node could have the same epoch.
-        let (myself, me) = (state.myself(), state.me());
+        let myself = state.myself();
+        let me = state.me();
         let can_vote = |&(key, node): &(NodeKey, &Node)| {
             key == myself || !node.capabilities.lacks(Capability::VotesOnClaims)
         };
@@ -477,7 +480,8 @@ impl SlotClaims {
     }
 
     fn count_agreements(&mut self, state: &mut State) {
-        let (quorum, saved_epoch) = (state.nodes().quorum(), state.saved_epoch());
+        let quorum = state.nodes().quorum();
+        let saved_epoch = state.saved_epoch();
         let is_agreed = |attempt: &&Attempt| {
             let votes = attempt.votes.len() + usize::from(attempt.own_vote);
             attempt.known.unwrap_or(attempt.epoch) <= saved_epoch && votes >= quorum

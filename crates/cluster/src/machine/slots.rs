@@ -133,7 +133,8 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
         return;
     }
     for slot in slots_with_keys.minus(&given).iter() {
-        let (owner, myself) = (state.slots().owner(slot), state.myself());
+        let owner = state.slots().owner(slot);
+        let myself = state.myself();
         if owner == Some(myself) || state.slots().importing().contains_key(&slot) {
             continue;
         }
@@ -260,7 +261,9 @@ fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch:
     let is_primary = node.is_primary();
     let shown = if is_primary { Some(sender) } else { node.primary };
     let is_known = shown.and_then(|key| state.node(key)).is_none_or(|shown| *shown.slots() == header.slots);
-    let (epoch, slots, mut effects) = (header.config_epoch, &header.slots, Vec::new());
+    let epoch = header.config_epoch;
+    let slots = &header.slots;
+    let mut effects = Vec::new();
     if is_primary {
         state.slots_mut().end_outdated_claims(sender, slots);
         // A slot that its owner had given up stays in the table, so equal slots can still be news.
@@ -293,7 +296,8 @@ fn learn_slots(state: &mut State, sender: NodeKey, header: &Header, known_epoch:
 /// Informs a sender that claims slots of an owner with a greater epoch.
 fn answer_old_claims(state: &mut State, sender: NodeKey, epoch: u64, slots: &SlotSet) -> Option<Effect> {
     let owner = state.slots().newer_owner(state.nodes(), sender, epoch, slots)?;
-    let (sender_id, owner_id) = (state.node(sender)?.id, state.node(owner)?.id);
+    let sender_id = state.node(sender)?.id;
+    let owner_id = state.node(owner)?.id;
     let text =
         format!("Node {sender_id} has old slots configuration, sending an UPDATE message about {owner_id}");
     state.log(LogLevel::Verbose, text);
@@ -342,7 +346,8 @@ pub(super) fn follow_late_successor(
     sender: NodeKey,
     was_of_my_shard: bool,
 ) -> Option<Effect> {
-    let (me, node) = (state.me(), state.node(sender)?);
+    let me = state.me();
+    let node = state.node(sender)?;
     let is_news = !was_of_my_shard && state.is_of_my_shard(sender);
     let has_replaced_me =
         node.votes() && node.config_epoch > me.config_epoch && me.is_primary() && !me.has_slots();

@@ -199,7 +199,8 @@ impl State {
 
     /// CLUSTER RESET HARD, which is the only way back for epochs.
     pub fn reset_epochs(&mut self) {
-        (self.epochs.current, self.epochs.last_vote) = (0, 0);
+        self.epochs.current = 0;
+        self.epochs.last_vote = 0;
         self.epochs.last_ratification = 0;
         self.me_mut().config_epoch = 0;
     }

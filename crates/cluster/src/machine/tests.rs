@@ -57,7 +57,8 @@ impl Bench {
 
     /// Sends an input to the state machine, or runs its timers. Answers Persist and View, unless `persists` or `applies` is off.
     fn give(&mut self, input: impl Into<Option<Input>>) -> Outputs {
-        let (mut outputs, mut inputs) = (Outputs::default(), vec![input.into()]);
+        let mut outputs = Outputs::default();
+        let mut inputs = vec![input.into()];
         while let Some(input) = inputs.pop() {
             let mut new = Vec::new();
             match input {
@@ -87,7 +88,8 @@ impl Bench {
 
     /// Lets time pass in steps of the deadlines of the state machine. The executor makes progress meanwhile.
     fn after(&mut self, milliseconds: u64) -> Outputs {
-        let (until, mut outputs) = (self.now.plus_us(milliseconds * 1000), Outputs::default());
+        let until = self.now.plus_us(milliseconds * 1000);
+        let mut outputs = Outputs::default();
         while let Some(at) = self.machine.next_deadline().filter(|&at| at <= until.monotonic) {
             self.now = self.now.plus_us(at.0.saturating_sub(self.now.monotonic.0));
             outputs.extend(self.give(None));

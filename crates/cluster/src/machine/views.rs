@@ -46,7 +46,8 @@ impl Views {
         // The next opportunity is the next cron, which would be too late after the interval.
         let is_old =
             self.published_at.is_none_or(|at| state.ms_since(at) + super::CRON_INTERVAL_MS > interval_ms);
-        let (is_dirty, orders) = (state.take(Check::View), state.take_orders());
+        let is_dirty = state.take(Check::View);
+        let orders = state.take_orders();
         if !is_dirty && orders.is_empty() && !is_old {
             return None;
         }

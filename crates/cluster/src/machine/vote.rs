@@ -91,7 +91,8 @@ impl Voter {
         if self.voted_against.is_empty() {
             return;
         }
-        let (now, rest_ms) = (state.now(), vote_rest_ms(state));
+        let now = state.now();
+        let rest_ms = vote_rest_ms(state);
         let is_over =
             |(at, replica): &mut (Monotonic, NodeKey)| *replica == sender && now.ms_since(*at) >= rest_ms;
         let count = self.voted_against.len();
@@ -114,7 +115,8 @@ impl Voter {
     fn record(&mut self, state: &mut State, primary: NodeKey, replica: NodeKey, slots: Option<Arc<SlotSet>>) {
         let now = state.now();
         if let Some(node) = state.node_mut(primary) {
-            (node.voted_at, node.voted_slots) = (Some((now, replica)), slots);
+            node.voted_at = Some((now, replica));
+            node.voted_slots = slots;
             self.voted_against.insert(primary);
         }
     }
@@ -130,7 +132,8 @@ fn check_vote_request(state: &State, replica: NodeKey, header: &Header) -> Resul
         return Err("this node does not send at the moment".to_owned());
     }
     if header.current_epoch < state.current_epoch() {
-        let (asked, current) = (header.current_epoch, state.current_epoch());
+        let asked = header.current_epoch;
+        let current = state.current_epoch();
         return Err(format!("reqEpoch ({asked}) < curEpoch({current})"));
     }
     // A greater last epoch is refused, too. An epoch that was known and then lost in a crash must not get a second vote.
@@ -173,7 +176,8 @@ mod tests {
 
     /// Node 5 asks node 0 for its vote in epoch 7, because node 2 has failed. Returns the reason of a denial.
     fn ask(change: fn(&mut State, &mut Header)) -> (Option<String>, State) {
-        let (mut state, mut header) = (state(0), in_epoch(5, 7));
+        let mut state = state(0);
+        let mut header = in_epoch(5, 7);
         fail(&mut state, 2);
         change(&mut state, &mut header);
         state.raise_epoch(header.current_epoch);

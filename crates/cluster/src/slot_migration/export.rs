@@ -229,7 +229,8 @@ impl Export {
             }
             ExportInput::Waiting(bytes) => self.pause_if_due(now, bytes, outputs),
             ExportInput::View { slots_of, epoch, is_target_gone, is_primary } => {
-                (self.epoch, self.is_target_gone) = (epoch, is_target_gone);
+                self.epoch = epoch;
+                self.is_target_gone = is_target_gone;
                 self.viewed(slots_of, is_primary, outputs);
             }
             ExportInput::GrantMade { config_epoch } => self.grant(config_epoch, outputs),
@@ -365,7 +366,8 @@ impl Export {
     fn grant(&mut self, config_epoch: u64, outputs: &mut Vec<ExportOutput>) {
         if let ExportState::Granted { epoch_max, .. } = &mut self.state {
             *epoch_max = (*epoch_max).max(config_epoch.saturating_add(EPOCHS_GRANTED));
-            let (epoch_max, above) = (*epoch_max, config_epoch);
+            let epoch_max = *epoch_max;
+            let above = config_epoch;
             outputs.push(ExportOutput::Send(LinkMessage::FailoverGranted { epoch_max, above }));
         }
     }

@@ -128,7 +128,9 @@ impl Import {
 
     fn in_state(state: ImportState, now: Monotonic, timeout_ms: u64) -> Self {
         let message = String::new();
-        let (epoch, agree_by, granted) = (None, None, None);
+        let epoch = None;
+        let agree_by = None;
+        let granted = None;
         Self { state, heard_at: now, next_ack_at: now, timeout_ms, message, epoch, agree_by, granted }
     }
 

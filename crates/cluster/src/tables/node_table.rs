@@ -161,7 +161,8 @@ impl Node {
     }
 
     pub fn set_address(&mut self, host: HostAddress, ports: Ports) {
-        (self.host, (self.port, self.other_port, self.bus_port)) = (host, ports);
+        self.host = host;
+        (self.port, self.other_port, self.bus_port) = ports;
         self.flags.clear(NodeFlags::NO_ADDRESS);
     }
 
@@ -291,13 +292,17 @@ impl NodeTable {
     }
 
     fn bind_name(&mut self, id: &NodeId, key: NodeKey) {
-        let (nodes, keys, removed) = (&self.nodes, &self.keys, self.removed);
+        let nodes = &self.nodes;
+        let keys = &self.keys;
+        let removed = self.removed;
         let is_named = |key| position(keys, removed, key).is_some_and(|index| nodes[index].id == *id);
         self.names.insert(id, key, is_named);
     }
 
     fn free_name(&mut self, id: &NodeId) {
-        let (nodes, keys, removed) = (&self.nodes, &self.keys, self.removed);
+        let nodes = &self.nodes;
+        let keys = &self.keys;
+        let removed = self.removed;
         let is_named = |key| position(keys, removed, key).is_some_and(|index| nodes[index].id == *id);
         self.names.remove(id, is_named);
     }
@@ -315,7 +320,8 @@ impl NodeTable {
     /// Like `iter`, but starts at the position `first` and continues at the beginning.
     pub fn iter_from(&self, first: usize) -> impl Iterator<Item = (NodeKey, &Node)> {
         let first = first.min(self.nodes.len());
-        let ((keys_before, keys), (before, nodes)) = (self.keys.split_at(first), self.nodes.split_at(first));
+        let (keys_before, keys) = self.keys.split_at(first);
+        let (before, nodes) = self.nodes.split_at(first);
         keys.iter().copied().zip(nodes).chain(keys_before.iter().copied().zip(before))
     }
 
@@ -375,7 +381,8 @@ impl NodeTable {
         Arc::make_mut(&mut node.slots).remove(slot);
         if node.slots.is_empty() {
             let has_voted = node.votes();
-            (node.slots, node.has_slots) = (SlotSet::shared_empty(), false);
+            node.slots = SlotSet::shared_empty();
+            node.has_slots = false;
             self.voter_count -= usize::from(has_voted);
         }
     }

@@ -348,7 +348,8 @@ impl SlotTable {
 
     pub fn learn_claim(&mut self, nodes: &mut NodeTable, claim: Claim<'_>) -> Learned {
         let Claim { claimant, epoch, slots, known_epoch } = claim;
-        let (owned, mut learned) = (nodes.slots(claimant), Learned::default());
+        let owned = nodes.slots(claimant);
+        let mut learned = Learned::default();
         // A node has two links to each peer, so a later message may have arrived before this one.
         let is_overtaken = nodes.config_epoch(claimant) > epoch;
         if !is_overtaken {
@@ -362,12 +363,15 @@ impl SlotTable {
         if won.is_empty() {
             return learned;
         }
-        let (myself, shard, is_primary) = (nodes.myself(), nodes.my_shard(), nodes.me().is_primary());
+        let myself = nodes.myself();
+        let shard = nodes.my_shard();
+        let is_primary = nodes.me().is_primary();
         let is_lost = |&slot: &u16| match self.owner(slot) {
             Some(owner) => owner == myself,
             None => is_primary && self.stale_keys.contains(slot),
         };
-        (learned.won, learned.lost) = (won.len(), won.iter().filter(is_lost).collect());
+        learned.won = won.len();
+        learned.lost = won.iter().filter(is_lost).collect();
         learned.taken_from_shard = won.intersection(&nodes.slots(shard)).len();
         self.assign(nodes, &won, Some(claimant), Cause::Claim(epoch));
         self.deleted_slots = self.deleted_slots.minus(&won);
@@ -383,7 +387,8 @@ impl SlotTable {
         self.mark_stale(nodes, lost);
         // If a slot comes back, the executor deletes its old keys at once. If this node is a replica now, its keys are those of
         // its primary.
-        let (me, importing) = (nodes.me(), &self.importing);
+        let me = nodes.me();
+        let importing = &self.importing;
         let stays =
             |slot: &u16| !me.is_replica() && !me.slots().contains(*slot) && !importing.contains_key(slot);
         self.retained_keys.update(nodes, lost, stays)
@@ -545,7 +550,9 @@ mod tests {
 
     /// Three primaries with the config epoch 5. This node is the first one. Each owns the slot with the number of its key.
     fn tables() -> (SlotTable, NodeTable, [NodeKey; 3]) {
-        let (mut slots, mut nodes, mut rng) = (SlotTable::default(), NodeTable::new(7), Rng::new(2));
+        let mut slots = SlotTable::default();
+        let mut nodes = NodeTable::new(7);
+        let mut rng = Rng::new(2);
         let keys = [NodeFlags::MYSELF, NodeFlags::NONE, NodeFlags::NONE].map(|flags| {
             let id = NodeId::random(&mut rng);
             let key = nodes.add(Node::new(id, id, flags | NodeFlags::PRIMARY, Monotonic(0)));

@@ -80,7 +80,9 @@ impl ClusterView {
 
     pub fn info_text(&self, now: Monotonic) -> String {
         let mut assigned = 0;
-        let (mut slots_ok, mut slots_suspected, mut slots_failed) = (0, 0, 0);
+        let mut slots_ok = 0;
+        let mut slots_suspected = 0;
+        let mut slots_failed = 0;
         for (first, last, owner) in self.owners.runs() {
             let count = u32::from(last - first) + 1;
             assigned += count;

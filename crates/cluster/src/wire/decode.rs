@@ -242,7 +242,8 @@ fn extension_data(
             extensions.key_moves.extend(KeyMove::new(slot, sign, data.name()?));
         }
         EXTENSION_CLAIM => {
-            let (epoch, source_epoch) = (data.u64()?, data.u64()?);
+            let epoch = data.u64()?;
+            let source_epoch = data.u64()?;
             let source = data.name()?;
             let slots = Arc::new(SlotSet::from_bitmap(&data.array()?));
             extensions.claims.push(ClaimRequest { epoch, source, source_epoch, slots });

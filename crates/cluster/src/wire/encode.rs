@@ -116,7 +116,8 @@ fn light_header(bytes: &mut Vec<u8>, message: &Message) {
 
 /// Appends the fields at the start of both headers.
 fn front(bytes: &mut Vec<u8>, message: &Message, port: u16, kind: u16) {
-    let (header, entries) = (&message.header, message.body.gossip().map_or(0, |gossip| gossip.entries.len()));
+    let header = &message.header;
+    let entries = message.body.gossip().map_or(0, |gossip| gossip.entries.len());
     bytes.extend_from_slice(&SIGNATURE);
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&1u16.to_be_bytes());
@@ -282,8 +283,8 @@ fn shoal_extensions(extensions: &Extensions, mut append: impl FnMut(u16, &[&[u8]
         );
     }
     for claim in &extensions.claims {
-        let (epochs, slots) =
-            ([claim.epoch.to_be_bytes(), claim.source_epoch.to_be_bytes()], claim.slots.to_bitmap());
+        let epochs = [claim.epoch.to_be_bytes(), claim.source_epoch.to_be_bytes()];
+        let slots = claim.slots.to_bitmap();
         append(EXTENSION_CLAIM, &[&epochs[0], &epochs[1], claim.source.as_bytes(), &slots]);
     }
 }

@@ -87,7 +87,8 @@ pub(super) fn decode(bytes: &[u8], last: &Header) -> Result<Option<Message>, Wir
     reader.take(KIND_END - 1)?;
     let [kind] = reader.array()?;
     let count = reader.u16()?;
-    let (current_epoch, config_epoch) = (reader.u64()?, reader.u64()?);
+    let current_epoch = reader.u64()?;
+    let config_epoch = reader.u64()?;
     let replication_offset = reader.u64()?;
     let flags = NodeFlags(reader.u16()?);
     let [state, message_flags] = reader.array()?;

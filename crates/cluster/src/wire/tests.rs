@@ -40,7 +40,8 @@ fn ping(extensions: Extensions) -> Message {
 }
 
 fn client() -> Option<Arc<ClientAddress>> {
-    let (ipv4, ipv6) = (Some("192.0.2.7".into()), Some("2001:db8::7".into()));
+    let ipv4 = Some("192.0.2.7".into());
+    let ipv6 = Some("2001:db8::7".into());
     ClientAddress { ipv4, ipv6, port: 6407, tls_port: 6507 }.if_any()
 }
 
@@ -381,7 +382,8 @@ fn headers_stay_the_same_on_a_link() {
     let mut rng = Rng::new(5);
     for _ in 0..200 {
         let mut encoder = Encoder::default();
-        let (mut sent, mut bytes) = (Vec::new(), Vec::new());
+        let mut sent = Vec::new();
+        let mut bytes = Vec::new();
         let mut message = message(Body::Ping(Gossip::default()));
         for _ in 0..20 {
             vary(&mut rng, &mut message);

@@ -18,7 +18,8 @@ pub(super) fn compare([source, destination]: &mut [Side; 2], choice: &Choice) ->
     let (mut wanted, true) = read(source, choice)? else { return Ok(findings) };
     let (mut present, true) = read(destination, choice)? else { return Ok(findings) };
     for database in BTreeSet::from_iter(wanted.0.keys().chain(present.0.keys()).copied()) {
-        let (wanted, present) = (wanted.at(database), present.at(database));
+        let wanted = wanted.at(database);
+        let present = present.at(database);
         let titles = [wanted.titles(), present.titles()];
         for title in BTreeSet::from_iter(wanted.differences(present).iter().map(title_of)) {
             let difference = Some(match titles.each_ref().map(|titles| titles.contains(&title)) {
@@ -43,7 +44,8 @@ pub(crate) fn read(side: &mut Side, choice: &Choice) -> Outcome<(Definitions, bo
     let route =
         |database: u64| databases.at_clients(database).filter(|database| choice.has_database(*database));
     side.persist(|side| {
-        let (mut found, mut is_whole) = (Definitions::default(), true);
+        let mut found = Definitions::default();
+        let mut is_whole = true;
         for shard in side.serving() {
             is_whole &= side.at(&shard, |link| read_primary(link, &mut found))?;
         }

@@ -124,7 +124,8 @@ pub fn run(
         side.unserved_warning().iter().for_each(|text| operator.warn(text));
     }
     let mut summary = everything(&mut sides, options, operator, report)?;
-    let (mut rounds, mut differing) = (Rounds::new(options.wait), Vec::new());
+    let mut rounds = Rounds::new(options.wait);
+    let mut differing = Vec::new();
     while options.choice.patterns.is_empty() && rounds.begin_next() {
         differing = definitions::compare(&mut sides, &options.choice)?;
         if differing.is_empty() {
@@ -238,7 +239,8 @@ fn read(
         }
         Ok(answers)
     };
-    let (source, destination) = (ask(source)?, ask(destination)?);
+    let source = ask(source)?;
+    let destination = ask(destination)?;
     Ok(source.into_iter().zip(destination).map(<[_; 2]>::from).collect())
 }
 
@@ -314,7 +316,8 @@ impl Comparison<'_> {
     /// Reads keys again and again, for one wait. Returns those that were never equal. The keys of a database are together.
     fn watch(&mut self, keys: Vec<Key>) -> Outcome<Vec<(Key, Suspect)>> {
         let mut suspects = Vec::from_iter(keys.into_iter().map(|key| (key, Suspect::default())));
-        let (mut rounds, tolerance_ms) = (Rounds::new(self.options.wait), self.options.tolerance_ms());
+        let mut rounds = Rounds::new(self.options.wait);
+        let tolerance_ms = self.options.tolerance_ms();
         while !suspects.is_empty() && rounds.begin_next() {
             let mut are_equal = Vec::new();
             let of_one_database = suspects.chunk_by_mut(|one, other| one.0.0 == other.0.0);
@@ -331,7 +334,8 @@ impl Comparison<'_> {
     }
 
     fn check_libraries(&mut self) -> Outcome {
-        let (mut rounds, mut differing) = (Rounds::new(self.options.wait), Vec::new());
+        let mut rounds = Rounds::new(self.options.wait);
+        let mut differing = Vec::new();
         while rounds.begin_next() {
             let count;
             (count, differing) = libraries::compare(self.sides)?;

@@ -40,7 +40,8 @@ pub(super) struct Facts<'a> {
 pub(super) fn admit(facts: &Facts<'_>) -> Outcome<Start> {
     let &Facts { name, stored, position, is_foreign, keys, source_record, is_returning, may_save, .. } =
         facts;
-    let (record, is_same) = (stored.record(), position.is_of(facts.source));
+    let record = stored.record();
+    let is_same = position.is_of(facts.source);
     let reset = format!("`shoal copy reset {name}` lets a copy replace its data.");
     let refusal = match (record.state, source_record.state) {
         (CopyState::Open, _) if is_same && !is_returning && keys == 0 => format!(

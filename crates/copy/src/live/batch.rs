@@ -81,7 +81,8 @@ impl From<Error> for Halt {
 
 impl Step {
     pub fn new(command: &'static Command, call: SlotCommand) -> Self {
-        let (mut first, mut is_split) = (None, false);
+        let mut first = None;
+        let mut is_split = false;
         keys::for_each(command, &call.words.request(), |key| {
             let slot = key_slot(key);
             is_split |= *first.get_or_insert(slot) != slot;

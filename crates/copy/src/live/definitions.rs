@@ -40,8 +40,10 @@ pub(super) fn corrections(
     let (mut present, is_shown) = read_definitions(destination, choice)?;
     let mut steps = Vec::new();
     for database in BTreeSet::from_iter(wanted.0.keys().chain(present.0.keys()).copied()) {
-        let (wanted, present) = (wanted.at(database), present.at(database));
-        let (wanted_titles, present_titles) = (wanted.titles(), present.titles());
+        let wanted = wanted.at(database);
+        let present = present.at(database);
+        let wanted_titles = wanted.titles();
+        let present_titles = present.titles();
         let names = wanted.differences(present).into_iter().filter(|name| {
             let title = title_of(name);
             match is_whole && is_shown {
@@ -104,7 +106,8 @@ pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
     for shard in side.serving() {
         is_scanning |= side.at(&shard, |link| {
             let info = link.client.text(&["INFO", "memory", "search"])?;
-            let (facts, has) = (Facts::read(&info, ""), |name| info_count(&info, name) > 0);
+            let facts = Facts::read(&info, "");
+            let has = |name| info_count(&info, name) > 0;
             let would_evict =
                 facts.evicts && (1..facts.counted_memory_bytes).contains(&facts.memory_max_bytes);
             if has("search_number_of_paused_indexes") || would_evict && has("search_number_of_indexes") {
@@ -119,7 +122,8 @@ pub(super) fn is_scanning(side: &mut Side) -> Outcome<bool> {
 
 /// Gives each primary the newest records of all, and returns them. Closed nodes do not exchange them.
 fn equalise(side: &mut Side, database: u64) -> Outcome<Catalogue> {
-    let (mut all, mut known) = (Catalogue::default(), Vec::new());
+    let mut all = Catalogue::default();
+    let mut known = Vec::new();
     let refusal = |text: String| ErrorKind::Refused.error(text);
     for shard in side.serving() {
         let own = Catalogue::of_reply(&call(side, &shard, database, &RECORDS)?.map_err(refusal)?)

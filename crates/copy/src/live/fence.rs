@@ -42,8 +42,10 @@ impl Fence {
     pub fn survey(topology: &Topology) -> Outcome<Self> {
         let mut side = Side::of_primaries(topology.clone()).with_limit(ANSWER_LIMIT);
         side.survey()?;
-        let (mut own, mut others, mut replicas, mut record) =
-            (Vec::new(), Vec::new(), Vec::new(), CopyRecord::default());
+        let mut own = Vec::new();
+        let mut others = Vec::new();
+        let mut replicas = Vec::new();
+        let mut record = CopyRecord::default();
         for shard in side.serving() {
             if let Some(status) = side.at(&shard, status_of)? {
                 record = std::cmp::max_by_key(record, status.record, |record| record.sequence);

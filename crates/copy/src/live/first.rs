@@ -153,10 +153,12 @@ pub(super) fn replace(
 
 fn send(writer: &Writer, filter: &Filter, snapshots: &Snapshots) -> Outcome<Copied> {
     let side = &writer.destination.side;
-    let (servers, first) = (&side.topology.parts[0], side.serving().into_iter().next());
+    let servers = &side.topology.parts[0];
+    let first = side.serving().into_iter().next();
     let first = first.ok_or_else(|| ErrorKind::Server.error("The destination has no working primary."))?;
     let context = Context::new(Access::clone(&servers.access), Operator::default());
-    let (keys, shown_ms) = (&Cell::new(0), &Cell::new(uptime_ms()));
+    let keys = &Cell::new(0);
+    let shown_ms = &Cell::new(uptime_ms());
     let misplaced = &Cell::new(0);
     let total: u64 = snapshots.files.iter().map(|file| file.size.keys).sum();
     let functions = Vec::from_iter(snapshots.files.iter().map(|file| {

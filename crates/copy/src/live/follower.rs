@@ -48,7 +48,8 @@ pub(super) struct Changed {
 
 impl<'a> Follower<'a> {
     pub fn new(writer: &'a mut Writer, supply: Box<dyn Supply>) -> Self {
-        let (now, troubles) = (Instant::now(), Troubles::new(&writer.operator));
+        let now = Instant::now();
+        let troubles = Troubles::new(&writer.operator);
         let (reached_ms, has_open_spans, writes, changed) = Default::default();
         Self {
             writer,
@@ -76,7 +77,8 @@ impl<'a> Follower<'a> {
     /// Applies one batch, or waits a moment. After an error, the supply is ahead of the destination.
     pub fn step(&mut self) -> Flow {
         let batch = self.supply.next(&mut self.writer.position)?;
-        let (reached_ms, old_state) = (batch.reached_ms.or(self.reached_ms), self.writer.record().state);
+        let reached_ms = batch.reached_ms.or(self.reached_ms);
+        let old_state = self.writer.record().state;
         let state = if reached_ms.is_some() { CopyState::Following } else { old_state };
         if !batch.steps.is_empty() || state != old_state || self.written_at.elapsed() >= IDLE_TIME {
             self.writer.write(&batch.steps, state, reached_ms)?;
@@ -84,7 +86,8 @@ impl<'a> Follower<'a> {
             self.written_at = Instant::now();
         }
         let is_first = self.reached_ms.is_none() && reached_ms.is_some();
-        (self.reached_ms, self.has_open_spans) = (reached_ms, batch.has_open_spans);
+        self.reached_ms = reached_ms;
+        self.has_open_spans = batch.has_open_spans;
         self.count(&batch.steps);
         self.show_progress(is_first);
         let Some(trouble) = self.supply.trouble() else {
@@ -108,7 +111,8 @@ impl<'a> Follower<'a> {
     }
 
     fn show_progress(&mut self, is_first: bool) {
-        let (elapsed, steps) = (self.progress.0.elapsed(), self.progress.1);
+        let elapsed = self.progress.0.elapsed();
+        let steps = self.progress.1;
         if !is_first && elapsed < if steps > 0 { PROGRESS_TIME } else { IDLE_PROGRESS_TIME } {
             return;
         }

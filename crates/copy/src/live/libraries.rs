@@ -27,8 +27,10 @@ pub(super) fn deletions(destination: &mut Side, kept: &Names) -> Outcome<Vec<Ste
 
 /// The steps that remove all differences. Deletions come first, because a function can have moved to another library.
 pub(super) fn corrections([source, destination]: &mut [Side; 2], own: &Names) -> Outcome<Vec<Step>> {
-    let (wanted, present) = (source.persist(read_libraries)?, destination.persist(read_libraries)?);
-    let (mut kept, mut loads) = (own.clone(), Vec::new());
+    let wanted = source.persist(read_libraries)?;
+    let present = destination.persist(read_libraries)?;
+    let mut kept = own.clone();
+    let mut loads = Vec::new();
     for (name, code) in BTreeMap::from_iter(wanted.iter().flatten()) {
         let is_wanted = |code| wanted.iter().any(|libraries| libraries.get(name) == Some(code));
         if present.iter().all(|libraries| libraries.get(name).is_some_and(is_wanted)) {

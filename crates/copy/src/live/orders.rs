@@ -38,8 +38,10 @@ const CLUSTER_DOWN: &[u8; 12] = b"-CLUSTERDOWN";
 pub fn switch(destination: Topology, options: SwitchOptions, operator: &Operator) -> Outcome {
     let writer = &mut open_writer(destination, operator)?;
     require_following(writer, "")?;
-    let (mut request, mut shown) = (Request { id: new_token(), beat: 0, options }, 0);
-    let (mut last, mut opened_at) = ((writer.record().sequence, Instant::now()), None);
+    let mut request = Request { id: new_token(), beat: 0, options };
+    let mut shown = 0;
+    let mut last = (writer.record().sequence, Instant::now());
+    let mut opened_at = None;
     loop {
         request.beat += 1;
         let status = writer.persist(|destination| {
@@ -118,7 +120,8 @@ pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outc
             operator.print("The search indexes are still being built. Their queries wait until then.");
         }
         if !await_standstill(writer)? || writer.position.loss.is_none() && source_answers(writer) {
-            let (source, name) = (&writer.peer, writer.name());
+            let source = &writer.peer;
+            let name = writer.name();
             return Err(refusal(format!(
                 "The source {source} still works, at least in part. If all of it does, `shoal copy switch {name}` loses no write. \
                  Otherwise keep the clients away from it, and add --force."
@@ -134,7 +137,8 @@ pub fn open(destination: Topology, is_forced: bool, operator: &Operator) -> Outc
         writer.open_for_clients(&[]).map(|()| is_complete)
     })?;
     writer.destination.forget_notes()?;
-    let (name, record) = (writer.name(), writer.record());
+    let name = writer.name();
+    let record = writer.record();
     operator.print(&format!("{name} is open."));
     if is_complete {
         let age = seconds_text(writer.lag().as_millis() as u64);
@@ -206,7 +210,8 @@ fn change<T>(writer: &mut Writer, mut work: impl FnMut(&mut Writer) -> Flow<T>) 
 }
 
 fn require_following(writer: &Writer, advice: &str) -> Outcome {
-    let (name, record) = (writer.name(), writer.record());
+    let name = writer.name();
+    let record = writer.record();
     let text = match record.state {
         _ if !writer.stored.is_agreed => format!("A shard of {name} has lost a part of the copy."),
         CopyState::Following => return Ok(()),
@@ -248,7 +253,8 @@ fn source_answers(writer: &Writer) -> bool {
 /// Lets a running copy apply what it has read. Returns false if the source has answered it meanwhile.
 fn await_standstill(writer: &mut Writer) -> Outcome<bool> {
     let began_ms = writer.stored.status.clock_ms(uptime_ms());
-    let (began_at, mut last) = (Instant::now(), (writer.record().time_ms, Instant::now()));
+    let began_at = Instant::now();
+    let mut last = (writer.record().time_ms, Instant::now());
     while last.1.elapsed() < STANDSTILL_TIME && began_at.elapsed() < RETRY_TIME {
         std::thread::sleep(LOOK_TIME);
         let time_ms = writer.persist(|destination| destination.glance())?.record.time_ms;

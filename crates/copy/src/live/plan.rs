@@ -22,7 +22,8 @@ pub(super) fn key_count(side: &mut Side) -> Outcome<u64> {
 
 /// Whether the servers of a pool have keys in a database that the pool does not use.
 pub(super) fn has_unreachable_keys(side: &mut Side) -> Outcome<bool> {
-    let (databases, infos) = (side.topology.databases, infos(side)?);
+    let databases = side.topology.databases;
+    let infos = infos(side)?;
     Ok(infos
         .iter()
         .flat_map(|(_, info)| database_sizes(info))
@@ -60,8 +61,8 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
     {
         operator.print(&format!("{title} {name}:"));
         for (shard, info) in primaries {
-            let (keys, memory) =
-                (count_text(keys_in(info), "key"), size_text(info_count(info, "used_memory")));
+            let keys = count_text(keys_in(info), "key");
+            let memory = size_text(info_count(info, "used_memory"));
             operator.print(&format!("  {}  {}, {keys}, {memory}", shard.address, software(info)));
         }
     }
@@ -85,7 +86,8 @@ pub(super) fn show(source: &mut Side, writer: &mut Writer, options: &CopyOptions
             primaries.iter().map(|(_, info)| info_count(info, field)).fold(0, u64::saturating_add)
         });
     if choice.is_everything() && (1..needed_bytes).contains(&limit_bytes) {
-        let (needed, limit) = (size_text(needed_bytes), size_text(limit_bytes));
+        let needed = size_text(needed_bytes);
+        let limit = size_text(limit_bytes);
         operator.warn(&format!("The keys take {needed}, and may not fit into the maxmemory of {limit}. A destination evicts nothing."));
     }
     warn_about_settings(&sides[0], options, &operator);

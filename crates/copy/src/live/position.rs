@@ -156,7 +156,8 @@ impl Position {
 
     /// The position for a new beginning. It keeps the facts about the destination.
     pub fn emptied(&self) -> Self {
-        let (own_min_replicas, own_libraries) = (self.own_min_replicas.clone(), self.own_libraries.clone());
+        let own_min_replicas = self.own_min_replicas.clone();
+        let own_libraries = self.own_libraries.clone();
         Self {
             generation: self.generation,
             own_min_replicas,

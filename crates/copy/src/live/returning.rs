@@ -37,10 +37,11 @@ pub(super) fn save(
     let backup = directory.join(BACKUP);
     std::fs::create_dir_all(&backup).map_err(unwritable)?;
     // A new process must not replace data in this state.
-    (writer.position, writer.peer) =
-        (Position { generation: writer.position.generation, ..Position::default() }, source.to_owned());
+    writer.position = Position { generation: writer.position.generation, ..Position::default() };
+    writer.peer = source.to_owned();
     writer.write(&[], CopyState::Retired, None)?;
-    let (operator, topology) = (writer.operator.clone(), writer.destination.side.topology.clone());
+    let operator = writer.operator.clone();
+    let topology = writer.destination.side.topology.clone();
     let servers = topology.parts[0].clone();
     let mut file = BufWriter::new(NamedTempFile::new_in(directory).map_err(unwritable)?);
     let filter = Filter { choice: position.choice.clone(), topology };
@@ -106,7 +107,9 @@ fn list(
     }
     let mut feed = Feed::resume(filter, spool, &position.streams, true)?;
     let began_ms = uptime_ms();
-    let (mut count, mut database, mut changed_at) = (0, None, Instant::now());
+    let mut count = 0;
+    let mut database = None;
+    let mut changed_at = Instant::now();
     while changed_at.elapsed() < READING_LIMIT {
         let batch = feed.next(&mut Position::default())?;
         for step in &batch.steps {
@@ -114,7 +117,8 @@ fn list(
                 print(format!("SELECT {}", step.call.database))?;
             }
             print(Vec::from_iter(step.call.words.iter().map(quote)).join(" "))?;
-            (count, changed_at) = (count + 1, Instant::now());
+            count += 1;
+            changed_at = Instant::now();
         }
         feed.release();
         if batch.reached_ms > Some(began_ms) {

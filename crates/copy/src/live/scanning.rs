@@ -96,7 +96,8 @@ struct Events {
 /// rules connect with it, unless they are not chosen.
 pub(super) fn fetch(source: &mut Side, choice: &Choice, keys: &[Key]) -> Outcome<Vec<Step>> {
     let mut steps = fetch_values(source, keys)?;
-    let (mut known, mut rule_steps) = (BTreeSet::from_iter(keys.iter().cloned()), Vec::new());
+    let mut known = BTreeSet::from_iter(keys.iter().cloned());
+    let mut rule_steps = Vec::new();
     let mut checked = 0;
     while checked < steps.len() {
         let has_series = |step: &&Step| rules::is_series(step.call.words.request().argument(3));
@@ -133,8 +134,8 @@ fn fetch_values(source: &mut Side, keys: &[Key]) -> Outcome<Vec<Step>> {
         &mut Dumps::new(|Dump { payload, expiry }| (payload.to_vec(), expiry.map_or(0, |expiry| expiry.0)));
     let mut steps = Vec::new();
     for together in keys.chunk_by(|one, other| one.0 == other.0).flat_map(|keys| keys.chunks(READ_TOGETHER)) {
-        let (database, names) =
-            (together[0].0, Vec::from_iter(together.iter().map(|(_, name)| name.as_slice())));
+        let database = together[0].0;
+        let names = Vec::from_iter(together.iter().map(|(_, name)| name.as_slice()));
         for (name, value) in names.iter().zip(source.ask(question, database, &names)?) {
             steps.push(match value {
                 Some((payload, expiry_ms)) => {
@@ -240,7 +241,8 @@ impl Answers {
 
 impl Scanning {
     pub fn new(topologies: [&Topology; 2], choice: &Choice, operator: &Operator) -> Self {
-        let (sides, now) = (topologies.map(|topology| Side::of_primaries(topology.clone())), Instant::now());
+        let sides = topologies.map(|topology| Side::of_primaries(topology.clone()));
+        let now = Instant::now();
         let (shards, events, taken, pass, retries, is_deaf, pass_began_ms, flushes) = Default::default();
         Self {
             sides,
@@ -275,13 +277,15 @@ impl Scanning {
         self.is_deaf |= std::mem::replace(&mut self.silent_writes, silent_writes) != silent_writes;
         let library_changes = Some(answers.library_changes);
         let has_flushed = std::mem::replace(&mut self.flushes, flushes) != flushes;
-        let (has_gap, source) =
-            (self.has_gap() || has_flushed || self.is_deaf && self.pass.is_none(), &mut self.sides[0]);
+        let has_gap = self.has_gap() || has_flushed || self.is_deaf && self.pass.is_none();
+        let source = &mut self.sides[0];
         if source.serving() != self.shards || has_gap {
             if !position.is_of(source.fingerprints()) {
                 return Err(Halt::Lost("the source has other data now".to_owned()));
             }
-            (self.shards, self.events, self.retries) = (source.serving(), Arc::default(), source.retries());
+            self.shards = source.serving();
+            self.events = Arc::default();
+            self.retries = source.retries();
             ask_for_events(source)?;
             for shard in &self.shards {
                 let access = &source.topology.parts[shard.part].access;
@@ -295,7 +299,8 @@ impl Scanning {
                 let events = Arc::downgrade(&self.events);
                 spawn("listener", move || listen(client, &events))?;
             }
-            (self.is_deaf, self.pass_began_ms) = (source.persist(lacks_events)?, uptime_ms());
+            self.is_deaf = source.persist(lacks_events)?;
+            self.pass_began_ms = uptime_ms();
             self.pass = Some((0, Scan::new(source, &self.choice)));
             self.library_changes = None;
         }
@@ -345,7 +350,8 @@ impl Supply for Scanning {
             if self.pass.is_none() {
                 std::thread::sleep(IDLE_PAUSE);
             }
-            let (at_ms, dirty) = (uptime_ms(), std::mem::take(&mut open(&self.events).dirty));
+            let at_ms = uptime_ms();
+            let dirty = std::mem::take(&mut open(&self.events).dirty);
             let databases = self.sides[0].topology.databases;
             let keys =
                 dirty.into_iter().filter_map(|(database, key)| Some((databases.at_clients(database)?, key)));

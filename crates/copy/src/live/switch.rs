@@ -185,7 +185,8 @@ impl Switcher<'_, '_> {
 
     /// Refuses what cannot work, before anything changes. Returns the writer for the way back.
     fn check(&mut self, sides: &mut [Side; 2]) -> Switching<Option<Writer>> {
-        let (options, Filter { choice, topology }) = (self.request.0.options, self.filter);
+        let options = self.request.0.options;
+        let Filter { choice, topology } = self.filter;
         self.require_same_pool()?;
         let [source, destination] = sides;
         let leaves_keys = !choice.is_everything() || plan::has_unreachable_keys(source)?;
@@ -299,7 +300,8 @@ impl Switcher<'_, '_> {
     }
 
     fn correct_definitions(&mut self, verification: &mut Verification) -> Switching {
-        let (own, choice) = (self.writer().position.own_definitions.clone(), self.filter.choice.clone());
+        let own = self.writer().position.own_definitions.clone();
+        let choice = self.filter.choice.clone();
         let steps = verification.beside(self, move |sides| definitions::corrections(sides, &choice, &own))?;
         if !steps.is_empty() {
             self.writer().write(&steps, CopyState::Following, None)?;
@@ -330,7 +332,8 @@ impl Switcher<'_, '_> {
 
     /// Makes the source follow the destination, from the present end of its streams.
     fn reverse(&mut self, mut back: Writer) -> Switching {
-        let (writer, began_ms) = (&mut *self.follower.writer, uptime_ms());
+        let writer = &mut *self.follower.writer;
+        let began_ms = uptime_ms();
         let streams = writer.destination.origins()?;
         back.retry_time = Some(DRAIN_LIMIT);
         back.destination.claim(true)?;
@@ -354,8 +357,10 @@ impl Switcher<'_, '_> {
         self.writer().position.is_reversed = self.request.0.options.reverses;
         self.writer().open_for_clients(libraries)?;
         self.writer().refused_library.take().iter().for_each(|text| self.say(text));
-        let (name, source) = (self.writer().name().to_owned(), &self.filter.topology.name);
-        let (pause, options) = (seconds_text(uptime_ms() - paused_ms), self.request.0.options);
+        let name = self.writer().name().to_owned();
+        let source = &self.filter.topology.name;
+        let pause = seconds_text(uptime_ms() - paused_ms);
+        let options = self.request.0.options;
         let Some(mut fence) = self.fence.take() else {
             self.say(&format!(
                 "{name} is open. {source} was not closed, so start the writers only at {name}."

@@ -117,12 +117,13 @@ impl Verification {
     /// The source must be paused, and the destination must have all its writes. Without `is_exact`, any changed key can differ.
     pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> Switching<Verified> {
         self.take_changed(copy);
-        let (found, choice) =
-            (self.found.take().filter(|_| is_exact || !self.has_unknown), self.choice.clone());
-        let (unsettled, has_unknown) =
-            (Vec::from_iter(std::mem::take(&mut self.unsettled)), self.has_unknown);
+        let found = self.found.take().filter(|_| is_exact || !self.has_unknown);
+        let choice = self.choice.clone();
+        let unsettled = Vec::from_iter(std::mem::take(&mut self.unsettled));
+        let has_unknown = self.has_unknown;
         self.beside(copy, move |sides| {
-            let (began_at, is_prepared) = (Instant::now(), found.is_some());
+            let began_at = Instant::now();
+            let is_prepared = found.is_some();
             let found = found.map_or_else(|| compare_all(sides, choice, Duration::ZERO), Ok)?;
             let mut compared = if is_prepared { found.different.len() as u64 } else { found.compared };
             let mut different = Vec::from_iter(found.different);
@@ -164,7 +165,8 @@ impl Verification {
         work: impl FnOnce(&mut [Side; 2]) -> Outcome<T> + Send + 'static,
     ) -> Switching<T> {
         let ended = || ErrorKind::Local.error("The comparison has ended without a result.");
-        let (mut sides, (sender, receiver)) = (self.sides.take().ok_or_else(ended)?, mpsc::sync_channel(1));
+        let mut sides = self.sides.take().ok_or_else(ended)?;
+        let (sender, receiver) = mpsc::sync_channel(1);
         spawn("compare", move || {
             let result = work(&mut sides);
             _ = sender.send((sides, result));
@@ -185,8 +187,8 @@ impl Verification {
 
 /// The switch corrects the libraries in any case.
 fn compare_all(sides: &mut [Side; 2], choice: Choice, wait: Duration) -> Outcome<Found> {
-    let (options, mut found) =
-        (CompareOptions { choice, wait, expiry_tolerance: Duration::ZERO }, Found::default());
+    let options = CompareOptions { choice, wait, expiry_tolerance: Duration::ZERO };
+    let mut found = Found::default();
     let mut see = |Finding { database, name, difference, .. }| {
         let is_kept = difference.is_some() && found.different.len() <= DIFFERENT_MAX;
         found.different.extend(database.filter(|_| is_kept).map(|database| (database, name)));

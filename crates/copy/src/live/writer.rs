@@ -43,7 +43,8 @@ impl Writer {
     /// The side must have had a survey.
     pub fn open(side: Side, operator: &Operator) -> Outcome<Self> {
         let (stored, position, peer) = Default::default();
-        let (destination, troubles) = (Destination::open(side)?, Troubles::new(operator));
+        let destination = Destination::open(side)?;
+        let troubles = Troubles::new(operator);
         Ok(Self {
             operator: operator.clone(),
             destination,
@@ -105,7 +106,8 @@ impl Writer {
         match committed {
             Ok(Committed::Done { before, fault }) => {
                 self.stored = before;
-                (self.stored.status.record, self.stored.is_agreed) = (record, true);
+                self.stored.status.record = record;
+                self.stored.is_agreed = true;
                 fault.map_or(Ok(()), |fault| self.see_fault(&fault))
             }
             Ok(Committed::Other(found)) if found.has(&record) => {

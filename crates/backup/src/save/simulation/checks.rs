@@ -141,7 +141,8 @@ impl World {
             "restore of {}",
             labels::clock_ms(catalog, time_ms).cast_signed() - START_MS.cast_signed()
         ));
-        let (scratch, mut values) = (tempfile::tempdir().unwrap(), [None; 2]);
+        let scratch = tempfile::tempdir().unwrap();
+        let mut values = [None; 2];
         for staged in stage::at(
             &Operator::default(),
             &self.target,

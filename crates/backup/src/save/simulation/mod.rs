@@ -66,7 +66,8 @@ enum Ending {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let (mut rng, store) = (Rng::new(seed), MemoryStore::default());
+        let mut rng = Rng::new(seed);
+        let store = MemoryStore::default();
         Self {
             has_right_majority: rng.chance(2, 3),
             has_vandal: rng.chance(1, 3),
@@ -146,7 +147,8 @@ impl World {
         }
         let length_ms =
             *self.rng.choose(&[1000, 4000, 15_000, 45_000]).unwrap() + self.rng.below(20) * TICK_MS;
-        let (end_ms, shard) = (self.now_ms + length_ms, self.rng.index(2));
+        let end_ms = self.now_ms + length_ms;
+        let shard = self.rng.index(2);
         let is_open = |ending| self.endings.iter().any(|(_, open)| *open == ending);
         let text = match self.rng.below(12) {
             0..=2 if !is_open(Ending::ClockErrors) => {
@@ -169,7 +171,8 @@ impl World {
                 format!("the store is {health:?}")
             }
             5 | 6 => {
-                (self.writers[0], self.restart_ms) = (None, end_ms);
+                self.writers[0] = None;
+                self.restart_ms = end_ms;
                 "the writer is killed".to_owned()
             }
             7 => {

@@ -31,7 +31,8 @@ pub(super) struct Primary {
 
 impl Primary {
     pub fn new(key: &'static str, slots: &'static str) -> Self {
-        let (stream, history) = (Vec::new(), vec![(0, Some(START_MS))]);
+        let stream = Vec::new();
+        let history = vec![(0, Some(START_MS))];
         Self {
             key,
             slots,
@@ -119,7 +120,8 @@ impl Primary {
     }
 
     pub fn snapshot(&mut self) -> Vec<u8> {
-        let (mut writer, mut bytes) = (RdbWriter::new(VERSION, false, true), Vec::new());
+        let mut writer = RdbWriter::new(VERSION, false, true);
+        let mut bytes = Vec::new();
         self.must_name_slots = true;
         writer.select_database(0);
         if let Some(value) = self.value() {

@@ -57,7 +57,8 @@ impl MemoryStore {
 
     /// Takes the objects of a folder away. The result puts them back.
     pub fn hide(&self, folder: &str) -> impl FnOnce() + use<> {
-        let (store, objects) = (self.clone(), &mut self.0.lock().unwrap().objects);
+        let store = self.clone();
+        let objects = &mut self.0.lock().unwrap().objects;
         let hidden: Vec<_> = objects.extract_if(.., |name, _| name.starts_with(folder)).collect();
         assert!(!hidden.is_empty(), "{folder} has no objects");
         move || store.0.lock().unwrap().objects.extend(hidden)

@@ -209,7 +209,8 @@ impl Bucket {
     }
 
     fn put(&self, name: &str, payload: &PutPayload, mode: &PutMode) -> Result<(), Failure> {
-        let (place, bytes) = (self.place(name), payload.content_length() as u64);
+        let place = self.place(name);
+        let bytes = payload.content_length() as u64;
         self.with_checksums(async |client| {
             let request = || client.put_opts(&place, payload.clone(), mode.clone().into());
             self.insist(WRITE_RETRY_TIME, bytes, request).await.map(drop)
@@ -254,7 +255,8 @@ impl Bucket {
         let options =
             GetOptions { range: (*start > 0).then_some(GetRange::Offset(*start)), ..GetOptions::default() };
         let reply = self.runtime.block_on(self.attempt(0, self.client().get_opts(place, options)))?;
-        let (size, mut pieces) = (reply.meta.size, reply.into_stream());
+        let size = reply.meta.size;
+        let mut pieces = reply.into_stream();
         while *start < size {
             let Some(piece) = self.runtime.block_on(self.attempt(0, pieces.try_next()))? else {
                 return Err(Failure {
@@ -302,8 +304,10 @@ impl Bucket {
 
 impl Store for Bucket {
     fn list(&self, folder: &str, after: Option<&str>) -> Outcome<Vec<String>> {
-        let (place, first) = (self.place(folder), after.map(|name| self.place(name)));
-        let (mut found, mut retries) = (Vec::new(), self.retries(READ_RETRY_TIME));
+        let place = self.place(folder);
+        let first = after.map(|name| self.place(name));
+        let mut found = Vec::new();
+        let mut retries = self.retries(READ_RETRY_TIME);
         while let Err(failure) = self.runtime.block_on(self.list_from(&place, first.as_ref(), &mut found)) {
             self.runtime.block_on(retries.wait(failure))?;
         }
@@ -313,7 +317,9 @@ impl Store for Bucket {
     }
 
     fn read(&self, name: &str, sink: Sink<'_>) -> Outcome {
-        let (place, mut start, mut retries) = (self.place(name), 0, self.retries(READ_RETRY_TIME));
+        let place = self.place(name);
+        let mut start = 0;
+        let mut retries = self.retries(READ_RETRY_TIME);
         loop {
             let before = start;
             let Err(failure) = self.read_from(&place, &mut start, sink) else { return Ok(()) };
@@ -354,7 +360,8 @@ impl Store for Bucket {
     }
 
     fn write_file(&self, name: &str, file: &File) -> Outcome {
-        let (place, size) = (self.place(name), file.metadata().map_err(Error::of_spool)?.len());
+        let place = self.place(name);
+        let size = file.metadata().map_err(Error::of_spool)?.len();
         if size <= PART_BYTES {
             return Ok(self.put(name, &read_part(file, 0, size)?, &PutMode::Overwrite)?);
         }

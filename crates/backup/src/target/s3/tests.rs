@@ -11,7 +11,8 @@ type Heads = Arc<Mutex<Vec<String>>>;
 
 /// `answer` gets these heads, and returns the bytes of the reply to the last one.
 fn serve(answer: impl Fn(&[String]) -> String + Send + 'static) -> (Bucket, Heads) {
-    let (listener, heads) = (TcpListener::bind("127.0.0.1:0").unwrap(), Heads::default());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let heads = Heads::default();
     let builder = AmazonS3Builder::new()
         .with_endpoint(format!("http://{}", listener.local_addr().unwrap()))
         .with_access_key_id("test")
@@ -19,7 +20,8 @@ fn serve(answer: impl Fn(&[String]) -> String + Send + 'static) -> (Bucket, Head
     let seen = Arc::clone(&heads);
     std::thread::spawn(move || {
         for socket in listener.incoming() {
-            let (mut reader, mut head) = (BufReader::new(socket.unwrap()), String::new());
+            let mut reader = BufReader::new(socket.unwrap());
+            let mut head = String::new();
             while reader.read_line(&mut head).unwrap() > 2 {}
             head.make_ascii_lowercase();
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());

@@ -204,7 +204,8 @@ impl ClusterMachine {
         if kind == ResetKind::Hard {
             self.state.reset_epochs();
             self.state.log(LogLevel::Warning, "configEpoch set to 0 via CLUSTER RESET HARD");
-            let (myself, id) = (self.state.myself(), NodeId::random(&mut self.rng));
+            let myself = self.state.myself();
+            let id = NodeId::random(&mut self.rng);
             self.state.nodes_mut().rename(myself, id);
             self.state.log(LogLevel::Notice, format!("Node hard reset, now I'm {id}"));
         }

@@ -102,8 +102,8 @@ impl Belonging {
             self.name = None;
             return false;
         }
-        (self.cluster_id, self.name) =
-            (Some(forked_cluster_id(self.cluster_id, name)), Some(Arc::clone(name)));
+        self.cluster_id = Some(forked_cluster_id(self.cluster_id, name));
+        self.name = Some(Arc::clone(name));
         forget_addresses(state);
         let text =
             format!("This node keeps its data, and is a member of the new cluster {name} from now on.");

@@ -114,9 +114,12 @@ impl Identity {
     pub fn add_to(&self, mut contents: NodesConf) -> NodesConf {
         let own = contents.nodes.iter_mut().find(|node| node.flags.has(NodeFlags::MYSELF));
         if let Some((own, old)) = own.zip(self.old_line.as_ref()) {
-            (own.host, own.port, own.bus_port) = (old.host.clone(), old.port, old.bus_port);
+            own.host = old.host.clone();
+            own.port = old.port;
+            own.bus_port = old.bus_port;
         }
-        let (cluster_id, name) = (self.belonging.cluster_id(), self.belonging.lasting_name().cloned());
+        let cluster_id = self.belonging.cluster_id();
+        let name = self.belonging.lasting_name().cloned();
         NodesConf { cluster_id, name, join_digest: self.join_digest, fork_id: self.fork_id, ..contents }
     }
 
@@ -125,8 +128,8 @@ impl Identity {
         if receiver.is_some_and(|node| !node.is_shoal() && node.data_received.is_some()) {
             return;
         }
-        (extensions.cluster_id, extensions.cluster_name) =
-            (self.belonging.cluster_id(), self.belonging.name().cloned());
+        extensions.cluster_id = self.belonging.cluster_id();
+        extensions.cluster_name = self.belonging.name().cloned();
         extensions.fork_id = self.fork_id;
         let is_of_operator = receiver.is_some_and(|node| node.flags.has(NodeFlags::MEET) && !node.is_sought);
         extensions.join_digest = self.join_digest.filter(|_| !is_of_operator);
@@ -284,7 +287,9 @@ impl Identity {
         if is_new_list || state.exclusion().is_some() {
             state.changed();
         }
-        (self.old_peers, self.old_line, self.started_at) = (None, None, state.now());
+        self.old_peers = None;
+        self.old_line = None;
+        self.started_at = state.now();
         state.set_exclusion(None);
     }
 }

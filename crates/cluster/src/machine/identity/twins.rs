@@ -52,7 +52,8 @@ impl Twins {
 
     /// Judges the sender of a message. `peer` is the address of the socket of an accepted link.
     pub fn judge(&mut self, state: &mut State, link: LinkId, peer: &str, header: &Header) -> Verdict {
-        let (now, myself) = (state.now(), state.myself());
+        let now = state.now();
+        let myself = state.myself();
         let key = state.nodes().find(&header.sender).filter(|key| *key != myself);
         let Some((key, node)) = key.and_then(|key| Some((key, state.node_mut(key)?))) else {
             return Verdict::Original;
@@ -66,7 +67,8 @@ impl Twins {
             node.process = header.process;
             return Verdict::Original;
         }
-        let (heard_at, original) = (node.data_received, format!("{}:{}", node.host, node.port));
+        let heard_at = node.data_received;
+        let original = format!("{}:{}", node.host, node.port);
         if self.callers.len() < CALLERS_MAX {
             self.callers.entry((key, header.process)).or_insert(now);
         }
@@ -78,7 +80,8 @@ impl Twins {
 
     /// Logs and remembers a twin of the node at `original`.
     pub fn name(&mut self, state: &mut State, peer: &str, header: &Header, original: String) -> Verdict {
-        let (now, caller) = (state.now(), format!("{peer}:{}", header.port));
+        let now = state.now();
+        let caller = format!("{peer}:{}", header.port);
         let text: Arc<str> = format!(
             "A second process at {caller} has the ID of the node at {original}, and is kept out. It runs on a copy of \
              that node's directory. Stop it."

@@ -313,7 +313,8 @@ fn a_grant_is_taken_back_by_vote() {
     // The node does not give up.
     bench.after(2 * AGREEMENT_MAX_MS);
     bench.open_links();
-    let (asked, epoch) = (bench.after(TIMEOUT_MS / 4), bench.machine.current_epoch());
+    let asked = bench.after(TIMEOUT_MS / 4);
+    let epoch = bench.machine.current_epoch();
     assert!(!is_released(&bench.outputs) && !bench.machine.header().slots.contains(GRANTED));
     assert!(requests(&asked).contains(&(1, epoch)));
     assert!(!is_released(&vote(&mut bench, 1, 71)), "it may have learned about another owner since");

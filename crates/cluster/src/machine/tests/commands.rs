@@ -7,7 +7,9 @@ use ClusterCommand::*;
 fn commands_answer_as_redis_does() {
     let mut primary = Bench::new(0);
     let unknown: Arc<[u8]> = b"stranger"[..].into();
-    let (me, other, replica) = (name(0), name(1), name(3));
+    let me = name(0);
+    let other = name(1);
+    let replica = name(3);
     let set = |slot, action, keys_in_slot| SetSlot { slot, action, keys_in_slot };
     let meet = |host: &str, port| Meet { host: host.into(), port, bus_port: None, reached_at: "".into() };
     let replicate = |node: &Arc<[u8]>| Replicate { node: node.clone(), database_is_empty: true };

@@ -70,7 +70,8 @@ fn an_election_is_won_by_a_majority_of_distinct_voters() {
     assert!(bench.after(1100).vote_requests().is_empty(), "the epoch is not saved");
     // The first save may have been running when the election began. The next one contains its epoch.
     bench.persists = true;
-    let (outputs, all) = (bench.give(bench.outputs.persisted()), [0, 1, 2, 4, 5]);
+    let outputs = bench.give(bench.outputs.persisted());
+    let all = [0, 1, 2, 4, 5];
     assert_eq!((outputs.receivers("auth-req"), outputs.first().header.current_epoch), (all.to_vec(), 7));
     for (node, epoch, reason) in [
         (1, 6, "a vote of an older epoch"),
@@ -80,7 +81,8 @@ fn an_election_is_won_by_a_majority_of_distinct_voters() {
     ] {
         assert_eq!(bench.receive(in_epoch(node, epoch), Body::AuthAck).orders(), [], "{reason}");
     }
-    (bench.persists, bench.applies) = (false, false);
+    bench.persists = false;
+    bench.applies = false;
     let won = bench.receive(in_epoch(2, 7), Body::AuthAck);
     assert_eq!(won.orders(), [NodeOrder::BecomePrimary]);
     let view = won.view();
@@ -126,7 +128,8 @@ fn siblings(priorities: [u32; 2], offsets: [u64; 2], is_shoal: bool) -> Bench {
     let mut bench = Bench::new(3);
     bench.configure(ClusterConfig { replica_priority: priorities[0], ..config() });
     bench.tell(NodeMessage::Status(just_cut_off(offsets[0])));
-    let (primary, shoal_version) = (Some(id(0)), u8::from(is_shoal));
+    let primary = Some(id(0));
+    let shoal_version = u8::from(is_shoal);
     let header = Header { primary, replication_offset: offsets[1], shoal_version, ..header(4) };
     let replica_priority = Some(priorities[1]).filter(|_| is_shoal);
     bench.receive(header, Body::Pong(extended(Extensions { replica_priority, ..Extensions::default() })));

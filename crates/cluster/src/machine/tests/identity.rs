@@ -229,7 +229,8 @@ fn an_empty_node_joins_only_a_caller_with_its_list_or_its_name() {
         (Some("b"), Some("a"), Some("own"), false, 0),
     ] {
         let mut bench = Bench::start(ClusterConfig { name: own_name.map(Arc::from), ..joining("own") }, None);
-        let (cluster_name, join_digest) = (name.map(Arc::from), list.and_then(crate::join_digest));
+        let cluster_name = name.map(Arc::from);
+        let join_digest = list.and_then(crate::join_digest);
         let meet = extended(Extensions {
             cluster_id: Some(CLUSTER_ID),
             cluster_name,

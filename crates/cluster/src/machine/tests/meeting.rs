@@ -6,7 +6,8 @@ use super::*;
 fn meeting_adds_a_node_on_both_sides() {
     let mut bench = Bench::start(config(), None);
     assert_eq!(bench.outputs.saves().len(), 1, "a new node saves its name");
-    let (host, reached_at) = ("10.0.0.9".into(), "10.0.0.8".into());
+    let host = "10.0.0.9".into();
+    let reached_at = "10.0.0.8".into();
     let outputs = bench.command(ClusterCommand::Meet { host, port: 7000, bus_port: None, reached_at });
     let [(link, 17000)] = outputs.connects("10.0.0.9")[..] else { panic!("{outputs:?}") };
     assert_eq!(pick!(outputs.all, Output::Connect { own_host, .. } => &**own_host), ["10.0.0.8"]);
@@ -28,7 +29,8 @@ fn meeting_adds_a_node_on_both_sides() {
 #[test]
 fn a_meeting_survives_a_broken_link_and_a_stuck_executor() {
     let mut bench = Bench::start(config(), None);
-    let (host, reached_at) = ("10.0.0.9".into(), "10.0.0.8".into());
+    let host = "10.0.0.9".into();
+    let reached_at = "10.0.0.8".into();
     let outputs = bench.command(ClusterCommand::Meet { host, port: 7000, bus_port: None, reached_at });
     let [(link, _)] = outputs.connects("10.0.0.9")[..] else { panic!("{outputs:?}") };
     bench.give(Input::LinkOpened { link });

@@ -172,7 +172,8 @@ fn a_primary_that_is_being_replaced_grants_nothing() {
 /// Otherwise the replica would claim only the other slots, and the shard would have two primaries.
 #[test]
 fn a_primary_that_is_being_replaced_takes_nothing() {
-    let (mut pausing, mut voter) = (Bench::new(0), Bench::new(0));
+    let mut pausing = Bench::new(0);
+    let mut voter = Bench::new(0);
     pausing.pause();
     assert!(voter.grants_vote(Header { force_ack: true, ..in_epoch(3, 7) }));
     for mut bench in [pausing, voter] {

@@ -174,7 +174,8 @@ impl Span<'_> {
 
     /// Adds the calls that need no further reply. Leaves the steps that wait for values, and the later ones with the same keys.
     fn add_wave<'a>(&mut self, work: &mut Vec<Work<'a>>) {
-        let (mut busy, mut is_blocked) = (HashSet::<&'a [u8]>::new(), false);
+        let mut busy = HashSet::<&'a [u8]>::new();
+        let mut is_blocked = false;
         work.retain_mut(|work| {
             let step = work.step;
             let uses_any_key = work.plan.is_some() && uses_unnamed_keys(step)
@@ -228,7 +229,8 @@ impl Span<'_> {
         self.moved_bytes = self.moved_bytes.max(calls.iter().map(|call| call.step.size_bytes() as u64).sum());
         self.attempt.call(&|slot| owner(&self.members, slot), calls, is_last);
         loop {
-            let (progress, messages) = (self.attempt.proceed(), self.attempt.take_messages());
+            let progress = self.attempt.proceed();
+            let messages = self.attempt.take_messages();
             match progress {
                 Progress::Failed(Failure::Refused(text)) if text == NEEDS_PARTNERS.as_bytes() => {
                     self.carry(&messages)?;

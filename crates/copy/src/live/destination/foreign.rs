@@ -153,8 +153,8 @@ fn write(link: &mut Link, steps: &[&Step], min_replicas: u64) -> Outcome<Option<
         return Err(ErrorKind::Server.error("another process has written its key"));
     };
     let Some([index, error]) = result.as_elements() else { return Ok(None) };
-    let (step, error) =
-        (index.as_integer().and_then(|index| steps.get(index as usize)), error.as_text().unwrap_or_default());
+    let step = index.as_integer().and_then(|index| steps.get(index as usize));
+    let error = error.as_text().unwrap_or_default();
     // The last steps write the record.
     match step {
         Some(step) if step.call.words.get(1) != STATE_KEY.as_bytes() => {

@@ -45,9 +45,12 @@ impl Scratch for EmptyKeys {
         let keys = self.keys.get_or_insert_with(|| {
             Keyspace::new(self.databases, Layout::Single, Hasher::new(random(0), random(1)))
         });
-        let (request, mut output, mut effects) =
-            (step.words.request(), OutputBuffer::new(), Effects::default());
-        (effects.skip_propagation, effects.track_changed_keys, effects.track_events) = (true, true, true);
+        let request = step.words.request();
+        let mut output = OutputBuffer::new();
+        let mut effects = Effects::default();
+        effects.skip_propagation = true;
+        effects.track_changed_keys = true;
+        effects.track_events = true;
         let mut reply = Reply::new(&mut output, false);
         let command = command_of(&request).filter(|_| step.database < keys.database_count());
         let found = command.and_then(|command| Some((command, shoal_commands::handler(command.id)?)));

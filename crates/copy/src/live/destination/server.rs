@@ -21,7 +21,9 @@ pub(super) fn apply(
         Some(_) => return Ok(Committed::Other(before)),
         None => return Ok(Committed::Done { before, fault: None }),
     };
-    let (client, mut queued, mut database) = (&mut link.client, Vec::new(), 0);
+    let client = &mut link.client;
+    let mut queued = Vec::new();
+    let mut database = 0;
     client.queue(&["MULTI"]);
     for step in change.data_steps() {
         if std::mem::replace(&mut database, step.call.database) != database {
@@ -36,7 +38,8 @@ pub(super) fn apply(
     client.queue(&["EXEC"]);
     client.queue(&["WAIT", &status.replicas.to_string(), REPLICA_WAIT_MS]);
     // A refused command makes EXEC fail too, but only its own reply has the reason.
-    let (mut refusal, mut last) = (None, Value::Integer(0));
+    let mut refusal = None;
+    let mut last = Value::Integer(0);
     for _ in 0..queued.len() + 4 {
         last = client.receive()?;
         refusal = refusal.or_else(|| last.as_error().map(|text| error_of(&text)));

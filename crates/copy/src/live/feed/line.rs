@@ -90,12 +90,15 @@ impl Line {
 
     /// The recorder must write to the spool of this line.
     pub fn attach(&mut self, address: &Address, recorder: Recorder, reading: Reading) {
-        (self.address, self.recorder, self.last) = (Some(address.clone()), Some(recorder), reading);
+        self.address = Some(address.clone());
+        self.recorder = Some(recorder);
+        self.last = reading;
     }
 
     pub fn detach(&mut self) {
         self.recorder.take().into_iter().for_each(Recorder::stop);
-        (self.probe, self.held_until) = (None, None);
+        self.probe = None;
+        self.held_until = None;
     }
 
     /// Ends the stream of a shard that has given all its slots away. Returns false if changes of clients may be missing.

@@ -70,8 +70,8 @@ impl Feed {
 
     /// The merger gets the streams of these lines with [`Feed::add_streams`].
     fn start(filter: &Filter, directory: &Path, lines: Vec<Line>, is_whole: bool) -> Outcome<Self> {
-        let (mailbox, spools) =
-            (Arc::new(Mailbox::default()), lines.iter().map(|line| Arc::clone(&line.spool)).collect());
+        let mailbox = Arc::new(Mailbox::default());
+        let spools = lines.iter().map(|line| Arc::clone(&line.spool)).collect();
         let watcher = Watcher::new(&filter.topology, directory, lines, &mailbox)?;
         spawn("watcher", move || watcher.run())?;
         let merger = Merger::new(filter.clone(), is_whole);

@@ -67,7 +67,8 @@ impl Snapshots {
         let new_path = || {
             tempfile::NamedTempFile::new_in(directory)?.into_temp_path().keep().map_err(|error| error.error)
         };
-        let (mut files, mut recorders) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut recorders = Vec::new();
         for shard in &shards {
             let path = new_path().map_err(shoal_source::Error::of_spool)?;
             let (place, size, download, result) = Default::default();

@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn bytes_are_read_across_files_and_after_a_cut() {
         let directory = tempfile::tempdir().unwrap();
-        let (spool, border) = (Spool::new(directory.path(), 100), 100 + FILE_BYTES);
+        let spool = Spool::new(directory.path(), 100);
+        let border = 100 + FILE_BYTES;
         let read = |offset| {
             let mut buffer = [0; 4];
             let count = spool.read(offset, &mut buffer).unwrap();

@@ -207,7 +207,8 @@ impl Watcher {
 
     /// Reads a primary without a line. It gets one, unless new snapshots are needed.
     fn read(&mut self, part: usize, primary: &Primary, is_overdue: bool, mailbox: &Mailbox) -> Flow {
-        let (address, access) = (&primary.address, &self.parts[part].servers.access);
+        let address = &primary.address;
+        let access = &self.parts[part].servers.access;
         let read = || Probe::open(access, address, primary.slots.is_some())?.read();
         let status = read().map_err(|error| error.reworded(|reason| unreadable(address, reason)))?;
         let reading = Reading::of(status, address);
@@ -225,7 +226,8 @@ impl Watcher {
         is_overdue: bool,
         mailbox: &Mailbox,
     ) -> Flow {
-        let (address, access) = (&primary.address, Arc::clone(&self.parts[part].servers.access));
+        let address = &primary.address;
+        let access = Arc::clone(&self.parts[part].servers.access);
         let own_id = reading.entry.replication_id.clone();
         let is_its = |line: &Line| match line.id() {
             _ if line.part != part || line.has_ended() => false,
@@ -358,7 +360,8 @@ impl Part {
             view: Mutex::new(None),
             is_changing: AtomicBool::new(false),
         });
-        let (own, mut surveyor) = (Arc::downgrade(&part), Surveyor::without_settings(servers.clone()));
+        let own = Arc::downgrade(&part);
+        let mut surveyor = Surveyor::without_settings(servers.clone());
         spawn("survey", move || {
             let mut calm_steps = CALM_SURVEY_STEPS;
             while let Some(part) = own.upgrade() {

@@ -30,7 +30,8 @@ pub fn fuzz(bytes: &[u8]) {
     let mut pieces = bytes.split(|byte| *byte == SEPARATOR);
     let record = pieces.next().and_then(CopyRecord::parse).unwrap_or_default();
     let mut places = Position::of(&record).unwrap_or_default().streams.into_iter();
-    let (mut merger, mut round) = (Merger::new(whole_filter(), true), Round::default());
+    let mut merger = Merger::new(whole_filter(), true);
+    let mut round = Round::default();
     for stream in pieces.take(STREAMS_MAX) {
         let place = places.next().unwrap_or(Place { held: SlotRanges::all(), ..Place::default() });
         round.entries.push(Entry {

@@ -155,7 +155,9 @@ impl Merger {
             ));
         }
         stream.walker = Walker::new(&stream.recorded, &self.filter, &stream.place);
-        (stream.next, stream.keys, stream.spans) = (None, None, None);
+        stream.next = None;
+        stream.keys = None;
+        stream.spans = None;
         self.rounds.retain(|round| round.offset(index) <= offset);
         Ok(())
     }
@@ -343,7 +345,8 @@ impl Merger {
         is_meant: fn(bool) -> bool,
     ) -> Flow<Option<usize>> {
         for (index, stream) in self.streams.iter_mut().enumerate().filter(|(index, _)| *index != own) {
-            let (place, end) = (stream.place.offset, self.rounds[horizon].offset(index));
+            let place = stream.place.offset;
+            let end = self.rounds[horizon].offset(index);
             if stream.key_scout(&self.filter).changes(key, place, end)?.any(is_meant) {
                 return Ok(Some(index));
             }
@@ -443,11 +446,13 @@ impl Stream {
     /// Moves the place behind a unit.
     fn pass(&mut self, unit: Unit, batch: &mut Batch) {
         let place = &mut self.place;
-        (place.offset, place.database) = (unit.end, unit.database);
+        place.offset = unit.end;
+        place.database = unit.database;
         place.changed = if unit.steps.is_empty() { place.changed } else { unit.end };
         self.time_ms = unit.time_ms.unwrap_or(self.time_ms);
         if let Some(counted) = unit.counted {
-            (place.held, place.counted) = (counted.owned(&place.held), *counted);
+            place.held = counted.owned(&place.held);
+            place.counted = *counted;
         }
         if unit.kind == Kind::Arrival {
             // A slot that returns must not overtake the shard that had it meanwhile.
@@ -468,7 +473,8 @@ impl Stream {
     fn age(&mut self, at_ms: u64) {
         let (since_ms, changed) = *self.changed_at.get_or_insert((at_ms, self.place.changed));
         if at_ms >= since_ms + UNDOABLE_MS {
-            (self.place.changed_earlier, self.changed_at) = (changed, Some((at_ms, self.place.changed)));
+            self.place.changed_earlier = changed;
+            self.changed_at = Some((at_ms, self.place.changed));
         }
     }
 

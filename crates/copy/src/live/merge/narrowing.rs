@@ -25,10 +25,12 @@ pub(super) fn narrow(
     let own = filter.database(database);
     let number = |index| parse_i64(request.argument(index)).and_then(|number| u64::try_from(number).ok());
     let target = keys::target_databases(command, &request).last().and_then(number);
-    let (mut has_some, mut has_all) = (false, filter.has_all_keys() || !reads_other_keys(command, &request));
+    let mut has_some = false;
+    let mut has_all = filter.has_all_keys() || !reads_other_keys(command, &request);
     keys::for_each(command, &request, |key| {
         let is_chosen = filter.has_key(part, key);
-        (has_some, has_all) = (has_some || is_chosen, has_all && is_chosen);
+        has_some = has_some || is_chosen;
+        has_all = has_all && is_chosen;
     });
     let has_target = target.map(|target| filter.database(target).is_some());
     match own {
@@ -86,7 +88,8 @@ mod tests {
     #[test]
     fn commands_keep_only_their_chosen_keys() {
         let mut filter = whole_filter();
-        (filter.choice.patterns, filter.choice.databases) = (vec!["a*".to_owned()], vec![0, 1]);
+        filter.choice.patterns = vec!["a*".to_owned()];
+        filter.choice.databases = vec![0, 1];
         for (database, line, expected) in [
             (1, "RENAME a1 a2", "whole"),
             (0, "MOVE a 1", "whole"),

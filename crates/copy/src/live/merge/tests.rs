@@ -35,13 +35,11 @@ impl Tape {
 
 /// The first stream has all slots at the beginning, and the last one at the end. The key `a` is in the slot 15495.
 fn merged(is_marked: bool, streams: &[&str]) -> String {
-    let (mut merger, mut round) = (Merger::new(fuzz::whole_filter(), true), Round::default());
+    let mut merger = Merger::new(fuzz::whole_filter(), true);
+    let mut round = Round::default();
     for (index, lines) in streams.iter().enumerate() {
-        let (tape, all_if) =
-            (
-                Arc::new(Tape::default()),
-                |has: bool| if has { SlotRanges::all() } else { SlotRanges::default() },
-            );
+        let tape = Arc::new(Tape::default());
+        let all_if = |has: bool| if has { SlotRanges::all() } else { SlotRanges::default() };
         tape.write_lines(lines);
         let marked = is_marked.then(|| Holding { own: all_if(index == 0), ..Holding::default() });
         let counted = Counted { marked, ..Counted::default() };

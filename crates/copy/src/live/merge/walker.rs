@@ -76,7 +76,9 @@ impl Walker {
     /// The first unit is the one after the place.
     pub fn new(recorded: &Arc<dyn Recorded>, filter: &Arc<Filter>, place: &Place) -> Self {
         let &Place { part, is_of_cluster, offset, database, .. } = place;
-        let (filter, counted, unit) = (Arc::clone(filter), place.counted.clone(), Unit::default());
+        let filter = Arc::clone(filter);
+        let counted = place.counted.clone();
+        let unit = Unit::default();
         let sorter =
             Sorter { filter, part, is_of_cluster, offset, database, counted, is_in_transaction: false, unit };
         Self { recorded: Arc::clone(recorded), reader: RequestReader::new(), fed: offset, sorter }
@@ -218,7 +220,8 @@ impl Sorter {
                 .into_iter()
                 .chain(request.iter().skip(1))
                 .chain([b"REPLACE".as_slice()]);
-            (step.command, step.call.words) = (CommandId::Restore.row(), Words::new(words));
+            step.command = CommandId::Restore.row();
+            step.call.words = Words::new(words);
             self.unit.kind = Kind::Arrival;
         } else if is_leaving
             && !self.is_in_transaction

@@ -104,7 +104,8 @@ impl World {
             8..16 if self.snapshots.is_some() => self.take_snapshot(),
             8..16 => self.probe(has_faults),
             16 if has_faults && self.rng.chance(1, 15) && self.snapshots.is_none() => {
-                (self.merger, self.probing) = (None, None);
+                self.merger = None;
+                self.probing = None;
             }
             17 if self.merger.is_none() && self.snapshots.is_none() && self.rng.chance(1, 5) => self.resume(),
             18 | 19 => self.apply_batch(),
@@ -125,8 +126,10 @@ impl World {
     }
 
     fn begin_again(&mut self) {
-        (self.merger, self.probing, self.snapshots, self.is_whole) =
-            (None, None, Some((0, Vec::new())), false);
+        self.merger = None;
+        self.probing = None;
+        self.snapshots = Some((0, Vec::new()));
+        self.is_whole = false;
         self.losses += 1;
     }
 
@@ -147,10 +150,8 @@ impl World {
     }
 
     fn resume(&mut self) {
-        let (position, mut merger) = (
-            serde_json::from_str::<Position>(&self.position).unwrap(),
-            Merger::new(whole_filter(), self.is_whole),
-        );
+        let position = serde_json::from_str::<Position>(&self.position).unwrap();
+        let mut merger = Merger::new(whole_filter(), self.is_whole);
         position
             .streams
             .into_iter()

@@ -96,9 +96,11 @@ fn keys_of(data: &Data, tag: usize) -> Vec<String> {
 
 impl Source {
     pub fn new(mut rng: Rng) -> Self {
-        let (count, is_marked, is_rash) = (2 + rng.index(3), rng.chance(2, 3), rng.chance(1, 3));
-        let (shards, owners) =
-            ((0..count).map(|_| Shard::default()).collect(), std::array::from_fn(|tag| (tag % count, None)));
+        let count = 2 + rng.index(3);
+        let is_marked = rng.chance(2, 3);
+        let is_rash = rng.chance(1, 3);
+        let shards = (0..count).map(|_| Shard::default()).collect();
+        let owners = std::array::from_fn(|tag| (tag % count, None));
         let (spans, moves, doomed, now_ms) = Default::default();
         let mut source = Self { rng, is_marked, is_rash, shards, owners, spans, moves, doomed, now_ms };
         for tag in 0..TAGS {
@@ -205,9 +207,8 @@ impl Source {
     }
 
     fn shard_of(&self, tag: usize, key: &str) -> usize {
-        let (owner, is_open) = (self.owners[tag].0, |one: &&Move| {
-            one.tag == tag && !one.is_whole && one.stages[0] != Stage::Open
-        });
+        let owner = self.owners[tag].0;
+        let is_open = |one: &&Move| one.tag == tag && !one.is_whole && one.stages[0] != Stage::Open;
         self.moves
             .iter()
             .find(is_open)
@@ -221,7 +222,8 @@ impl Source {
 
     /// Runs commands as one transaction, with a record at its end.
     fn run(&mut self, index: usize, lines: &[String], record: Option<&Record>) {
-        let (shard, is_transaction) = (&mut self.shards[index], lines.len() + record.iter().count() > 1);
+        let shard = &mut self.shards[index];
+        let is_transaction = lines.len() + record.iter().count() > 1;
         shard.tape.write_lines(if is_transaction { "MULTI" } else { "" });
         for line in lines {
             shard.tape.write_lines(line);
@@ -276,9 +278,12 @@ impl Source {
 
     fn continue_span(&mut self) {
         let mut span = self.spans.swap_remove(self.rng.index(self.spans.len()));
-        let (id, count, home) = (span.id, span.parts.len(), slot_of(span.parts[0].0));
+        let id = span.id;
+        let count = span.parts.len();
+        let home = slot_of(span.parts[0].0);
         let (tag, line) = &span.parts[(span.stage + 1) % count];
-        let (index, lines) = (self.owners[*tag].0, Vec::from_iter((!span.aborts).then(|| line.clone())));
+        let index = self.owners[*tag].0;
+        let lines = Vec::from_iter((!span.aborts).then(|| line.clone()));
         if self.shards[index].migrating.is_none() {
             match span.stage + 1 {
                 stage if stage < count => {
@@ -304,7 +309,8 @@ impl Source {
     }
 
     fn begin_move(&mut self, tag: usize, reached_ms: u64) {
-        let ((from, moved_ms), to) = (self.owners[tag], self.rng.index(self.shards.len()));
+        let (from, moved_ms) = self.owners[tag];
+        let to = self.rng.index(self.shards.len());
         let is_seen = self.is_rash || moved_ms.is_none_or(|moved_ms| moved_ms < reached_ms);
         if from != to && is_seen && !self.is_locked(tag) && self.moves.iter().all(|one| one.tag != tag) {
             let stages = [Stage::Open, Stage::Keys, Stage::Claim, Stage::Release].into();
@@ -315,11 +321,9 @@ impl Source {
     fn continue_move(&mut self) {
         let place = self.rng.index(self.moves.len());
         let Move { tag, from, to, is_whole, .. } = self.moves[place];
-        let (slot, stage, keys) = (
-            SlotRanges::one(slot_of(tag)),
-            self.moves[place].stages[0],
-            keys_of(&self.shards[from].data, tag),
-        );
+        let slot = SlotRanges::one(slot_of(tag));
+        let stage = self.moves[place].stages[0];
+        let keys = keys_of(&self.shards[from].data, tag);
         if let Some(key) = self.shards[from].migrating.take_if(|key| keys.contains(key)) {
             return self.run(from, &[format!("DEL {key}")], None);
         }
